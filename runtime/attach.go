@@ -53,7 +53,7 @@ func (c Config) createInputPipe(key string, ctr ContainerConfig) (string, error)
 		err = unix.Mkfifo(path, 0o600)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return "", fmt.Errorf("cannot make the pipe of the container's input: %w", err)
+		return "", fmt.Errorf("cannot create the pipe for the container's stdin: %w", err)
 	}
 	return path, nil
 }
@@ -74,7 +74,7 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // the pod does not set both stdin and tty; like the kubelet, stream the output anyway
 		case err != nil:
-			return fmt.Errorf("cannot type to the container: %w", err)
+			return fmt.Errorf("cannot open the container's stdin: %w", err)
 		default:
 			defer input.Close()
 			go func() { _, _ = io.Copy(input, a.Stdin) }() // the terminal stays open for the next caller
@@ -100,12 +100,12 @@ func (r *Runtime) Attach(ctx context.Context, id string, a AttachConfig) error {
 func (r *Runtime) attachError(ctx context.Context, id string, err error) error {
 	s, statusErr := r.ContainerStatus(ctx, id)
 	if statusErr == nil && s.State != ContainerRunning {
-		statusErr = fmt.Errorf("it is %s: %w", s.State, ErrNotFound)
+		statusErr = fmt.Errorf("the container is %s: %w", s.State, ErrNotFound)
 	}
 	if statusErr != nil {
 		return fmt.Errorf("cannot attach to container: %w", statusErr)
 	}
-	return fmt.Errorf("cannot attach to container: nobody hands out its output, as when an earlier picketd has started it: %w", err)
+	return fmt.Errorf("cannot attach to container: its logger does not support attach; an older picketd may have started it: %w", err)
 }
 
 // copyMessages copies the logger's messages until they end. A message is a byte, 0 for stdout and 1 for stderr, followed by the
@@ -118,7 +118,7 @@ func copyMessages(conn net.Conn, a AttachConfig) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("lost the container's output: %w", err)
+			return fmt.Errorf("lost the connection to the container's output: %w", err)
 		}
 		var to io.Writer
 		switch message[0] {
@@ -131,7 +131,7 @@ func copyMessages(conn net.Conn, a AttachConfig) error {
 			continue
 		}
 		if _, err := to.Write(message[1:n]); err != nil {
-			return fmt.Errorf("nobody takes the container's output: %w", err)
+			return fmt.Errorf("cannot send the container's output to the client: %w", err)
 		}
 	}
 }
@@ -145,7 +145,7 @@ func (r *Runtime) waitForExit(ctx context.Context, key string) error {
 	if err == nil || errors.Is(r.client.MapError(err), ErrNotFound) {
 		return nil
 	}
-	return fmt.Errorf("the container runs on, but its output is lost: %w", err)
+	return fmt.Errorf("lost the connection to the container's output, but the container is still running: %w", err)
 }
 
 // ReadLog copies a container's log to w: first the rotated files, then path. With Follow it continues until Running reports false or ctx is

@@ -16,7 +16,7 @@ func TestCapabilitiesThatTheHostLacks(t *testing.T) {
 	}{
 		{add: []string{"CAP_KILL"}, want: []string{"CAP_CHOWN", "CAP_KILL"}},
 		{add: []string{"ALL"}, drop: []string{"CAP_CHOWN"}, want: []string{"CAP_KILL"}},
-		{add: []string{"CAP_SYS_RESOURCE"}, err: "capability CAP_SYS_RESOURCE: picketd has not got it on this host"},
+		{add: []string{"CAP_SYS_RESOURCE"}, err: "cannot grant capability CAP_SYS_RESOURCE, because picketd does not have it on this host"},
 		{add: []string{"CAP_FLY"}, err: "unknown capability CAP_FLY"},
 	} {
 		got, err := effectiveCapabilities(defaults, own, Security{AddCapabilities: c.add, DropCapabilities: c.drop})

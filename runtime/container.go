@@ -102,7 +102,7 @@ func (r *Runtime) keepIfComplete(ctx context.Context, key string) (bool, error) 
 		return true, nil
 	}
 	if err = r.client.MapError(err); !errors.Is(err, ErrNotFound) {
-		return false, fmt.Errorf("cannot look at container: %w", err)
+		return false, fmt.Errorf("cannot inspect container: %w", err)
 	}
 	return false, r.deleteContainer(ctx, key)
 }
@@ -115,7 +115,7 @@ func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if err := r.RemoveContainer(ctx, id); err != nil {
-		r.log.Warn("cannot remove what a failed create left", "container", id, "error", err)
+		r.log.Warn("cannot clean up after a failed container creation", "container", id, "error", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func (r *Runtime) SignalContainer(ctx context.Context, id, name string) error {
 	number, err := signal.ParseSignal(name)
 	if err != nil {
 		if name != "" {
-			r.log.Warn("not a signal, SIGTERM is sent instead", "container", id, "signal", name)
+			r.log.Warn("unknown stop signal; sending SIGTERM instead", "container", id, "signal", name)
 		}
 		number = syscall.SIGTERM
 	}
@@ -232,7 +232,7 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 		r.cache.setStartedAt(key, began)
 		return nil
 	case status.State == ContainerUnknown:
-		return fmt.Errorf("cannot start container: its task is gone: %w", ErrNotFound)
+		return fmt.Errorf("cannot start container: its task no longer exists: %w", ErrNotFound)
 	}
 	return fmt.Errorf("%w: %w", ErrStart, err)
 }
@@ -279,7 +279,7 @@ func (r *Runtime) removeLayer(ctx context.Context, key string) error {
 	}
 	err = r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
 	if errdefs.IsInvalidArgument(err) {
-		r.log.Warn("a container's file system stays on the disk", "container", key, "snapshotter", record.Snapshotter, "error", err)
+		r.log.Warn("cannot remove a container's file system; it remains on disk", "container", key, "snapshotter", record.Snapshotter, "error", err)
 		return nil
 	}
 	return err

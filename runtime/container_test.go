@@ -134,11 +134,11 @@ func TestCreateFails(t *testing.T) {
 	}{
 		"no such command": {func(c *runtime.ContainerConfig) { c.Command = []string{"nonesuch"} }, runtime.ErrStart, "executable file not found"},
 		"no such image":   {func(c *runtime.ContainerConfig) { c.Image = "docker.io/library/absent:1" }, runtime.ErrNotFound, "absent"},
-		"no namespaces":   {func(c *runtime.ContainerConfig) { c.Pod.HostNetwork = false }, runtime.ErrNotFound, "network namespace is gone"},
+		"no namespaces":   {func(c *runtime.ContainerConfig) { c.Pod.HostNetwork = false }, runtime.ErrNotFound, "network namespace no longer exists"},
 		"root":            {func(c *runtime.ContainerConfig) { c.Security.RunAsNonRoot = true }, runtime.ErrConfig, "image will run as root"},
 		"host's sysctl":   {func(c *runtime.ContainerConfig) { c.Pod.Sysctls = map[string]string{"net.ipv4.ip_forward": "1"} }, runtime.ErrConfig, "not allowed"},
 		"capability":      {func(c *runtime.ContainerConfig) { c.Security.AddCapabilities = []string{"CAP_FLY"} }, runtime.ErrConfig, "CAP_FLY"},
-		"no shared PIDs":  {func(c *runtime.ContainerConfig) { c.Pod.ShareProcessNamespace = true }, runtime.ErrNotFound, "process namespace is gone"},
+		"no shared PIDs":  {func(c *runtime.ContainerConfig) { c.Pod.ShareProcessNamespace = true }, runtime.ErrNotFound, "process namespace no longer exists"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := h.shell(p, "web", "true")

@@ -29,7 +29,7 @@ func TestDial(t *testing.T) {
 	}{{p, 80, "four"}, {p, 81, "six"}, {p, 82, ""}, {onHost, 80, ""}, {onHost, 82, "host"}} {
 		conn, err := h.Dial(t.Context(), c.pod, c.port)
 		if err != nil {
-			if c.want != "" || !strings.Contains(err.Error(), "nothing listens on port") {
+			if c.want != "" || !strings.Contains(err.Error(), "nothing is listening on port") {
 				t.Errorf("port %d: %v", c.port, err)
 			}
 			continue

@@ -39,14 +39,14 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 	ctx = r.client.Context(ctx)
 	ctr, err := r.client.LoadContainer(ctx, containerKey(id))
 	if errdefs.IsDeadlineExceeded(err) { // this call involves only containerd, so the timeout is not the container's fault
-		return 0, fmt.Errorf("cannot run in container: %w: %w", ErrUnavailable, err)
+		return 0, fmt.Errorf("cannot exec in container: %w: %w", ErrUnavailable, err)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("cannot run in container: %w", r.client.MapError(err))
+		return 0, fmt.Errorf("cannot exec in container: %w", r.client.MapError(err))
 	}
 	task, err := ctr.Task(ctx, nil)
 	if err != nil {
-		return 0, fmt.Errorf("cannot run in container: it does not run: %w", r.client.MapError(err))
+		return 0, fmt.Errorf("cannot exec in container: it is not running: %w", r.client.MapError(err))
 	}
 	spec, err := ctr.Spec(ctx)
 	if err != nil {
@@ -58,7 +58,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 	}
 	dir := filepath.Join(r.cfg.RunDir, "exec")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return 0, fmt.Errorf("cannot make the directory of exec's pipes: %w", err)
+		return 0, fmt.Errorf("cannot create the directory for exec pipes: %w", err)
 	}
 	x.process, err = task.Exec(ctx, "exec-"+rand.Text(), execProcess(spec.Process, e), x.ioCreator(dir))
 	if err != nil {
@@ -70,10 +70,10 @@ func (r *Runtime) Exec(ctx context.Context, id string, e ExecConfig) (int, error
 // execError distinguishes a container that does not run from a command that cannot be run.
 func (r *Runtime) execError(ctx context.Context, id string, err error) error {
 	if err = r.client.MapError(err); errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotFound) {
-		return fmt.Errorf("cannot run in container: %w", err)
+		return fmt.Errorf("cannot exec in container: %w", err)
 	}
 	if s, statusErr := r.ContainerStatus(ctx, id); statusErr == nil && s.State != ContainerRunning {
-		return fmt.Errorf("cannot run in container: it is %s: %w", s.State, ErrNotFound)
+		return fmt.Errorf("cannot exec in container: it is %s: %w", s.State, ErrNotFound)
 	}
 	return fmt.Errorf("%w: %w", ErrStart, err)
 }
@@ -143,7 +143,7 @@ func (x *execSession) run(ctx context.Context) (code int, err error) {
 	case status := <-exit:
 		code, _, err := status.Result()
 		if err != nil {
-			return 0, fmt.Errorf("lost sight of the command: %w", x.client.MapError(err))
+			return 0, fmt.Errorf("cannot get the command's exit status: %w", x.client.MapError(err))
 		}
 		clean = x.drainOutput(ctx)
 		return int(code), nil
@@ -177,7 +177,7 @@ func (x *execSession) closeStdin(ctx context.Context, done <-chan struct{}) {
 	select {
 	case <-x.stdin.eof:
 		if err := x.process.CloseIO(ctx, client.WithStdinCloser); err != nil && !errdefs.IsNotFound(err) {
-			x.log.Debug("cannot close a command's input", "error", err)
+			x.log.Debug("cannot close a command's stdin", "error", err)
 		}
 	case <-done:
 	}
@@ -344,7 +344,7 @@ func (m *monitor) killAbandoned(ctx context.Context) {
 			}
 		}
 		if err := os.RemoveAll(c.dir); err != nil {
-			m.log.Warn("cannot remove the pipes of a command that an earlier agent left", "error", err)
+			m.log.Warn("cannot remove the pipes of an exec command from before picketd restarted", "error", err)
 		}
 		for _, pipe := range c.pipes {
 			_ = pipe.Close()
@@ -357,7 +357,7 @@ func (m *monitor) killInAllContainers(ctx context.Context, id string) (all bool)
 	all = true
 	for _, key := range m.cache.keys() {
 		if err := m.tasks.KillExec(ctx, key, id); err != nil && !errors.Is(err, ErrNotFound) {
-			m.log.Debug("cannot end a command that an earlier agent left", "container", key, "error", err)
+			m.log.Debug("cannot kill an exec command from before picketd restarted", "container", key, "error", err)
 			all = false
 		}
 	}

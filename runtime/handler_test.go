@@ -57,7 +57,7 @@ func TestRuntimeHandlers(t *testing.T) {
 			h.start(before)
 			err := h.CreateContainer(t.Context(), gpu)
 			want(t, err, runtime.ErrConfig)
-			if !strings.Contains(err.Error(), `"gpu" is not configured on this host, which has runc: add containerd.runtimes.gpu`) {
+			if !strings.Contains(err.Error(), `"gpu" is not configured on this host (available: runc): add containerd.runtimes.gpu`) {
 				t.Errorf("got %v", err)
 			}
 

@@ -172,7 +172,7 @@ func TestRoomForAPull(t *testing.T) {
 	if err := h.registry.Push("library/new:1", h.image("new", noise(t, 5<<20))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.ensure("new:1", runtime.PullIfNotPresent); err == nil || !strings.Contains(err.Error(), "needs about") {
+	if _, err := h.ensure("new:1", runtime.PullIfNotPresent); err == nil || !strings.Contains(err.Error(), "MiB more are needed") {
 		t.Fatal(err)
 	}
 	select {

@@ -211,7 +211,7 @@ func TestRetryAfterOfAnotherHost(t *testing.T) {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return true
 	})
-	for _, want := range []string{"Retry-After from", "to another host"} {
+	for _, want := range []string{"Retry-After from", "received by another host"} {
 		h.config.Peers = limitedPeers{newTestPeers(t, image, ""), fleet}
 		h.open()
 		if _, err := h.ensure("app@"+digestOf(t, image), runtime.PullIfNotPresent); err == nil || !strings.Contains(err.Error(), want) || requests.Load() != 1 {

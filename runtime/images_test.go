@@ -320,7 +320,7 @@ func TestRegistryRefuses(t *testing.T) {
 	digest := h.push("library/app:1", "1")
 	h.mustEnsure("app:1", runtime.PullAlways)
 	for status, says := range map[int]string{
-		http.StatusUnauthorized: "wants a login", http.StatusForbidden: "403 Forbidden", http.StatusNotFound: "not found",
+		http.StatusUnauthorized: "requires a login", http.StatusForbidden: "403 Forbidden", http.StatusNotFound: "not found",
 		http.StatusTooManyRequests: "429",
 	} {
 		h.registry.Fail(status)

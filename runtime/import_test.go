@@ -276,7 +276,7 @@ func TestBrokenArchives(t *testing.T) {
 			t.Errorf("%s is named in %v", file, err)
 		}
 	}
-	if said := strings.Count(err.Error(), "no archive of images"); said != 4 { // cut.tar, garbage.tar.gz, empty.tar and the odd one
+	if said := strings.Count(err.Error(), "is not an image archive"); said != 4 { // cut.tar, garbage.tar.gz, empty.tar and the odd one
 		t.Errorf("%d files are said to be no archive in %v", said, err)
 	}
 	h.mustEnsure("last:1", runtime.PullNever)

@@ -59,7 +59,7 @@ func (m *monitor) run(ctx context.Context) {
 			pause = reconnectDelayMin
 			m.hub.publish(Event{Kind: EventDisconnected, At: time.Now()})
 		}
-		m.log.Debug("no session with containerd", "error", err, "again", pause)
+		m.log.Debug("not connected to containerd", "error", err, "again", pause)
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -92,7 +92,7 @@ func (m *monitor) runSession(ctx context.Context) (connected bool, err error) {
 func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 	event, err := typeurl.UnmarshalAny(envelope.Event)
 	if err != nil {
-		m.log.Warn("cannot read an event of containerd's", "topic", envelope.Topic, "error", err)
+		m.log.Warn("cannot decode a containerd event", "topic", envelope.Topic, "error", err)
 		return
 	}
 	switch e := event.(type) {
@@ -106,7 +106,7 @@ func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 		}
 		c := m.cache.get(e.ContainerID)
 		if c.isReaper {
-			m.log.Debug("the reaper of a shared process namespace ended", "pod", c.podUID, "code", e.ExitStatus)
+			m.log.Debug("the reaper of a shared process namespace exited", "pod", c.podUID, "code", e.ExitStatus)
 			return // the exits of the pod's containers are reported
 		}
 		if e.ExitStatus == exitKilled && !c.oomKilled && m.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomBaseline {
@@ -148,7 +148,7 @@ func (m *monitor) reportOOM(ctx context.Context, key string, at time.Time) {
 	defer cancel()
 	_, err := m.client.ContainerService().Update(ctx, containers.Container{ID: key, Labels: map[string]string{labelOOM: "true"}}, "labels."+labelOOM)
 	if err != nil {
-		m.log.Warn("cannot note an out-of-memory kill", "container", key, "error", err)
+		m.log.Warn("cannot record an out-of-memory kill", "container", key, "error", err)
 	}
 }
 
@@ -186,7 +186,7 @@ func (m *monitor) scheduleTaskDeletion(ctx context.Context, key string) {
 			if err == nil || ctx.Err() != nil {
 				return
 			}
-			m.log.Warn("the log of an exited container may lack its last line; trying again", "container", key, "error", err)
+			m.log.Warn("cannot flush the log of an exited container, so its last line may be missing; retrying", "container", key, "error", err)
 		}
 	})
 }
@@ -242,7 +242,7 @@ func (m *monitor) watchLogWriter(key string, pid int) {
 	m.writers.Watch(key, pid, func() {
 		m.cache.update(key, func(c *cachedContainer) { c.writerLost = true }) // before the event: later subscribers read the container's status
 		c := m.cache.get(key)
-		m.log.Warn("the container's log writer died", "container", c.id)
+		m.log.Warn("the container's log writer exited unexpectedly", "container", c.id)
 		m.hub.publish(Event{Kind: EventLogWriterLost, ContainerID: c.id, PodUID: c.podUID, At: time.Now()})
 	})
 }

@@ -91,6 +91,6 @@ func TestPodNetworkThatAnotherInterfaceHas(t *testing.T) {
 	h.tearDown(p.UID)
 	h.config.PodCIDR = "10.91.8.0/24"
 	h.reopen()
-	refused("another runtime.podCIDR")
+	refused("a previous runtime.podCIDR")
 	h.tearDown(p.UID)
 }

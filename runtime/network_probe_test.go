@@ -36,10 +36,10 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 		{name: "no firewall", rules: "true"},
 		{name: "allowed by subnet", rules: chain + accept + "ip saddr 10.91.7.0/24 accept; " + both},
 		{name: "allowed by interfaces", rules: chain + accept + `iifname "picket*" oifname uplink accept; ` + accept + "iifname uplink ct state established accept'"},
-		{name: "policy", rules: chain + "'", want: "chain fw of table inet own refuses what pods send"},
+		{name: "policy", rules: chain + "'", want: "chain fw of table inet own blocks outgoing pod traffic"},
 		{name: "the bridge is only mentioned", rules: chain + accept + "iifname " + bridge + " counter'", want: "chain fw of table inet own"},
-		{name: "no replies", rules: chain + accept + "iifname " + bridge + " accept'", want: "chain fw of table inet own refuses the replies"},
-		{name: "rejected replies", rules: "iptables -I FORWARD -i uplink -j REJECT", undo: "iptables -D FORWARD 1", want: "refuses the replies"},
+		{name: "no replies", rules: chain + accept + "iifname " + bridge + " accept'", want: "chain fw of table inet own blocks replies to pods"},
+		{name: "rejected replies", rules: "iptables -I FORWARD -i uplink -j REJECT", undo: "iptables -D FORWARD 1", want: "blocks replies to pods"},
 		{
 			name: "jump", rules: "iptables -N USER && iptables -A USER -j DROP && iptables -I FORWARD -j USER", undo: "iptables -D FORWARD 1",
 			want: "chain USER of table ip filter",
@@ -110,8 +110,8 @@ func TestForwardingCheckOfBothFamilies(t *testing.T) {
 	h.reopen()
 	must(h.SetUpPod(t.Context(), aPod()))
 	for _, c := range [][3]string{
-		{"ip6tables -I FORWARD -j DROP", "table ip6 filter refuses what pods send", "ip6tables -D FORWARD 1"},
-		{"ip6tables -I FORWARD -i uplink -j DROP", "table ip6 filter refuses the replies", "ip6tables -D FORWARD 1"},
+		{"ip6tables -I FORWARD -j DROP", "table ip6 filter blocks outgoing pod traffic", "ip6tables -D FORWARD 1"},
+		{"ip6tables -I FORWARD -i uplink -j DROP", "table ip6 filter blocks replies to pods", "ip6tables -D FORWARD 1"},
 		{"iptables-legacy -I FORWARD -j DROP", "iptables-legacy", "iptables-legacy -D FORWARD 1"},
 		{"echo 0 >/proc/sys/net/ipv6/conf/all/forwarding", "net.ipv6.conf.all.forwarding=1", "echo 1 >/proc/sys/net/ipv6/conf/all/forwarding"},
 	} {

@@ -30,9 +30,9 @@ func TestRulesThatRefusePods(t *testing.T) {
 	serve(t, world, ":80", "world")
 	h.awaitRefusal("")
 	for _, c := range []struct{ rules, told string }{
-		{"nft 'add table inet filter; add chain inet filter forward { type filter hook forward priority 0; policy drop; }'", "chain forward of table inet filter refuses"},
-		{"nft 'add table inet last; add chain inet last end { type filter hook forward priority 99; }; add rule inet last end reject'", "chain end of table inet last refuses"},
-		{"iptables -I FORWARD -j REJECT", "chain FORWARD of table ip filter refuses"},
+		{"nft 'add table inet filter; add chain inet filter forward { type filter hook forward priority 0; policy drop; }'", "chain forward of table inet filter blocks"},
+		{"nft 'add table inet last; add chain inet last end { type filter hook forward priority 99; }; add rule inet last end reject'", "chain end of table inet last blocks"},
+		{"iptables -I FORWARD -j REJECT", "chain FORWARD of table ip filter blocks"},
 		{"nft 'add table ip6 filter; add chain ip6 filter forward { type filter hook forward priority 0; policy drop; }'", ""}, // pods have none of these addresses
 	} {
 		run(t, "sh", "-c", c.rules)

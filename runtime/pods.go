@@ -64,7 +64,7 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 // checkUID refuses a uid that would lead out of the pods' directory.
 func checkUID(uid string) error {
 	if !namespace.IsUID(uid) {
-		return fmt.Errorf("%w: %q cannot be a pod's uid", ErrConfig, uid)
+		return fmt.Errorf("%w: %q is not a valid pod UID", ErrConfig, uid)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (r *Runtime) Dial(ctx context.Context, p PodConfig, port uint16) (conn net.
 	}
 	path := r.namespaces.Paths(p.UID).Net
 	if err := namespace.Check(path); err != nil {
-		return nil, fmt.Errorf("the pod's network is gone: %w: %w", ErrNotFound, err)
+		return nil, fmt.Errorf("the pod's network namespace no longer exists: %w: %w", ErrNotFound, err)
 	}
 	err = namespace.InNetwork(path, func() error {
 		conn, err = dialLoopback(ctx, port) // a socket stays in the network namespace in which it was created
@@ -204,7 +204,7 @@ func dialLoopback(ctx context.Context, port uint16) (net.Conn, error) {
 	case err6 == nil:
 		return conn, nil
 	case errors.Is(err, unix.ECONNREFUSED):
-		return nil, fmt.Errorf("nothing listens on port %d, neither on 127.0.0.1 nor on ::1", port)
+		return nil, fmt.Errorf("nothing is listening on port %d at 127.0.0.1 or ::1", port)
 	}
 	return nil, errors.Join(err, err6)
 }

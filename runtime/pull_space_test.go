@@ -51,7 +51,7 @@ func TestDiskFull(t *testing.T) {
 			h.open()
 		}
 		_, err := h.ensure("large:1", runtime.PullIfNotPresent)
-		if err == nil || !strings.Contains(err.Error(), "docker.io/library/large:1") || !strings.Contains(err.Error(), "needs about 48 MiB") {
+		if err == nil || !strings.Contains(err.Error(), "docker.io/library/large:1") || !strings.Contains(err.Error(), "about 48 MiB more are needed") {
 			t.Fatal(err)
 		}
 		h.absent("large:1")

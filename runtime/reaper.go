@@ -54,7 +54,7 @@ func (r *Runtime) ensureReaper(ctx context.Context, p PodConfig) error {
 		pid, err = r.startReaper(ctx, p)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot make the pod's shared process namespace: %w", err)
+		return fmt.Errorf("cannot create the pod's shared process namespace: %w", err)
 	}
 	path := r.namespaces.Paths(p.UID).PID
 	if err := namespace.Mount(fmt.Sprintf("/proc/%d/ns/pid", pid), path); err != nil {
@@ -65,7 +65,7 @@ func (r *Runtime) ensureReaper(ctx context.Context, p PodConfig) error {
 	if err == nil && again == pid {
 		return nil
 	}
-	return errors.Join(errors.New("the reaper of the pod's process namespace has ended"), err, namespace.Unmount(path))
+	return errors.Join(errors.New("the reaper of the pod's process namespace has exited"), err, namespace.Unmount(path))
 }
 
 // checkReaper returns an error if containers cannot join the pod's shared process namespace. ErrNotFound: the namespace is gone.
@@ -74,7 +74,7 @@ func (r *Runtime) checkReaper(ctx context.Context, p PodConfig) error {
 		return nil
 	}
 	if _, err := r.tasks.Pid(ctx, reaperKey(p.UID)); err != nil {
-		return fmt.Errorf("the pod's process namespace is gone: %w", err)
+		return fmt.Errorf("the pod's process namespace no longer exists: %w", err)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (r *Runtime) checkReaper(ctx context.Context, p PodConfig) error {
 // startReaper removes the remains of a previous reaper and starts a new one.
 func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err error) {
 	if r.cfg.LoggerPath == "" {
-		return 0, fmt.Errorf("%w: picket-logger is the reaper, and runtime.loggerPath does not name it", ErrConfig)
+		return 0, fmt.Errorf("%w: shareProcessNamespace requires picket-logger: set runtime.loggerPath", ErrConfig)
 	}
 	if err := r.removeReaper(ctx, p.UID); err != nil {
 		return 0, err
@@ -115,7 +115,7 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 func (b *specBuilder) reaperSpec(ctx context.Context, key string, p PodConfig) (typeurl.Any, error) {
 	s, err := oci.GenerateSpec(b.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make the default spec: %w", err)
+		return nil, fmt.Errorf("cannot generate the default spec: %w", err)
 	}
 	s.Annotations = map[string]string{annotationGroup: p.UID}
 	score := b.oomFloor.Clamp(reaperOOMScore, b.cfg.Log)

@@ -128,7 +128,7 @@ func New(cfg Config) (*Runtime, error) {
 		cache: &r.cache, hub: &r.hub, writers: shim.LogWriters{Log: cfg.Log}, abandoned: findAbandonedExecs(cfg.RunDir),
 	}
 	if len(r.cgroups.Missing) > 0 {
-		r.log.Info("cgroup controllers are missing: their limits are left out", "controllers", r.cgroups.Missing)
+		r.log.Info("some cgroup controllers are missing; their limits are not enforced", "controllers", r.cgroups.Missing)
 	}
 	r.done.Go(func() { r.monitor.run(ctx) })
 	r.done.Go(func() { r.network.Run(ctx) })
@@ -152,7 +152,7 @@ func (r *Runtime) Close() error {
 func (r *Runtime) Version(ctx context.Context) (string, error) {
 	v, err := r.client.Version(ctx)
 	if err != nil {
-		return "", fmt.Errorf("cannot ask containerd for its version: %w", r.client.MapError(err))
+		return "", fmt.Errorf("cannot get containerd's version: %w", r.client.MapError(err))
 	}
 	return v.Version, nil
 }
@@ -180,7 +180,7 @@ func (r *Runtime) UninstallOrphans(ctx context.Context) error {
 	}
 	for _, uid := range uids {
 		if err := r.network.Detach(ctx, uid); err != nil {
-			r.log.Warn("firewall rules of a pod stay until the next boot", "pod", uid, "error", err) // the plugins may be gone too
+			r.log.Warn("cannot remove the firewall rules of a pod; they remain until the host reboots", "pod", uid, "error", err) // the plugins may be gone too
 		}
 	}
 	return r.network.Uninstall(ctx)

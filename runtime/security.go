@@ -90,7 +90,7 @@ func effectiveCapabilities(defaults, own []string, sec Security) ([]string, erro
 		case !slices.Contains(cap.Known(), c):
 			return nil, fmt.Errorf("%w: unknown capability %s", ErrConfig, c)
 		case !slices.Contains(own, c):
-			return nil, fmt.Errorf("%w: capability %s: picketd has not got it on this host, and cannot give it", ErrConfig, c)
+			return nil, fmt.Errorf("%w: cannot grant capability %s, because picketd does not have it on this host", ErrConfig, c)
 		}
 	}
 	return have, nil
@@ -104,13 +104,13 @@ func specAppArmor(ctx context.Context, s *oci.Spec, profile string) error {
 	}
 	if !apparmor.HostSupports() {
 		if profile != "" {
-			return fmt.Errorf("%w: AppArmor profile %s: this host has no AppArmor", ErrConfig, profile)
+			return fmt.Errorf("%w: AppArmor profile %s: AppArmor is not enabled on this host", ErrConfig, profile)
 		}
 		return nil
 	}
 	if profile != "" {
 		if loaded, err := os.ReadFile("/sys/kernel/security/apparmor/profiles"); err == nil && !strings.Contains("\n"+string(loaded), "\n"+profile+" (") {
-			return fmt.Errorf("%w: AppArmor profile %s is not loaded on this host: apparmor_parser --replace FILE loads it", ErrConfig, profile)
+			return fmt.Errorf("%w: AppArmor profile %s is not loaded on this host: load it with apparmor_parser --replace FILE", ErrConfig, profile)
 		}
 		return oci.ApplyOpts(ctx, nil, nil, s, contribapparmor.WithProfile(profile))
 	}
@@ -172,7 +172,7 @@ func podLevel(podUID string) string {
 // setSELinuxLabel labels path recursively, so that containers with the label can use it. It ignores file systems without labels.
 func setSELinuxLabel(path, label string) error {
 	if err := selinux.Chcon(path, label, true); err != nil && !errors.Is(err, unix.ENOTSUP) {
-		return fmt.Errorf("cannot give %s the SELinux label %s: %w", path, label, err)
+		return fmt.Errorf("cannot label %s with the SELinux label %s: %w", path, label, err)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func specsUser(uid, gid int64, groups []int64) (specs.User, error) {
 	u := specs.User{UID: uint32(uid), GID: uint32(gid)}
 	for _, id := range append([]int64{uid, gid}, groups...) {
 		if id < 0 || id > math.MaxUint32 {
-			return u, fmt.Errorf("%w: %d is no user or group id", ErrConfig, id)
+			return u, fmt.Errorf("%w: %d is not a valid user or group ID", ErrConfig, id)
 		}
 	}
 	for _, g := range groups {

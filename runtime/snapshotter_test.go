@@ -113,7 +113,7 @@ func TestSnapshotterThatDoesNotWork(t *testing.T) {
 	h.config.Snapshotter = "devmapper"
 	h.reopen()
 	_, err := h.EnsureImage(t.Context(), runtime.ImageRequest{Ref: busybox, Policy: runtime.PullNever})
-	const says = `runtime.snapshotter: containerd cannot use "devmapper" on this host: name one of native, or leave it empty; it left out devmapper (devmapper not configured`
+	const says = `runtime.snapshotter: containerd cannot use "devmapper" on this host: set it to one of native, or leave it empty; containerd could not load devmapper (devmapper not configured`
 	if err == nil || !strings.HasPrefix(err.Error(), says) {
 		t.Errorf("got %v", err)
 	}
@@ -126,7 +126,7 @@ func TestSnapshotterThatDoesNotWork(t *testing.T) {
 	}
 	_, err = h.EnsureImage(t.Context(), runtime.ImageRequest{Ref: busybox, Policy: runtime.PullNever})
 	want(t, err, runtime.ErrImageNeverPull)
-	if !strings.Contains(err.Error(), "the one on this host cannot be used: cannot unpack with snapshotter native: ") {
+	if !strings.Contains(err.Error(), "this host's copy cannot be used: cannot unpack with snapshotter native: ") {
 		t.Errorf("got %v", err)
 	}
 

@@ -50,7 +50,7 @@ type specBuilder struct {
 func (b *specBuilder) containerSpec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
 	s, err := oci.GenerateSpec(b.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make the default spec: %w", err)
+		return nil, fmt.Errorf("cannot generate the default spec: %w", err)
 	}
 	s.Version = specVersion
 	s.Annotations = map[string]string{annotationGroup: c.Pod.UID}
@@ -140,7 +140,7 @@ func (b *specBuilder) specNamespaces(s *oci.Spec, c ContainerConfig) error {
 			continue
 		}
 		if err := namespace.Check(join.path); err != nil {
-			return fmt.Errorf("the pod's %s namespace is gone: %w: %w", join.kind, ErrNotFound, err)
+			return fmt.Errorf("the pod's %s namespace no longer exists: %w: %w", join.kind, ErrNotFound, err)
 		}
 		own = append(own, specs.LinuxNamespace{Type: join.kind, Path: join.path})
 	}
@@ -207,7 +207,7 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	}
 	if _, err := os.Stat(m.Source); errors.Is(err, fs.ErrNotExist) { // as every kubelet's runtime does
 		if err := os.MkdirAll(m.Source, 0o755); err != nil {
-			return specs.Mount{}, fmt.Errorf("cannot make the directory to mount at %s: %w", m.Destination, err)
+			return specs.Mount{}, fmt.Errorf("cannot create the directory to mount at %s: %w", m.Destination, err)
 		}
 	}
 	if m.Relabel {
@@ -255,7 +255,7 @@ func checkPropagation(m Mount, kinds ...string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: mount propagation %s: the host has %s on %s, which does not propagate", ErrConfig, m.Propagation, m.Source, info.Mountpoint)
+	return fmt.Errorf("%w: mount propagation %s: %s is on the host mount %s, which does not propagate mounts", ErrConfig, m.Propagation, m.Source, info.Mountpoint)
 }
 
 // An image declares with VOLUME the directories to which its program writes. As with containerd's CRI plugin, each container gets
@@ -287,7 +287,7 @@ func fillVolumes(ctx context.Context, volumes []Mount, rootfs []mount.Mount) err
 	return mount.WithReadonlyTempMount(ctx, rootfs, func(root string) error {
 		for _, v := range volumes {
 			if err := fillVolume(v, root); err != nil {
-				return fmt.Errorf("cannot make the image's volume %s: %w", v.Destination, err)
+				return fmt.Errorf("cannot create the image's volume %s: %w", v.Destination, err)
 			}
 		}
 		return nil
@@ -328,7 +328,7 @@ func (b *specBuilder) targetPid(ctx context.Context, c ContainerConfig) (uint32,
 	}
 	pid, err := b.tasks.Pid(ctx, containerKey(c.Target))
 	if errors.Is(err, ErrNotFound) {
-		return 0, fmt.Errorf("container %s, whose processes it is to see, does not run", c.Target)
+		return 0, fmt.Errorf("target container %s is not running", c.Target)
 	}
 	return pid, err
 }

@@ -86,10 +86,10 @@ func (r *Runtime) containerUsage(ctx context.Context, id string) (Usage, error) 
 	case shim.IsTimeout(ctx, err):
 		return Usage{}, fmt.Errorf("the shim of container %s does not answer: %w", id, ErrNotFound)
 	case err != nil:
-		return Usage{}, fmt.Errorf("cannot read the container's figures: %w", r.client.MapError(err))
+		return Usage{}, fmt.Errorf("cannot read the container's metrics: %w", r.client.MapError(err))
 	}
 	if len(response.Metrics) == 0 {
-		return Usage{}, fmt.Errorf("container %s does not run: %w", id, ErrNotFound)
+		return Usage{}, fmt.Errorf("container %s is not running: %w", id, ErrNotFound)
 	}
 	return decodeUsage(response.Metrics[0])
 }
@@ -178,7 +178,7 @@ const statsInParallel = 16
 func decodeUsage(m *types.Metric) (Usage, error) {
 	metrics, err := typeurl.UnmarshalAny(m.Data)
 	if err != nil {
-		return Usage{}, fmt.Errorf("cannot decode the container's figures: %w", err)
+		return Usage{}, fmt.Errorf("cannot decode the container's metrics: %w", err)
 	}
 	s, err := statsOf(metrics)
 	s.At = m.Timestamp.AsTime()
@@ -210,7 +210,7 @@ func statsOf(metrics any) (s Stats, err error) {
 		s.CPUPeriods, s.CPUThrottledPeriods = f.GetCPU().GetNrPeriods(), f.GetCPU().GetNrThrottled()
 		s.CPUThrottled = time.Duration(f.GetCPU().GetThrottledUsec()) * time.Microsecond
 	default:
-		return Stats{}, fmt.Errorf("cannot read figures of type %T", metrics)
+		return Stats{}, fmt.Errorf("unsupported metrics type %T", metrics)
 	}
 	s.MemoryWorking = s.MemoryUsage - min(inactive, s.MemoryUsage) // the kernel counts the two at different moments
 	return s, nil
@@ -225,7 +225,7 @@ func (r *Runtime) LayerUsage(ctx context.Context, id string) (int64, error) {
 	}
 	usage, err := r.client.SnapshotService(record.Snapshotter).Usage(ctx, record.SnapshotKey)
 	if err != nil {
-		return 0, fmt.Errorf("cannot measure what container %s has written: %w", id, r.client.MapError(err))
+		return 0, fmt.Errorf("cannot measure the disk usage of container %s: %w", id, r.client.MapError(err))
 	}
 	return usage.Size, nil
 }

@@ -20,7 +20,7 @@ func TestTarget(t *testing.T) {
 	}
 	h.remove(web.ID)
 	debugger.ID += "1"
-	if err := h.CreateContainer(t.Context(), debugger); err == nil || !strings.Contains(err.Error(), "does not run") {
+	if err := h.CreateContainer(t.Context(), debugger); err == nil || !strings.Contains(err.Error(), "is not running") {
 		t.Errorf("without its target: %v", err)
 	}
 }

@@ -254,7 +254,7 @@ var (
 	// ErrImageGone: a registry answered that it does not have ImageRequest.Digest.
 	ErrImageGone = image.ErrGone
 	// ErrConfig: the container cannot be made as configured, e.g. runAsNonRoot with a root image (reason CreateContainerConfigError).
-	ErrConfig = errors.New("container cannot be made as configured")
+	ErrConfig = errors.New("invalid container configuration")
 	// ErrStart: the process could not be started, e.g. command not found (reason StartError / RunContainerError, exit code 128).
 	ErrStart = shim.ErrStart
 )

@@ -80,7 +80,7 @@ func TestCheck(t *testing.T) {
 		{
 			name: "certificates that cannot be used", config: "api: {pki: DIR/manifests.d}\ncluster: {gossipKeys: \"\"}\nmanifests: DIR/none\n", code: 1,
 			manifests: map[string]string{"ca.crt": "half a", "host.crt": ""},
-			stderr:    "api.pki: DIR/manifests.d/ca.crt holds no certificate in PEM form (-----BEGIN CERTIFICATE-----)\n",
+			stderr:    "api.pki: DIR/manifests.d/ca.crt contains no certificate in PEM format (-----BEGIN CERTIFICATE-----)\n",
 		},
 		{
 			name: "no directory but a file", config: "manifests: DIR/picketd.yaml\n", code: 1,
@@ -96,7 +96,7 @@ func TestCheck(t *testing.T) {
 		{
 			name: "addresses that the host has", config: "manifests: DIR/none\n", args: []string{"--runtime.podCIDR", "127.0.0.0/8"},
 			stdout: "ok: DIR/picketd.yaml, node host-01; no manifests directory DIR/none; 1 warning\n",
-			stderr: "warning: runtime.podCIDR: interface lo has 127.0.0.1/8, which is in 127.0.0.0/8: name a network that nobody uses\n",
+			stderr: "warning: runtime.podCIDR: interface lo has 127.0.0.1/8, which is in 127.0.0.0/8: choose an unused subnet\n",
 		},
 		{
 			name: "everything at once", config: "manifests: DIR/manifests.d\nlog: {level: loud}\n", code: 1,

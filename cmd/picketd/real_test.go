@@ -21,7 +21,7 @@ func TestCheckAsksForTheSnapshotter(t *testing.T) {
 		t.Errorf("exit code %d, %s%s", code, stdout, stderr)
 	}
 	code, _, stderr = checked(t, "runtime: {snapshotter: zsf}\nmanifests: DIR/none\n", nil, "--runtime.address", containerd.Address)
-	if want := `runtime.snapshotter: containerd cannot use "zsf" on this host: name one of native, overlayfs, or leave it empty`; code != 1 || !strings.HasPrefix(stderr, want) {
+	if want := `runtime.snapshotter: containerd cannot use "zsf" on this host: set it to one of native, overlayfs, or leave it empty`; code != 1 || !strings.HasPrefix(stderr, want) {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }

@@ -204,7 +204,7 @@ func testPortForward(t *testing.T, s *streams) {
 		if page, err := fetchPage("http://127.0.0.1:" + local[1][1]); err == nil {
 			t.Errorf("%s: port 9 says %q", target, page)
 		}
-		s.eventually("it says why", func() bool { return strings.Contains(failed.String(), "nothing listens on port 9") })
+		s.eventually("it says why", func() bool { return strings.Contains(failed.String(), "nothing is listening on port 9") })
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}

@@ -85,7 +85,7 @@ var faults = []fault{
 	{
 		name: "forwarding refused", inject: firewall("FORWARD -j DROP"), repair: revert,
 		prepare: func(f *fleet) { f.must(f.affected.Run("ip", "route", "add", "default", "dev", "eth0")) },
-		want:    alarm{cause: `chain FORWARD .*refuses what pods send`, command: describeNode},
+		want:    alarm{cause: `chain FORWARD .*blocks outgoing pod traffic`, command: describeNode},
 	},
 	{
 		name: "listen address missing", inject: steps(configure("metrics.listen", "192.0.2.7:9747"), restart), repair: steps(revert, restart),
@@ -129,7 +129,7 @@ var faults = []fault{
 	},
 	{
 		name: "default runtime missing", inject: missingDefaultRuntime, repair: installDefaultRuntime,
-		want: alarm{cause: `get runc.*"gpu".*/gpu-runtime: no such file`, command: `^containerd config dump`},
+		want: alarm{cause: `use runc.*"gpu".*/gpu-runtime: no such file`, command: `^containerd config dump`},
 	},
 
 	// Disks

@@ -28,7 +28,7 @@ func (f *OOMFloor) Clamp(score int, log *slog.Logger) int {
 		return score
 	}
 	f.warned.Do(func() {
-		log.Warn("this host may not lower oom_score_adj (no CAP_SYS_RESOURCE); containers keep a higher one", "lowest", f.lowest, "wanted", score)
+		log.Warn("picketd cannot lower oom_score_adj without CAP_SYS_RESOURCE; containers keep a higher score", "lowest", f.lowest, "wanted", score)
 	})
 	return f.lowest
 }

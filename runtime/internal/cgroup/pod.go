@@ -24,7 +24,7 @@ func (c Host) LimitPod(ctx context.Context, parent string, limits Limits) error 
 		}
 		set := exec.CommandContext(ctx, "systemctl", append([]string{"set-property", "--runtime", "--", slice}, properties...)...)
 		if out, err := set.CombinedOutput(); err != nil {
-			return fmt.Errorf("cannot limit %s: %w: %s", slice, err, out)
+			return fmt.Errorf("cannot set the limits of %s: %w: %s", slice, err, out)
 		}
 		return nil
 	}
@@ -105,7 +105,7 @@ func (c Host) writeFile(f cgroupFile) error {
 	}
 	dir := filepath.Join(root, f.cgroup)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("cannot make cgroup: %w", err)
+		return fmt.Errorf("cannot create cgroup: %w", err)
 	}
 	if c.Unified && !pathExists(filepath.Join(dir, f.name)) {
 		if err := enableController(root, f.cgroup, f.controller); err != nil {

@@ -62,7 +62,7 @@ func New(cfg Config) (*Client, error) {
 	c, err := client.New(cfg.Address, client.WithDefaultNamespace(cfg.Namespace), client.WithServices(client.WithContentStore(content)),
 		client.WithExtraDialOpts([]grpc.DialOption{grpc.WithConnectParams(reconnectParams)}))
 	if err != nil {
-		return nil, fmt.Errorf("cannot make a containerd client: %w", err)
+		return nil, fmt.Errorf("cannot create a containerd client: %w", err)
 	}
 	content.Store = proxy.NewContentStore(c.Conn())
 	return &Client{Client: c, Config: cfg, log: libraryLog(cfg.Log)}, nil

@@ -104,7 +104,7 @@ func decodeFile(file string, into any) error {
 			line, _ := at.Position()
 			file = fmt.Sprintf("%s:%d", file, line)
 		}
-		return fmt.Errorf("%s: not a valid configuration in TOML: check it with `containerd config dump`", file)
+		return fmt.Errorf("%s: not a valid TOML configuration: check it with `containerd config dump`", file)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func callCRI(ctx context.Context, containerd *client.Client, method string, requ
 		case err == nil:
 			return answer.ProtoReflect().GetUnknown(), nil
 		case !starting && (status.Code(err) == codes.Unavailable || ctx.Err() != nil):
-			return nil, fmt.Errorf("cannot ask containerd's CRI plugin: %w", err)
+			return nil, fmt.Errorf("cannot query containerd's CRI plugin: %w", err)
 		case !starting:
 			return nil, nil
 		}

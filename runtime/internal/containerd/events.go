@@ -89,7 +89,7 @@ func (e *Events) Run(ctx context.Context, handle func(*events.Envelope)) error {
 		case envelope := <-e.envelopes:
 			handle(envelope)
 		case err := <-e.errs:
-			return fmt.Errorf("stream of containerd's events broke: %w", err)
+			return fmt.Errorf("containerd's event stream was interrupted: %w", err)
 		case err := <-silent:
 			return err
 		}

@@ -83,10 +83,10 @@ func (h *handlers) defaultProblem() string {
 	case h.noDefault == nil:
 		return ""
 	case h.unreadable != nil:
-		return fmt.Sprintf("containers get runc, because containerd's configuration cannot be read: %v", h.unreadable)
+		return fmt.Sprintf("containers use runc, because containerd's configuration cannot be read: %v", h.unreadable)
 	}
-	return fmt.Sprintf("containers get runc, because containerd's default runtime %q cannot be used: %v; "+
-		"repair it, or change default_runtime_name in containerd's config.toml and restart containerd", cmp.Or(h.Default, builtInHandler), h.noDefault)
+	return fmt.Sprintf("containers use runc, because containerd's default runtime %q cannot be used: %v; repair that runtime, or change "+
+		"default_runtime_name in containerd's config.toml and restart containerd", cmp.Or(h.Default, builtInHandler), h.noDefault)
 }
 
 func (c *Client) loadHandlers(ctx context.Context) (*handlers, error) {
@@ -101,7 +101,7 @@ func (c *Client) loadHandlers(ctx context.Context) (*handlers, error) {
 	}
 	h.noDefault = h.checkDefault()
 	if previous := c.handlers.Swap(&h); previous == nil && h.noDefault != nil {
-		c.Config.Log.Warn("cannot use containerd's default runtime; runc is used", "error", h.noDefault)
+		c.Config.Log.Warn("cannot use containerd's default runtime; using runc instead", "error", h.noDefault)
 	}
 	return &h, nil
 }
@@ -114,7 +114,7 @@ func (h *handlers) checkDefault() error {
 		return err
 	}
 	if !handler.UsesRuncShim() {
-		return fmt.Errorf("it has the type %s, which only a RuntimeClass selects", handler.Type)
+		return fmt.Errorf("its type %s can be selected only with a RuntimeClass", handler.Type)
 	}
 	var o options.Options
 	if err := handler.assignOptions(&o); err != nil || !filepath.IsAbs(o.BinaryName) {
@@ -128,7 +128,7 @@ func (h *handlers) checkDefault() error {
 func readHandlers(socket string) handlers {
 	file, running := ConfigFile(socket)
 	if !running {
-		return handlers{unreadable: errors.New("its CRI plugin does not run, and its process is not visible: enable the plugin")}
+		return handlers{unreadable: errors.New("containerd's CRI plugin is not running, and the containerd process is not visible: enable the plugin")}
 	}
 	var h handlers
 	if err := ReadConfig(file, h.add); err != nil {
@@ -167,7 +167,7 @@ func (h *handlers) find(name string) (Handler, error) {
 	}
 	names := append(slices.Collect(maps.Keys(h.Runtimes)), builtInHandler)
 	slices.Sort(names)
-	return Handler{}, fmt.Errorf("%w %q is not configured on this host, which has %s: add containerd.runtimes.%s to the CRI section of "+
+	return Handler{}, fmt.Errorf("%w %q is not configured on this host (available: %s): add containerd.runtimes.%s to the CRI section of "+
 		"containerd's config.toml and restart containerd", ErrHandler, name, strings.Join(slices.Compact(names), ", "), name)
 }
 

@@ -32,7 +32,7 @@ func (c *Client) Snapshotter(ctx context.Context) (string, error) {
 	}
 	name, err := found.selectSnapshotter(c.Config.Snapshotter)
 	if err == nil && c.snapshotter.CompareAndSwap(nil, &name) {
-		c.Config.Log.Info("containerd's snapshotter is chosen", "snapshotter", name)
+		c.Config.Log.Info("selected a containerd snapshotter", "snapshotter", name)
 	}
 	return name, err
 }
@@ -73,14 +73,14 @@ func (c *Client) ContentDir(ctx context.Context) (string, error) {
 func (c *Client) pluginRoot(ctx context.Context, filter string) (string, error) {
 	plugins, err := c.IntrospectionService().Plugins(ctx, filter)
 	if err != nil {
-		return "", fmt.Errorf("cannot ask where images are kept: %w", c.MapError(err))
+		return "", fmt.Errorf("cannot query containerd for its image directory: %w", c.MapError(err))
 	}
 	for _, p := range plugins.Plugins {
 		if root := p.Exports["root"]; root != "" {
 			return root, nil
 		}
 	}
-	return "", fmt.Errorf("containerd does not tell where images are kept: %w", ErrNotFound)
+	return "", fmt.Errorf("containerd does not report its image directory: %w", ErrNotFound)
 }
 
 // UsedSnapshotter returns the snapshotter that a client with this configuration uses. ErrUnavailable: containerd does not answer.
@@ -91,7 +91,7 @@ func (c Config) UsedSnapshotter(ctx context.Context) (string, error) {
 	containerd, err := client.New(c.Address, client.WithDefaultNamespace(c.Namespace),
 		client.WithExtraDialOpts([]grpc.DialOption{grpc.WithContextDialer(once)}))
 	if err != nil {
-		return "", fmt.Errorf("cannot make a containerd client: %w", err)
+		return "", fmt.Errorf("cannot create a containerd client: %w", err)
 	}
 	defer func() { _ = containerd.Close() }()
 	found, err := listSnapshotters(ctx, containerd)
@@ -112,7 +112,7 @@ func listSnapshotters(ctx context.Context, containerd *client.Client) (snapshott
 	var found snapshotters
 	response, err := containerd.IntrospectionService().Plugins(ctx, "type=="+string(plugins.SnapshotPlugin))
 	if err != nil {
-		return found, fmt.Errorf("cannot ask containerd for its snapshotters: %w", err)
+		return found, fmt.Errorf("cannot list containerd's snapshotters: %w", err)
 	}
 	for _, p := range response.Plugins {
 		if p.InitErr == nil {
@@ -138,10 +138,10 @@ func (s snapshotters) selectSnapshotter(wanted string) (string, error) {
 	}
 	text := "containerd has no snapshotter that works on this host"
 	if wanted != "" {
-		text = fmt.Sprintf("runtime.snapshotter: containerd cannot use %q on this host: name one of %s, or leave it empty", wanted, strings.Join(s.usable, ", "))
+		text = fmt.Sprintf("runtime.snapshotter: containerd cannot use %q on this host: set it to one of %s, or leave it empty", wanted, strings.Join(s.usable, ", "))
 	}
 	if len(s.broken) > 0 {
-		text += "; it left out " + strings.Join(s.broken, ", ")
+		text += "; containerd could not load " + strings.Join(s.broken, ", ")
 	}
 	return "", errors.New(text)
 }

@@ -59,7 +59,7 @@ func (im *Importer) importFrom(ctx context.Context, archive io.Reader, labels ma
 			return nil, fmt.Errorf("image %s: %w", record.Name, err)
 		}
 		if err := im.labelSource(ctx, record); err != nil {
-			im.log.Debug("other hosts cannot get an image from here", "image", record.Name, "error", err)
+			im.log.Debug("cannot make an imported image available to other hosts", "image", record.Name, "error", err)
 		}
 	}
 	for i := range records {
@@ -92,7 +92,7 @@ func (im *Importer) readArchive(ctx context.Context, packed io.Reader) (ocispec.
 	defer done()
 	index, err := archive.ImportIndex(ctx, proxy.NewContentStore(im.client.Conn()), limited) // the client's store refuses to read large layers
 	if err != nil && ctx.Err() == nil && im.client.ConnectionLost(err) == nil && !isNoSpace(err) {
-		err = fmt.Errorf("it is no archive of images, as docker save and ctr images export write them, or only a part of one: %w", err)
+		err = fmt.Errorf("the file is incomplete, or is not an image archive from docker save or ctr images export: %w", err)
 	}
 	return index, im.client.MapError(err)
 }
@@ -166,7 +166,7 @@ func (im *Importer) imagesInIndex(ctx context.Context, index ocispec.Descriptor)
 	bind := images.SetChildrenLabels(store, images.FilterPlatforms(images.ChildrenHandler(store), platforms.Default()))
 	if err := images.WalkNotEmpty(ctx, bind, index); err != nil {
 		if errors.Is(err, images.ErrEmptyWalk) {
-			return nil, fmt.Errorf("it has no image for %s", platforms.DefaultString())
+			return nil, fmt.Errorf("the archive has no image for %s", platforms.DefaultString())
 		}
 		return nil, im.client.MapError(err)
 	}
@@ -176,7 +176,7 @@ func (im *Importer) imagesInIndex(ctx context.Context, index ocispec.Descriptor)
 	}
 	var list ocispec.Index
 	if err := json.Unmarshal(data, &list); err != nil {
-		return nil, fmt.Errorf("cannot read its index: %w", err)
+		return nil, fmt.Errorf("cannot read the archive's index: %w", err)
 	}
 	var records []images.Image
 	for _, manifest := range list.Manifests {
@@ -190,7 +190,7 @@ func (im *Importer) imagesInIndex(ctx context.Context, index ocispec.Descriptor)
 		records = append(records, images.Image{Name: name, Target: manifest})
 	}
 	if len(records) == 0 {
-		return nil, fmt.Errorf("it has no image for %s", platforms.DefaultString())
+		return nil, fmt.Errorf("the archive has no image for %s", platforms.DefaultString())
 	}
 	return records, nil
 }
@@ -201,12 +201,12 @@ func archivedName(manifest ocispec.Descriptor) (string, error) {
 	if name == "" {
 		name = manifest.Annotations[ocispec.AnnotationRefName]
 		if !strings.ContainsAny(name, "/:@") {
-			return "", fmt.Errorf("it names no image, only %q: save it under its full name", name)
+			return "", fmt.Errorf("the archive has no full image name, only %q: save the image under its full name", name)
 		}
 	}
 	named, err := reference.ParseDockerRef(name)
 	if err != nil {
-		return "", fmt.Errorf("it has an image with an impossible name %q: %w", name, err)
+		return "", fmt.Errorf("the archive has an image with the invalid name %q: %w", name, err)
 	}
 	return named.String(), nil
 }
@@ -224,7 +224,7 @@ func limitArchive(stream io.Reader) (limited io.Reader, done func()) {
 				return
 			}
 			if name := path.Clean(header.Name); (name == "manifest.json" || name == "oci-layout") && header.Size > containerd.ManifestLimit {
-				copied.CloseWithError(fmt.Errorf("its %s has %d bytes, and the limit is %d: save fewer images in one archive", name, header.Size, containerd.ManifestLimit))
+				copied.CloseWithError(fmt.Errorf("the archive's %s is %d bytes, but the limit is %d: save fewer images in each archive", name, header.Size, containerd.ManifestLimit))
 				return
 			}
 		}

@@ -52,7 +52,7 @@ func withoutPort(repository string) string {
 func (l *Local) Open(ctx context.Context, name string) (*Blob, error) {
 	d, err := digest.Parse(name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %q is no digest: %w", containerd.ErrNotFound, name, err)
+		return nil, fmt.Errorf("%w: %q is not a valid digest: %w", containerd.ErrNotFound, name, err)
 	}
 	ctx, info, err := l.locateBlob(ctx, d)
 	if err != nil {

@@ -318,7 +318,7 @@ func (gc *Collector) Uninstall(ctx context.Context) error {
 	// A pull that was interrupted leaves a lease. The removal of the last one waits until containerd has removed the content of all images.
 	last, err := gc.client.LeasesService().Create(ctx, leases.WithRandomID())
 	if err != nil {
-		return fmt.Errorf("cannot have containerd remove the images' content: %w", gc.client.MapError(err))
+		return fmt.Errorf("cannot trigger containerd's garbage collection: %w", gc.client.MapError(err))
 	}
 	all, err := gc.client.LeasesService().List(ctx)
 	if err != nil {

@@ -87,8 +87,8 @@ func parseDockerConfig(path string, data []byte) (_ dockerConfig, problems []err
 	}
 	file := configfile.New(path)
 	if file.LoadFromReader(bytes.NewReader(data)) != nil { // the error may quote a password
-		return dockerConfig{}, []error{fmt.Errorf("%s is not valid JSON in the format of Docker's config.json, or an auth in it is not user:password in base64: "+
-			"repair it, or write it again with `docker login`", path)}
+		return dockerConfig{}, []error{fmt.Errorf("%s is not a valid Docker config.json (invalid JSON, or an auth that is not user:password in "+
+			"base64): repair the file, or recreate it with `docker login`", path)}
 	}
 	config := dockerConfig{path: path, helpers: map[string]string{}, store: file.CredentialsStore}
 	for registry, helper := range file.CredentialHelpers {

@@ -79,13 +79,13 @@ func describePullError(err error) string {
 	status := remoteerrors.ErrUnexpectedStatus{}
 	switch {
 	case errors.As(err, &status):
-		text := hostAndPath(status.RequestURL) + " answered " + status.Status
+		text := hostAndPath(status.RequestURL) + " responded with " + status.Status
 		if body := (docker.Errors{}); errors.As(err, &body) {
 			text += ": " + containerd.OneLine(body.Error())
 		}
 		return text
 	case errors.Is(err, docker.ErrInvalidAuthorization):
-		return "the registry wants a login (imagePullSecrets), or refuses the one it got: " + redactedText(err)
+		return "the registry requires a login (imagePullSecrets), or rejected the login that was sent: " + redactedText(err)
 	case isNoSpace(err):
 		return "containerd's disk is full: " + redactedText(err)
 	}

@@ -64,7 +64,7 @@ func TestPullFailuresInWords(t *testing.T) {
 	}
 	storage := "https://storage.example.com/blob?X-Amz-Signature=hunter2"
 	for want, cause := range map[string]error{
-		"cannot pull quay.io/team/app:v1: quay.io/v2/app/manifests/v1 answered 403 Forbidden: denied: no entry in your country": errors.Join(
+		"cannot pull quay.io/team/app:v1: quay.io/v2/app/manifests/v1 responded with 403 Forbidden: denied: no entry in your country": errors.Join(
 			answered(403, "Forbidden"), docker.Errors{docker.ErrorCodeDenied.WithMessage("no entry\nin your country")}),
 		"cannot pull quay.io/team/app:v1: failed: Get \"storage.example.com/blob\": EOF":                fmt.Errorf("failed: %w", &url.Error{Op: "Get", URL: storage, Err: io.EOF}),
 		"cannot pull quay.io/team/app:v1: containerd's disk is full: write /x: no space left on device": errors.New("write /x: no space left on device"),

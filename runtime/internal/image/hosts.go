@@ -80,7 +80,7 @@ func proxiesOf(address string) proxies {
 func Proxy(address string) string {
 	p := proxiesOf(address)
 	if proxy := cmp.Or(p.HTTPSProxy, p.HTTPProxy); proxy != "" {
-		return fmt.Sprintf("images are pulled through the proxy %s of %s's environment", withoutPassword(proxy), p.owner)
+		return fmt.Sprintf("images are pulled through the proxy %s from %s's environment", withoutPassword(proxy), p.owner)
 	}
 	return ""
 }
@@ -89,7 +89,7 @@ func withoutPassword(address string) string {
 	if u, err := url.Parse(address); err == nil {
 		return u.Redacted()
 	}
-	return "that cannot be read"
+	return "(invalid URL)"
 }
 
 func (p proxies) forRequest() func(*http.Request) (*url.URL, error) {

@@ -84,7 +84,7 @@ func findArchives(dir string) (map[string]string, error) {
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // gone, or a link to nothing
 		case err != nil:
-			errs = append(errs, fmt.Errorf("cannot look at image archive: %w", err))
+			errs = append(errs, fmt.Errorf("cannot stat image archive: %w", err))
 		case info.Mode().IsRegular():
 			stamps[e.Name()] = strconv.FormatInt(info.Size(), 10) + "-" + strconv.FormatInt(info.ModTime().UnixNano(), 10)
 		}

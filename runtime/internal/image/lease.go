@@ -48,7 +48,7 @@ func deleteLease(ctx context.Context, client *containerd.Client, lease leases.Le
 		options = append(options, leases.SynchronousDelete)
 	}
 	if err := client.LeasesService().Delete(ctx, lease, options...); err != nil && !errdefs.IsNotFound(err) {
-		client.Config.Log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
+		client.Config.Log.Debug("cannot delete a containerd lease; it remains until it expires", "lease", lease.ID, "error", err)
 	}
 }
 
@@ -71,7 +71,7 @@ func (p pullLeases) withLease(ctx context.Context, image digest.Digest) (context
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		if _, err := p.replaceLeases(ctx, image, leases.WithExpiration(failedPullRetention), leases.WithLabel(labelFailed, "true")); err != nil {
-			p.client.Config.Log.Debug("a lease stays until it expires", "lease", lease.ID, "error", err)
+			p.client.Config.Log.Debug("cannot replace a containerd lease; it remains until it expires", "lease", lease.ID, "error", err)
 		}
 	}, nil
 }

@@ -49,9 +49,9 @@ func (l *Local) findUsable(ctx context.Context, name imageName) (presentImage, e
 	}
 	switch {
 	case errors.Is(err, containerd.ErrUnavailable) || ctx.Err() != nil:
-		return presentImage{}, fmt.Errorf("cannot look at image %s: %w", name.record, err)
+		return presentImage{}, fmt.Errorf("cannot inspect image %s: %w", name.record, err)
 	case err != nil:
-		l.log.Info("image is not complete; it has to be pulled", "image", name.record, "error", err)
+		l.log.Info("image is incomplete and must be pulled", "image", name.record, "error", err)
 		return presentImage{broken: err}, nil
 	}
 	l.preloadConfig(ctx, name.pinnedRef(found.digest))
@@ -172,7 +172,7 @@ func (l *Local) putRecord(ctx context.Context, record images.Image) error {
 		_, err = service.Create(ctx, record)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot name image %s: %w", record.Name, l.client.MapError(err))
+		return fmt.Errorf("cannot tag image %s: %w", record.Name, l.client.MapError(err))
 	}
 	l.cache.Delete(record.Name)
 	return nil
@@ -211,6 +211,6 @@ func (l *Local) addTag(ctx context.Context, name imageName, d digest.Digest) {
 		err = l.putRecord(ctx, images.Image{Name: name.record, Target: target})
 	}
 	if err != nil {
-		l.log.Debug("an image has only its digest as a name", "image", name.record, "digest", d, "error", err)
+		l.log.Debug("cannot tag an image; it is available only by digest", "image", name.record, "digest", d, "error", err)
 	}
 }

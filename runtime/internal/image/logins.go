@@ -48,7 +48,7 @@ func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imag
 	}
 	note := ""
 	for _, err := range problems {
-		log.Warn("cannot get a login of this host", "image", image.record, "error", err)
+		log.Warn("cannot get one of this host's registry logins", "image", image.record, "error", err)
 		note += "; " + err.Error()
 	}
 	all, own := slices.Concat(secrets, found), loginsFor(found, image)
@@ -58,7 +58,7 @@ func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imag
 			return withNote(err, note)
 		}
 		if !errdefs.IsNotFound(err) {
-			log.Warn("the registry refuses a login of this host", "image", image.record, "registry", login.Registry)
+			log.Warn("the registry rejected one of this host's logins", "image", image.record, "registry", login.Registry)
 			h.cache.evictLogin(login)
 		}
 		if !hasSecret {
@@ -140,7 +140,7 @@ func runProgram(ctx context.Context, program string, args, env []string, input [
 	case err == nil || errors.Is(err, exec.ErrWaitDelay): // a daemon that the program started may keep the output open
 		return output.data, nil
 	case ctx.Err() != nil:
-		return nil, errors.New("it did not finish in time")
+		return nil, errors.New("the program timed out")
 	default:
 		return output.data, err
 	}
@@ -151,7 +151,7 @@ type boundedBuffer struct{ data []byte }
 
 func (b *boundedBuffer) Write(p []byte) (int, error) {
 	if len(b.data)+len(p) > maxSourceSize {
-		return 0, errors.New("its output is too long")
+		return 0, errors.New("the program's output is too long")
 	}
 	b.data = append(b.data, p...)
 	return len(p), nil

@@ -201,7 +201,7 @@ func TestBrokenLoginSources(t *testing.T) {
 	}
 	const cached = "defaultCacheDuration: 1h"
 	for says, breakIt := range map[string]func(*loginHost){
-		"config.json is not valid":   func(h *loginHost) { h.write("config.json", `{"auths": {"a.example": {"auth": hunter2`) },
+		"config.json is not a valid": func(h *loginHost) { h.write("config.json", `{"auths": {"a.example": {"auth": hunter2`) },
 		"user:password in base64":    func(h *loginHost) { h.write("config.json", `{"auths": {"a.example": {"auth": "hunter2"}}}`) },
 		"registrytoken":              func(h *loginHost) { h.write("config.json", `{"auths": {"a.example": {"registrytoken": "hunter2"}}}`) },
 		"runtime.dockerConfig: open": func(h *loginHost) { h.sources.DockerConfig += ".missing" },
@@ -236,7 +236,7 @@ func TestBrokenLoginSources(t *testing.T) {
 func TestProgramThatHangs(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := runProgram(ctx, "/bin/sh", []string{"-c", "sleep 3600 & wait"}, nil, nil); err == nil || !strings.Contains(err.Error(), "in time") {
+	if _, err := runProgram(ctx, "/bin/sh", []string{"-c", "sleep 3600 & wait"}, nil, nil); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("got %v", err)
 	}
 }

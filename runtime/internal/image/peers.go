@@ -134,7 +134,7 @@ func (p *peerPull) wrapHandler(next images.Handler) images.Handler {
 // abortIngest removes a partial download.
 func (p *peerPull) abortIngest(ctx context.Context, ingest string) {
 	if err := p.local.client.ContentStore().Abort(ctx, ingest); err != nil && !errdefs.IsNotFound(err) {
-		p.local.log.Debug("a part of an image stays until containerd removes it", "ingest", ingest, "error", err)
+		p.local.log.Debug("cannot remove a partial download; it remains until containerd removes it", "ingest", ingest, "error", err)
 	}
 }
 
@@ -197,7 +197,7 @@ func (p *peerPull) fetchFromPeers(ctx context.Context, desc ocispec.Descriptor) 
 		case p.isLocalFailure(err):
 			return false, err
 		}
-		p.local.log.Info("another host did not deliver a part of an image", "host", host, "digest", name, "error", err)
+		p.local.log.Info("cannot download an image blob from another host", "host", host, "digest", name, "error", err)
 		p.exchange.Done(name, host, err)
 	}
 }
@@ -228,7 +228,7 @@ func (p *peerPull) copyFromPeer(ctx context.Context, host string, desc ocispec.D
 			return errors.Join(err, abort)
 		}
 		if began.Offset == 0 {
-			return fmt.Errorf("%s sends other content: %w", host, err)
+			return fmt.Errorf("%s sent content that does not match the digest: %w", host, err)
 		}
 		// The corrupt bytes may have come from another peer, so fetch the whole blob from this peer.
 	}
@@ -270,7 +270,7 @@ func (b *peerBlob) Read(p []byte) (int, error) {
 		}
 		b.body = &idleTimeoutBody{body, &idleTimer{limit: peerIdleTimeout, cancel: b.cancel}, &b.pull.read}
 		if size != b.desc.Size {
-			return 0, fmt.Errorf("%s has %d bytes of it, not %d", b.host, size, b.desc.Size)
+			return 0, fmt.Errorf("%s reports a blob size of %d bytes, expected %d", b.host, size, b.desc.Size)
 		}
 	}
 	return b.body.Read(p)
@@ -336,7 +336,7 @@ func (p *peerPull) fetchManifest(ctx context.Context, host string, d digest.Dige
 		return err
 	}
 	if d.Algorithm().FromBytes(data) != d {
-		return fmt.Errorf("%s sends other content than %s", host, d)
+		return fmt.Errorf("%s sent content that does not match the digest %s", host, d)
 	}
 	desc := ocispec.Descriptor{Digest: d, Size: int64(len(data))}
 	if err := content.WriteBlob(ctx, p.local.client.ContentStore(), peerIngestRef(desc), bytes.NewReader(data), desc); err != nil {

@@ -129,7 +129,7 @@ func (s *Store) EnsurePinned(ctx context.Context, ref, pin, policy string, login
 }
 
 // ErrGone means that a registry responded that it does not have the pinned digest.
-var ErrGone = errors.New("the image that the tag meant is gone")
+var ErrGone = errors.New("the pinned image is no longer in the registry")
 
 // isGone reports whether a registry answered that it does not have an image.
 func isGone(err error) bool { return errdefs.IsNotFound(err) && !errors.Is(err, errUnreachable) }

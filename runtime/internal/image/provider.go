@@ -106,7 +106,7 @@ func readProviderFile(file string) ([]kubeletconfig.CredentialProvider, error) {
 		return nil, fmt.Errorf("%s: set kind to CredentialProviderConfig and apiVersion to %sv1", file, providerConfigGroup)
 	}
 	if len(config.Providers) == 0 {
-		return nil, fmt.Errorf("%s: providers: list at least one", file)
+		return nil, fmt.Errorf("%s: providers: list at least one provider", file)
 	}
 	return config.Providers, nil
 }
@@ -119,15 +119,15 @@ func (p provider) validate() error {
 	}
 	switch tokens := p.TokenAttributes; {
 	case p.Name == "" || strings.Contains(p.Name, "/"):
-		return errors.New("name: give the file name of a program in runtime.imageCredentialProviderBinDir")
+		return errors.New("name: must be the file name of a program in runtime.imageCredentialProviderBinDir")
 	case !knownVersion(p.APIVersion, providerGroup):
 		return fmt.Errorf("apiVersion: set it to %sv1", providerGroup)
 	case len(p.MatchImages) == 0 || slices.ContainsFunc(p.MatchImages, badPattern):
 		return errors.New("matchImages: list one or more patterns such as *.registry.example")
 	case p.DefaultCacheDuration == nil || p.DefaultCacheDuration.Duration < 0:
-		return errors.New("defaultCacheDuration: give a duration such as 10m, or 0s for no cache")
+		return errors.New("defaultCacheDuration: must be a duration such as 10m, or 0s to disable the cache")
 	case tokens != nil && tokens.RequireServiceAccount != nil && *tokens.RequireServiceAccount:
-		return errors.New("tokenAttributes.requireServiceAccount: picket passes no service account tokens to providers: set it to false")
+		return errors.New("tokenAttributes.requireServiceAccount: picket does not pass service account tokens to providers: set it to false")
 	case p.path == p.Name:
 		return errors.New("name: set runtime.imageCredentialProviderBinDir to the directory of this program")
 	}

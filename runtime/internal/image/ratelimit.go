@@ -55,7 +55,7 @@ func (l limit) replayResponse(request *http.Request) *http.Response {
 func (l limit) String() string {
 	receiver := ""
 	if l.shared {
-		receiver = " to another host"
+		receiver = ", received by another host"
 	}
 	return fmt.Sprintf("waiting until %s (Retry-After from %s%s)", l.Until.UTC().Format(time.RFC3339), l.Server, receiver)
 }

@@ -46,7 +46,7 @@ func (s Sources) Describe(address string) (inUse []string, problems []error) {
 func (h *hostDirs) hostDirFunc(log *slog.Logger) func(registry string) (string, error) {
 	roots, problems := h.searchRoots()
 	for _, err := range problems {
-		log.Warn("some of containerd's settings for registries are not used", "error", err)
+		log.Warn("ignoring some of containerd's registry settings", "error", err)
 	}
 	return findIn(roots)
 }

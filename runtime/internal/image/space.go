@@ -87,7 +87,7 @@ func (r *spaceCheck) checkFits(fetch, unpack int64) error {
 	for _, d := range r.disks {
 		if need, free := d.neededBytes(fetch, unpack), d.available-d.reservedBytes(); need > free {
 			r.guard.requestSpace(unpack) // a lower bound: later layers are not counted yet
-			return fmt.Errorf("it needs about %d MiB more, and %d MiB are free in %s: %w", need>>20, max(free, 0)>>20, d.dir, unix.ENOSPC)
+			return fmt.Errorf("about %d MiB more are needed, but only %d MiB are free in %s: %w", need>>20, max(free, 0)>>20, d.dir, unix.ENOSPC)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (r *spaceCheck) checkBlob(ctx context.Context, desc ocispec.Descriptor) err
 func spaceOf(dir string) (diskSpace, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
-		return diskSpace{}, fmt.Errorf("cannot look at the file system of %s: %w", dir, err)
+		return diskSpace{}, fmt.Errorf("cannot stat the file system of %s: %w", dir, err)
 	}
 	return diskSpace{capacity: int64(fs.Blocks) * fs.Bsize, available: int64(fs.Bavail) * fs.Bsize}, nil
 }

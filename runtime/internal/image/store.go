@@ -115,7 +115,7 @@ func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Cr
 		return name.toImage(result), nil
 	case present.digest != "" && (isOutage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
 		image := name.toImage(pullResult{digest: present.digest})
-		image.Warning = err.Error() + "; the image that is present is used"
+		image.Warning = err.Error() + "; the image that is present on this host is used instead"
 		return image, nil
 	}
 	return Image{}, present.annotateError(err)
@@ -137,7 +137,7 @@ func (s *Store) presentOrImported(ctx context.Context, name imageName) (presentI
 // preloadConfig puts the image's configuration into the cache, for the container that is about to be created.
 func (l *Local) preloadConfig(ctx context.Context, ref string) {
 	if _, err := l.Unpacked(ctx, ref); err != nil {
-		l.log.Debug("cannot read an image ahead", "image", ref, "error", err) // the next call of Unpacked returns the error
+		l.log.Debug("cannot preload an image's configuration", "image", ref, "error", err) // the next call of Unpacked returns the error
 	}
 }
 
@@ -157,7 +157,7 @@ func (p presentImage) annotateError(err error) error {
 	if p.broken == nil || errors.Is(p.broken, containerd.ErrNotFound) {
 		return err
 	}
-	return fmt.Errorf("%w; the one on this host cannot be used: %s", err, redactedText(p.broken))
+	return fmt.Errorf("%w; this host's copy cannot be used: %s", err, redactedText(p.broken))
 }
 
 // ErrInvalidName means that an image reference cannot be parsed.

@@ -85,7 +85,7 @@ func (l *Local) readAccounts(ctx context.Context, i *Unpacked) error {
 	key := fmt.Sprintf("accounts-%d-%s", time.Now().UnixNano(), i.ChainID)
 	mounts, err := snapshots.View(ctx, key, i.ChainID)
 	if err != nil {
-		return fmt.Errorf("cannot look into image %s: %w", i.Ref, l.client.MapError(err))
+		return fmt.Errorf("cannot read the files of image %s: %w", i.Ref, l.client.MapError(err))
 	}
 	defer func() { _ = snapshots.Remove(context.WithoutCancel(ctx), key) }() // the lease's end does it too
 	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) (err error) {
@@ -146,7 +146,7 @@ func (v *Volumes) MountedFor() (podUIDs []string) {
 // Mount mounts an image read-only at dir, unless dir is a mount point, and leases it until Release. ErrNotFound: the image is gone.
 func (v *Volumes) Mount(ctx context.Context, podUID, ref, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("cannot make mount point: %w", err)
+		return fmt.Errorf("cannot create mount point: %w", err)
 	}
 	resolved, err := filepath.EvalSymlinks(dir) // as the kernel lists it
 	if err != nil {
@@ -177,7 +177,7 @@ func (v *Volumes) Mount(ctx context.Context, podUID, ref, dir string) error {
 		if errors.Is(err, containerd.ErrNotFound) {
 			v.local.Forget(ref)
 		}
-		return fmt.Errorf("cannot look into image %s: %w", ref, err)
+		return fmt.Errorf("cannot read the files of image %s: %w", ref, err)
 	}
 	if err := mount.All(mounts, dir); err != nil {
 		return fmt.Errorf("cannot mount image %s: %w", ref, err)
@@ -192,7 +192,7 @@ func (v *Volumes) Release(ctx context.Context, podUID string) error {
 	}
 	err := v.client.LeasesService().Delete(ctx, leases.Lease{ID: volumesLease + podUID})
 	if err = v.client.MapError(err); err != nil && !errors.Is(err, containerd.ErrNotFound) {
-		return fmt.Errorf("cannot give back the images of the pod's volumes: %w", err)
+		return fmt.Errorf("cannot release the images of the pod's volumes: %w", err)
 	}
 	v.mounted.Delete(podUID)
 	return nil

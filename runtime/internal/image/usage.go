@@ -72,7 +72,7 @@ func (u *Stats) recordReceived(ctx context.Context, d digest.Digest, hosts, regi
 		labelFromHosts: strconv.FormatInt(before.FromHosts+hosts, 10), labelFromRegistries: strconv.FormatInt(before.FromRegistries+registries, 10),
 	}
 	if _, err := store.Update(ctx, info, "labels."+labelFromHosts, "labels."+labelFromRegistries); err != nil {
-		u.log.Debug("it is not noted how much of an image came from where", "digest", d, "error", err)
+		u.log.Debug("cannot record an image's download statistics", "digest", d, "error", err)
 	}
 }
 

@@ -63,7 +63,7 @@ func (d *Dir) Create(p Pod) error {
 	}
 	if len(missing) > 0 {
 		if err := OnOwnThread(func() error { return unshareAndMount(missing, p.Hostname) }); err != nil {
-			return fmt.Errorf("cannot make the pod's namespaces: %w", err)
+			return fmt.Errorf("cannot create the pod's namespaces: %w", err)
 		}
 	}
 	if mounted, _ := mountinfo.Mounted(at.Shm); mounted || p.HostIPC {
@@ -103,7 +103,7 @@ func unshareAndMount(list []namespace, hostname string) error {
 	}
 	if flags&unix.CLONE_NEWNET != 0 {
 		if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}); err != nil {
-			return fmt.Errorf("cannot set lo up: %w", err)
+			return fmt.Errorf("cannot bring up the loopback interface: %w", err)
 		}
 		openToAllUsers()
 	}
@@ -154,7 +154,7 @@ func Unmount(path string) error {
 func Mount(from, path string) error {
 	var is, want unix.Stat_t
 	if err := unix.Stat(from, &want); err != nil {
-		return fmt.Errorf("cannot look at %s: %w", from, err)
+		return fmt.Errorf("cannot stat %s: %w", from, err)
 	}
 	if unix.Stat(path, &is) == nil && is.Dev == want.Dev && is.Ino == want.Ino {
 		return nil
@@ -164,7 +164,7 @@ func Mount(from, path string) error {
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE, 0o400)
 	if err != nil {
-		return fmt.Errorf("cannot make a file to mount on: %w", err)
+		return fmt.Errorf("cannot create the mount point file: %w", err)
 	}
 	f.Close()
 	if err := unix.Mount(from, path, "", unix.MS_BIND, ""); err != nil {
@@ -177,10 +177,10 @@ func Mount(from, path string) error {
 func Check(path string) error {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(path, &fs); err != nil {
-		return fmt.Errorf("cannot look at %s: %w", path, err)
+		return fmt.Errorf("cannot stat %s: %w", path, err)
 	}
 	if fs.Type != unix.NSFS_MAGIC {
-		return fmt.Errorf("%s is no namespace", path)
+		return fmt.Errorf("%s is not a namespace", path)
 	}
 	return nil
 }
@@ -189,11 +189,11 @@ func Check(path string) error {
 func EnterNetwork(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("cannot open the pod's network: %w", err)
+		return fmt.Errorf("cannot open the pod's network namespace: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
 	if err := unix.Setns(fd, unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("cannot enter the pod's network: %w", err)
+		return fmt.Errorf("cannot enter the pod's network namespace: %w", err)
 	}
 	return nil
 }
@@ -254,14 +254,14 @@ func (d *Dir) prepareDirs(pod Paths) error {
 		}
 	}
 	if err := os.MkdirAll(filepath.Dir(pod.Net), 0o700); err != nil {
-		return fmt.Errorf("cannot make the pod's directory: %w", err)
+		return fmt.Errorf("cannot create the pod's directory: %w", err)
 	}
 	return nil
 }
 
 func mountTmpfs(name, path string, mode os.FileMode, size int) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("cannot make a directory to mount on: %w", err)
+		return fmt.Errorf("cannot create the mount point directory: %w", err)
 	}
 	if err := unix.Mount(name, path, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, fmt.Sprintf("mode=%o,size=%d", mode, size)); err != nil {
 		return fmt.Errorf("cannot mount a tmpfs on %s: %w", path, err)

@@ -25,7 +25,7 @@ type addressFiles struct {
 func (a addressFiles) withStore(f func(*disk.Store) error) error {
 	store, err := disk.New(a.Name, a.DataDir)
 	if err != nil {
-		return fmt.Errorf("cannot open the list of addresses: %w", err)
+		return fmt.Errorf("cannot open the list of pod addresses: %w", err)
 	}
 	defer func() { _ = store.Close() }() // only its lock
 	return f(store)
@@ -80,13 +80,13 @@ func (a addressFiles) inUse(link podLink) (list []*cni.IPConfig) {
 // was emptied, or restored from a backup, addresses of running pods are missing or belong to other pods.
 func (a addressFiles) reconcileStore(store *disk.Store) error {
 	if err := store.Lock(); err != nil {
-		return fmt.Errorf("cannot lock the list of addresses: %w", err)
+		return fmt.Errorf("cannot lock the list of pod addresses: %w", err)
 	}
 	defer func() { _ = store.Unlock() }() // closing unlocks too
 	dir := filepath.Join(a.DataDir, a.Name)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("cannot list addresses: %w", err)
+		return fmt.Errorf("cannot list pod addresses: %w", err)
 	}
 	links, err := a.pods.listAll()
 	if err != nil {
@@ -120,7 +120,7 @@ func (a addressFiles) reconcileStore(store *disk.Store) error {
 		errs = append(errs, os.WriteFile(filepath.Join(dir, address.String()), []byte(uid+disk.LineBreak+podInterface), 0o600))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("cannot repair the list of addresses: %w", err)
+		return fmt.Errorf("cannot repair the list of pod addresses: %w", err)
 	}
 	return nil
 }

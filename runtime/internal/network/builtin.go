@@ -60,7 +60,7 @@ func (p plugins) ExecPlugin(ctx context.Context, plugin string, stdin []byte, en
 	}
 	output, err = p.cniExec.ExecPlugin(ctx, plugin, stdin, environ)
 	if err != nil && env["CNI_COMMAND"] == "DEL" && strings.Contains(err.Error(), "neither iptables nor ip6tables") {
-		p.network.log.Warn("without iptables, rules that a pod may have for its host ports stay", "pod", env["CNI_CONTAINERID"])
+		p.network.log.Warn("iptables is not available, so a pod's host port rules may remain", "pod", env["CNI_CONTAINERID"])
 		return nil, nil // portmap has usually failed to add them for the same reason; the pod must not stay for that
 	}
 	return output, err
@@ -215,7 +215,7 @@ func awaitPort(ctx context.Context, name string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("bridge port %s stays %s: %w", name, port.Attrs().OperState, ctx.Err())
+			return fmt.Errorf("bridge port %s is still %s: %w", name, port.Attrs().OperState, ctx.Err())
 		case <-time.After(portPollInterval):
 		}
 	}
@@ -260,7 +260,7 @@ func ensureBridge(name string, addresses []*cni.IPConfig) (netlink.Link, error) 
 		setLinkSysctl("ipv6", name, "accept_ra", "0") // the host must not accept routes from a pod
 		// A bridge without an explicit MAC address inherits the address of a port, and loses it when that pod is removed.
 		if err := errors.Join(netlink.LinkSetHardwareAddr(bridge, bridge.Attrs().HardwareAddr), netlink.LinkSetUp(bridge)); err != nil {
-			return nil, fmt.Errorf("cannot set bridge %s up: %w", name, err)
+			return nil, fmt.Errorf("cannot bring up bridge %s: %w", name, err)
 		}
 	}
 	for _, a := range addresses {
@@ -282,7 +282,7 @@ func ensureGateway(bridge netlink.Link, gateway *net.IPNet) error {
 	}
 	for _, a := range present {
 		if other := prefixOf(a.(*net.IPNet)); other.Addr().Is4() && want.Addr().Is4() || other.Overlaps(want) {
-			return fmt.Errorf("bridge %s keeps %s, the address of another runtime.podCIDR, until the next boot", name, other)
+			return fmt.Errorf("bridge %s still has the address %s from a previous runtime.podCIDR, and keeps it until the host reboots", name, other)
 		}
 	}
 	address := &netlink.Addr{IPNet: gateway}
@@ -290,7 +290,7 @@ func ensureGateway(bridge netlink.Link, gateway *net.IPNet) error {
 		address.Flags = unix.IFA_F_NODAD // pods can use it at once
 	}
 	if err := netlink.AddrAdd(bridge, address); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("cannot give bridge %s the address %s: %w", name, want, err)
+		return fmt.Errorf("cannot configure bridge %s with the address %s: %w", name, want, err)
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func confLists(path string) (cniLists, error) {
 		published = published || p.Network.Capabilities[portMappingsArg]
 	}
 	if len(attach) == 0 {
-		return cniLists{}, fmt.Errorf("network configuration %s has no plugin that makes an interface", path)
+		return cniLists{}, fmt.Errorf("network configuration %s has no plugin that creates an interface", path)
 	}
 	if len(ports) == 0 && !published {
 		ports = []any{defaultPortmap()}
@@ -185,7 +185,7 @@ func withPrevResult(list *libcni.NetworkConfigList, before types.Result) (*libcn
 	for _, p := range list.Plugins {
 		with, err := libcni.InjectConf(p, map[string]any{"prevResult": before})
 		if err != nil {
-			return nil, fmt.Errorf("cannot pass on a network result: %w", err)
+			return nil, fmt.Errorf("cannot pass the network result to the next plugin: %w", err)
 		}
 		plugins = append(plugins, json.RawMessage(with.Bytes))
 	}
@@ -223,13 +223,14 @@ func (c Config) missingPlugin(plugin string) error {
 func (c Config) cniError(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no IP addresses available"):
-		return fmt.Errorf("all addresses of the pod network are taken (runtime.podCIDR %s): %w", c.PodCIDR, err)
+		return fmt.Errorf("the pod network has no free addresses (runtime.podCIDR %s): %w", c.PodCIDR, err)
 	case strings.Contains(text, "already has an IP address different from"):
-		return fmt.Errorf("the pods' bridge keeps the address of an earlier configuration until the next boot: %w", err)
+		return fmt.Errorf("the pod network's bridge keeps the address of an earlier configuration until the host reboots: %w", err)
 	case strings.Contains(text, "failed to locate iptables"), strings.Contains(text, `"iptables": executable file not found`):
-		return fmt.Errorf("iptables is not in picketd's PATH (install the package iptables, also for nftables; on RHEL iptables-nft): %w", err)
+		return fmt.Errorf("iptables is not in picketd's PATH (install the package iptables, even if the host uses nftables; on RHEL, iptables-nft): %w", err)
 	case strings.Contains(text, noLegacyTables):
-		return fmt.Errorf("iptables is the legacy one, which this kernel does not have: say update-alternatives --set iptables /usr/sbin/iptables-nft (and ip6tables likewise): %w", err)
+		return fmt.Errorf("this kernel does not support legacy iptables: run update-alternatives --set iptables /usr/sbin/iptables-nft, and the same "+
+			"for ip6tables: %w", err)
 	}
 	var failed *types.Error
 	if errors.As(err, &failed) && failed.Details != "" {

@@ -37,7 +37,7 @@ func deleteClientFlows(log *slog.Logger, ports []Port, keep []string) {
 	}
 	ours, err := net.InterfaceAddrs()
 	if err != nil {
-		log.Warn("cannot list the host's addresses: clients of a host port may be sent where it led before", "error", err)
+		log.Warn("cannot list the host's addresses; traffic to a host port may still go to its previous destination", "error", err)
 		return
 	}
 	stale := func(original, reply tuple) bool {
@@ -53,7 +53,7 @@ func deleteClientFlows(log *slog.Logger, ports []Port, keep []string) {
 	}
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		if err := deleteFlows(family, filter, stale); err != nil {
-			log.Warn("datagrams may be sent where they went before", "error", err)
+			log.Warn("cannot delete conntrack entries; datagrams may still go to their previous destination", "error", err)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func deleteSenderFlows(log *slog.Logger, addresses []string) {
 			err = deleteFlows(familyOf(pod), tuple{}, func(original, reply tuple) bool { return original.from.Addr() == pod && reply.to.Addr() == pod })
 		}
 		if err != nil {
-			log.Warn("datagrams may be sent where they went before", "error", err)
+			log.Warn("cannot delete conntrack entries; datagrams may still go to their previous destination", "error", err)
 		}
 	}
 }

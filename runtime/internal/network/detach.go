@@ -52,7 +52,7 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 			continue
 		}
 		if err := ip.TeardownIPMasqForNetworks(masqueraded, a.Network, a.IfName, podUID); err != nil {
-			n.log.Warn("masquerading rules of a lost pod network stay", "pod", podUID, "error", err)
+			n.log.Warn("cannot remove the masquerading rules of a pod whose network was lost", "pod", podUID, "error", err)
 		}
 	}
 	if len(attachments) > 0 {
@@ -63,7 +63,7 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 		err = n.cfg.checkPlugins(lists.attach)
 	}
 	if err != nil { // the pod was not attached with such a configuration
-		n.log.Warn("cannot look for what is left of a pod's network", "pod", podUID, "error", err)
+		n.log.Warn("cannot check for leftovers of a pod's network", "pod", podUID, "error", err)
 		return nil
 	}
 	return n.delNetwork(ctx, lists.attach, &libcni.RuntimeConf{ContainerID: podUID, NetNS: path, IfName: podInterface})
@@ -91,7 +91,7 @@ func (n *Network) unpublishPorts(ctx context.Context, podUID, path string) error
 func (n *Network) unpublishReserved(ctx context.Context, podUID, path string) error {
 	ports, err := n.reservedPorts(podUID)
 	if err != nil {
-		n.log.Warn("published ports may stay behind", "pod", podUID, "error", err)
+		n.log.Warn("cannot read a pod's published ports; their rules may remain", "pod", podUID, "error", err)
 	}
 	if len(ports) == 0 {
 		return nil
@@ -108,7 +108,7 @@ func (n *Network) unpublishReserved(ctx context.Context, podUID, path string) er
 func (n *Network) delAttachment(ctx context.Context, a *libcni.NetworkAttachment, path string) error {
 	list, err := libcni.NetworkConfFromBytes(a.Config)
 	if err != nil {
-		return fmt.Errorf("cannot read what is remembered of network %s: %w", a.Network, err)
+		return fmt.Errorf("cannot read the cached result of network %s: %w", a.Network, err)
 	}
 	return n.delNetwork(ctx, list, confOf(a, path))
 }

@@ -42,7 +42,7 @@ func (e *cniExec) acquireLock(ctx context.Context) error {
 		return nil
 	}
 	if err := os.MkdirAll(filepath.Dir(e.path), 0o700); err != nil {
-		return fmt.Errorf("cannot make the network's directory: %w", err)
+		return fmt.Errorf("cannot create the network's directory: %w", err)
 	}
 	f, err := os.OpenFile(e.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -58,7 +58,7 @@ func (e *cniExec) acquireLock(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			f.Close()
-			return fmt.Errorf("another agent, or CNI plugins that one left behind, hold %s: %w", e.path, err)
+			return fmt.Errorf("%s is locked by another picketd, or by CNI plugins that an earlier picketd left running: %w", e.path, err)
 		case <-time.After(cniLockPollInterval):
 		}
 	}

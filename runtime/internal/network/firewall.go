@@ -52,7 +52,7 @@ func (f *firewall) allowForwarding(ctx context.Context) error {
 				continue
 			}
 			if output, err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--append"}, rule...)...).CombinedOutput(); err != nil && !strings.Contains(string(output), noLegacyTables) {
-				return fmt.Errorf("cannot have the host forward what pods send and get: %w: %s", err, strings.TrimSpace(string(output)))
+				return fmt.Errorf("cannot add the firewall rules that forward pod traffic: %w: %s", err, strings.TrimSpace(string(output)))
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (f *firewall) keepRouterAdvertisements() error {
 			continue // it ignores advertisements anyway, or has just been removed
 		}
 		if err := os.WriteFile(file, []byte("2"), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("cannot have the host hear its router when it forwards for pods: %w", err)
+			return fmt.Errorf("cannot configure the host to accept IPv6 router advertisements while it forwards pod traffic: %w", err)
 		}
 	}
 	return nil
@@ -111,7 +111,7 @@ func (c Config) CheckPodCIDR() error {
 			ip, _, _ := net.ParseCIDR(a.String())
 			for _, cidr := range strings.Split(c.PodCIDR, ",") {
 				if _, subnet, err := net.ParseCIDR(cidr); err == nil && subnet.Contains(ip) {
-					return fmt.Errorf("runtime.podCIDR: interface %s has %s, which is in %s: name a network that nobody uses", i.Name, a, subnet)
+					return fmt.Errorf("runtime.podCIDR: interface %s has %s, which is in %s: choose an unused subnet", i.Name, a, subnet)
 				}
 			}
 		}
@@ -136,7 +136,7 @@ func (f *firewall) trustBridge(ctx context.Context) {
 		return // firewalld does not run, or the bridge has a zone: ZONE_ALREADY_SET, ZONE_CONFLICT
 	}
 	if err != nil {
-		f.cfg.Log.Warn("firewalld may reject what pods send", "error", err)
+		f.cfg.Log.Warn("cannot add the pod bridge to firewalld's trusted zone; firewalld may block pod traffic", "error", err)
 	}
 }
 
@@ -163,7 +163,7 @@ func (n *Network) Uninstall(ctx context.Context) error {
 		err = netlink.LinkDel(bridge)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot remove the pods' bridge %s: %w", n.cfg.Bridge, err)
+		return fmt.Errorf("cannot remove the pod bridge %s: %w", n.cfg.Bridge, err)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (n *Network) detachLeftover(ctx context.Context, podUID string) error {
 		err = n.detachPod(ctx, podUID)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot remove what is left of the pod's network: %w", n.cfg.cniError(err))
+		return fmt.Errorf("cannot clean up the pod's network: %w", n.cfg.cniError(err))
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (n *Network) removeWrongRecords(podUID string, link *podLink) error {
 	}) {
 		return nil
 	}
-	n.log.Warn("the record of a pod's network is lost or wrong; the pod keeps its interface", "pod", podUID, "addresses", link.addresses)
+	n.log.Warn("the record of a pod's network is missing or wrong; the pod keeps its interface", "pod", podUID, "addresses", link.addresses)
 	return n.records.remove(podUID, anyRecord)
 }
 
@@ -121,7 +121,7 @@ func (n *Network) releaseLostPods(ctx context.Context, except string) {
 	}
 	err := errors.Join(errs...)
 	if n.lostPodsReleased = err == nil; err != nil {
-		n.log.Warn("cannot remove the networks of pods that are gone", "error", err)
+		n.log.Warn("cannot remove the networks of deleted pods", "error", err)
 	}
 }
 
@@ -146,7 +146,7 @@ func (n *Network) removeStaleRules(ctx context.Context, rules string, lock func(
 		}
 		unlock := lock(uid)
 		if !n.links.hasNetNS(uid) {
-			n.log.Info("removing the NAT rules of a pod that is gone", "pod", uid)
+			n.log.Info("removing the NAT rules of a deleted pod", "pod", uid)
 			errs = append(errs, n.nat.removePod(ctx, uid))
 		}
 		unlock()

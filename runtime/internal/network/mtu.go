@@ -78,7 +78,7 @@ func (k *mtuSyncer) sync(connect func(mtu int) error) error {
 		mtu = bridge.Attrs().MTU
 	} else if mtu != k.applied || mtu != bridge.Attrs().MTU {
 		if err := k.applyMTU(bridge, mtu); err != nil {
-			k.cfg.Log.Error("cannot change the MTU of the pod network; it is tried again", "mtu", mtu, "error", err)
+			k.cfg.Log.Error("cannot change the MTU of the pod network; will retry", "mtu", mtu, "error", err)
 		}
 	}
 	if connect == nil {
@@ -98,7 +98,7 @@ func (k *mtuSyncer) applyMTU(bridge netlink.Link, mtu int) error {
 		}
 	}
 	if bridge.Attrs().MTU != mtu {
-		k.cfg.Log.Info("the MTU of the pod network changes", "from", bridge.Attrs().MTU, "to", mtu)
+		k.cfg.Log.Info("changing the MTU of the pod network", "from", bridge.Attrs().MTU, "to", mtu)
 	}
 	k.applied = 0
 	if err := errors.Join(append(errs, netlink.LinkSetMTU(bridge, mtu))...); err != nil {

@@ -214,7 +214,7 @@ func (n *Network) cachedResult(podUID string) (types.Result, error) {
 func (n *Network) resultOf(a *libcni.NetworkAttachment) (types.Result, error) {
 	list, err := libcni.NetworkConfFromBytes(a.Config)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read what is remembered of network %s: %w", a.Network, err)
+		return nil, fmt.Errorf("cannot read the cached result of network %s: %w", a.Network, err)
 	}
 	return n.cni.GetNetworkListCachedResult(list, &libcni.RuntimeConf{ContainerID: a.ContainerID, IfName: a.IfName})
 }
@@ -293,7 +293,7 @@ func (n *Network) reservePorts(p Pod) error {
 	}
 	data, _ := json.Marshal(p.Ports) // strings and numbers only
 	if err := os.WriteFile(n.namespaces.Paths(p.UID).Ports, data, 0o600); err != nil {
-		return fmt.Errorf("cannot note which ports are published: %w", err)
+		return fmt.Errorf("cannot record the published ports: %w", err)
 	}
 	return nil
 }
@@ -320,7 +320,7 @@ func (n *Network) reservedPorts(podUID string) (ports []Port, err error) {
 		err = json.Unmarshal(data, &ports)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read which ports a pod may have published: %w", err)
+		return nil, fmt.Errorf("cannot read the record of a pod's published ports: %w", err)
 	}
 	return ports, nil
 }
@@ -337,7 +337,7 @@ func (n *Network) addNetwork(ctx context.Context, list *libcni.NetworkConfigList
 		return result, nil
 	}
 	if undoErr := n.delNetwork(ctx, list, conf); undoErr != nil {
-		n.log.Warn("cannot undo what is left of a pod's network", "pod", conf.ContainerID, "error", undoErr)
+		n.log.Warn("cannot clean up a pod's network after a failed setup", "pod", conf.ContainerID, "error", undoErr)
 	}
 	return nil, err
 }

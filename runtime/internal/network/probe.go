@@ -68,7 +68,7 @@ func (p *probe) run(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			return fmt.Errorf("cannot check whether the firewall refuses what pods send: %w", err)
+			return fmt.Errorf("cannot check whether the firewall blocks pod traffic: %w", err)
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		if v, err = p.sendPacket(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.buildPacket(unix.IPPROTO_TCP)); err != nil || v.passed {
 			return err
 		}
-		return p.cfg.refusalFor(v, "what pods send through "+u.name, pods)
+		return p.cfg.refusalFor(v, "outgoing pod traffic on "+u.name, pods)
 	}
 	if !v.interfaceOut.equalsUint32(uint32(u.index)) {
 		return nil // NAT or a routing rule has redirected the packet, so the reply's way is unknown
@@ -158,7 +158,7 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 	if v, err = p.sendPacket(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.buildPacket(unix.IPPROTO_UDP)); err != nil || v.passed {
 		return err
 	}
-	return p.cfg.refusalFor(v, "the replies that pods get through "+u.name, pods)
+	return p.cfg.refusalFor(v, "replies to pods on "+u.name, pods)
 }
 
 // sendPacket injects a packet on an interface and returns its verdict.
@@ -190,7 +190,8 @@ func (c Config) checkSysctls(pods netip.Prefix) error {
 	for _, name := range names {
 		if value, _ := os.ReadFile("/proc/sys/net/" + name); string(value) == "0\n" {
 			name = "net." + strings.NewReplacer("/", ".", ".", "/").Replace(name)
-			return refusal{fmt.Errorf("the host does not forward what pods send, because %s is 0: run sysctl -w %[1]s=1, and correct the file in /etc/sysctl.d that sets it", name)}
+			return refusal{fmt.Errorf("the host does not forward pod traffic, because %s is 0: run sysctl -w %[1]s=1, and correct the file in "+
+				"/etc/sysctl.d that sets it", name)}
 		}
 	}
 	return nil
@@ -201,16 +202,17 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 	switch v.table {
 	case "":
 		legacy := iptablesFor(pods.Addr().AsSlice()) + "-legacy"
-		return refusal{fmt.Errorf("the host drops %s, but not in nftables: look for the rule with %s -v -L FORWARD, and accept packets from %s and their replies "+
-			"before it; if there is none, check ip rule and rp_filter", packets, legacy, c.Bridge)}
+		return refusal{fmt.Errorf("the host drops %s, but not in nftables: find the rule with %s -v -L FORWARD, and insert rules before it that "+
+			"accept packets from %s and their replies; if there is no such rule, check ip rule and rp_filter", packets, legacy, c.Bridge)}
 	case "inet firewalld":
-		return refusal{fmt.Errorf("firewalld refuses %s (chain %s): allow forwarding in the zone of their bridge, or run firewall-cmd --zone=trusted --change-interface=%s",
+		return refusal{fmt.Errorf("firewalld blocks %s (chain %s): allow forwarding in the zone of the pod bridge, or run firewall-cmd --zone=trusted "+
+			"--change-interface=%s",
 			packets, v.chain, c.Bridge)}
 	}
 	var rules []string
 	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
 		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
 	}
-	return refusal{fmt.Errorf("nftables: chain %s of table %s refuses %s: run nft '%s', and write these rules into the file that the table is loaded from",
+	return refusal{fmt.Errorf("nftables: chain %s of table %s blocks %s: run nft '%s', and add these rules to the file that the table is loaded from",
 		v.chain, v.table, packets, strings.Join(rules, "; "))}
 }

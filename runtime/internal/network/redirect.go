@@ -87,7 +87,8 @@ func (r *Redirect) advice(ports []uint16) string {
 	if r.cfg.CNIConf != "" {
 		return "runtime.cniConf must route the address to the host, and the host's firewall must accept TCP from pods to the ports " + list
 	}
-	return fmt.Sprintf("find the input chain that refuses them with nft list ruleset, and start it with the rule 'iifname %s tcp dport { %s } accept'", r.cfg.Bridge, list)
+	return fmt.Sprintf("use nft list ruleset to find the input chain that blocks the connections, and add the rule 'iifname %s tcp dport { %s } "+
+		"accept' at the start of that chain", r.cfg.Bridge, list)
 }
 
 func (r *Redirect) ensureRules(ctx context.Context, want redirectRecord) error {
@@ -227,10 +228,10 @@ func (r redirectRule) run(ctx context.Context, command string) error {
 // changes nothing, and starts no program.
 func (r *Redirect) Check(address netip.Addr) error {
 	if os.Geteuid() != 0 {
-		return errors.New("picketd may not change the host's network: run it as root")
+		return errors.New("picketd is not permitted to configure the host's network: run it as root")
 	}
 	if _, err := exec.LookPath("iptables"); err != nil {
-		return errors.New("the host has no iptables: install it")
+		return errors.New("iptables is not installed on this host: install it")
 	}
 	if err := r.checkPodNetwork(address); err != nil {
 		return err
@@ -284,7 +285,7 @@ func (r *Redirect) checkRoute(address netip.Addr) error {
 		case route.Dst == nil || prefixOf(route.Dst).Bits() < usedRouteBits || !route.Dst.Contains(address.AsSlice()):
 		case local && route.Priority == r.localRoute(address).Priority:
 		case local:
-			return fmt.Errorf("another picketd or program on this host has %s: choose an unused address", address)
+			return fmt.Errorf("another picketd or program on this host uses %s: choose an unused address", address)
 		default:
 			return fmt.Errorf("the host has a route to %s, which includes %s: choose an unused address", route.Dst, address)
 		}

@@ -44,7 +44,7 @@ func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 	for _, a := range attachments {
 		complete, err := n.hasRules(a, v4, v6)
 		if err == nil && !complete {
-			n.log.Info("the host's rules for a pod were flushed: restoring them", "pod", a.ContainerID, "network", a.Network)
+			n.log.Info("the firewall rules of a pod were flushed; restoring them", "pod", a.ContainerID, "network", a.Network)
 			err = n.restoreAttachment(ctx, a.ContainerID, strings.HasSuffix(a.Network, portsSuffix))
 			missing = missing || err == nil
 		}
@@ -91,7 +91,7 @@ func natRules(ctx context.Context) (v4, v6 string, err error) {
 		return string(rules), string(rules6), nil
 	}
 	if _, err := exec.LookPath("nft"); err != nil {
-		return "", "", fmt.Errorf("neither iptables nor nft lists them: %w", err)
+		return "", "", fmt.Errorf("cannot list the NAT rules with iptables or nft: %w", err)
 	}
 	table := func(family, name string) string { // only the plugins' tables: others may have huge sets
 		rules, _ := exec.CommandContext(ctx, "nft", "--terse", "list", "table", family, name).Output() // fails if it was flushed
@@ -121,7 +121,7 @@ func (n *Network) restoreAttachment(ctx context.Context, podUID string, ports bo
 	}
 	list, err := libcni.NetworkConfFromBytes(published.Config)
 	if err != nil {
-		return fmt.Errorf("cannot read what is remembered of network %s: %w", published.Network, err)
+		return fmt.Errorf("cannot read the cached result of network %s: %w", published.Network, err)
 	}
 	path := n.namespaces.Paths(podUID).Net
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)

@@ -125,7 +125,7 @@ func (t *trap) waitForVerdict(within time.Duration) (verdict, error) {
 			}
 		}
 		if time.Since(deadline) > within {
-			return verdict{}, errors.New("other trace events do not end")
+			return verdict{}, errors.New("timed out while reading unrelated nftables trace events")
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (w *watcher) reconcile(ctx context.Context) {
 	}
 	missing, err := w.restoreRules(ctx)
 	if err != nil && ctx.Err() == nil {
-		w.log.Error("pods may be without a network: cannot restore the host's rules for them", "error", err)
+		w.log.Error("cannot restore the firewall rules for pods; pods may have no network access", "error", err)
 	}
 	if missing || err != nil { // the next pass retries
 		w.lastFlush = time.Now()
@@ -86,7 +86,7 @@ func (w *watcher) probeForwarding(ctx context.Context) uint32 {
 		refused = err.Error()
 	} else if err != nil && ctx.Err() == nil {
 		if failure = err.Error(); failure != w.failure {
-			w.log.Warn("the condition PodNetworkRefused may miss a firewall rule", "error", err)
+			w.log.Warn("cannot test the firewall; the condition PodNetworkRefused may miss a blocking rule", "error", err)
 		}
 	}
 	w.refusal.Store(refused)

@@ -18,7 +18,7 @@ import (
 // logAttempts bounds how often a log's files are reopened because of a concurrent rotation.
 const logAttempts = 1000
 
-var errLogRotates = errors.New("it is rotated faster than its files can be opened")
+var errLogRotates = errors.New("the log is rotated faster than its files can be opened")
 
 // rotatedLog is a log file that picket-logger or a kubelet has rotated. The timestamp is empty for the current file.
 type rotatedLog struct {
@@ -67,7 +67,7 @@ func openLogFile(l rotatedLog) (*file, error) {
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = errors.New("it is not a regular file")
+		err = errors.New("not a regular file")
 	}
 	if err != nil {
 		f.Close()

@@ -87,7 +87,7 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 				}
 				return
 			case err != nil:
-				w.Log.Warn("the container's log writer is not watched; it takes Linux 5.3", "container", key, "error", err)
+				w.Log.Warn("cannot monitor the container's log writer; this requires Linux 5.3 or later", "container", key, "error", err)
 				return
 			case !w.addWatch(key, f):
 				f.Close()

@@ -54,7 +54,7 @@ func (t *Tasks) Release(ctx context.Context, key string) bool {
 		return false
 	}
 	if err := file.ReplaceState(path, []byte{'0'}, false); err != nil {
-		t.log.Warn("runc will not know that the container runs", "container", key, "error", err)
+		t.log.Warn("cannot record the container's start in runc's state", "container", key, "error", err)
 	}
 	return true
 }

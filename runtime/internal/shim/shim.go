@@ -42,7 +42,7 @@ func (t *Tasks) StopShim(ctx context.Context, podUID string) error {
 		}
 		conn.Close()
 		if time.Now().After(deadline) {
-			t.log.Warn("a pod's shim was left without containers; it is killed", "pod", podUID)
+			t.log.Warn("killing a pod's shim that has no containers left", "pod", podUID)
 			return t.killShim(podUID)
 		}
 		select {
@@ -80,7 +80,7 @@ func (t *Tasks) killHung(podUID string, withContainers bool) {
 	if !withContainers && slices.ContainsFunc(shimProcesses(t.shimSocket(podUID)), func(pid int) bool { return len(childrenOf(pid)) > 0 }) {
 		return
 	}
-	t.log.Warn("a pod's shim does not answer; it is killed", "pod", podUID)
+	t.log.Warn("killing a pod's shim that does not answer", "pod", podUID)
 	if err := t.killShim(podUID); err != nil {
 		t.log.Warn(err.Error(), "pod", podUID)
 	}
@@ -119,7 +119,7 @@ func (t *Tasks) killShim(podUID string) error {
 		}
 		_ = unix.Close(fd)
 		if err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("cannot end the pod's shim: %w", err)
+			return fmt.Errorf("cannot kill the pod's shim: %w", err)
 		}
 	}
 	return os.RemoveAll(socket)

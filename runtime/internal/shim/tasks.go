@@ -75,7 +75,7 @@ func (t *Tasks) Create(ctx context.Context, podUID string, request *tasks.Create
 		case try >= createTries || !isShimExitError(err):
 			return fmt.Errorf("%w: %w", ErrStart, err)
 		}
-		t.log.Debug("the pod's shim was just ending, trying again", "container", request.ContainerID, "error", err)
+		t.log.Debug("the pod's shim was exiting; retrying", "container", request.ContainerID, "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(createPause):
@@ -143,7 +143,7 @@ func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 	// it created the task, the shim does not know the task: Delete then stops the shim and returns "not found".
 	if _, waitErr := service.Wait(ctx, &tasks.WaitRequest{ContainerID: key}); waitErr != nil {
 		if waitErr = t.client.MapError(waitErr); ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
-			return fmt.Errorf("cannot wait for the container's end: %w", waitErr)
+			return fmt.Errorf("cannot wait for the container to exit: %w", waitErr)
 		}
 	}
 	defer t.lockPod(podUID)()
@@ -164,15 +164,15 @@ func (t *Tasks) deleteExited(ctx context.Context, key string) error {
 func (t *Tasks) Pid(ctx context.Context, key string) (uint32, error) {
 	response, err := t.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: key})
 	if err != nil {
-		return 0, fmt.Errorf("cannot look for its process: %w", t.client.MapError(err))
+		return 0, fmt.Errorf("cannot look up the container's process: %w", t.client.MapError(err))
 	}
 	switch response.Process.Status {
 	case task.Status_RUNNING:
 		return response.Process.Pid, nil
 	case task.Status_UNKNOWN:
-		return 0, fmt.Errorf("its shim does not answer: %w", containerd.ErrUnavailable)
+		return 0, fmt.Errorf("the container's shim does not answer: %w", containerd.ErrUnavailable)
 	}
-	return 0, fmt.Errorf("it does not run: %w", containerd.ErrNotFound)
+	return 0, fmt.Errorf("the container is not running: %w", containerd.ErrNotFound)
 }
 
 // KillExec kills a command that was executed in a task, whatever its state, and deletes it from its shim.
