@@ -354,7 +354,7 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 			"contains a different object": func(o *backup.Object) { o.Key = "ConfigMap/default/other" },
 			"cannot read":                 func(o *backup.Object) { o.Body = json.RawMessage(`[]`) },
 			"content field is invalid":    func(o *backup.Object) { o.Hash = nil },
-			"content field is invalid ":   func(o *backup.Object) { o.Generation = 1 << 63 },
+			"the generation, birth, hash": func(o *backup.Object) { o.Generation = 1 << 63 },
 			"Invalid value":               func(o *backup.Object) { o.Body = bytes.Replace(o.Body, []byte(`"a": "1"`), []byte(`"/": "1"`), 1) },
 		} {
 			bad := good

@@ -152,7 +152,7 @@ func TestCheck(t *testing.T) {
 			"dashboard.key: set both", "dashboard.certificate: absolute path",
 		}},
 		{"a proxy without a dashboard", func(c *Config) { c.Dashboard.Proxy = "sso" }, []string{"dashboard.listen: 127.0.0.1:9748"}},
-		{"one port for two", func(c *Config) { c.Metrics.Listen = "0.0.0.0:9746" }, []string{"metrics.listen: beside api.listen"}},
+		{"one port for two", func(c *Config) { c.Metrics.Listen = "0.0.0.0:9746" }, []string{"metrics.listen: conflicts with api.listen"}},
 		{"one port on two addresses", func(c *Config) { c.Metrics.Listen, c.API.Listen = "127.0.0.2:9746", "127.0.0.1:9746" }, nil},
 		{"any port for both", func(c *Config) { c.Metrics.Listen, c.API.Listen = "127.0.0.1:0", "127.0.0.1:0" }, nil},
 		{"a containerd URL", func(c *Config) { c.Runtime.Address = "unix:///run/c.sock" }, []string{"runtime.address: use /run/c.sock"}},

@@ -114,7 +114,7 @@ func TestFileThatIsPutBack(t *testing.T) {
 		h.file("/m/a.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n")
 		h.file("/m/web.yaml", webOf("busybox:1", ""))
 		files.Keep([]string{"/m/a.yaml"})
-		if events := h.eventsOf("ManifestRemoved"); len(events) != 1 || !strings.HasSuffix(events[0], "its objects still exist: daemonset/default/web") {
+		if events := h.eventsOf("ManifestRemoved"); len(events) != 1 || !strings.Contains(events[0], "its objects still exist: daemonset/default/web. To delete") {
 			t.Errorf("events: %v", events)
 		}
 		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {

@@ -236,7 +236,7 @@ func TestRevokedByAClockThatIsAhead(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		began, from := time.Now(), "past "+ahead.Format(time.RFC3339)
+		began, from := time.Now(), "issued after "+ahead.Format(time.RFC3339)
 		done, err := (&backend{loop: one.loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
 		if err != nil || !strings.Contains(done, from) || time.Since(began) > 2*time.Second {
 			t.Errorf("after %s: %q, %v", time.Since(began), done, err)
