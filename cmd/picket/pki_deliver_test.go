@@ -21,11 +21,12 @@ func TestRotationOfAMixedFleet(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	dir, now := t.TempDir(), time.Now()
+	dir := t.TempDir()
 	fleet := filepath.Join(dir, "fleet")
 	mustPicket(t, "pki", "init", "--dir="+fleet)
 	mustPicket(t, "pki", "renewer", "--admit", "--dir="+fleet)
 	mustPicket(t, "pki", "host", "door", "--address=10.0.0.1", "--dir="+fleet, "--out="+filepath.Join(dir, "door"))
+	now := time.Now() // the next CA must not be older than the first
 	door, err := pki.ReadIdentity(filepath.Join(dir, "door"), now)
 	must(err)
 	s, err := pki.ReadSuccession(fleet, now)

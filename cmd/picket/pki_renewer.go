@@ -40,8 +40,8 @@ func newPKIRenewer(out io.Writer) *cobra.Command {
 			never renewed. A kubeconfig contains a copy of ca.crt, so a kubeconfig from before this command works with a host only until
 			the certificate that you issued for that host expires. Recreate such kubeconfigs before then.
 
-			Run the command again when picket status reports that the renewal CA expires soon. All hosts must run a release that
-			supports renewal.`),
+			Run the command again when picket status reports that the CA certificate of the renewal key expires. All hosts must run
+			a release that supports renewal.`),
 		Example: templates.Examples(`
 			# Enable automatic renewal
 			picket pki renewer --dir=fleet

@@ -111,7 +111,7 @@ func (c *collector) fetchStatus(ctx context.Context, nodes []corev1.Node) *repor
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
 	status, err := fetchStatus(ctx, c.factory)
-	if c.bundle.failed("the status of daemon sets", err) {
+	if c.bundle.failed("the status of DaemonSets", err) {
 		return report.Build(report.Input{Nodes: nodes})
 	}
 	return status
