@@ -1,5 +1,5 @@
 groups:
-  # Every host reports these for the whole fleet. Recorded once, they stay cheap to draw with thousands of hosts.
+  # Every host reports these series for the whole fleet. Recording them once keeps dashboards fast with thousands of hosts.
   - name: picket-daemonsets
     rules:
       - record: job_namespace_daemonset:kube_daemonset_status_desired_number_scheduled:max
@@ -16,8 +16,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus reaches no host
-          description: No host answers Prometheus, or no scrape job has a name that begins with picket. No other alert of picket can fire.
+          summary: Prometheus cannot scrape any picket host
+          description: No host responds to Prometheus, or no scrape job has a name that begins with picket. The fleet is not monitored.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketnotscraped
 
       - alert: PicketHostDown
@@ -25,8 +25,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: The host or its picketd is down. When only picketd is, its containers keep running.
+          summary: "{{ $labels.instance }} does not respond to Prometheus"
+          description: The host or its picketd is down. If only picketd is down, the host's containers keep running.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostdown
 
       - alert: PicketHostNotReady
@@ -35,11 +35,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: picketd runs on the host and starts no pods there. What runs keeps running.
+          description: picketd is running, but cannot start pods on this host. Running containers keep running.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostnotready
 
       - alert: PicketHostCondition
-        # A daemon's condition such as GPUHealthy is bad unless it is true. One such as UpdateAvailable is bad if it is true, as picketd's are.
+        # A daemon's condition such as GPUHealthy is a problem unless it is true. Other conditions, such as UpdateAvailable, are a problem if true.
         expr: |
           kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
           or kube_node_status_condition{job=~"picket.*", condition=~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 1
@@ -49,7 +49,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the condition {{ $labels.condition }}"
-          description: The host is low on a resource, one of its files is not applied, or a daemon reports a problem.
+          description: The host is low on a resource, picketd cannot apply one of its files, or a daemon reports a problem.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostcondition
 
       - alert: PicketCertificateExpires
@@ -58,7 +58,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
-          description: From then on, other hosts and users refuse this host.
+          description: After the certificate expires, other hosts and users reject this host.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketcertificateexpires
 
       - alert: PicketAuditLogMissing
@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log"
-          description: The disk of audit.file is full, or its directory is gone.
+          description: The disk of audit.file is full, or the file's directory is missing.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketauditlogmissing
 
       - alert: PicketPodNotReady
@@ -77,7 +77,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} of DaemonSet {{ $labels.owner_name }} is not ready on {{ $labels.instance }}"
-          description: Its containers fail, cannot be made or do not pass their readiness probe.
+          description: A container of the pod crashes, cannot be created, or fails its readiness probe.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodnotready
 
       - alert: PicketPodUnstable
@@ -86,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Pod {{ $labels.namespace }}/{{ $labels.pod }} fails repeatedly on {{ $labels.instance }}"
-          description: A container exits or fails a probe again and again. The pod may be ready in between.
+          description: A container repeatedly exits or fails a probe. The pod may be ready between the failures.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodunstable
 
       - alert: PicketRolloutBlocked
@@ -94,8 +94,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The update of DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} is blocked: {{ $labels.reason }}"
-          description: The update does not go on by itself. Hosts that it has not reached keep their old pods.
+          summary: "The rollout of DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} is blocked: {{ $labels.reason }}"
+          description: The rollout cannot continue. Hosts that it has not reached keep their old pods.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrolloutblocked
 
       - alert: PicketHostUnheard
@@ -105,8 +105,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Hosts of {{ $labels.job }} do not hear each other
-          description: More hosts are missed by others than Prometheus finds down. The network between the hosts is cut, or a host is down that Prometheus does not scrape.
+          summary: Hosts of {{ $labels.job }} cannot reach each other
+          description: The fleet reports more unreachable hosts than Prometheus finds down. There is a network partition, or Prometheus does not scrape a host that is down.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostunheard
 
       - alert: PicketRostersDiffer
@@ -114,8 +114,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Hosts of {{ $labels.job }} do not agree on who is in the fleet
-          description: Hosts were added or deleted while the fleet was split.
+          summary: Hosts of {{ $labels.job }} have different member lists
+          description: Hosts were added or removed during a network partition.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrostersdiffer
 
       - alert: PicketStoresDiffer
@@ -123,8 +123,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Hosts of {{ $labels.job }} do not know the same {{ $labels.set }}
-          description: What was applied has not reached all hosts.
+          summary: Hosts of {{ $labels.job }} store different numbers of {{ $labels.set }}
+          description: Some changes have not been replicated to all hosts.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketstoresdiffer
 
       - alert: PicketHostBehind
@@ -132,8 +132,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} acts on old objects"
-          description: Other hosts have newer versions of {{ $value }} objects, and this host does not get them.
+          summary: "{{ $labels.instance }} has outdated objects"
+          description: Other hosts have newer versions of {{ $value }} objects, and this host cannot fetch or apply them.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostbehind
 
       - alert: PicketNameTakenTwice
@@ -142,7 +142,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Two hosts of {{ $labels.job }} have the same name
-          description: Both keep running. The fleet sees only one of them.
+          description: Both hosts keep running, but the fleet sees only one of them.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketnametakentwice
 
       - alert: PicketUnknownHost
@@ -151,7 +151,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A host without a certificate takes part in the gossip of {{ $labels.job }}
-          description: Somebody has the gossip key, and no certificate of this fleet.
+          description: The machine has the gossip key, but no certificate of this fleet. The key may be stolen.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketunknownhost
 
       - alert: PicketTrafficRefused
@@ -159,16 +159,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses gossip traffic"
-          description: A host with an old gossip key, a host of another fleet or a stranger sends to it.
+          summary: "{{ $labels.instance }} rejects gossip traffic"
+          description: The sender has an old gossip key, belongs to another fleet, or is not a picket host.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickettrafficrefused
 
       - alert: PicketNoticesRefused
         expr: increase(picket_cluster_refused_notices_total{reason!="stale"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused {{ $labels.reason }} notices about hosts"
-          description: Somebody with the gossip key sends notices that no certificate signed.
+          summary: "{{ $labels.instance }} rejected {{ $labels.reason }} updates of the member list"
+          description: A sender that has the gossip key sent updates that are malformed or have no valid signature. The key may be stolen.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketnoticesrefused
 
       - alert: PicketObjectsRefused
@@ -178,8 +178,8 @@ groups:
             or (increase(picket_replication_refused_elements_total[1h]) > 0 unless picket_replication_refused_objects_total)
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused objects of another host"
-          description: A host sends objects that it may not write, or for half an hour statuses that are refused.
+          summary: "{{ $labels.instance }} rejected objects or statuses from another host"
+          description: Another host sent objects that it may not write, or has sent invalid statuses for 30 minutes.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketobjectsrefused
 
       - alert: PicketGossipKeysDiffer
@@ -187,8 +187,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} hosts have other gossip keys than {{ $labels.instance }}"
-          description: A rotation of the gossip keys was not finished, or a host has an old file.
+          summary: "{{ $value }} hosts have different gossip keys than {{ $labels.instance }}"
+          description: A gossip key rotation is unfinished, or a host has an old gossip.keys file.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketgossipkeysdiffer
 
       - alert: PicketGossipUnhealthy
@@ -196,6 +196,6 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} misses answers of other hosts"
+          summary: "{{ $labels.instance }} does not receive timely responses from other hosts"
           description: The host is overloaded, or its network loses packets.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketgossipunhealthy

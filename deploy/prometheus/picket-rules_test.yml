@@ -1,4 +1,4 @@
-# Every alert fires when it should, a minute earlier not yet, and not for the other series: promtool test rules picket-rules_test.yml
+# Checks that each alert fires on time, not a minute earlier, and not for other series. Run: promtool test rules picket-rules_test.yml
 rule_files: [picket-rules.yml]
 tests:
   - name: PicketNotScraped

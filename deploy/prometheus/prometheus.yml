@@ -1,10 +1,10 @@
-# What Prometheus needs to watch a fleet: merge it into /etc/prometheus/prometheus.yml, and copy picket-rules.yml beside it.
+# Scrape configuration for a picket fleet. Merge it into /etc/prometheus/prometheus.yml, and copy picket-rules.yml to the same directory.
 rule_files:
   - picket-rules.yml
 
 scrape_configs:
-  # One job for each fleet. The rules expect its name to begin with "picket".
-  - job_name: picket # docs/metrics.md says what to add here when metrics.webConfig asks for TLS or a password
-    http_sd_configs: # any host lists them all; a second one answers while the first is down
+  # Use one job for each fleet. The alert rules require a job name that begins with "picket".
+  - job_name: picket # if metrics.webConfig requires TLS or a password, see docs/metrics.md
+    http_sd_configs: # every host lists all hosts; the second URL works while the first host is down
       - url: http://host-01:9747/sd
       - url: http://host-02:9747/sd
