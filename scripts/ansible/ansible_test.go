@@ -213,7 +213,7 @@ func (f *fleet) checkNewFleet(output string) {
 	if out, err := exec.Command(picket, "--kubeconfig="+kubeconfig, "get", "nodes").CombinedOutput(); err == nil || !strings.Contains(string(out), "must be logged in") {
 		f.t.Errorf("ana is not refused: %v: %s", err, out)
 	}
-	audit, err := recipes.Command("../../SECURITY.md", "3. A kubeconfig", "journalctl")
+	audit, err := recipes.Command("../../docs/theft.md", "A kubeconfig is stolen", "journalctl")
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ func TestParseFindsEveryFormOfCommand(t *testing.T) {
 }
 
 func TestFirstPagesDoNotMentionLevels(t *testing.T) {
-	for _, page := range []string{"README.md", "SECURITY.md", "docs/install.md", "docs/ansible.md"} {
+	for _, page := range []string{"README.md", "SECURITY.md", "docs/theft.md", "docs/install.md", "docs/ansible.md"} {
 		text, err := os.ReadFile(filepath.Join("../..", page))
 		if err != nil {
 			t.Fatal(err)

@@ -11,41 +11,46 @@ import (
 
 const (
 	security        = "../../SECURITY.md"
+	theft           = "../../docs/theft.md"
 	recovery        = "../../docs/recovery.md"
 	hostsDoc        = "../../docs/hosts.md"
 	certificatesDoc = "../../docs/certificates.md"
 )
 
-// recipe is the test of some sections of a page. It has to run every command that they have.
+// place identifies a section of a page.
+type place struct{ page, heading string }
+
+// recipe is the test of some sections. It has to run every command that they have.
 type recipe struct {
-	page     string
-	headings []string
+	sections []place
 	test     func(*reader)
 }
 
 var recipes = []recipe{
-	{security, []string{"5. The authority's key"}, stolenAuthority},
-	{recovery, []string{"The authority's key is lost"}, lostAuthority},
-	{security, []string{"4. Somebody was admin"}, stolenAdmin},
-	{recovery, []string{"All hosts are lost"}, allHostsLost},
-	{security, []string{"6. The key that renews certificates"}, stolenRenewalKey},
-	{security, []string{"2. A host"}, stolenHost},
-	{security, []string{"1. Gossip keys"}, replaceGossipKeys},
-	{security, []string{"3. A kubeconfig", "Security", "Report a fault", "Who is trusted with what"}, stolenKubeconfig},
-	{recovery, []string{"Take a backup", "Restore", "The file"}, backUpAndRestore},
-	{recovery, []string{"A disk is dead", "A host is lost for good"}, lostHost},
-	{hostsDoc, []string{"Remove a host"}, removeHost},
+	{[]place{{theft, "The CA key is stolen"}}, stolenAuthority},
+	{[]place{{recovery, "The CA key is lost"}}, lostAuthority},
+	{[]place{{theft, "An attacker had admin access"}}, stolenAdmin},
+	{[]place{{recovery, "All hosts are lost"}}, allHostsLost},
+	{[]place{{theft, "The renewal key is stolen"}}, stolenRenewalKey},
+	{[]place{{theft, "A host or door is compromised"}}, stolenHost},
+	{[]place{{theft, "A gossip key is stolen"}}, replaceGossipKeys},
+	{[]place{
+		{theft, "A kubeconfig is stolen"}, {security, "Security model"}, {security, "Report a vulnerability"}, {security, "Who is trusted"},
+	}, stolenKubeconfig},
+	{[]place{{recovery, "Take a backup"}, {recovery, "Restore a backup"}, {recovery, "Backup file format"}}, backUpAndRestore},
+	{[]place{{recovery, "Replace a failed disk"}, {recovery, "A host is permanently lost"}}, lostHost},
+	{[]place{{hostsDoc, "Remove a host"}}, removeHost},
 }
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.
 func TestEverySectionHasATest(t *testing.T) {
-	for _, page := range []string{security, recovery} {
+	for _, page := range []string{security, theft, recovery} {
 		sections, err := ReadPage(page)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, s := range sections {
-			tested := slices.ContainsFunc(recipes, func(r recipe) bool { return r.page == page && slices.Contains(r.headings, s.Heading) })
+			tested := slices.ContainsFunc(recipes, func(r recipe) bool { return slices.Contains(r.sections, place{page, s.Heading}) })
 			if len(s.Commands) > 0 && !tested {
 				t.Errorf("%s: no test runs the commands of %q: %q", page, s.Heading, s.Commands)
 			}
@@ -63,7 +68,7 @@ func TestRealRecipes(t *testing.T) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			t.Run(recipe.headings[0], recipe.run)
+			t.Run(recipe.sections[0].heading, recipe.run)
 		})
 	}
 	wg.Wait()
@@ -75,12 +80,16 @@ func (c recipe) run(t *testing.T) {
 	r.deploy()
 	c.test(r)
 	r.checkRoles()
-	sections, err := ReadPage(c.page)
-	r.must(err)
-	for _, s := range sections {
-		for _, command := range s.Commands {
-			if slices.Contains(c.headings, s.Heading) && !r.used[usage(c.page, s.Heading, command)] {
-				t.Errorf("%s, %q: the test does not run %s", c.page, s.Heading, command)
+	for _, p := range c.sections {
+		sections, err := ReadPage(p.page)
+		r.must(err)
+		i := slices.IndexFunc(sections, func(s Section) bool { return s.Heading == p.heading })
+		if i < 0 {
+			t.Fatalf("%s has no heading %q", p.page, p.heading)
+		}
+		for _, command := range sections[i].Commands {
+			if !r.used[usage(p.page, p.heading, command)] {
+				t.Errorf("%s, %q: the test does not run %s", p.page, p.heading, command)
 			}
 		}
 	}
@@ -102,7 +111,8 @@ func usage(page, heading, command string) string {
 // printed returns the command of the recipe's first section that contains a text.
 func (r *reader) printed(text string) string {
 	r.t.Helper()
-	return r.printedIn(r.recipe.page, r.recipe.headings[0], text)
+	first := r.recipe.sections[0]
+	return r.printedIn(first.page, first.heading, text)
 }
 
 // printedIn returns the command of any section that contains a text.

@@ -24,17 +24,17 @@ func backUpAndRestore(r *reader) {
 	const remove = "picket delete daemonset/web secret/login secret/unused"
 	r.run(r.printed("asks for a passphrase"), passphrase, passphrase)
 	r.run(remove)
-	r.run(r.printedIn(recovery, "Restore", "--dry-run"), passphrase)
+	r.run(r.printedIn(recovery, "Restore a backup", "--dry-run"), passphrase)
 	r.exits(1, "picket get daemonset/web")
-	r.run(r.printedIn(recovery, "Restore", "asks for the passphrase"), passphrase)
+	r.run(r.printedIn(recovery, "Restore a backup", "asks for the passphrase"), passphrase)
 	r.webRuns()
 
 	backUpWithKey(r)
 	if files := r.run(Search(r.token, "fleet.backup")); files != "" {
 		r.t.Error("a Secret is readable in the backup")
 	}
-	r.contains(r.run(r.printedIn(recovery, "The file", "age -d")), base64.StdEncoding.EncodeToString([]byte(r.token)))
-	restore, diff := r.printedIn(recovery, "Restore", "--identity"), r.printedIn(recovery, "Restore", "picket diff")
+	r.contains(r.run(r.printedIn(recovery, "Backup file format", "age -d")), base64.StdEncoding.EncodeToString([]byte(r.token)))
+	restore, diff := r.printedIn(recovery, "Restore a backup", "--identity"), r.printedIn(recovery, "Restore a backup", "picket diff")
 	r.run(remove)
 	r.run(restore)
 	r.webRuns()
@@ -47,7 +47,7 @@ func backUpAndRestore(r *reader) {
 // replaceDisk installs a host again on an empty disk.
 func replaceDisk(r *reader, h *lab.Host) {
 	r.wipe(h)
-	r.run(r.forHost(h, r.printedIn(recovery, "A disk is dead", "pki host")))
+	r.run(r.forHost(h, r.printedIn(recovery, "Replace a failed disk", "pki host")))
 	r.start(h)
 }
 
@@ -58,7 +58,7 @@ func lostHost(r *reader) {
 	r.checkRoles()
 
 	r.must(r.plain.Crash())
-	r.on(r.door).run(r.printedIn(recovery, "A host is lost for good", "delete node"))
+	r.on(r.door).run(r.printedIn(recovery, "A host is permanently lost", "delete node"))
 	r.remove(r.plain)
 	r.waitUntilDoors(false, r.identity(r.plain))
 	r.run("picket rollout restart daemonset/web && picket rollout status daemonset/web && picket delete daemonset/web")
@@ -73,7 +73,7 @@ func reinstallAll(r *reader, certify func(*lab.Host)) {
 	}
 	r.start(r.hosts[:2]...)
 	r.contains(r.run(r.printedIn(recovery, heading, "get nodes")), "host-01", "host-02")
-	r.run(r.printedIn(recovery, heading, "picket raise"))
+	r.run(r.printedIn(recovery, heading, "picket finish-upgrade"))
 	r.run(r.printedIn(recovery, heading, "picket restore"))
 	r.start(r.plain)
 	r.webRuns()

@@ -19,7 +19,7 @@ func replaceGossipKeys(r *reader) {
 	file := r.path("fleet/" + pki.FileGossipKeys)
 	old, err := pki.ReadGossipKeys(file)
 	r.must(err)
-	for next := []string{r.printedIn(security, "1. Gossip keys", "gossip-key")}; len(next) > 0; {
+	for next := []string{r.printedIn(theft, "A gossip key is stolen", "gossip-key")}; len(next) > 0; {
 		out := r.run(next[0])
 		r.copy("fleet/gossip.keys", r.hosts...)
 		r.run(suggested(out, "picket wait")[0])
@@ -38,7 +38,7 @@ func reissue(r *reader, hosts ...*lab.Host) {
 	for _, h := range hosts {
 		old := r.identity(h)
 		r.waitUntilDoors(true, old)
-		r.run(r.forHost(h, r.printedIn(security, "2. A host", "pki host")))
+		r.run(r.forHost(h, r.printedIn(theft, "A host or door is compromised", "pki host")))
 		r.copy("hosts/"+h.Name+"/*", h)
 		defer r.waitUntilDoors(false, old)
 		defer r.waitUntilDoors(true, r.identity(h))
@@ -62,9 +62,9 @@ func stolenKubeconfig(r *reader) {
 	r.isRefused("stolen.kubeconfig")
 	r.contains(r.on(r.door).run(r.printed("journalctl")), "theft")
 
-	r.run(r.printedIn(security, "Report a fault", "picketd --version"))
-	r.until(r.printedIn(security, "Security", "picket status"), "Nothing is wrong")
-	openDashboard(r, r.printedIn(security, "Who is trusted with what", "picket dashboard"))
+	r.run(r.printedIn(security, "Report a vulnerability", "picketd --version"))
+	r.until(r.printedIn(security, "Security model", "picket status"), "Nothing is wrong")
+	openDashboard(r, r.printedIn(security, "Who is trusted", "picket dashboard"))
 }
 
 // openDashboard opens the link that a command prints.
@@ -92,7 +92,7 @@ func stolenAdmin(r *reader) {
 	r.write("added.yaml", strings.NewReplacer("web", "added", "host-07", "host-02").Replace(webManifest))
 	r.with("PICKET_KUBECONFIG=ana.kubeconfig").run(`picket apply -f added.yaml && picket create secret generic added
 		picket patch daemonset web -p '{"spec": {"template": {"spec": {"hostNetwork": false}}}}'`)
-	r.run(r.printedIn(security, "3. A kubeconfig", "pki revoke"))
+	r.run(r.printedIn(theft, "A kubeconfig is stolen", "pki revoke"))
 
 	r.contains(r.exits(1, r.printed("picket diff")), "hostNetwork: true")
 	r.contains(r.run(r.printed("picket get all")), "daemonset.apps/added", "secret/added", "node/host-07")
@@ -119,7 +119,7 @@ func stolenAuthority(r *reader) {
 
 	// An authority of rotate-ca is not that of a new fleet.
 	backUpWithKey(r)
-	reinstallAll(r, func(h *lab.Host) { r.run(r.forHost(h, r.printedIn(recovery, "A disk is dead", "pki host"))) })
+	reinstallAll(r, func(h *lab.Host) { r.run(r.forHost(h, r.printedIn(recovery, "Replace a failed disk", "pki host"))) })
 }
 
 // followRotation does what picket pki rotate-ca prints, until it prints a text.
