@@ -25,12 +25,16 @@ import (
 // sameEverywhere waits until every host shows the same objects, of all kinds that it serves.
 func (f *fleet) sameEverywhere() {
 	f.t.Helper()
+	mixed := slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return f.runs[h] != f.runs[f.Hosts[0]] })
 	f.eventually("hosts show different objects", func() error {
 		var first map[string]any
 		for _, h := range f.Hosts {
 			shown, err := objectsOf(f.t.Context(), h)
 			if err != nil {
 				return fmt.Errorf("%s: %w", h.Name, err)
+			}
+			if mixed {
+				deleteConditionMessages(shown)
 			}
 			if first == nil {
 				first = shown
@@ -133,6 +137,24 @@ func alike(v any) any {
 		return v
 	}
 	return v
+}
+
+// deleteConditionMessages deletes the message of every condition in a value. Each host words these messages itself, and releases differ
+// in their wording.
+func deleteConditionMessages(v any) {
+	switch v := v.(type) {
+	case map[string]any:
+		if v["type"] != nil && v["status"] != nil {
+			delete(v, "message")
+		}
+		for _, field := range v {
+			deleteConditionMessages(field)
+		}
+	case []any:
+		for _, element := range v {
+			deleteConditionMessages(element)
+		}
+	}
 }
 
 // get reads what a host answers through its socket.
