@@ -17,7 +17,7 @@ import (
 func TestCheckAsksForTheSnapshotter(t *testing.T) {
 	containerd := runtimetest.StartContainerd(t)
 	code, stdout, stderr := checked(t, "manifests: DIR/none\n", nil, "--runtime.address", containerd.Address)
-	if code != 0 || !strings.Contains(stdout, "; containerd's snapshotter overlayfs; ") {
+	if code != 0 || !strings.Contains(stdout, "; containerd snapshotter overlayfs; ") {
 		t.Errorf("exit code %d, %s%s", code, stdout, stderr)
 	}
 	code, _, stderr = checked(t, "runtime: {snapshotter: zsf}\nmanifests: DIR/none\n", nil, "--runtime.address", containerd.Address)
