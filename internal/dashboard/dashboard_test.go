@@ -81,7 +81,7 @@ func TestViews(t *testing.T) {
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
 	crashing := daemonset.PodName("web", s.sets["web"].told[1].PodUID)
 
-	b.reads("1 problem", "CrashLoopBackOff", "picket logs "+crashing+" --previous", "back-off of <img", "zone a", "ann viewer")
+	b.reads("1 problem", "CrashLoopBackOff", "picket logs "+crashing+" --previous", lastLine, "zone a", "ann viewer")
 	b.until(`document.querySelector('[aria-label="default/web on host-0002: failing"]').textContent === "✕"`)
 	b.until(`document.querySelector(".home").textContent.includes("prod") && document.title.endsWith("· prod · picket")`)
 

@@ -26,7 +26,7 @@ import (
 func TestReasonsAreNew(t *testing.T) {
 	s := simulateShop(t)
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
-	b.reads("1 problem", "back-off of <img", "7 restarts")
+	b.reads("1 problem", lastLine, "7 restarts")
 	s.Cache.Set(apitest.Pods, s.podOf("web", 1, func(pod *corev1.Pod) {
 		pod.Status.Conditions = nil
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, corev1.ContainerStatus{
@@ -35,7 +35,7 @@ func TestReasonsAreNew(t *testing.T) {
 	}))
 	s.change("web", func(told *daemonset.Status) { told.Restarts = 8 }, 1)
 	b.reads("8 restarts", "--previous -c side")
-	b.until(`!document.body.innerText.includes("back-off of <img")`)
+	b.until(`!document.body.innerText.includes("the first line <img")`)
 }
 
 // A pod that starts is no problem, and neither is an update that goes on.
