@@ -38,9 +38,9 @@ type Config struct {
 	Dashboard DashboardConfig `yaml:"dashboard"`
 	Runtime   RuntimeConfig   `yaml:"runtime"`
 	Manifests string          `yaml:"manifests" help:"directory of manifests to apply: *.yaml, *.yml, *.json"`
-	DataDir   string          `yaml:"dataDir" help:"directory of the agent's state; it holds the Secrets and keys of this host and is for root alone"`
-	StateKey  string          `yaml:"stateKey" help:"file with the key that encrypts Secrets in dataDir, unless systemd has a credential state.key (default state.key beside the directory api.pki, made at the first start)"`
-	RunDir    string          `yaml:"runDir" help:"directory for what ends with a reboot: sockets, the pods' namespaces"`
+	DataDir   string          `yaml:"dataDir" help:"directory of the agent's state; it holds this host's Secrets and keys, so only root may read it"`
+	StateKey  string          `yaml:"stateKey" help:"file with the key that encrypts Secrets in dataDir, unless systemd has a credential state.key (default state.key beside the directory api.pki, generated at the first start)"`
+	RunDir    string          `yaml:"runDir" help:"directory of files that last only until a reboot, such as sockets and the pods' namespaces"`
 	Log       LogConfig       `yaml:"log"`
 	Audit     AuditConfig     `yaml:"audit"`
 
@@ -74,7 +74,7 @@ type Config struct {
 
 // NodeConfig describes this host.
 type NodeConfig struct {
-	Name   string            `yaml:"name" help:"name of this host in the fleet (default the hostname in lower case; once it has run with a certificate, the name in that)"`
+	Name   string            `yaml:"name" help:"name of this host in the fleet (default the hostname in lowercase or, once picketd has run with a certificate, the name in that certificate)"`
 	Labels map[string]string `yaml:"labels" help:"labels of this host, as key=value"`
 	Taints []string          `yaml:"taints" help:"taints of this host, as key=value:Effect or key:Effect"`
 
@@ -85,18 +85,18 @@ type NodeConfig struct {
 type ClusterConfig struct {
 	Name       string        `yaml:"name" help:"name of the fleet; the state in dataDir belongs to it (default the name in the certificates; a host that is in a fleet keeps its name)"`
 	Bind       string        `yaml:"bind" help:"IP:port for gossip, tcp and udp (default 0.0.0.0:9745, or 127.0.0.1:9745 with neither cluster.join nor a host.crt)"`
-	Advertise  string        `yaml:"advertise" help:"IP:port under which other hosts reach this one's gossip (default the source address towards the first of cluster.join)"`
+	Advertise  string        `yaml:"advertise" help:"IP:port to which other hosts send gossip for this host (default the source address of the route to the first host in cluster.join)"`
 	Join       []string      `yaml:"join" help:"hosts to join, as host:port, dns+name:port or file:/path of a list (default the file seeds in api.pki, which picket join writes)"`
-	Profile    string        `yaml:"profile" help:"network between the hosts: lan, wan, or local when all are one machine"`
+	Profile    string        `yaml:"profile" help:"type of network between the hosts: lan, wan, or local if all agents run on one machine"`
 	GossipKeys string        `yaml:"gossipKeys" help:"file with the keys that encrypt gossip; empty: gossip is not encrypted"`
-	ReapAfter  time.Duration `yaml:"reapAfter" help:"how long a host is out of reach before it counts as no member, until it returns"`
+	ReapAfter  time.Duration `yaml:"reapAfter" help:"how long a host may be unreachable before it no longer counts as a member"`
 }
 
 // APIConfig sets the addresses of the Kubernetes-compatible API and the certificates it uses.
 type APIConfig struct {
 	Listen    string `yaml:"listen" help:"IP:port of the API (default 0.0.0.0:9746, or 127.0.0.1:9746 with neither cluster.join nor a host.crt)"`
-	Advertise string `yaml:"advertise" help:"host:port under which other hosts and users reach the API (default the address towards the first of cluster.join)"`
-	Socket    string `yaml:"socket" help:"unix socket of the API; who may open it is admin (default picket.sock in runDir)"`
+	Advertise string `yaml:"advertise" help:"host:port at which other hosts and users reach the API (default the source address of the route to the first host in cluster.join)"`
+	Socket    string `yaml:"socket" help:"unix socket of the API; anyone who can open it has the role admin (default picket.sock in runDir)"`
 	PKI       string `yaml:"pki" help:"directory of this host's certificates"`
 }
 
@@ -112,14 +112,14 @@ type PodAPIConfig struct {
 // MetricsConfig sets the address of /metrics, /healthz and /readyz, and who may read them.
 type MetricsConfig struct {
 	Listen    string `yaml:"listen" help:"IP:port of /metrics, /healthz and /readyz"`
-	WebConfig string `yaml:"webConfig" help:"file with TLS and users for metrics.listen, as Prometheus' --web.config.file; empty: plain HTTP for all"`
+	WebConfig string `yaml:"webConfig" help:"file with TLS and users for metrics.listen, as Prometheus' --web.config.file; empty: plain HTTP without authentication"`
 }
 
 // DashboardConfig sets how a reverse proxy, and browsers with a user's certificate, reach the dashboard that this host serves.
 type DashboardConfig struct {
-	Listen      string `yaml:"listen" help:"IP:port of the dashboard for a reverse proxy or browsers; empty: there is none"`
-	Proxy       string `yaml:"proxy" help:"name in the certificate of that proxy, which says in X-Remote-User and X-Remote-Group who the user is"`
-	Certificate string `yaml:"certificate" help:"file with a certificate that browsers trust, since they do not take the host's own; empty: they cannot connect"`
+	Listen      string `yaml:"listen" help:"IP:port of the dashboard for a reverse proxy or browsers; empty: no dashboard is served"`
+	Proxy       string `yaml:"proxy" help:"name in the client certificate of the reverse proxy, which identifies the user in X-Remote-User and X-Remote-Group"`
+	Certificate string `yaml:"certificate" help:"file with a server certificate that browsers trust; empty: browsers cannot connect without a proxy"`
 	Key         string `yaml:"key" help:"file with the key of dashboard.certificate"`
 }
 
@@ -127,15 +127,15 @@ type DashboardConfig struct {
 type RuntimeConfig struct {
 	Address       string   `yaml:"address" help:"containerd's socket"`
 	Namespace     string   `yaml:"namespace" help:"containerd namespace of picket's containers"`
-	Snapshotter   string   `yaml:"snapshotter" help:"containerd's snapshotter for images and containers (default the one of its CRI plugin, else the first that works)"`
+	Snapshotter   string   `yaml:"snapshotter" help:"containerd's snapshotter for images and containers (default the snapshotter of its CRI plugin, otherwise the first that works)"`
 	ImagesDir     string   `yaml:"imagesDir" help:"directory of image archives to import (default images in dataDir)"`
 	HostsDir      string   `yaml:"hostsDir" help:"directory of registries' hosts.toml files"`
 	CNIBin        []string `yaml:"cniBin" help:"directories of CNI plugins"`
-	CNIConf       string   `yaml:"cniConf" help:"CNI configuration of the pods' network (default a built-in bridge on runtime.podCIDR)"`
-	PodCIDR       string   `yaml:"podCIDR" help:"addresses of the built-in bridge's pods; for both kinds of IP two with a comma between them"`
+	CNIConf       string   `yaml:"cniConf" help:"CNI configuration of the pod network (default a built-in bridge on runtime.podCIDR)"`
+	PodCIDR       string   `yaml:"podCIDR" help:"network of the pods on the built-in bridge; for IPv4 and IPv6, two networks separated by a comma"`
 	PodLogs       string   `yaml:"podLogs" help:"directory of the containers' logs (default /var/log/pods, or /var/log/picket/pods beside a kubelet)"`
 	ContainerLogs string   `yaml:"containerLogs" help:"directory of links to the containers' logs"`
-	LoggerPath    string   `yaml:"loggerPath" help:"picket-logger (default the one beside picketd, then the one in $PATH)"`
+	LoggerPath    string   `yaml:"loggerPath" help:"path of picket-logger (default in the directory of picketd, otherwise in $PATH)"`
 
 	PodMTU            int  `yaml:"podMTU" help:"MTU of the pods on the built-in bridge; 0: the MTU of the host's uplink"`
 	SkipFirewallCheck bool `yaml:"skipFirewallCheck" help:"do not test whether the firewall forwards the pods' traffic and lets them reach the API"`
@@ -150,18 +150,18 @@ type RuntimeConfig struct {
 
 	DockerConfig                  string `yaml:"dockerConfig" help:"Docker's config.json with registry logins (default the first that a kubelet would find)"`
 	ImageCredentialProviderConfig string `yaml:"imageCredentialProviderConfig" help:"a kubelet's CredentialProviderConfig; empty: no credential providers are used"`
-	ImageCredentialProviderBinDir string `yaml:"imageCredentialProviderBinDir" help:"directory of the programs that runtime.imageCredentialProviderConfig names"`
+	ImageCredentialProviderBinDir string `yaml:"imageCredentialProviderBinDir" help:"directory of the programs that runtime.imageCredentialProviderConfig lists"`
 }
 
 // LogConfig is the agent's own log.
 type LogConfig struct {
-	Level  string `yaml:"level" help:"debug, info, warn or error"`
-	Format string `yaml:"format" help:"text or json"`
+	Level  string `yaml:"level" help:"lowest level that is logged: debug, info, warn or error"`
+	Format string `yaml:"format" help:"format of the log: text or json"`
 }
 
 // AuditConfig configures the audit log, which records changes and reads of Secrets.
 type AuditConfig struct {
-	File   string `yaml:"file" help:"file for the audit log; empty: it is part of the agent's own log, whatever log.level is"`
+	File   string `yaml:"file" help:"file for the audit log; empty: it is part of the agent's own log, regardless of log.level"`
 	Format string `yaml:"format" help:"format of audit.file: text or json"`
 }
 

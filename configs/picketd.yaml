@@ -1,144 +1,182 @@
-# Configuration of picketd, /etc/picket/picketd.yaml. Every key is here, with its default behind a "#"; take the "#" away to change
-# it. No file means all defaults. Each key is a flag (--api.listen) and an environment variable (PICKET_API_LISTEN) too:
-# flag before environment before file before default. Paths are absolute.
+# The configuration of picketd, /etc/picket/picketd.yaml. Every key is listed with its default value. To change a key, remove the "#"
+# in front of it. Without this file, all keys have their defaults. Paths must be absolute.
 #
-# `picketd check` says what is wrong with this file and with the manifests. The file is read again when it changes and on SIGHUP
-# (systemctl reload picketd); node.labels, node.taints, cluster.join and log act at once, anything else needs a restart, which stops
-# no container. A file that has errors, is empty or has gone is refused as a whole, and what was there before stays, also over a
-# restart or a boot (to go back to the defaults, leave a comment in it). New certificates and gossip keys are taken up by themselves.
+# Every key is also a flag (--api.listen) and an environment variable (PICKET_API_LISTEN). A flag overrides the environment, and the
+# environment overrides this file.
+#
+# Run `picketd check` to validate this file and the manifests. picketd reloads this file when it changes and on SIGHUP
+# (systemctl reload picketd). Changes to node.labels, node.taints, cluster.join and log take effect immediately. All other keys need a
+# restart, which does not stop any container. New certificates and gossip keys are reloaded automatically.
+#
+# If this file becomes invalid or empty, or is removed, picketd keeps the last valid configuration, even after a restart or a reboot.
+# To return to the defaults, leave only a comment in the file.
 
+# This host's name, labels and taints.
 node:
-  # The name of this host in the fleet. Default: its hostname in lower case; once it has run with a certificate, the name in that.
+  # The name of this host in the fleet.
+  # Default: the hostname in lowercase or, once picketd has run with a certificate, the name in that certificate.
   #name: host-01
-  # Labels and taints that DaemonSets are placed by. What is named here cannot be changed with picket label and picket taint.
+  # The labels of this host, which DaemonSets can select. picket label cannot change the labels that are set here.
   #labels: {}          # such as {disktype: ssd, topology.kubernetes.io/zone: a}
+  # The taints of this host, as key=value:Effect or key:Effect. picket taint cannot change the taints that are set here.
   #taints: []          # such as ["dedicated=gpu:NoSchedule"]
-  # When the host reports MemoryPressure, DiskPressure and PIDPressure, in the form of a kubelet's evictionHard. A signal that is not listed
-  # keeps its default (docs/resource-pressure.md); 0 disables it. No pod is evicted.
+  # The thresholds at which the host reports MemoryPressure, DiskPressure and PIDPressure, in the format of a kubelet's evictionHard.
+  # A signal that is not listed keeps its default, and 0 disables a signal. No pod is evicted. See docs/resource-pressure.md.
   #pressureThresholds: {}   # such as {nodefs.available: 5%, imagefs.available: 20Gi}
 
-# Gossip with the other hosts. Without join, and without a certificate in api.pki, this host is a fleet of one.
+# Gossip with the other hosts. A host with neither cluster.join nor a certificate in api.pki is a standalone host.
 cluster:
-  # The fleet that this host is in. Default: the name in its certificates; a host that is already in a fleet keeps that name.
-  # To move a host to another fleet, run picket leave first (docs/hosts.md).
+  # The name of the fleet. To move a host to another fleet, run picket leave first. See docs/hosts.md.
+  # Default: the name in the host's certificates. A host that is already in a fleet keeps that fleet's name.
   #name: ""
-  # tcp and udp. Default: 127.0.0.1:9745 in a fleet of one, else 0.0.0.0:9745.
+  # The IP address and port on which picketd listens for gossip, over TCP and UDP.
+  # Default: 127.0.0.1:9745 on a standalone host, otherwise 0.0.0.0:9745.
   #bind: 127.0.0.1:9745
-  # IP:port under which the others reach this host. Default: the source address towards the first host of join.
+  # The IP address and port to which other hosts send gossip for this host.
+  # Default: the source address of the route to the first host in cluster.join.
   #advertise: ""
-  # Some hosts of the fleet, as host:port, dns+name:port for every address of a name, or file:/path of a list of them. This host
-  # may be among them: every host can have the same list. Default: the file seeds in api.pki, which picket join writes.
+  # Some hosts of the fleet to contact. An entry is host:port, dns+name:port for all addresses of a DNS name, or file:/path for a file
+  # that lists hosts. The list may include this host, so all hosts can use the same list.
+  # Default: the file seeds in api.pki, which picket join writes.
   #join: []            # such as ["10.0.0.1:9745", "dns+picket.lan:9745"]
-  # The network between the hosts: lan, wan, or local when all agents are on one machine.
+  # The type of network between the hosts, which sets the timeouts of gossip: lan, wan, or local if all agents run on one machine.
   #profile: lan
-  # The keys that encrypt gossip. "" leaves it unencrypted.
+  # The file with the keys that encrypt gossip. If it is "", gossip is not encrypted.
   #gossipKeys: /etc/picket/pki/gossip.keys
-  # A host that is out of reach for so long counts as no member until it returns; nothing is stopped because of it.
+  # How long a host may be unreachable before it no longer counts as a member. It counts again when it returns. No pod is stopped.
   #reapAfter: 72h
 
-# The API that picket and kubectl talk to.
+# The API that picket and kubectl use.
 api:
-  # mTLS. Default: 127.0.0.1:9746 in a fleet of one, else 0.0.0.0:9746.
+  # The IP address and port of the API. Clients authenticate with certificates (mutual TLS).
+  # Default: 127.0.0.1:9746 on a standalone host, otherwise 0.0.0.0:9746.
   #listen: 127.0.0.1:9746
-  # host:port under which other hosts and users reach it. Default: the source address towards the first host of cluster.join.
+  # The host and port at which other hosts and users reach this host's API.
+  # Default: the source address of the route to the first host in cluster.join.
   #advertise: ""
-  # Whoever may open this socket is admin, which is as good as root. Default: picket.sock in runDir.
+  # The Unix socket of the API. Anyone who can open the socket has the role admin, which is equivalent to root.
+  # Default: picket.sock in runDir.
   #socket: /run/picket/picket.sock
-  # This host's certificates, from picket init, picket join or picket pki. Without them the agent makes a CA of its own in dataDir/pki.
+  # The directory of this host's certificates, from picket init, picket join or picket pki. If it has no certificates, picketd
+  # generates its own CA in the directory pki below dataDir.
   #pki: /etc/picket/pki
 
-# /metrics, /sd, /healthz, /readyz.
+# The listener for /metrics, /sd, /healthz and /readyz. See docs/metrics.md.
 metrics:
+  # The IP address and port of the listener.
   #listen: 0.0.0.0:9747
-  # TLS, client certificates and passwords for it: a file as Prometheus' --web.config.file. "": plain HTTP for all.
+  # A file that enables TLS, client certificates or passwords, in the format of Prometheus' --web.config.file. If it is "", the
+  # listener serves plain HTTP without authentication.
   #webConfig: ""       # such as /etc/picket/metrics-web.yaml
 
-# The API for the pods of this host: tokens, RBAC and the name kubernetes.default.svc (docs/pod-api.md).
+# The API for the pods of this host, with tokens, RBAC and the name kubernetes.default.svc. See docs/pod-api.md.
 podAPI:
-  # An IPv4 address that nothing in your network uses. It may be the same on every host. "" turns the API off: pods get no token.
+  # An IPv4 address that nothing in your network uses. It may be the same on every host. If it is "", the pod API is disabled and pods
+  # get no token.
   #address: 10.87.0.1
 
-# The fleet in a browser, for a team (docs/dashboard.md). picket dashboard needs no configuration.
+# A shared web dashboard for a team. The command picket dashboard needs no configuration. See docs/dashboard.md.
 dashboard:
-  # Where a reverse proxy or browsers reach it, with TLS. "": it is not served.
+  # The IP address and port at which a reverse proxy or browsers reach the dashboard, with TLS. If it is "", no dashboard is served.
   #listen: ""          # such as 10.0.0.1:9748
-  # The name in the proxy's certificate. The proxy says who the user is.
+  # The name in the client certificate of the reverse proxy. The proxy identifies the user in the headers X-Remote-User and
+  # X-Remote-Group.
   #proxy: ""
-  # A certificate that browsers trust, and its key. Users then need no proxy, but certificates of their own.
+  # A server certificate that browsers trust. With it, users need no proxy, and authenticate with their own client certificates.
   #certificate: ""     # such as /etc/picket/dashboard.crt
+  # The private key of dashboard.certificate.
   #key: ""             # such as /etc/picket/dashboard.key
 
+# containerd, images, the pod network and the logs of containers.
 runtime:
-  # containerd's socket, and the namespace there in which picket keeps to itself.
+  # The socket of containerd.
   #address: /run/containerd/containerd.sock
+  # The containerd namespace of picket's containers and images.
   #namespace: picket
-  # containerd's snapshotter, which makes the file systems of images and containers: overlayfs, btrfs, zfs, native... Default: the one
-  # that its CRI plugin has, else the first that works on this host. Containers that are there keep theirs.
+  # The containerd snapshotter that creates the file systems of images and containers, such as overlayfs, btrfs, zfs or native.
+  # Existing containers keep their snapshotter.
+  # Default: the snapshotter of containerd's CRI plugin, otherwise the first snapshotter that works on this host.
   #snapshotter: ""
-  # Image archives (docker save, ctr images export) put here are imported and need no registry. Default: images in dataDir.
+  # picketd imports the image archives (docker save, ctr images export) in this directory. Imported images need no registry.
+  # Default: images in dataDir.
   #imagesDir: /var/lib/picket/images
-  # Mirrors and certificates of registries, as containerd's hosts.toml files.
+  # The directory of containerd's hosts.toml files, which configure the mirrors and certificates of registries.
   #hostsDir: /etc/containerd/certs.d
-  # CNI plugins are looked for in these directories, in this order. The built-in bridge needs none where iptables is installed.
+  # The directories in which picketd looks for CNI plugins, in order. The built-in bridge needs no plugins if iptables is installed.
   #cniBin: [/opt/cni/bin, /usr/lib/cni, /usr/libexec/cni]
-  # A CNI configuration for the pods' network. "": a built-in bridge on podCIDR, which may be the same on every host.
+  # A CNI configuration for the pod network. If it is "", pods use the built-in bridge.
   #cniConf: ""
-  # Pods with both kinds of addresses: 10.88.0.0/16,fd00:88::/64. Podman's default network is 10.88.0.0/16, too: beside it, name another.
+  # The addresses of the pods on the built-in bridge. They may be the same on every host. For IPv4 and IPv6, write two networks, such
+  # as 10.88.0.0/16,fd00:88::/64. Podman also uses 10.88.0.0/16 by default, so choose another network on a host that runs Podman.
   #podCIDR: 10.88.0.0/16
-  # The containers' logs, where log shippers expect them. Default: /var/log/picket/pods where a kubelet runs, else /var/log/pods.
+  # The directory of the containers' logs, where log shippers expect them.
+  # Default: /var/log/pods, or /var/log/picket/pods on a host that runs a kubelet.
   #podLogs: /var/log/pods
+  # The directory of symbolic links to the containers' logs.
   #containerLogs: /var/log/containers
-  # Default: picket-logger beside picketd, then the one in $PATH.
+  # The path of the program picket-logger, which writes the containers' logs.
+  # Default: picket-logger in the directory of picketd, otherwise in $PATH.
   #loggerPath: ""
-  # The MTU of the pods on the built-in bridge. 0: the MTU of the host's uplink.
+  # The MTU of the pods on the built-in bridge. If it is 0, pods get the MTU of the host's uplink.
   #podMTU: 0
-  # picketd tests whether the firewall forwards the pods' traffic, with a packet that does not leave the host (docs/network.md), and whether
-  # pods can connect to the API for pods. true turns both off.
+  # Whether to skip two checks: that the firewall forwards the pods' traffic, and that pods can connect to the pod API. The test packet
+  # does not leave the host. See docs/network.md.
   #skipFirewallCheck: false
-  # A container's log is rotated at this size, and this many files are kept. A change applies to containers that start afterwards.
+  # The size at which a container's log file is rotated. A change applies to containers that start afterwards.
   #containerLogMaxSize: 10Mi
+  # The number of log files to keep for a container, including the current file. A change applies to containers that start afterwards.
   #containerLogMaxFiles: 5
-  # Unused images are removed when their disk is this full (100: only for a pull that lacks space), down to the low threshold, but none
-  # that is younger than the minimum age. 0 selects the default.
+  # The disk usage at which picketd starts to remove unused images. If it is 100, images are removed only when a pull needs the space.
+  # 0 selects the default.
   #imageGCHighThresholdPercent: 85
+  # The disk usage at which picketd stops removing unused images. 0 selects the default.
   #imageGCLowThresholdPercent: 80
+  # The minimum age of an unused image before picketd removes it. 0 selects the default.
   #imageMinimumGCAge: 2m
-  # Bytes per second at which this host sends images to other hosts. Default: half the speed of its physical network interface, or of
-  # 1 Gbit/s where that is unknown, as in a virtual machine or on a VPN.
+  # The maximum rate, in bytes per second, at which this host sends images to other hosts.
+  # Default: half the speed of the physical network interface, or half of 1 Gbit/s if the speed is unknown, as in a virtual machine
+  # or on a VPN.
   #imageUploadRate: ""   # such as 50Mi
-  # Registry logins of this host, in Docker's format, with credential helpers. Default: the first file that a kubelet would find.
+  # A file with this host's registry logins and credential helpers, in Docker's format. See docs/registries.md.
+  # Default: the first file that a kubelet would find.
   #dockerConfig: ""      # such as /root/.docker/config.json
-  # A kubelet's credential providers: their CredentialProviderConfig, and the directory of their programs.
+  # A kubelet CredentialProviderConfig file. If it is "", no credential providers are used.
   #imageCredentialProviderConfig: ""
+  # The directory of the programs that runtime.imageCredentialProviderConfig lists.
   #imageCredentialProviderBinDir: ""
 
-# Manifests in this directory (*.yaml, *.yml, *.json) are applied whenever they change. Removing a file deletes nothing until picket prune.
+# picketd applies the manifests in this directory (*.yaml, *.yml, *.json) whenever they change. Removing a file deletes no objects until
+# you run picket prune.
 #manifests: /etc/picket/manifests.d
-# Whether manifests in its subdirectories are applied too, such as the output of helm template --output-dir. If not, they are reported.
+# Whether to apply the manifests in subdirectories too, such as the output of helm template --output-dir. If it is false, picketd
+# reports such manifests.
 #manifestsRecursive: false
-# Whether this door runs picket prune by itself, once the files on all doors have been unchanged for five minutes. Plain hosts ignore it.
+# Whether this door runs picket prune automatically, once the files on all doors have been unchanged for five minutes. Plain hosts
+# ignore this key.
 #manifestsPrune: false
 
-# The agent's state, for root alone: it holds Secrets and keys. seccompProfile.localhostProfile names a file below its
-# directory seccomp or, if there is none, below /var/lib/kubelet/seccomp.
+# The directory of the agent's state. It holds Secrets and keys, so only root may read it. A pod's seccompProfile.localhostProfile is
+# a file below its subdirectory seccomp or, if there is none, below /var/lib/kubelet/seccomp.
 #dataDir: /var/lib/picket
 
-# The key that encrypts Secrets in dataDir. Default: systemd's credential state.key, else /etc/picket/state.key, which picketd makes at its
-# first start. Keep a copy away from the host (docs/secrets.md).
+# The file with the key that encrypts Secrets in dataDir. Keep a copy outside of the host. See docs/secrets.md.
+# Default: the systemd credential state.key, otherwise /etc/picket/state.key, which picketd generates at its first start.
 #stateKey: ""
 
-# What ends with a reboot: the socket, the pods' namespaces.
+# The directory of files that last only until a reboot, such as the socket and the pods' namespaces.
 #runDir: /run/picket
 
+# The agent's own log.
 log:
-  # debug, info, warn or error.
+  # The lowest level that is logged: debug, info, warn or error.
   #level: info
-  # text or json.
+  # The format of the log: text or json.
   #format: text
 
-# The audit log: who has changed what, and who has read Secrets.
+# The audit log records who changed which object, and who read Secrets. See docs/reference/audit-log.md.
 audit:
-  # "": in the agent's own log, whatever log.level is. A file has mode 0600; logrotate may move it.
+  # The file of the audit log. It has the mode 0600, and logrotate may move it. If it is "", the records go to the agent's own log,
+  # regardless of log.level.
   #file: ""            # such as /var/log/picket-audit.log
-  # Of the file: text or json. In the agent's own log, log.format counts.
+  # The format of audit.file: text or json. In the agent's own log, log.format applies.
   #format: text
