@@ -47,7 +47,7 @@ func memberNodes(members []cluster.Member, node nodeByName) (list []*corev1.Node
 		}
 		n := node(m.Node)
 		if n == nil {
-			return nil, fmt.Errorf("this agent has just started and has not read yet what it knows of %s", m.Node)
+			return nil, fmt.Errorf("this agent has just started and has not loaded its data about %s yet", m.Node)
 		}
 		list = append(list, n)
 	}
@@ -85,7 +85,7 @@ func kubernetesTargets(members []cluster.Member, node nodeByName, self string) (
 	hosts, err := scrapeTargets(members, node)
 	own := node(self)
 	if err != nil || own == nil {
-		return nil, cmp.Or(err, errors.New("this agent has just started and does not know its own host yet"))
+		return nil, cmp.Or(err, errors.New("this agent has just started and has not loaded its own Node yet"))
 	}
 	alive := map[string]bool{}
 	for _, m := range members {

@@ -75,7 +75,7 @@ func urlLabels(annotations map[string]string) (map[string]string, error) {
 	}
 	for name := range parameters {
 		if notInLabel.MatchString(name) { // one invalid label makes Prometheus refuse the whole list
-			return nil, fmt.Errorf("%s has the parameter %q, which is no label name: set it in params of the scrape job", annotationPath, name)
+			return nil, fmt.Errorf("%s has the parameter %q, which is not a valid label name: set it in params of the scrape job", annotationPath, name)
 		}
 		labels["__param_"+name] = parameters.Get(name)
 	}

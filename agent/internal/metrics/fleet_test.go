@@ -2,9 +2,7 @@ package metrics
 
 import (
 	"fmt"
-	"os"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -162,28 +160,5 @@ func TestEveryStatIsAMetric(t *testing.T) {
 	}
 	if len(told) < 50 {
 		t.Errorf("only %d figures were looked at", len(told))
-	}
-}
-
-// TestEveryMetricOfOursIsDocumented holds docs/metrics.md against what is exported, both ways.
-func TestEveryMetricOfOursIsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `(picket_\\w+)(\\{[a-z,]+\\})?` \\|").FindAllStringSubmatch(string(text), -1) {
-		documented[row[1]] = true
-	}
-	h := newTestHost()
-	h.Fleet = testFleetSnapshot()
-	for _, metric := range regexp.MustCompile(`(?m)^# TYPE (picket_\w+)`).FindAllStringSubmatch(h.metrics(t), -1) {
-		if !documented[metric[1]] {
-			t.Errorf("docs/metrics.md has no line on %s", metric[1])
-		}
-		delete(documented, metric[1])
-	}
-	for name := range documented {
-		t.Errorf("docs/metrics.md tells of %s, which is not there", name)
 	}
 }

@@ -10,23 +10,28 @@ import (
 
 // gossipFamilies are the metrics of gossip: this host's own queues and refusals, and what memberlist measures (cluster.GossipStats).
 var gossipFamilies = []fleetFamily{
-	fleetGauge("picket_gossip_health_score", "How much this host doubts itself: 0 is healthy. Alert when it stays above 0: it is overloaded, or its network loses packets.", func(s *Fleet) int { return s.Membership.HealthScore }),
+	fleetGauge("picket_gossip_health_score", "Gossip health score of this host; 0 is healthy. Alert if it stays above 0: the host is overloaded, or "+
+		"its network loses packets.", func(s *Fleet) int { return s.Membership.HealthScore }),
 	{
-		"picket_gossip_queued_broadcasts", "Broadcasts that wait for a packet. Alert when it stays in the thousands.", prometheus.GaugeValue,
+		"picket_gossip_queued_broadcasts", "Broadcasts that are waiting to be sent, by queue: picket or memberlist (sampled every 30 seconds). Alert " +
+			"if it stays in the thousands.", prometheus.GaugeValue,
 		[]string{"of"},
 		func(s *Fleet, put func(float64, ...string)) {
 			put(float64(s.Membership.Queued), "picket")
 			put(float64(s.Membership.Gossip.Queued), "memberlist")
 		},
 	},
-	fleetCounter("picket_gossip_oversize_broadcasts_total", "Broadcasts that fit into no packet and were refused. Alert on any: it is a defect.", func(s *Fleet) uint64 { return s.Membership.RefusedOversize }),
-	fleetCounter("picket_gossip_dropped_broadcasts_total", "Broadcasts that made room for others. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.DroppedQueued }),
-	fleetCounter("picket_gossip_messages_total", "Messages of other hosts.", func(s *Fleet) uint64 { return s.Membership.Received }),
-	fleetCounter("picket_gossip_dropped_messages_total", "Messages of other hosts that nobody took in time. Alert when it grows: this host is overloaded.", func(s *Fleet) uint64 { return s.Membership.DroppedReceived }),
-	fleetCounter("picket_gossip_malformed_messages_total", "Messages of other hosts that could not be read. Alert when it grows.", func(s *Fleet) uint64 { return s.Membership.Malformed }),
-	fleetCounter("picket_gossip_refused_traffic_total", "Packets and streams with another cluster's name or key, cut off, or made to do harm. Alert when it grows: a stale key, or a stranger.", func(s *Fleet) uint64 { return s.Membership.RefusedTraffic }),
+	fleetCounter("picket_gossip_oversize_broadcasts_total", "Broadcasts that were rejected as too large for a packet. Alert if it is above 0: this is a bug.", func(s *Fleet) uint64 { return s.Membership.RefusedOversize }),
+	fleetCounter("picket_gossip_dropped_broadcasts_total", "Broadcasts that were dropped because the queue was full. Alert if it increases.", func(s *Fleet) uint64 { return s.Membership.DroppedQueued }),
+	fleetCounter("picket_gossip_messages_total", "Gossip messages received from other hosts.", func(s *Fleet) uint64 { return s.Membership.Received }),
+	fleetCounter("picket_gossip_dropped_messages_total", "Received messages that were dropped because the queue was full. Alert if it increases: "+
+		"this host is overloaded.", func(s *Fleet) uint64 { return s.Membership.DroppedReceived }),
+	fleetCounter("picket_gossip_malformed_messages_total", "Received messages that could not be decoded. Alert if it increases.", func(s *Fleet) uint64 { return s.Membership.Malformed }),
+	fleetCounter("picket_gossip_refused_traffic_total", "Rejected packets and streams: with another fleet's name or key, truncated, or malicious. "+
+		"Alert if it increases: a host has an outdated key, or the sender is not in the fleet.", func(s *Fleet) uint64 { return s.Membership.RefusedTraffic }),
 	{
-		"picket_gossip_key_info", "Fingerprints of this host's gossip keys, the primary one encrypts; always 1. Alert when hosts have different ones for long.", prometheus.GaugeValue,
+		"picket_gossip_key_info", "Fingerprints of this host's gossip keys; always 1. The primary key encrypts. Alert if hosts have different keys " +
+			"for longer than a rotation.", prometheus.GaugeValue,
 		[]string{"fingerprint", "primary"},
 		func(s *Fleet, put func(float64, ...string)) {
 			for i, fingerprint := range s.Membership.KeyFingerprints {
@@ -34,11 +39,12 @@ var gossipFamilies = []fleetFamily{
 			}
 		},
 	},
-	fleetGauge("picket_gossip_other_keys_members", "Hosts that are heard and had other gossip keys than this one when they last compared. Alert when it lasts longer than a rotation.", func(s *Fleet) int { return s.countOtherKeys() }),
-	fleetCounter("picket_gossip_key_errors_total", "Files of gossip keys that could not be used; the keys of before stayed. Alert on any.", func(s *Fleet) uint64 { return s.Membership.KeyErrors }),
-	fleetCounter("picket_gossip_stream_sent_bytes_total", "Bytes that memberlist sent over TCP, for push/pulls and long messages.", func(s *Fleet) uint64 { return s.Membership.Gossip.StreamBytesSent }),
+	fleetGauge("picket_gossip_other_keys_members", "Reachable hosts whose gossip keys differed from this host's keys at the last comparison. Alert "+
+		"if it stays above 0 for longer than a rotation.", func(s *Fleet) int { return s.countOtherKeys() }),
+	fleetCounter("picket_gossip_key_errors_total", "Failures to load the gossip key file; the previous keys stay in use. Alert if it increases.", func(s *Fleet) uint64 { return s.Membership.KeyErrors }),
+	fleetCounter("picket_gossip_stream_sent_bytes_total", "Bytes that memberlist sent over TCP, for state exchanges (push/pull) and long messages.", func(s *Fleet) uint64 { return s.Membership.Gossip.StreamBytesSent }),
 	{
-		"picket_gossip_streams_total", "TCP connections of memberlist: those opened for a push/pull, those accepted for whatever.", prometheus.CounterValue,
+		"picket_gossip_streams_total", "TCP connections of memberlist, by side: opened (for a state exchange) or accepted.", prometheus.CounterValue,
 		[]string{"side"},
 		func(s *Fleet, put func(float64, ...string)) {
 			put(float64(s.Membership.Gossip.StreamsOpened), "opened")
@@ -46,7 +52,8 @@ var gossipFamilies = []fleetFamily{
 		},
 	},
 	{
-		"picket_gossip_host_news_total", "Words on hosts that memberlist took. Much suspect and no dead is a network that loses packets.", prometheus.CounterValue,
+		"picket_gossip_host_news_total", "Changes of a host's gossip state: alive, suspect or dead. Many suspect changes without dead changes " +
+			"indicate packet loss.", prometheus.CounterValue,
 		[]string{"word"},
 		func(s *Fleet, put func(float64, ...string)) {
 			put(float64(s.Membership.Gossip.SaidAlive), "alive")
@@ -54,9 +61,11 @@ var gossipFamilies = []fleetFamily{
 			put(float64(s.Membership.Gossip.SaidDead), "dead")
 		},
 	},
-	fleetCounter("picket_gossip_degraded_probes_total", "Probes that were made more slowly because of the health score.", func(s *Fleet) uint64 { return s.Membership.Gossip.DegradedProbes }),
-	fleetCounter("picket_gossip_lonely_deaths_total", "Hosts called dead here that too few other hosts doubted as well. Alert when it grows: this host may be cut off.", func(s *Fleet) uint64 { return s.Membership.Gossip.LonelyDeaths }),
-	fleetCounter("picket_gossip_unknown_figures_total", "What memberlist measured and picket does not know: they do not fit together.", func(s *Fleet) uint64 { return s.Membership.Gossip.Unknown }),
+	fleetCounter("picket_gossip_degraded_probes_total", "Probes that were slowed down because of the health score.", func(s *Fleet) uint64 { return s.Membership.Gossip.DegradedProbes }),
+	fleetCounter("picket_gossip_lonely_deaths_total", "Hosts that this host declared dead with too few confirmations from other hosts. Alert if it "+
+		"increases: this host may be in a network partition.", func(s *Fleet) uint64 { return s.Membership.Gossip.LonelyDeaths }),
+	fleetCounter("picket_gossip_unknown_figures_total", "Measurements from memberlist that picket does not recognize, which indicates a mismatch of "+
+		"their versions.", func(s *Fleet) uint64 { return s.Membership.Gossip.Unknown }),
 }
 
 var gossipHistograms = []struct {
@@ -65,7 +74,7 @@ var gossipHistograms = []struct {
 	read       func(s *cluster.GossipStats, put func(d cluster.Distribution, labels ...string))
 }{
 	{
-		"picket_gossip_packet_size_bytes", "Sizes of gossip's UDP packets.",
+		"picket_gossip_packet_size_bytes", "Size of gossip UDP packets, including retransmissions. The sum is the total traffic.",
 		[]string{"direction"},
 		func(s *cluster.GossipStats, put func(cluster.Distribution, ...string)) {
 			put(s.PacketsSent, "sent")
@@ -73,15 +82,16 @@ var gossipHistograms = []struct {
 		},
 	},
 	{
-		"picket_gossip_probe_duration_seconds", "From a ping of another host to its answer, or to the end of waiting. Alert when the 99th percentile nears the profile's time-out (lan: 0.3).", nil,
+		"picket_gossip_probe_duration_seconds", "Time from a ping to its response or timeout. Alert if the 99th percentile approaches the timeout of " +
+			"cluster.profile (0.3 seconds for lan).", nil,
 		func(s *cluster.GossipStats, put func(cluster.Distribution, ...string)) { put(s.Probes) },
 	},
 	{
-		"picket_gossip_round_duration_seconds", "Time it took to send a round of gossip.", nil,
+		"picket_gossip_round_duration_seconds", "Time taken to send one round of gossip.", nil,
 		func(s *cluster.GossipStats, put func(cluster.Distribution, ...string)) { put(s.Rounds) },
 	},
 	{
-		"picket_gossip_push_pull_duration_seconds", "Time of a push/pull that this host began.", nil,
+		"picket_gossip_push_pull_duration_seconds", "Duration of a state exchange (push/pull) that this host started.", nil,
 		func(s *cluster.GossipStats, put func(cluster.Distribution, ...string)) { put(s.PushPulls) },
 	},
 }

@@ -117,7 +117,7 @@ func runCheck(ctx context.Context, c Check) error {
 func LoopCheck(bound time.Duration, last, now func() time.Time) Check {
 	return Check{Name: "loop", Check: func(context.Context) error {
 		if ago := now().Sub(last()); ago > bound {
-			return fmt.Errorf("the agent's loop has not turned for %s, more than %s", ago.Round(time.Second), bound)
+			return fmt.Errorf("the agent's main loop has been stalled for %s, which is longer than %s", ago.Round(time.Second), bound)
 		}
 		return nil
 	}}

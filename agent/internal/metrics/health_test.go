@@ -101,7 +101,7 @@ func TestTurnedWithin(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	for ago, want := range map[time.Duration]string{
 		0: "", 30 * time.Second: "", -time.Hour: "",
-		31 * time.Second: "the agent's loop has not turned for 31s, more than 30s",
+		31 * time.Second: "the agent's main loop has been stalled for 31s, which is longer than 30s",
 	} {
 		check := LoopCheck(30*time.Second, func() time.Time { return now.Add(-ago) }, func() time.Time { return now })
 		err := check.Check(context.Background())

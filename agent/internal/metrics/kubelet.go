@@ -29,21 +29,21 @@ type Interface struct {
 
 // cadvisorFamilies are in /metrics/cadvisor.
 var cadvisorFamilies = []family[Container]{
-	cadvisorFamily("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }, "cpu"),
-	cadvisorFamily("container_cpu_cfs_periods_total", "Periods in which a container with a CPU limit wanted to run.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUPeriods) }),
-	cadvisorFamily("container_cpu_cfs_throttled_periods_total", "Those in which it reached the limit.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUThrottledPeriods) }),
-	cadvisorFamily("container_cpu_cfs_throttled_seconds_total", "Time that a container has waited because of its CPU limit.", prometheus.CounterValue, func(c Container) float64 { return c.CPUThrottled.Seconds() }),
-	cadvisorFamily("container_memory_usage_bytes", "Memory of a container, with the page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryUsage) }),
-	cadvisorFamily("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
+	cadvisorFamily("container_cpu_usage_seconds_total", "CPU time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }, "cpu"),
+	cadvisorFamily("container_cpu_cfs_periods_total", "CFS periods in which a container with a CPU limit was runnable.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUPeriods) }),
+	cadvisorFamily("container_cpu_cfs_throttled_periods_total", "CFS periods in which a container was throttled.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUThrottledPeriods) }),
+	cadvisorFamily("container_cpu_cfs_throttled_seconds_total", "Time for which a container was throttled by its CPU limit.", prometheus.CounterValue, func(c Container) float64 { return c.CPUThrottled.Seconds() }),
+	cadvisorFamily("container_memory_usage_bytes", "Memory usage of a container, including the page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryUsage) }),
+	cadvisorFamily("container_memory_working_set_bytes", "Memory usage of a container, excluding the inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
 	cadvisorFamily("container_memory_rss", "Anonymous memory of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryAnonymous) }),
 	cadvisorFamily("container_memory_cache", "Page cache of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryCache) }),
-	cadvisorFamily("container_memory_swap", "What a container has in swap.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
+	cadvisorFamily("container_memory_swap", "Swap usage of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
 	cadvisorFamily("container_processes", "Processes and threads of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.Pids) }),
 	cadvisorFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
 	diskFamily("container_fs_reads_bytes_total", "Bytes that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.ReadBytes }),
-	diskFamily("container_fs_reads_total", "Times that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.Reads }),
+	diskFamily("container_fs_reads_total", "Disk reads by a container.", func(d runtime.DiskUsage) uint64 { return d.Reads }),
 	diskFamily("container_fs_writes_bytes_total", "Bytes that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.WrittenBytes }),
-	diskFamily("container_fs_writes_total", "Times that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.Writes }),
+	diskFamily("container_fs_writes_total", "Disk writes by a container.", func(d runtime.DiskUsage) uint64 { return d.Writes }),
 }
 
 func cadvisorFamily(name, help string, kind prometheus.ValueType, value func(Container) float64, total ...string) family[Container] {
@@ -75,12 +75,12 @@ func (c Container) labelValues() []string {
 var interfaceFamilies = []family[Interface]{
 	interfaceFamily("container_network_receive_bytes_total", "Bytes that a pod has received.", func(i Interface) uint64 { return i.ReceivedBytes }),
 	interfaceFamily("container_network_receive_packets_total", "Packets that a pod has received.", func(i Interface) uint64 { return i.ReceivedPackets }),
-	interfaceFamily("container_network_receive_errors_total", "Errors while a pod received.", func(i Interface) uint64 { return i.ReceivedErrors }),
-	interfaceFamily("container_network_receive_packets_dropped_total", "Packets to a pod that were dropped.", func(i Interface) uint64 { return i.ReceivedDropped }),
+	interfaceFamily("container_network_receive_errors_total", "Receive errors of a pod.", func(i Interface) uint64 { return i.ReceivedErrors }),
+	interfaceFamily("container_network_receive_packets_dropped_total", "Incoming packets of a pod that were dropped.", func(i Interface) uint64 { return i.ReceivedDropped }),
 	interfaceFamily("container_network_transmit_bytes_total", "Bytes that a pod has sent.", func(i Interface) uint64 { return i.SentBytes }),
 	interfaceFamily("container_network_transmit_packets_total", "Packets that a pod has sent.", func(i Interface) uint64 { return i.SentPackets }),
-	interfaceFamily("container_network_transmit_errors_total", "Errors while a pod sent.", func(i Interface) uint64 { return i.SentErrors }),
-	interfaceFamily("container_network_transmit_packets_dropped_total", "Packets from a pod that were dropped.", func(i Interface) uint64 { return i.SentDropped }),
+	interfaceFamily("container_network_transmit_errors_total", "Transmit errors of a pod.", func(i Interface) uint64 { return i.SentErrors }),
+	interfaceFamily("container_network_transmit_packets_dropped_total", "Outgoing packets of a pod that were dropped.", func(i Interface) uint64 { return i.SentDropped }),
 }
 
 func interfaceFamily(name, help string, value func(Interface) uint64) family[Interface] {
@@ -98,8 +98,8 @@ func startOf(c corev1.ContainerStatus) float64 {
 
 // resourceFamilies are in /metrics/resource.
 var resourceFamilies = []family[Container]{
-	resourceFamily("container_cpu_usage_seconds_total", "Processor time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }),
-	resourceFamily("container_memory_working_set_bytes", "Memory of a container without inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
+	resourceFamily("container_cpu_usage_seconds_total", "CPU time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }),
+	resourceFamily("container_memory_working_set_bytes", "Memory usage of a container, excluding the inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
 	resourceFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
 }
 
@@ -122,11 +122,11 @@ type kubeletStats struct {
 
 var kubeletFamilies = []family[kubeletStats]{
 	{"kubelet_node_name", "The name of this host; always 1.", prometheus.GaugeValue, []string{"node"}, func(k kubeletStats, put func(float64, ...string)) { put(1, k.node) }},
-	{"kubelet_running_pods", "Pods of this host that run.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.pods)) }},
-	{"kubelet_running_containers", "Containers of this host that run.", prometheus.GaugeValue, []string{"container_state"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.containers), "running") }},
-	{"node_cpu_usage_seconds_total", "Processor time that this host has used.", prometheus.CounterValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(k.host.CPU.Seconds()) }},
-	{"node_memory_working_set_bytes", "Memory that this host uses, without inactive page cache.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.host.Memory)) }},
-	{"kubelet_evictions", "Pods that were evicted here.", prometheus.CounterValue, []string{"eviction_signal"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.evictions), "ephemeral-storage") }},
+	{"kubelet_running_pods", "Running pods on this host.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.pods)) }},
+	{"kubelet_running_containers", "Running containers on this host.", prometheus.GaugeValue, []string{"container_state"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.containers), "running") }},
+	{"node_cpu_usage_seconds_total", "CPU time that this host has used.", prometheus.CounterValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(k.host.CPU.Seconds()) }},
+	{"node_memory_working_set_bytes", "Memory usage of this host, excluding the inactive page cache.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.host.Memory)) }},
+	{"kubelet_evictions", "Pods that were evicted on this host.", prometheus.CounterValue, []string{"eviction_signal"}, func(k kubeletStats, put func(float64, ...string)) { put(float64(k.evictions), "ephemeral-storage") }},
 	{"kubelet_certificate_manager_client_ttl_seconds", "Time until this host's certificate expires.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(k.expiry.Seconds()) }},
-	{"resource_scrape_error", "Whether something could not be measured.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(boolValue(k.failed)) }},
+	{"resource_scrape_error", "Whether a measurement failed.", prometheus.GaugeValue, nil, func(k kubeletStats, put func(float64, ...string)) { put(boolValue(k.failed)) }},
 }

@@ -17,7 +17,7 @@ import (
 // here.
 
 // fleetWide is the end of the help of metrics that every host reports for the whole fleet.
-const fleetWide = " Of the whole fleet. In /metrics every host tells it: take the maximum, not the sum."
+const fleetWide = " Fleet-wide: every host reports it in /metrics, so aggregate with max, not with sum."
 
 // daemonSetFamilies are in /metrics of every host, and once for the fleet in /metrics/fleet.
 var daemonSetFamilies = []family[*appsv1.DaemonSet]{
@@ -29,7 +29,7 @@ var daemonSetFamilies = []family[*appsv1.DaemonSet]{
 	daemonSetFamily("kube_daemonset_status_number_ready", "Hosts whose daemon pod is ready.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberReady }),
 	daemonSetFamily("kube_daemonset_status_number_available", "Hosts whose daemon pod is available.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberAvailable }),
 	daemonSetFamily("kube_daemonset_status_number_unavailable", "Hosts that should run an available daemon pod and do not.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.NumberUnavailable }),
-	daemonSetFamily("kube_daemonset_status_updated_number_scheduled", "Hosts whose daemon pod is of the current revision.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.UpdatedNumberScheduled }),
+	daemonSetFamily("kube_daemonset_status_updated_number_scheduled", "Hosts whose daemon pod has the current revision.", func(ds *appsv1.DaemonSet) int32 { return ds.Status.UpdatedNumberScheduled }),
 	{
 		"kube_daemonset_created", "Unix creation timestamp." + fleetWide, prometheus.GaugeValue, daemonSetLabels,
 		func(ds *appsv1.DaemonSet, put func(float64, ...string)) {

@@ -11,11 +11,12 @@ import (
 
 // nodeFamilies cover this host in /metrics, and every host in /metrics/fleet.
 var nodeFamilies = []family[*corev1.Node]{
-	nodeFamily("kube_node_info", "What a host is; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
+	nodeFamily("kube_node_info", "Information about a host; always 1.", func(n *corev1.Node, put func(float64, ...string)) {
 		info := n.Status.NodeInfo
 		put(1, info.KernelVersion, info.OSImage, info.ContainerRuntimeVersion, info.KubeletVersion, n.Spec.ProviderID, n.Spec.PodCIDR, info.SystemUUID, nodes.InternalIP(n.Status.Addresses))
 	}, "kernel_version", "os_image", "container_runtime_version", "kubelet_version", "provider_id", "pod_cidr", "system_uuid", "internal_ip"),
-	nodeFamily("kube_node_status_condition", "Whether a condition of a host has the status. In /metrics nothing is told of a host that is down: alert on picket_cluster_members.", func(n *corev1.Node, put func(float64, ...string)) {
+	nodeFamily("kube_node_status_condition", "Whether a condition of a host has the status. /metrics has no series for a host that is down: alert "+
+		"on picket_cluster_members.", func(n *corev1.Node, put func(float64, ...string)) {
 		for _, c := range n.Status.Conditions {
 			putCondition(put, c.Status, string(c.Type))
 		}
@@ -33,8 +34,8 @@ var nodeFamilies = []family[*corev1.Node]{
 			}
 		}
 	}, "role"),
-	nodeFamily("kube_node_status_capacity", "What a host has.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Capacity) }, "resource", "unit"),
-	nodeFamily("kube_node_status_allocatable", "What a host has for pods.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Allocatable) }, "resource", "unit"),
+	nodeFamily("kube_node_status_capacity", "Total resources of a host.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Capacity) }, "resource", "unit"),
+	nodeFamily("kube_node_status_allocatable", "Resources of a host that are available to pods.", func(n *corev1.Node, put func(float64, ...string)) { putResources(put, n.Status.Allocatable) }, "resource", "unit"),
 }
 
 // nodeFamily returns a gauge with the label node, followed by labels.

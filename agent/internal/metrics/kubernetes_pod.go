@@ -14,68 +14,68 @@ var podPhases = []corev1.PodPhase{corev1.PodPending, corev1.PodSucceeded, corev1
 
 // podFamilies cover the pods of this host.
 var podFamilies = []family[*corev1.Pod]{
-	podFamily("kube_pod_info", "What a pod of this host is; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_info", "Information about a pod; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		creatorKind, creatorName := "", ""
 		if c := metav1.GetControllerOfNoCopy(pod); c != nil {
 			creatorKind, creatorName = c.Kind, c.Name
 		}
 		put(1, pod.Status.HostIP, pod.Status.PodIP, pod.Spec.NodeName, creatorKind, creatorName, pod.Spec.PriorityClassName, strconv.FormatBool(pod.Spec.HostNetwork))
 	}, "host_ip", "pod_ip", "node", "created_by_kind", "created_by_name", "priority_class", "host_network"),
-	podFamily("kube_pod_owner", "The owners of a pod of this host; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_owner", "The owners of a pod; always 1.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, o := range pod.OwnerReferences {
 			put(1, o.Kind, o.Name, strconv.FormatBool(o.Controller != nil && *o.Controller))
 		}
 	}, "owner_kind", "owner_name", "owner_is_controller"),
-	podFamily("kube_pod_start_time", "Unix time at which this host took up the pod.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_start_time", "Unix time at which the host started the pod.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		if pod.Status.StartTime != nil {
 			put(float64(pod.Status.StartTime.Unix()))
 		}
 	}),
-	podFamily("kube_pod_status_phase", "Whether a pod of this host is in the phase.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_status_phase", "Whether a pod is in the phase.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, phase := range podPhases {
 			if pod.Status.Phase != "" {
 				put(boolValue(pod.Status.Phase == phase), string(phase))
 			}
 		}
 	}, "phase"),
-	podFamily("kube_pod_status_ready", "Whether a pod of this host is ready.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_status_ready", "Whether a pod is ready.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Status.Conditions {
 			if c.Type == corev1.PodReady {
 				putCondition(put, c.Status)
 			}
 		}
 	}, "condition"),
-	podFamily("kube_pod_container_resource_requests", "What a container of this host asks for.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_container_resource_requests", "Resource requests of a container.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Spec.Containers {
 			putResources(put, c.Resources.Requests, c.Name, pod.Spec.NodeName)
 		}
 	}, "container", "node", "resource", "unit"),
-	podFamily("kube_pod_container_resource_limits", "What a container of this host may use at most.", func(pod *corev1.Pod, put func(float64, ...string)) {
+	podFamily("kube_pod_container_resource_limits", "Resource limits of a container.", func(pod *corev1.Pod, put func(float64, ...string)) {
 		for _, c := range pod.Spec.Containers {
 			putResources(put, c.Resources.Limits, c.Name, pod.Spec.NodeName)
 		}
 	}, "container", "node", "resource", "unit"),
-	containerFamily("kube_pod_container_info", "What a container of this host is; always 1.", prometheus.GaugeValue, func(pod *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_info", "Information about a container; always 1.", prometheus.GaugeValue, func(pod *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		spec := slices.IndexFunc(pod.Spec.Containers, func(spec corev1.Container) bool { return spec.Name == c.Name })
 		if spec >= 0 {
 			put(1, pod.Spec.Containers[spec].Image, c.Image, c.ImageID, c.ContainerID)
 		}
 	}, "image_spec", "image", "image_id", "container_id"),
-	containerFamily("kube_pod_container_status_restarts_total", "Restarts of a container of this host.", prometheus.CounterValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_restarts_total", "Restarts of a container.", prometheus.CounterValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		put(float64(c.RestartCount))
 	}),
-	containerFamily("kube_pod_container_status_ready", "Whether a container of this host is ready.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_ready", "Whether a container is ready.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		put(boolValue(c.Ready))
 	}),
-	containerFamily("kube_pod_container_status_running", "Whether a container of this host runs.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_running", "Whether a container is running.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		put(boolValue(c.State.Running != nil))
 	}),
-	containerFamily("kube_pod_container_status_waiting_reason", "Why a container of this host waits; absent when it does not.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_waiting_reason", "The reason why a container is waiting; absent if it is not waiting.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		if c.State.Waiting != nil {
 			put(1, c.State.Waiting.Reason)
 		}
 	}, "reason"),
-	containerFamily("kube_pod_container_status_last_terminated_reason", "Why a container of this host ended the last time; absent when it never did.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
+	containerFamily("kube_pod_container_status_last_terminated_reason", "The reason why a container last terminated; absent if it has never terminated.", prometheus.GaugeValue, func(_ *corev1.Pod, c corev1.ContainerStatus, put func(float64, ...string)) {
 		if c.LastTerminationState.Terminated != nil {
 			put(1, c.LastTerminationState.Terminated.Reason)
 		}

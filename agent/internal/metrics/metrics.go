@@ -54,24 +54,24 @@ type Metrics struct {
 func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metrics {
 	m := &Metrics{
 		planDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "picket_plan_duration_seconds", Help: "Time that planning one DaemonSet and acting on the plan took.",
+			Name: "picket_plan_duration_seconds", Help: "Time taken to plan one DaemonSet and to execute the plan.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 8), // 0.1 ms to 1.6 s
 		}),
 		reloadErrors: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "picket_config_reload_errors_total", Help: "Configurations that were refused while the agent ran; the one before stayed.",
+			Name: "picket_config_reload_errors_total", Help: "Configuration reloads that were rejected; the previous configuration stays in effect.",
 		}),
 		lastReload: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "picket_config_last_reload_successful", Help: "Whether the configuration that was last read is the one in use.",
+			Name: "picket_config_last_reload_successful", Help: "Whether the last configuration reload succeeded. It is 0 until a rejected file is corrected.",
 		}),
 		podRequests: newPodRequests(),
 		ImagesRemoved: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "picket_image_gc_removed_images_total", Help: "Image names removed because the disk was nearly full, or a pull needed the room.",
+			Name: "picket_image_gc_removed_images_total", Help: "Image names removed because the disk was nearly full, or a pull needed the space.",
 		}),
 		ImageBytesFreed: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "picket_image_gc_freed_bytes_total", Help: "Bytes that the removal of images has freed.",
+			Name: "picket_image_gc_freed_bytes_total", Help: "Bytes freed by removing images.",
 		}),
 		AuditMissing: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "picket_audit_missing_lines_total", Help: "Lines of the audit log that could not be written to its place.",
+			Name: "picket_audit_missing_lines_total", Help: "Audit records that could not be written to the audit log.",
 		}),
 	}
 	m.lastReload.Set(1)
@@ -87,7 +87,8 @@ func New(reg prometheus.Registerer, version string, read func() Snapshot) *Metri
 
 func newPodRequests() *prometheus.CounterVec {
 	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "picket_pod_requests_total", Help: "Requests to the API for pods and to the kubelet API.",
+		Name: "picket_pod_requests_total", Help: "Requests from pods, by server (api or kubelet) and result: served, refused, throttled (delayed, or " +
+			"status 429) or unauthenticated (no valid token).",
 	}, []string{"server", "result"})
 	for _, result := range []api.PodResult{api.PodServed, api.PodRefused, api.PodThrottled, api.PodUnauthenticated} {
 		requests.WithLabelValues("api", string(result))
@@ -135,19 +136,24 @@ type snapshotCollector struct {
 
 func newSnapshotCollector(read func() Snapshot) *snapshotCollector {
 	return &snapshotCollector{
-		read:           read,
-		containerdUp:   newDesc("picket_containerd_up", "Whether containerd answers."),
-		pods:           newDesc("picket_pods", "Pods of this host by phase.", "phase"),
-		images:         newDesc("picket_images", "Images in the agent's containerd namespace."),
-		imageBytes:     newDesc("picket_image_bytes", "Size of the images in the agent's containerd namespace."),
-		received:       newDesc("picket_image_received_bytes_total", "Bytes of images that this host got, from other hosts and from registries.", "source"),
-		sent:           newDesc("picket_image_sent_bytes_total", "Bytes of images that other hosts got from this one."),
-		sources:        newDesc("picket_image_source_bytes", "Bytes of an image in use that this host got, from other hosts and from registries.", "image", "source"),
-		manifestErrors: newDesc("picket_manifest_errors", "Errors in a file of the manifests directory; while there are any its last good content holds.", "file"),
-		objects:        newDesc("picket_objects", "Objects in the store by kind.", "kind"),
-		events:         newDesc("picket_events_total", "Events recorded by this agent by reason.", "reason"),
-		expiry:         newDesc("picket_certificate_expiry_timestamp_seconds", "When this host's certificate, and the authority it trusts, end. Alert when two weeks are left.", "certificate"),
-		fleet:          newFleetDescs(),
+		read:         read,
+		containerdUp: newDesc("picket_containerd_up", "Whether containerd responds."),
+		pods:         newDesc("picket_pods", "Pods of this host by phase.", "phase"),
+		images:       newDesc("picket_images", "Images in the agent's containerd namespace."),
+		imageBytes:   newDesc("picket_image_bytes", "Total size of the images in the agent's containerd namespace."),
+		received:     newDesc("picket_image_received_bytes_total", "Bytes of images that this host has received, by source: hosts or registries.", "source"),
+		sent:         newDesc("picket_image_sent_bytes_total", "Bytes of images that this host has sent to other hosts."),
+		sources: newDesc("picket_image_source_bytes", "Bytes of each image in use that this host received, by source: hosts or registries. The "+
+			"values survive a restart. Imported images, and images that an earlier release pulled, have no series. An image without a tag is named "+
+			"after its repository.", "image", "source"),
+		manifestErrors: newDesc("picket_manifest_errors", "Errors in a file of the manifests directory. While there are errors, the last valid "+
+			"content of the file stays in effect.", "file"),
+		objects: newDesc("picket_objects", "Objects of the fleet that this host stores, by kind.", "kind"),
+		events:  newDesc("picket_events_total", "Events that this agent has recorded, by reason.", "reason"),
+		expiry: newDesc("picket_certificate_expiry_timestamp_seconds", "Unix time at which a certificate expires: host (this host's "+
+			"certificate), ephemeral (the same on an ephemeral host, which no alert reads) or authority (the trusted CA that expires last). Alert "+
+			"if less than two weeks are left.", "certificate"),
+		fleet: newFleetDescs(),
 	}
 }
 
@@ -207,7 +213,8 @@ func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedIm
 
 // blockedFamily is picket's own, like restartsFamily and unstableFamily.
 var blockedFamily = family[*appsv1.DaemonSet]{
-	"picket_rollout_blocked", "Whether an update does not go on by itself, and why; the condition RolloutBlocked names the hosts." + fleetWide, prometheus.GaugeValue,
+	"picket_rollout_blocked", "Whether a rollout is blocked, by reason: HostStuck, HostLost, HostUnavailable, HostBehind, CannotMakePod, Paused, " +
+		"WaveHeld or WaveStuck. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		reasons := daemonset.BlockedReasons[:]
@@ -275,7 +282,7 @@ func boolValue(yes bool) float64 {
 }
 
 var unstableFamily = family[*corev1.Pod]{
-	"picket_pod_unstable", "Whether a pod of this host fails repeatedly.", prometheus.GaugeValue,
+	"picket_pod_unstable", "Whether a pod of this host is unstable, which means that it fails repeatedly.", prometheus.GaugeValue,
 	[]string{"namespace", "pod"},
 	func(pod *corev1.Pod, put func(float64, ...string)) {
 		put(boolValue(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)

@@ -19,12 +19,13 @@ var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, daemonse
 
 var waveFamilies = []family[Wave]{
 	{
-		"picket_rollout_wave", "Number of the wave that is open or comes next; absent outside of updates in waves, and in the last wave." + fleetWide, prometheus.GaugeValue,
+		"picket_rollout_wave", "Number of the current or next wave. It is absent if no rollout in waves is in progress, and during the last wave." + fleetWide, prometheus.GaugeValue,
 		daemonSetLabels,
 		func(w Wave, put func(float64, ...string)) { put(float64(w.Wave), w.Namespace, w.DaemonSet) },
 	},
 	{
-		"picket_rollout_wave_state", "Whether that wave is in the state." + fleetWide, prometheus.GaugeValue,
+		"picket_rollout_wave_state", "Whether the current wave is in the state: Waiting (not started), Open (its hosts are updating), Soaking, Held " +
+			"(waiting for picket rollout promote) or Stuck." + fleetWide, prometheus.GaugeValue,
 		[]string{"namespace", "daemonset", "state"},
 		func(w Wave, put func(float64, ...string)) {
 			for _, state := range waveStates {
@@ -33,7 +34,7 @@ var waveFamilies = []family[Wave]{
 		},
 	},
 	{
-		"picket_rollout_wave_end_timestamp_seconds", "Earliest end of a wave that is Soaking." + fleetWide, prometheus.GaugeValue, daemonSetLabels,
+		"picket_rollout_wave_end_timestamp_seconds", "Earliest Unix time at which a wave in the state Soaking ends." + fleetWide, prometheus.GaugeValue, daemonSetLabels,
 		func(w Wave, put func(float64, ...string)) {
 			if w.State == daemonset.WaveSoaking {
 				put(float64(w.Until.Unix()), w.Namespace, w.DaemonSet)
@@ -41,7 +42,7 @@ var waveFamilies = []family[Wave]{
 		},
 	},
 	{
-		"picket_rollout_wave_waits_for", "A host that the wave cannot begin or end without, at most 5 of them; always 1." + fleetWide, prometheus.GaugeValue,
+		"picket_rollout_wave_waits_for", "A host that the wave needs before it can start or end; always 1. At most 5 hosts are listed." + fleetWide, prometheus.GaugeValue,
 		[]string{"namespace", "daemonset", "host"},
 		func(w Wave, put func(float64, ...string)) {
 			for _, host := range w.WaitsFor[:min(len(w.WaitsFor), maxAwaitedHosts)] {
