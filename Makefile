@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate bench soak race clean deps packages package-test package-lint cross
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -122,6 +122,11 @@ fmt:
 
 generate:
 	go generate ./...
+	$(MAKE) reference
+
+# reference regenerates the pages in docs/reference that come from the source. `go test ./...` fails if one of them is not current.
+reference:
+	PICKET_UPDATE_REFERENCE=1 go test -vet=off -count 1 -run '^TestReference' ./cmd/picket ./cmd/picketd ./agent/api ./agent/manifest ./agent/internal/metrics
 
 # bench prints what the bars of the issues are measured by; nothing fails because of time.
 bench: deps build

@@ -17,7 +17,7 @@ var (
 	testName = regexp.MustCompile(`\b(Test|Benchmark|Fuzz)[A-Z]\w+`)
 	// Hashes in the output of commands are those of revisions, keys and images, so only prose is searched for commits.
 	commitHash  = regexp.MustCompile(`(?:^|[\s(\x60])([0-9a-f]{7,8}|[0-9a-f]{40})(?:$|[\s).,;\x60])`)
-	nonstandard = regexp.MustCompile(`(?i)\b(anew|hear|hears|heard|unheard|(take|takes|taken|took) up|goes on|stands still|set aside|in force|thief)\b`)
+	nonstandard = regexp.MustCompile(`(?i)\b(anew|hear|hears|heard|(?-i:unheard)|(take|takes|taken|took) up|goes on|stands still|set aside|in force|thief)\b`)
 )
 
 func TestUserPagesUseStandardTerms(t *testing.T) {

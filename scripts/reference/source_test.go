@@ -20,7 +20,7 @@ import (
 
 const module = "github.com/picketd/picket/"
 
-// source is the type-checked code of the agent and of the health report.
+// source is the type-checked code of picket and picketd.
 type source struct {
 	fset     *token.FileSet
 	files    []*ast.File
@@ -68,7 +68,7 @@ func goList(args ...string) (list []listedPackage, err error) {
 
 // load checks picket's packages from source, and reads the types of other modules from Go's build cache.
 func load() (*source, error) {
-	all, err := goList("-deps", "-json=ImportPath,Dir,GoFiles", module+"agent", module+"internal/report")
+	all, err := goList("-deps", "-json=ImportPath,Dir,GoFiles", module+"cmd/picket", module+"cmd/picketd")
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,37 @@
+package reference
+
+import (
+	"go/constant"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const annotationsPage = "docs/reference/annotations.md"
+
+var ownName = regexp.MustCompile(`^picket\.io/[\w.-]+$`)
+
+func TestEveryAnnotationHasAnEntry(t *testing.T) {
+	inSource := map[string]bool{}
+	for _, e := range loadSource(t).info.Types {
+		if e.Value != nil && e.Value.Kind() == constant.String && ownName.MatchString(constant.StringVal(e.Value)) {
+			inSource[constant.StringVal(e.Value)] = true
+		}
+	}
+	page, err := os.ReadFile("../../" + annotationsPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range quotedName.FindAllStringSubmatch(strings.Join(firstCell.FindAllString(string(page), -1), " "), -1) {
+		if !inSource[name[1]] {
+			t.Errorf("%s explains %s, which picket does not use", annotationsPage, name[1])
+		}
+		delete(inSource, name[1])
+	}
+	for _, name := range slices.Sorted(maps.Keys(inSource)) {
+		t.Errorf("%s has no row for %s", annotationsPage, name)
+	}
+}
