@@ -240,7 +240,7 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 		f.refuses(reinstall, "plain", join.ReasonNameTaken, "was reachable")
 		f.refuses(token, "host-01", join.ReasonNameTaken, "it belongs to a door")
 		f.refuses(token, "doors.lan", join.ReasonNameTaken, "an address of the door")
-		f.refuses(token, "10.0.0.1", join.ReasonInvalid, "cannot be the name")
+		f.refuses(token, "10.0.0.1", join.ReasonInvalid, "is not a valid host name")
 
 		plain.kill()
 		f.hosts[1].kill()

@@ -205,11 +205,11 @@ func TestCheckFiles(t *testing.T) {
 		want  []string
 	}{
 		{"alone", func(*Config) {}, nil, nil},
-		{"joining with nothing", join, nil, []string{"api.pki: no certificate " + cert, "cluster.gossipKeys: no " + keys}},
+		{"joining with nothing", join, nil, []string{"api.pki: no certificate " + cert, "cluster.gossipKeys: " + keys + " does not exist"}},
 		{"joining without keys", join, []string{cert}, []string{`cluster.gossipKeys: set cluster.gossipKeys to ""`}},
 		{"joining unencrypted", func(c *Config) { join(c); c.Cluster.GossipKeys = "" }, []string{cert}, nil},
 		{"joining", join, []string{cert, keys}, nil},
-		{"given files", func(c *Config) { c.Runtime.CNIConf, c.Runtime.LoggerPath = "/c", "/l" }, []string{"/c"}, []string{"runtime.loggerPath: no /l"}},
+		{"given files", func(c *Config) { c.Runtime.CNIConf, c.Runtime.LoggerPath = "/c", "/l" }, []string{"/c"}, []string{"runtime.loggerPath: /l does not exist"}},
 	} {
 		compare(t, c.name, filledIn(c.set).CheckFiles(only(c.files...)), c.want)
 	}

@@ -96,7 +96,10 @@ func TestAPendingRestartIsShown(t *testing.T) {
 			f.within(10*time.Second, "the other host shows "+test.want, func() bool {
 				o, _ := f.hosts[1].loop.Cache.Get(nodes.Resource, "", "host-01")
 				c := conditionOf(o.(*corev1.Node), nodes.ConditionRestart)
-				return (c.Type == "") == (test.want == "") && strings.HasSuffix(c.Message, test.want)
+				if test.want == "" {
+					return c.Type == ""
+				}
+				return strings.HasPrefix(c.Message, "restart needed: "+test.want+" changed in ")
 			})
 		}
 	})

@@ -156,7 +156,7 @@ func TestALostWriteThatCannotBeRead(t *testing.T) {
 		return bucket.Put(slices.Clone(key), slices.Clone(value[:len(value)-1]))
 	}))
 	s.settle()
-	if text := s.conditions(); !strings.Contains(text, "configmap/default/c") || !strings.Contains(text, "cannot read") {
+	if text := s.conditions(); !strings.Contains(text, "configmap/default/c") || !strings.Contains(text, "no longer readable") {
 		t.Errorf("the condition is %q", text)
 	}
 }

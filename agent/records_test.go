@@ -195,7 +195,7 @@ func TestDamagedMemory(t *testing.T) {
 		if after := h.onlyPod(); after.UID != before.UID || !podReady(after) {
 			t.Errorf("pod %s is %s: %+v", before.UID, after.UID, after.Status)
 		}
-		if log := h.log.String(); !strings.Contains(log, "is damaged") || !strings.Contains(log, "default/web") {
+		if log := h.log.String(); !strings.Contains(log, "are damaged") || !strings.Contains(log, "default/web") {
 			t.Errorf("the log says %q", log)
 		}
 	})

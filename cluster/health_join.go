@@ -162,7 +162,7 @@ func (j *rejoiner) recordLookup(seed string, found int, err error) {
 		j.failures.End(key)
 		return
 	}
-	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; check cluster.join and DNS", seed, causeOf(err)), time.Now())
+	j.failures.Fail(key, fmt.Sprintf("cannot resolve %s: %s; correct cluster.join", seed, causeOf(err)), time.Now())
 	wake(j.m.reviewHealth)
 }
 

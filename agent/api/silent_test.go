@@ -158,7 +158,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 		{200, `{"kind":"Secret"}`, `host-02 returned a "Secret" instead of a pod`},
 		{200, `{"kind":"Status","status":"Success"}`, "the response from host-02 does not contain the pod"},
 		{200, `{"kind":"Pod","spec":7}`, "cannot decode the response from host-02"},
-		{502, "<html>", "host-02 answers 502: <html>"},
+		{502, "<html>", "host-02 responded with status 502: <html>"},
 		{200, `{"kind":"Pod"}` + strings.Repeat(" ", maxRemoteResponse), "the response from host-02 is larger than"},
 	} {
 		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

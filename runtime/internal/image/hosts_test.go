@@ -91,7 +91,7 @@ func TestProxyOfContainerd(t *testing.T) {
 		t.Errorf("without the proxy: %v", err)
 	}
 	t.Setenv("HTTPS_PROXY", "http://own.example:3128")
-	if text := Proxy(socket); text != "images are pulled through the proxy http://own.example:3128 of picketd's environment" {
+	if text := Proxy(socket); text != "images are pulled through the proxy http://own.example:3128 from picketd's environment" {
 		t.Errorf("with one of its own it says %q", text)
 	}
 }

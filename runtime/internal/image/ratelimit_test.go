@@ -100,7 +100,7 @@ func TestRateLimitOfAnotherHost(t *testing.T) {
 		second.shareWith(fleet)
 		(&limitingServer{retryAfter: "60", limited: 1}).expect(t, first, 429, 1)
 		(&limitingServer{}).expect(t, second, 429, 0)
-		if note := second.annotateError(io.EOF).Error(); !strings.Contains(note, "Retry-After from registry.example to another host") {
+		if note := second.annotateError(io.EOF).Error(); !strings.Contains(note, "Retry-After from registry.example, received by another host") {
 			t.Errorf("the note is %q", note)
 		}
 		(&limitingServer{}).expect(t, &limitGate{limits: second.limits}, 429, 0) // a tag lookup on the second host
