@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -51,7 +50,7 @@ func bootWith(t *testing.T, files string, d disk) container {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = notified.Close() })
+	defer notified.Close() // if later notifications filled its queue, they would block systemd-nspawn, and then the container's init
 	var console bytes.Buffer
 	name := fmt.Sprintf("picket-package-%d-%d", os.Getpid(), booted.Add(1))
 	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "container.sh", name, files)
@@ -61,14 +60,12 @@ func bootWith(t *testing.T, files string, d disk) container {
 	}
 	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notified.LocalAddr().String(), "PREPARE="+d.prepare, "WANTS="+wants)
 	cmd.Stdout, cmd.Stderr = &console, &console
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	ended, err := runtimetest.Launch(cmd, "")
+	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait()
-		close(ended)
+		<-ended
 		_ = notified.Close() // nobody will notify
 	}()
 	c := container{}
