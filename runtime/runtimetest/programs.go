@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -36,6 +37,21 @@ func NodeExporterImage() (Image, error) {
 		return Image{}, err
 	}
 	return Image{Config: v1.Config{Entrypoint: []string{program}}, Base: files}, nil
+}
+
+// SyslogNGImage returns an image with Debian's syslog-ng, and its modules for files and sockets.
+func SyslogNGImage() (Image, error) {
+	const modules = "/usr/lib/syslog-ng/*/"
+	dir, err := DebianDir()
+	if err != nil {
+		return Image{}, err
+	}
+	files, err := Programs(dir, "/usr/sbin/syslog-ng", modules+"libaffile.so", modules+"libafsocket.so", modules+"libsyslogformat.so")
+	if err != nil {
+		return Image{}, err
+	}
+	files["/var/lib/syslog-ng/.keep"] = File{}
+	return Image{Config: v1.Config{Entrypoint: []string{"/usr/sbin/syslog-ng", "-F"}}, Files: files}, nil
 }
 
 // library matches a path in ldd's output: "libc.so.6 => /lib/libc.so.6 (0x...)", or "/lib64/ld.so (0x...)".
@@ -91,5 +107,6 @@ func addProgram(files map[string]File, dir, path string) error {
 
 func libraryDirs(dir string) []string {
 	dirs, _ := filepath.Glob(filepath.Join(dir, "usr/lib/*-linux-gnu*"))
-	return dirs
+	older, _ := filepath.Glob(filepath.Join(dir, "lib/*-linux-gnu*"))
+	return slices.Concat(dirs, older, []string{filepath.Join(dir, "usr/lib/syslog-ng")})
 }
