@@ -94,13 +94,15 @@ LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
 	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
-# package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd.
+# package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
+# runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
 package-test: ARCHS = $(shell go env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
 	@command -v systemd-nspawn >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd-container; }
 	@scripts/install-deps.sh gpg=gpg gpg-agent=gpg-agent $(if $(PICKET_SOAK),dnf=dnf)
-	go test -tags packages -count 1 -timeout 10m -v ./packaging
+	@scripts/test-packages.sh
+	go test -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
 
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:

@@ -35,7 +35,8 @@ var replacements = []struct {
 
 var age = regexp.MustCompile(`(?m)(^|  |\(|\t)((\d+[dhms]){1,2}|<invalid>)( ago| \(x\d+ over|  |$|\t)`)
 
-func normalize(output string) string {
+// Normalize replaces the values that vary between runs with placeholders.
+func Normalize(output string) string {
 	for _, v := range replacements {
 		output = v.pattern.ReplaceAllString(output, v.name)
 	}

@@ -9,7 +9,7 @@ func TestNormalize(t *testing.T) {
 		"picket.io/gossip-keys: f9bccb75\n": "picket.io/gossip-keys: KEYS\n",
 		"web   3  2d4h\n":                   "web  3  AGE\n",
 	} {
-		if got := normalize(said); got != want {
+		if got := Normalize(said); got != want {
 			t.Errorf("%q becomes %q, want %q", said, got, want)
 		}
 	}

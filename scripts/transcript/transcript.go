@@ -59,7 +59,7 @@ func run(ctx context.Context, command, dir string, env []string) (string, error)
 	cmd.Dir, cmd.Env = dir, append(env, "PWD="+dir)
 	cmd.WaitDelay = time.Second // background processes may keep the output open
 	out, err := cmd.CombinedOutput()
-	output := normalize(string(out))
+	output := Normalize(string(out))
 	if output != "" && !strings.HasSuffix(output, "\n") {
 		output += "\n"
 	}
