@@ -35,6 +35,7 @@ type confirmation struct {
 	Title   string `json:"title"`
 	Text    string `json:"text"`
 	Exactly string `json:"exactly,omitempty"`
+	Diff    *diff  `json:"diff,omitempty"`
 	Command string `json:"command"`
 	Allowed bool   `json:"allowed"`
 	Reason  string `json:"reason,omitempty"` // why the user is not authorized
@@ -43,109 +44,117 @@ type confirmation struct {
 // action is an operation that the dashboard offers. %s stands for the object's name.
 type action struct {
 	title, text, command string
-	// plan returns the API request. exactly describes the state that the request depends on, if that is more than the object's name.
-	plan func(ctx context.Context, u user, namespace, name string) (req request, exactly string, err error)
+	plan                 func(ctx context.Context, u user, namespace, name string) (plan, error)
 	// group, resource and verb are the required permission. Without a resource, it is the permission to post to the request's path.
 	group, resource, verb string
 }
 
+// plan is the API request of an action.
+type plan struct {
+	request
+	exactly string // describes the state that the request depends on, if that is more than the object's name
+	diff    *diff  // what the request changes in a pod template
+}
+
 var actions = map[string]action{
 	"pause": {
-		title: "Pause the rollout of %s", text: "No host takes a healthy pod down for an update any more, until you resume. An update that has begun on a host finishes there. Pods that fail are replaced all the same.",
+		title: "Pause the rollout of %s", text: "Hosts stop replacing healthy pods until you resume the rollout. A host that has already started its update finishes it. Failing pods are still replaced.",
 		command: "picket rollout pause ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planAnnotate(daemonset.AnnotationPaused, `"true"`),
 	},
 	"resume": {
-		title: "Resume the rollout of %s", text: "Hosts that are not up to date replace their pods, one after the other or as many at once as the daemon set allows.",
+		title: "Resume the rollout of %s", text: "Hosts that are not up to date replace their pods, as many at a time as the DaemonSet's update strategy allows.",
 		command: "picket rollout resume ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planAnnotate(daemonset.AnnotationPaused, "null"),
 	},
 	"promote": {
-		title: "Let the rollout of %s go on", text: "The open wave ends now, and the next one begins as soon as no host is updating.",
+		title: "Promote the rollout of %s", text: "The current wave ends now. The next wave starts as soon as no host is updating.",
 		command: "picket rollout promote ds/%s", plan: planPromote,
 	},
 	"restart": {
-		title: "Restart the pods of %s", text: "Every pod is replaced by a new one, host after host as in an update.",
+		title: "Restart the pods of %s", text: "A rolling update replaces every pod with a new pod.",
 		command: "picket rollout restart ds/%s", group: "apps", resource: "daemonsets", verb: "patch",
-		plan: func(_ context.Context, _ user, namespace, name string) (request, string, error) {
-			return patchRequest(daemonSetPath(namespace, name), types.MergePatchType,
-				`{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":"`+time.Now().Format(time.RFC3339)+`"}}}}}`), "", nil
+		plan: func(_ context.Context, _ user, namespace, name string) (plan, error) {
+			return planPatch(daemonSetPath(namespace, name), types.MergePatchType,
+				`{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":"`+time.Now().Format(time.RFC3339)+`"}}}}}`), nil
 		},
 	},
 	"undo": {
-		title: "Go back to the previous revision of %s", text: "The pods get the template that they had before, host after host as in an update.",
+		title: "Roll back %s to the previous revision", text: "A rolling update replaces the pods with pods of the previous revision.",
 		command: "picket rollout undo ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planUndo,
 	},
 	"cordon": {
-		title: "Cordon %s", text: "The host gets no new pods but those of daemon sets: these tolerate the cordon, also new ones and updates. All that runs there stays.",
+		title: "Cordon %s", text: "The host is marked as unschedulable, and its pods keep running. DaemonSets tolerate the cordon, so they still create and update pods on the host.",
 		command: "picket cordon %s", resource: "nodes", verb: "patch", plan: planCordon(true),
 	},
 	"uncordon": {
-		title: "Uncordon %s", text: "The host may get new pods again.",
+		title: "Uncordon %s", text: "The host is marked as schedulable again.",
 		command: "picket uncordon %s", resource: "nodes", verb: "patch", plan: planCordon(false),
 	},
 	"delete": {
-		title: "Delete the pod %s", text: "Its containers are stopped, with their grace period. A daemon set then starts a new pod on the same host.",
+		title: "Delete pod %s", text: "The pod's containers are stopped within their grace period. If the pod belongs to a DaemonSet, a new pod is created on the same host.",
 		command: "picket delete pod %s", resource: "pods", verb: "delete",
-		plan: func(_ context.Context, _ user, namespace, name string) (request, string, error) {
-			return request{method: http.MethodDelete, path: podPath(namespace, name)}, "", nil
+		plan: func(_ context.Context, _ user, namespace, name string) (plan, error) {
+			return plan{request: request{method: http.MethodDelete, path: podPath(namespace, name)}}, nil
 		},
 	},
 }
 
-func patchRequest(path string, kind types.PatchType, body string) request {
-	return request{method: http.MethodPatch, path: path, query: url.Values{"fieldManager": {"picket-dashboard"}}, contentType: string(kind), body: []byte(body)}
+func planPatch(path string, kind types.PatchType, body string) plan {
+	return plan{request: request{method: http.MethodPatch, path: path, query: url.Values{"fieldManager": {"picket-dashboard"}}, contentType: string(kind), body: []byte(body)}}
 }
 
 // planAnnotate sets an annotation of a daemon set. value is JSON.
-func planAnnotate(key, value string) func(context.Context, user, string, string) (request, string, error) {
-	return func(_ context.Context, _ user, namespace, name string) (request, string, error) {
-		return patchRequest(daemonSetPath(namespace, name), types.MergePatchType, `{"metadata":{"annotations":{"`+key+`":`+value+`}}}`), "", nil
+func planAnnotate(key, value string) func(context.Context, user, string, string) (plan, error) {
+	return func(_ context.Context, _ user, namespace, name string) (plan, error) {
+		return planPatch(daemonSetPath(namespace, name), types.MergePatchType, `{"metadata":{"annotations":{"`+key+`":`+value+`}}}`), nil
 	}
 }
 
-func planCordon(on bool) func(context.Context, user, string, string) (request, string, error) {
-	return func(_ context.Context, _ user, _, name string) (request, string, error) {
-		return patchRequest(pathNodes+"/"+name, types.MergePatchType, fmt.Sprintf(`{"spec":{"unschedulable":%v}}`, on)), "", nil
+func planCordon(on bool) func(context.Context, user, string, string) (plan, error) {
+	return func(_ context.Context, _ user, _, name string) (plan, error) {
+		return planPatch(pathNodes+"/"+name, types.MergePatchType, fmt.Sprintf(`{"spec":{"unschedulable":%v}}`, on)), nil
 	}
 }
 
 // planPromote ends the currently open wave only. Warnings are part of the confirmation, so it does not cover a canary that fails
 // afterwards.
-func planPromote(ctx context.Context, u user, namespace, name string) (request, string, error) {
+func planPromote(ctx context.Context, u user, namespace, name string) (plan, error) {
 	why := &daemonset.Why{}
 	if err := u.api.get(ctx, whyPath(namespace, name), nil, why); err != nil {
-		return request{}, "", err
+		return plan{}, err
 	}
 	begun := []string{daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
 	open := slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return slices.Contains(begun, w.State) })
 	if open < 0 || open == len(why.Waves)-1 {
-		return request{}, "", &Refusal{http.StatusConflict, "no wave is open that another one follows"}
+		return plan{}, &Refusal{http.StatusConflict, "cannot promote the rollout: no wave is in progress, or the current wave is the last wave"}
 	}
-	exactly := fmt.Sprintf("It ends wave %d of %d (%s) of the update to revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision)
+	exactly := fmt.Sprintf("This ends wave %d of %d (%s) of the rollout of revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision)
 	if warning := why.PromotionWarning(); warning != "" {
 		exactly += " Warning: " + warning + ". Promote anyway?"
 	}
-	return request{
+	return plan{exactly: exactly, request: request{
 		method: http.MethodPost, path: strings.TrimSuffix(whyPath(namespace, name), "why") + "promote",
 		query: url.Values{"generation": {strconv.FormatInt(why.Generation, 10)}},
-	}, exactly, nil
+	}}, nil
 }
 
 // planUndo applies the previous revision, as kubectl does.
-func planUndo(ctx context.Context, u user, namespace, name string) (request, string, error) {
+func planUndo(ctx context.Context, u user, namespace, name string) (plan, error) {
 	ds := &appsv1.DaemonSet{}
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
-		return request{}, "", err
+		return plan{}, err
 	}
 	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {
-		return request{}, "", err
+		return plan{}, err
 	}
 	if len(revisions) < 2 {
-		return request{}, "", &Refusal{http.StatusConflict, name + " has no earlier revision"}
+		return plan{}, &Refusal{http.StatusConflict, "cannot roll back " + name + ": it has no previous revision"}
 	}
 	to := revisions[len(revisions)-2]
-	return patchRequest(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw)),
-		fmt.Sprintf("It is revision %d, with %s.", to.Revision, strings.Join(imagesOf(to), ", ")), nil
+	p := planPatch(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw))
+	p.exactly = fmt.Sprintf("This restores revision %d (%s).", to.Revision, strings.Join(imagesOf(to), ", "))
+	p.diff = diffRevisions(revisions[len(revisions)-1], to)
+	return p, nil
 }
 
 const maxActionBytes = 4096
@@ -154,7 +163,7 @@ const maxActionBytes = 4096
 func (u user) handleAction(r *http.Request) (any, error) {
 	var o actionRequest
 	if r.Header.Get("Content-Type") != mediaJSON { // other types could come from a form on another site
-		return nil, &Refusal{http.StatusUnsupportedMediaType, "an action is sent as JSON"}
+		return nil, &Refusal{http.StatusUnsupportedMediaType, "the Content-Type of an action must be application/json"}
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxActionBytes)).Decode(&o); err != nil {
 		return nil, &Refusal{http.StatusBadRequest, "cannot read the action: " + err.Error()}
@@ -165,23 +174,23 @@ func (u user) handleAction(r *http.Request) (any, error) {
 	case err != nil:
 		return nil, err
 	case !known:
-		return nil, &Refusal{http.StatusBadRequest, fmt.Sprintf("there is no action %q", o.Action)}
+		return nil, &Refusal{http.StatusBadRequest, fmt.Sprintf("unknown action %q", o.Action)}
 	}
-	req, exactly, err := a.plan(r.Context(), u, namespace, name)
+	p, err := a.plan(r.Context(), u, namespace, name)
 	switch {
 	case err != nil:
 		return nil, err
 	case !o.Sure:
-		q, err := u.buildConfirmation(r.Context(), a, req, namespace, name)
-		q.Exactly = exactly
+		q, err := u.buildConfirmation(r.Context(), a, p.request, namespace, name)
+		q.Exactly, q.Diff = p.exactly, p.diff
 		return q, err
-	case o.Exactly != exactly:
-		return nil, &Refusal{http.StatusConflict, "Nothing was done, because this has changed since the question. Now the question would be: " + exactly}
+	case o.Exactly != p.exactly:
+		return nil, &Refusal{http.StatusConflict, "Nothing was changed, because the DaemonSet's state changed while the dialog was open. The confirmation is now: " + p.exactly}
 	}
 	var done struct {
 		Kind, Message string
 	}
-	if err := u.api.send(r.Context(), req, &done); err != nil {
+	if err := u.api.send(r.Context(), p.request, &done); err != nil {
 		return nil, err
 	}
 	if done.Kind != "Status" { // the response is the object, which may have a message field of its own

@@ -163,6 +163,13 @@ func (b *browser) press(text string) {
 	b.script(find + ".click()")
 }
 
+// confirm clicks on the button of the dialog that runs the action.
+func (b *browser) confirm() {
+	b.t.Helper()
+	b.until(`document.querySelector("#question[open] .go:enabled")`)
+	b.script(`document.querySelector("#question .go").click()`)
+}
+
 // dark chooses the colours that the browser asks for.
 func (b *browser) dark(on bool) {
 	b.t.Helper()

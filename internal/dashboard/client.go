@@ -23,6 +23,7 @@ const (
 	pathNodes      = "/api/v1/nodes"
 	pathDaemonSets = "/apis/apps/v1/daemonsets"
 	pathLevel      = "/apis/picket.io/v1/fleetlevel"
+	pathImages     = "/picket.io/v1/images"
 )
 
 // API is a client of an agent's API, with the permissions of one user.
@@ -84,7 +85,7 @@ func responseError(response *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the status code is enough if the body is truncated
 	var status metav1.Status
 	if json.Unmarshal(text, &status) != nil || status.Message == "" {
-		status.Message = fmt.Sprintf("picketd answers %s", response.Status)
+		status.Message = fmt.Sprintf("picketd responded with %s", response.Status)
 	}
 	return &Refusal{response.StatusCode, status.Message}
 }
@@ -97,7 +98,7 @@ func (a API) send(ctx context.Context, req request, result any) error {
 	}
 	defer response.Body.Close()
 	if err := json.NewDecoder(response.Body).Decode(result); err != nil {
-		return fmt.Errorf("cannot read the answer of %s: %w", req.path, err)
+		return fmt.Errorf("cannot read the response to %s: %w", req.path, err)
 	}
 	return nil
 }

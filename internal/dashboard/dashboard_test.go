@@ -94,7 +94,7 @@ func TestViews(t *testing.T) {
 	b.look("#/host/host-0002")
 	b.reads("picketd and containerd are running", crashing, "topology.kubernetes.io/zone=")
 	b.look("#/daemonset/default/web")
-	b.reads("Hosts, in the order of their turns", "web:1", "3 of 3 pods are updated, 2 available")
+	b.reads("Hosts in update order", "web:1", "3 of 3 pods are updated, 2 available")
 
 	// A cell of the field leads to its pod.
 	b.look("#/daemonset/default/web/on/host-0002")
@@ -117,7 +117,7 @@ func TestActions(t *testing.T) {
 	viewer := open(t, s.Config(t, "ann", "picket:viewers"))
 	viewer.look("#/daemonset/default/web")
 	viewer.press("Pause")
-	viewer.until(fmt.Sprintf(answer, quote("You may not do this: the role operator is required, but the certificate grants viewer.")))
+	viewer.until(fmt.Sprintf(answer, quote("Permission denied: the role operator is required, but the certificate grants viewer.")))
 	viewer.until(`!document.querySelector("#question .go")`)
 	if len(s.Backend.Writes()) > 0 {
 		t.Errorf("a viewer has written %+v", s.Backend.Writes())
@@ -156,7 +156,7 @@ func TestActions(t *testing.T) {
 		if step.done() {
 			t.Errorf("%s was done before the answer", step.button)
 		}
-		b.press("Do it")
+		b.confirm()
 		b.until(`!document.getElementById("question").open`)
 		if !step.done() {
 			t.Errorf("%s was not done", step.button)

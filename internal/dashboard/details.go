@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -29,7 +28,7 @@ func parseObjectName(query url.Values) (namespace, name string, err error) {
 	namespace, name = query.Get("namespace"), query.Get("name")
 	for _, part := range []string{cmp.Or(namespace, metav1.NamespaceDefault), name} {
 		if problems := validation.IsDNS1123Subdomain(part); len(problems) > 0 {
-			return "", "", &Refusal{http.StatusBadRequest, fmt.Sprintf("%q is no name: %s", part, problems[0])}
+			return "", "", &Refusal{http.StatusBadRequest, fmt.Sprintf("invalid name %q: %s", part, problems[0])}
 		}
 	}
 	return namespace, name, nil
@@ -130,19 +129,12 @@ type group struct {
 	Troubled bool              `json:"troubled"`
 }
 
-type revision struct {
-	Number  int64       `json:"number"`
-	Created metav1.Time `json:"created"`
-	Cause   string      `json:"cause,omitempty"`
-	Images  []string    `json:"images"`
-}
-
 func (u user) getDaemonSet(r *http.Request) (any, error) {
 	namespace, name, err := parseObjectName(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
-	ctx, page, ds := r.Context(), daemonSetPage{Why: &daemonset.Why{}, Groups: []group{}, Revisions: []revision{}}, &appsv1.DaemonSet{}
+	ctx, page, ds := r.Context(), daemonSetPage{Why: &daemonset.Why{}, Groups: []group{}}, &appsv1.DaemonSet{}
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
 		return nil, err
 	}
@@ -161,9 +153,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range slices.Backward(revisions) {
-		page.Revisions = append(page.Revisions, revision{r.Revision, r.CreationTimestamp, r.Annotations["kubernetes.io/change-cause"], imagesOf(r)})
-	}
+	page.Revisions = describeRevisions(revisions)
 	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=DaemonSet,involvedObject.name="+name)
 	return page, nil
 }
@@ -184,36 +174,12 @@ func (u user) findPod(r *http.Request) (any, error) {
 	return found, err
 }
 
-// listRevisions returns the history of a daemon set, the oldest first.
-func (u user) listRevisions(ctx context.Context, ds *appsv1.DaemonSet) ([]appsv1.ControllerRevision, error) {
-	var all appsv1.ControllerRevisionList
-	if err := u.api.get(ctx, "/apis/apps/v1/namespaces/"+ds.Namespace+"/controllerrevisions", nil, &all); err != nil {
-		return nil, err
-	}
-	own := slices.DeleteFunc(all.Items, func(r appsv1.ControllerRevision) bool { return !metav1.IsControlledBy(&r, ds) })
-	slices.SortFunc(own, func(a, b appsv1.ControllerRevision) int { return cmp.Compare(a.Revision, b.Revision) })
-	return own, nil
-}
-
-// imagesOf returns the images of a revision's containers.
-func imagesOf(r appsv1.ControllerRevision) []string {
-	var ds appsv1.DaemonSet
-	images := []string{}
-	if json.Unmarshal(r.Data.Raw, &ds) != nil { // a newer release may store something else
-		return images
-	}
-	for _, c := range slices.Concat(ds.Spec.Template.Spec.InitContainers, ds.Spec.Template.Spec.Containers) {
-		images = append(images, c.Image)
-	}
-	return images
-}
-
 // serveYAML sends an object as `kubectl get -o yaml` prints it.
 func (u user) serveYAML(w http.ResponseWriter, r *http.Request) {
 	namespace, name, err := parseObjectName(r.URL.Query())
 	path := map[string]string{"host": pathNodes + "/" + name, "daemonset": daemonSetPath(namespace, name), "pod": podPath(namespace, name)}[r.URL.Query().Get("kind")]
 	if err == nil && path == "" {
-		err = &Refusal{http.StatusBadRequest, "kind has to be host, daemonset or pod"}
+		err = &Refusal{http.StatusBadRequest, "kind must be host, daemonset or pod"}
 	}
 	u.proxyText(w, r, request{path: path, accept: "application/yaml"}, err)
 }
@@ -222,13 +188,16 @@ func (u user) serveYAML(w http.ResponseWriter, r *http.Request) {
 const logStreamTimeout = time.Hour
 
 // tailLines is the number of existing lines that a log starts with.
-const tailLines = "500"
+const tailLines = "1000"
 
-// serveLog sends a container's log. With follow=true it streams new output too.
+// serveLog sends the end of a container's log, or the whole log with download=true. With follow=true it streams new output too.
 func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
 	params := r.URL.Query()
 	namespace, name, err := parseObjectName(params)
-	query := url.Values{"tailLines": {tailLines}, "timestamps": {"true"}}
+	download, query := params.Get("download") == "true", url.Values{"timestamps": {"true"}}
+	if !download {
+		query.Set("tailLines", tailLines)
+	}
 	for _, key := range []string{"container", "follow", "previous"} {
 		if value := params.Get(key); value != "" {
 			query.Set(key, value)
@@ -236,23 +205,27 @@ func (u user) serveLog(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), logStreamTimeout)
 	defer cancel()
-	u.proxyText(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
+	truncated := u.proxyText(w, r.WithContext(ctx), request{path: podPath(namespace, name) + "/log", query: query, accept: "*/*"}, err)
+	if truncated && download {
+		panic(http.ErrAbortHandler) // the browser must not save a part of the log as if it were complete
+	}
 }
 
-// proxyText streams the API's response as plain text. If err is not nil, it sends that error instead.
-func (u user) proxyText(w http.ResponseWriter, r *http.Request, req request, err error) {
+// proxyText streams the API's response as plain text, and reports whether it broke off. If err is not nil, it sends that error instead.
+func (u user) proxyText(w http.ResponseWriter, r *http.Request, req request, err error) (truncated bool) {
 	var response *http.Response
 	if err == nil {
 		response, err = u.api.do(r.Context(), req)
 	}
 	if err != nil {
 		writeError(w, err)
-		return
+		return false
 	}
 	defer response.Body.Close()
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	out := newStream(w, r)
 	defer out.close()
-	_ = out.send("")                   // flush the headers, so that the browser knows that the log exists
-	_, _ = io.Copy(out, response.Body) // either side is gone when this fails
+	_ = out.send("") // flush the headers, so that the browser knows that the log exists
+	_, err = io.Copy(out, response.Body)
+	return err != nil
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -110,10 +111,14 @@ func TestFirstViewIsSmall(t *testing.T) {
 	_, _, header := get(t, ask(t, link))
 	cookie, _, _ := strings.Cut(header.Get("Set-Cookie"), ";")
 	total := 0
-	for _, file := range []string{"index.html", "style.css", "icon.svg", "app.js", "choose.js", "cursor.js", "dom.js", "field.js", "fleet.js", "live.js", "log.js", "object.js", "question.js", "stream.js", "words.js"} {
-		code, body, _ := get(t, ask(t, base+"/"+file, "Cookie", cookie, "Accept-Encoding", "gzip"))
+	files, err := os.ReadDir("web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		code, body, _ := get(t, ask(t, base+"/"+file.Name(), "Cookie", cookie, "Accept-Encoding", "gzip"))
 		if code != http.StatusOK {
-			t.Errorf("%s: %d", file, code)
+			t.Errorf("%s: %d", file.Name(), code)
 		}
 		total += len(body)
 	}

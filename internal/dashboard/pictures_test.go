@@ -34,7 +34,7 @@ func TestPictures(t *testing.T) {
 	s.change("log-shipper", crash, 7)
 	lost := s.nodes["host-0022"]
 	lost.Status.Conditions[0].Status, lost.Status.Conditions[0].Reason = corev1.ConditionUnknown, "NodeStatusUnknown"
-	lost.Status.Conditions[0].Message = "no word from it since " + time.Now().Add(-4*time.Minute).UTC().Format("15:04:05")
+	lost.Status.Conditions[0].Message = "unreachable since " + time.Now().Add(-4*time.Minute).UTC().Format(time.RFC3339)
 	lost.Status.Conditions[0].LastTransitionTime.Time = time.Now().Add(-4 * time.Minute)
 	s.Cache.Set(apitest.Nodes, lost.DeepCopy())
 	for name := range s.sets {
@@ -44,11 +44,11 @@ func TestPictures(t *testing.T) {
 	}
 
 	b := open(t, s.Config(t, "ann", "picket:operators"))
-	b.reads("CrashLoopBackOff", "no word from it", "wave 2 of 3")
+	b.reads("CrashLoopBackOff", "unreachable", "wave 2 of 3")
 	b.until(`!document.querySelector(".rollout:empty")`)
 	for name, dark := range map[string]bool{"fleet": false, "fleet-dark": true} {
 		b.dark(dark)
-		b.picture(name, 1280, 1020)
+		b.picture(name, 1280, 980)
 	}
 	b.dark(false)
 	b.look("#/daemonset/default/proxy")

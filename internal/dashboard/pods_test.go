@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/prune"
 )
 
 const lastLine = `exited with code 3. Last log line: "the first line <img`
@@ -25,7 +26,7 @@ func TestPagesShowWhyAPodCrashes(t *testing.T) {
 	b.look("#/daemonset/default/web")
 	b.reads("Revisions", lastLine)
 	b.look("#/pod/default/" + s.podOf("web", 1).Name)
-	b.reads("Address", lastLine)
+	b.reads("IP address", lastLine)
 }
 
 // A pod that is unstable is a problem while it is ready, with or without a daemon set.
@@ -64,13 +65,22 @@ func (r *raisable) RaiseFleetLevel(context.Context, string) (string, error) {
 	return "", nil
 }
 
+// prunable is a door on which a ConfigMap was removed from its file.
+type prunable struct{}
+
+func (prunable) Prune(context.Context, prune.Request) (prune.Result, error) {
+	return prune.Result{Objects: []prune.Object{{Ref: prune.Ref{Kind: "ConfigMap", Namespace: "default", Name: "old"}}}}, nil
+}
+
 func TestNotesAreShownAndAreNoProblems(t *testing.T) {
 	levels := &raisable{}
-	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) { o.Levels = levels })
+	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) { o.Levels, o.Pruner = levels, prunable{} })
 	s.sets["web"].object.Spec.Template.Spec.NodeSelector = map[string]string{"gpu": "a"}
 	s.change("web", func(told *daemonset.Status) { *told = daemonset.Status{Node: told.Node, Generation: 1} }, 0, 1, 2)
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
 	b.reads("Nothing is wrong", "Warning: every host stores all Secrets", "picket finish-upgrade", "this DaemonSet matches no host: node selector gpu=a", "picket get nodes --show-labels")
+	b.reads("Removed from the manifests directory, but still in the fleet: configmap/default/old", "picket prune --dry-run")
+	b.picture("notes", 1280, 700)
 	_, _ = levels.RaiseFleetLevel(t.Context(), "")
 	b.until(`!document.body.innerText.includes("every host stores all Secrets")`)
 }

@@ -79,12 +79,12 @@ func TestRealDashboard(t *testing.T) {
 	shows("2", "old revision")
 	b.look("#/daemonset/default/web")
 	b.press("Promote")
-	b.press("Do it")
+	b.confirm()
 	b.reads("complete: 4 of 4 pods are updated to revision 2")
 	b.look("#/")
 	shows("4", "available")
 	for _, host := range []*lab.Host{l.Hosts[0], l.Hosts[3]} { // the first wave; the others were updated while another page was shown
-		if b.script(`seen.has("default/web on `+host.Name+`: changing")`) != "true" {
+		if b.script(`seen.has("default/web on `+host.Name+`: starting or stopping")`) != "true" {
 			t.Errorf("the update of %s was not shown: %s", host.Name, b.script(`[...seen].join("; ")`))
 		}
 	}
@@ -93,7 +93,7 @@ func TestRealDashboard(t *testing.T) {
 	if err := l.Hosts[3].Crash(); err != nil {
 		t.Fatal(err)
 	}
-	shows("1", "not heard")
+	shows("1", "unreachable")
 	t.Logf("a lost host was shown after %v", time.Since(began).Round(10*time.Millisecond))
 	b.reads("picket delete node host-04  # only if the host is permanently gone")
 }

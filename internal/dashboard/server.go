@@ -72,7 +72,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
 	if !isSameOrigin(r) && r.URL.Path != "/" {
-		http.Error(w, "This request comes from another site's page.", http.StatusForbidden)
+		http.Error(w, "Cross-origin requests are not allowed.", http.StatusForbidden)
 		return
 	}
 	s.mux.ServeHTTP(w, r)

@@ -33,7 +33,7 @@ func (s *Session) Guard(next http.Handler) http.Handler {
 			host = r.Host
 		}
 		if ip := net.ParseIP(strings.Trim(host, "[]")); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			http.Error(w, "This dashboard is for localhost alone: use the link that picket dashboard has printed.", http.StatusMisdirectedRequest)
+			http.Error(w, "This dashboard accepts requests only for localhost. Open the link that picket dashboard printed.", http.StatusMisdirectedRequest)
 			return
 		}
 		name := cookieName + port // browsers send the cookies of all ports
@@ -42,7 +42,7 @@ func (s *Session) Guard(next http.Handler) http.Handler {
 			return
 		}
 		if cookie, err := r.Cookie(name); strings.HasPrefix(r.URL.Path, pathData) && (err != nil || !constantTimeEqual(cookie.Value, s.cookie)) {
-			http.Error(w, "Use the link that picket dashboard has printed: its token lets you in.", http.StatusUnauthorized)
+			http.Error(w, "You are not logged in. Open the link that picket dashboard printed; it contains the login token.", http.StatusUnauthorized)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -51,7 +51,7 @@ func (s *Session) Guard(next http.Handler) http.Handler {
 
 func (s *Session) serveLogin(w http.ResponseWriter, r *http.Request, name string) {
 	if !constantTimeEqual(r.URL.Query().Get("token"), s.token) {
-		http.Error(w, "This link is not that of the picket dashboard that runs now: use the one that it has printed.", http.StatusUnauthorized)
+		http.Error(w, "The token in this link is not valid. Open the link that the running picket dashboard command printed.", http.StatusUnauthorized)
 		return
 	}
 	http.SetCookie(w, &http.Cookie{Name: name, Value: s.cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})

@@ -128,17 +128,24 @@ func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetR
 	return s
 }
 
+// readyCondition returns the Ready condition of a Node; an empty condition if the Node has none.
+func readyCondition(n *corev1.Node) corev1.NodeCondition {
+	for _, c := range n.Status.Conditions {
+		if c.Type == corev1.NodeReady {
+			return c
+		}
+	}
+	return corev1.NodeCondition{}
+}
+
 // nodeLetter returns the letter of a host in snapshot.Nodes.
 func nodeLetter(n *corev1.Node) byte {
 	letter := byte('s')
-	for _, c := range n.Status.Conditions {
-		switch {
-		case c.Type != corev1.NodeReady:
-		case c.Status == corev1.ConditionTrue:
-			letter = 'r'
-		case c.Status == corev1.ConditionFalse:
-			letter = 'n'
-		}
+	switch readyCondition(n).Status {
+	case corev1.ConditionTrue:
+		letter = 'r'
+	case corev1.ConditionFalse:
+		letter = 'n'
 	}
 	if n.Spec.Unschedulable {
 		letter -= 'a' - 'A'

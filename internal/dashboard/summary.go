@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
 )
@@ -17,16 +19,17 @@ const (
 
 // summary is the health report in the form that browsers show.
 type summary struct {
-	Fleet    string             `json:"fleet,omitempty"` // its name
-	OK       bool               `json:"ok"`
-	Hosts    report.HostCounts  `json:"hosts"`
-	Doors    *report.DoorStatus `json:"doors,omitempty"`
-	Warning  string             `json:"warning,omitempty"` // set if Secrets are unprotected
-	Problems []problem          `json:"problems"`
+	Fleet    string            `json:"fleet,omitempty"` // its name
+	OK       bool              `json:"ok"`
+	Hosts    report.HostCounts `json:"hosts"`
+	Warning  string            `json:"warning,omitempty"` // set if Secrets are unprotected
+	Problems []problem         `json:"problems"`
+	Notes    []note            `json:"notes"`
 }
 
 type problem struct {
 	report.Problem
+	Title string `json:"title"`
 	Count int    `json:"count"` // of hosts
 	Pod   string `json:"pod,omitempty"`
 }
@@ -62,8 +65,12 @@ func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
 func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary {
 	byDaemonSet := map[string][]report.Problem{} // "" has the problems of hosts
 	for _, p := range status.Problems {
-		if p.Reason != daemonset.RolloutProgressing {
-			byDaemonSet[p.DaemonSet] = append(byDaemonSet[p.DaemonSet], p)
+		key := p.DaemonSet
+		if f := w.sets[key]; f == nil || f.row == nil { // a host reports a problem of a daemon set that the report does not list
+			key = ""
+		}
+		if key == "" || p.Reason != daemonset.RolloutProgressing {
+			byDaemonSet[key] = append(byDaemonSet[key], p)
 		}
 	}
 	problems := w.appendProblems(ctx, []problem{}, byDaemonSet[""], &w.details)
@@ -71,7 +78,7 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 		key := line.Namespace + "/" + line.Name
 		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
 	}
-	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Doors: status.Doors, Warning: w.warning, Problems: problems}
+	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Warning: w.warning, Problems: problems, Notes: notesOf(status)}
 }
 
 // appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.
@@ -80,7 +87,11 @@ func (w *watcher) appendProblems(ctx context.Context, list []problem, problems [
 		w.refreshDetails(ctx, cache, problems)
 	}
 	for _, p := range problems {
-		q := problem{Problem: p, Count: len(p.Hosts), Pod: p.Pod}
+		var node corev1.Node
+		if len(p.Hosts) > 0 {
+			node = w.nodes[p.Hosts[0]]
+		}
+		q := problem{Problem: p, Title: titleOf(p, &node), Count: len(p.Hosts), Pod: p.Pod}
 		if d := cache.byPod[p.Pod]; d.belongsTo(p) {
 			q.ApplyDiagnosis(d.Diagnosis)
 		}

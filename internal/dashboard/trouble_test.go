@@ -46,8 +46,8 @@ func TestStartsAreNoProblem(t *testing.T) {
 	s.change("web", func(told *daemonset.Status) {
 		told.Ready, told.Available, told.Code, told.Since = false, false, daemonset.CodeContainerCreating, time.Now()
 	}, 1)
-	b.until(`document.querySelector('[aria-label="default/web on host-0002: changing"]')`)
-	b.reads("Nothing is wrong")
+	b.until(`document.querySelector('[aria-label="default/web on host-0002: starting or stopping"]')`)
+	b.until(`document.querySelector("h1").textContent === "1 rollout in progress" && document.querySelector(".problems").hidden`)
 }
 
 // Without a connection nothing is called well.
@@ -87,7 +87,7 @@ func TestSkipToContent(t *testing.T) {
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
 	b.look("#/daemonset/default/web")
 	b.reads("Revisions")
-	b.press("Skip to the content")
+	b.press("Skip to content")
 	b.until(`document.activeElement.id === "main" && location.hash === "#/daemonset/default/web"`)
 }
 
@@ -104,17 +104,17 @@ func TestYesToAnotherQuestion(t *testing.T) {
 	b := open(t, s.Config(t, "bob", "picket:operators"))
 	b.look("#/daemonset/default/web")
 	b.press("Promote")
-	b.reads("It ends wave 1 of 3 (topology.kubernetes.io/zone=a) of the update to revision 2.")
+	b.reads("This ends wave 1 of 3 (topology.kubernetes.io/zone=a) of the rollout of revision 2.")
 	s.change("web", s.updated("web"), 0)
 	s.stage("web", 3)
-	b.press("Do it")
-	b.reads("Nothing was done, because this has changed since the question.", "It ends wave 2 of 3")
+	b.confirm()
+	b.reads("Nothing was changed, because the DaemonSet's state changed while the dialog was open.", "This ends wave 2 of 3")
 	if len(promoted) > 0 {
 		t.Errorf("it was promoted: %+v", promoted)
 	}
 	b.press("Close")
 	b.press("Promote")
-	b.press("Do it")
+	b.confirm()
 	b.reads("wave 2 is over")
 	if len(promoted) != 1 || promoted[0].Generation != 2 {
 		t.Errorf("it was promoted: %+v", promoted)
@@ -125,7 +125,7 @@ func TestYesToAnotherQuestion(t *testing.T) {
 	s.stage("web", 5)
 	b.until(`!document.querySelector('[data-action="promote"]')`)
 	b.press("Undo")
-	b.reads("It is revision 1, with web:1.")
+	b.reads("This restores revision 1 (web:1).")
 }
 
 // The question warns of a failing canary, and a yes from before the failure promotes nothing.
@@ -142,17 +142,17 @@ func TestPromoteOverAFailingCanary(t *testing.T) {
 	b := open(t, s.Config(t, "bob", "picket:operators"))
 	b.look("#/daemonset/default/web")
 	b.press("Promote")
-	b.reads("It ends wave 1 of 2")
+	b.reads("This ends wave 1 of 2")
 	s.change("web", crash, 0)
-	b.press("Do it")
-	b.reads("Nothing was done")
+	b.confirm()
+	b.reads("Nothing was changed")
 	b.press("Close")
 	b.press("Promote")
 	b.reads("Warning: revision 2 may not work: no pod is available on "+s.names[0], "Promote anyway?")
 	if promoted.Load() != 0 {
 		t.Error("it was promoted before the warning was confirmed")
 	}
-	b.press("Do it")
+	b.confirm()
 	b.reads("wave 1 is over")
 }
 
@@ -186,7 +186,7 @@ func TestFilterByLabel(t *testing.T) {
 		b.until(`document.querySelectorAll(".matrix tbody th[scope=row]").length === 1 && document.querySelector(".matrix tbody").innerText.includes("host-0007")`)
 	}
 	b.look("#/?q=colour=red")
-	b.reads("No host has a label colour.")
+	b.reads("No host has the label colour.")
 }
 
 // A keyboard reaches the hosts that are not well in a large fleet too, and without any daemon set the hosts are drawn.

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -51,6 +52,9 @@ type watcher struct {
 	warning  string // set if Secrets are unprotected
 	inFlight int
 	details  details // of the hosts' problems
+
+	prunable     *prune.Result
+	imagesAtRisk []daemonset.FleetImage
 }
 
 // hostIndex holds the parts of a snapshot that are derived from the Nodes.
@@ -71,6 +75,8 @@ type watchedSet struct {
 	hosts    []string         // the hosts of the row's cells
 	input    report.DaemonSet // for the health report; as old as row
 	details  details
+	// firstSeen has, by host, when the watcher first saw a starting pod for which the host reports no time.
+	firstSeen map[string]time.Time
 }
 
 // pacer limits the rate of an operation, which may run at next or later.
@@ -101,6 +107,7 @@ func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
 	go w.pollSecretProtection(ctx)
 	go w.fetchFleetName(ctx)
+	go w.pollNotes(ctx)
 	publishTimer, resync := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
 	defer publishTimer.Stop()
 	defer resync.Stop()
@@ -290,7 +297,7 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	if strings.ContainsAny(hosts.letters, "sS") { // a host is unreachable
 		return false
 	}
-	f.hosts, f.details, f.input = hosts.names, details{}, report.DaemonSet{DaemonSet: f.ds}
+	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, report.DaemonSet{DaemonSet: f.ds}
 	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
 		Rollout: daemonset.WhyRollout{State: daemonset.RolloutComplete, Desired: all, Updated: all, Available: all},
@@ -328,9 +335,22 @@ func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 		index[host] = i
 	}
 	now := time.Now()
+	f.fillSince(why, now)
 	f.row = newRow(why, index, now)
 	f.input = report.DaemonSet{DaemonSet: f.ds, Why: onlyFailingHosts(why, now)}
 	f.details.stale = true
+}
+
+// fillSince sets the missing times of starting pods. Without a time, a pod that never starts would never count as a problem.
+func (f *watchedSet) fillSince(why *daemonset.Why, now time.Time) {
+	old := f.firstSeen
+	f.firstSeen = map[string]time.Time{}
+	for i := range why.Hosts {
+		if h := &why.Hosts[i]; h.Since == nil && report.HasProblem(*h) && cellOf(*h, now) == cellChanging {
+			f.firstSeen[h.Host] = cmp.Or(old[h.Host], now)
+			h.Since = &metav1.Time{Time: f.firstSeen[h.Host]}
+		}
+	}
 }
 
 func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
@@ -340,7 +360,7 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 	}
 	h := w.currentHosts()
 	p.Hosts, p.Labels, p.Nodes = h.names, h.labels, h.letters
-	in := report.Input{Nodes: h.nodes}
+	in := report.Input{Nodes: h.nodes, Prune: w.prunable, ImagesAtRisk: w.imagesAtRisk}
 	for _, key := range slices.Sorted(maps.Keys(w.sets)) {
 		f := w.sets[key]
 		f.alignCells(h.names)

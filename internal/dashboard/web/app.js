@@ -30,7 +30,7 @@ function go(changes) {
   const here = address.parts.length === 0;
   const query = here ? address.query : new URLSearchParams();
   for (const [key, value] of Object.entries(changes)) {
-    if (value === "" && key === "q") query.delete(key);
+    if (value === "" && key !== "group") query.delete(key);
     else query.set(key, value);
   }
   const text = query.toString();
@@ -51,7 +51,7 @@ function arrive(moved) {
   draw();
   if (moved) {
     window.scrollTo(0, 0);
-    main.focus();
+    main.focus({ preventScroll: true });
   }
 }
 
@@ -62,7 +62,7 @@ function draw() {
   const heading = document.getElementById("fleet-name");
   if (heading.textContent !== name) heading.textContent = name;
   const state = document.getElementById("state");
-  const text = !fleet.connected ? `Not connected${fleet.trouble && `: ${fleet.trouble}`}` : fleet.trouble ? `This may be old: ${fleet.trouble}` : "Live";
+  const text = !fleet.connected ? `Not connected${fleet.trouble && `: ${fleet.trouble}`}` : fleet.trouble ? `Data may be outdated: ${fleet.trouble}` : "Live";
   if (state.textContent !== text) state.textContent = text;
   state.className = text === "Live" ? "live" : "old";
 }
@@ -97,7 +97,7 @@ document.addEventListener("click", async (e) => {
     }
     setTimeout(() => (button.textContent = "Copy"), 1500);
   }
-  if (button?.dataset.action) question(button.dataset, () => view.look?.());
+  if (button?.dataset.action) question(button.dataset, button.textContent, () => view.look?.());
 });
 
 addEventListener("hashchange", () => arrive(true));

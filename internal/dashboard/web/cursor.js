@@ -14,7 +14,7 @@ const keys = {
 
 // cursor returns the grid, the one stop of the tab key for all cells.
 export function cursor() {
-  const grid = h("div", { class: "cursor", role: "grid", "aria-label": "Hosts and daemon sets: arrow keys move, Enter opens", "data-own": true },
+  const grid = h("div", { class: "cursor", role: "grid", "aria-label": "Hosts and DaemonSets. Use the arrow keys to select a cell, and Enter to open it.", "data-own": true },
     h("div", { role: "row" }, h("div", { role: "gridcell" }, h("a"))));
   grid.addEventListener("keydown", (e) => {
     if (e.altKey || e.ctrlKey || e.metaKey || !keys[e.key]) return;

@@ -2,7 +2,14 @@
 
 const drawn = new Set(["svg", "rect", "path", "title"]);
 
-// h makes an element. Attributes that are false, null or undefined are left out, as are such children.
+/**
+ * h creates an element. Attributes that are false, null or undefined are omitted, as are such children.
+ * @template {string} Tag
+ * @param {Tag} tag
+ * @param {Record<string, unknown>} [attributes]
+ * @param {...unknown} children
+ * @returns {Tag extends keyof HTMLElementTagNameMap ? HTMLElementTagNameMap[Tag] : Element}
+ */
 export function h(tag, attributes, ...children) {
   const e = drawn.has(tag) ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {

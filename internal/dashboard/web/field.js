@@ -12,12 +12,12 @@ export function cellSize(hosts, sets, width) {
   return sizes.find((size) => Math.ceil(hosts / Math.floor(width / size)) * (sets * size + bandGap) < 1200) ?? 3;
 }
 
-let colours;
-// readColours takes the colours from the style sheet, which knows whether it is dark.
-export function readColours() {
+let colors;
+// readColors takes the colors from the style sheet, which knows whether it is dark.
+export function readColors() {
   const style = getComputedStyle(document.documentElement);
-  colours = Object.fromEntries(["a", "o", "u", "f", "s", "c", "-", " "].map((l) => [l, style.getPropertyValue(`--cell-${{ "-": "none", " ": "none" }[l] ?? l}`).trim()]));
-  colours.mark = style.getPropertyValue("--cell-mark").trim();
+  colors = Object.fromEntries(["a", "o", "u", "f", "s", "c", "-", " "].map((l) => [l, style.getPropertyValue(`--cell-${{ "-": "none", " ": "none" }[l] ?? l}`).trim()]));
+  colors.mark = style.getPropertyValue("--cell-mark").trim();
 }
 
 // paint draws the hosts of a group, if they have changed since.
@@ -34,21 +34,21 @@ export function paint(canvas, hosts, sets, size, width) {
     const at = Math.floor(y / band) * perBand + Math.floor(x / size);
     return row < sets.length && x < across && hosts[at] !== undefined ? { host: hosts[at], set: sets[row] } : null;
   };
-  const drawn = [across, down, size, scale, colours.a, ...rows].join("|");
+  const drawn = [across, down, size, scale, colors.a, ...rows].join("|");
   if (canvas.drawn === drawn) return;
   Object.assign(canvas, { drawn, width: across * scale, height: down * scale }); // which also clears it
   canvas.style.width = `${across}px`;
   canvas.style.height = `${down}px`;
   const g = canvas.getContext("2d");
   g.scale(scale, scale);
-  const above = []; // cells that are more than a colour come last
+  const above = []; // cells that are more than a color come last
   rows.forEach((row, r) => {
     for (let from = 0, to; from < row.length; from = to) {
       const end = Math.min(row.length, (Math.floor(from / perBand) + 1) * perBand);
       for (to = from + 1; to < end && row[to] === row[from]; ) to++;
       const [x, y] = [(from % perBand) * size, Math.floor(from / perBand) * band + r * size];
       if (row[from] === "a" || (size < 7 && "ouc".includes(row[from]))) {
-        g.fillStyle = colours[row[from]];
+        g.fillStyle = colors[row[from]];
         g.fillRect(x, y, (to - from) * size, size);
       } else for (let k = 0; k < to - from; k++) above.push([row[from], x + k * size, y]);
     }
@@ -57,7 +57,7 @@ export function paint(canvas, hosts, sets, size, width) {
   for (let x = size - gap; gap && x < across; x += size) g.clearRect(x, 0, gap, down);
   for (let y = 0; gap && y < down; y += band) for (let r = 1; r <= sets.length; r++) g.clearRect(0, y + r * size - gap, across, gap);
   for (const [letter, x, y] of above) {
-    g.fillStyle = colours[letter];
+    g.fillStyle = colors[letter];
     cell(g, letter, x, y, size - gap);
   }
 }
@@ -65,7 +65,7 @@ export function paint(canvas, hosts, sets, size, width) {
 // What is wrong in a large fleet has cells of this size at least.
 const seen = 7;
 
-// cell draws a shape for each state, so that colours are not needed to tell them apart.
+// cell draws a shape for each state, so that colors are not needed to tell them apart.
 function cell(g, letter, x, y, size) {
   if (letter === "-" || letter === " ") {
     if (size > 4) g.fillRect(x + size / 2 - 1, y + size / 2 - 1, 2, 2);
@@ -75,7 +75,7 @@ function cell(g, letter, x, y, size) {
   const third = size / 3;
   g.fillRect(x, y, size, size);
   g.save();
-  g.fillStyle = g.strokeStyle = colours.mark;
+  g.fillStyle = g.strokeStyle = colors.mark;
   g.lineWidth = Math.max(1.2, size / 8);
   g.beginPath();
   if (letter === "f") {

@@ -2,16 +2,19 @@
 
 import { h, show } from "./dom.js";
 import { ask, fleet } from "./live.js";
-import { bar, command, nameOf, waves } from "./fleet.js";
-import { logView } from "./log.js";
-import { age, bytes, cores, count, hostLink, hostStates, many, podLink, quantity, setLink, stateOf } from "./words.js";
+import { bar, nameOf, toneOf } from "./fleet.js";
+import { LogView } from "./log.js";
+import { command } from "./problems.js";
+import { revisionList } from "./revisions.js";
+import { table } from "./table.js";
+import { age, bytes, cores, hostLink, hostStates, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
 
 // looksAgain is after how many milliseconds a page asks again though nothing has changed in the picture, for events and usage.
 const looksAgain = 5000;
 
 // page keeps what is shown of one object up to date: it asks after each change of the picture. It then rests for twice as long as that took.
 function page(main, path, names, build, seen) {
-  const root = h("div", { class: "object" }, h("p", { class: "quiet" }, "Asking picketd …"));
+  const root = h("div", { class: "object" }, h("p", { class: "quiet" }, "Loading…"));
   main.replaceChildren(root);
   let over = false;
   let asking = false;
@@ -58,8 +61,8 @@ function page(main, path, names, build, seen) {
 
 function top(name, state, actions, above = []) {
   return h("div", { class: "top" },
-    h("nav", { "aria-label": "Where this is" }, h("a", { href: "#/" }, "Fleet"), above.map((a) => [" / ", a])),
-    h("h1", {}, name), state, h("div", { class: "actions" }, actions));
+    h("nav", { "aria-label": "Breadcrumb" }, h("a", { href: "#/" }, "Fleet"), above.map((a) => [" / ", a])),
+    h("h1", {}, name), h("div", { class: "status" }, state), h("div", { class: "actions" }, actions));
 }
 
 const button = (action, text, namespace, name) => h("button", { type: "button", "data-action": action, "data-namespace": namespace, "data-name": name }, text);
@@ -68,21 +71,24 @@ function facts(all) {
   return h("dl", { class: "facts" }, all.filter(([, value]) => value != null && value !== "" && value !== false).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
-// table shows rows as kubectl prints them. cell may make more than text of one.
-function table(title, rows, empty, columns, cell = (_, text) => text) {
-  const all = rows?.rows ?? [];
-  const shown = (rows?.columnDefinitions ?? []).map((c, i) => ({ ...c, i })).filter((c) => columns.includes(c.name));
-  return h("section", {}, h("h2", {}, title), all.length === 0 ? h("p", { class: "quiet" }, empty) : h("div", { class: "wide", tabindex: 0, role: "region", "aria-label": title }, h("table", {},
-    h("thead", {}, h("tr", {}, shown.map((c) => h("th", { scope: "col" }, c.name)))),
-    h("tbody", {}, all.map((r) => h("tr", {}, shown.map((c) => h("td", {}, cell(c.name, String(r.cells[c.i] ?? ""), r)))))))));
+// apiTable shows the columns of a list as kubectl prints it. cell may return an element for the text of a cell.
+function apiTable(title, list, empty, columns, cell) {
+  const shown = columns.map((name) => ({ name, i: list?.columnDefinitions?.findIndex((c) => c.name === name) })).filter((c) => c.i >= 0);
+  const rows = (list?.rows ?? []).map((r) => ({ cells: shown.map((c) => cell(c.name, String(r.cells[c.i] ?? ""), r)) }));
+  return h("section", {}, h("h2", {}, title), rows.length > 0 ? table(shown.map((c) => c.name), rows) : h("p", { class: "quiet" }, list ? empty : "The list could not be loaded."));
 }
 
-const events = (rows) => table("Events", rows && { ...rows, rows: [...rows.rows].reverse() }, "There are none of the last hour.", ["Last Seen", "Type", "Reason", "Message"], (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
+const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
+  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
 
 /** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
 function conditions(all, good, daemons) {
-  return h("section", {}, h("h2", {}, "Conditions"), h("table", {}, h("tbody", {}, (all ?? []).map((c) => h("tr", {},
-    h("th", { scope: "row" }, c.type), h("td", { class: good(c) ? "" : "bad" }, c.status), h("td", {}, c.message || c.reason, daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`), h("td", { class: "quiet" }, c.lastTransitionTime && age(c.lastTransitionTime)))))));
+  return h("section", {}, h("h2", {}, "Conditions"), table(["Type", "Status", "Age", "Message"], (all ?? []).map((c) => ({
+    cells: [
+      c.type, h("span", { class: good(c) ? "" : "bad" }, c.status), c.lastTransitionTime && age(c.lastTransitionTime),
+      [c.message || c.reason, daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
+    ],
+  }))));
 }
 
 // yaml is asked for when it is opened.
@@ -113,10 +119,10 @@ export function hostView(main, name) {
       top(name, h("p", { class: `badge ${state === "ready" ? "good" : "bad"}` }, state, state !== "ready" && `: ${ready.message}`, node.spec.unschedulable && ", cordoned"),
         node.spec.unschedulable ? button("uncordon", "Uncordon", "", name) : button("cordon", "Cordon", "", name)),
       facts([
-        ["Address", address], ["CPU", used(usage?.usage?.cpu, node.status.capacity?.cpu, cores)], ["Memory", used(usage?.usage?.memory, node.status.capacity?.memory, bytes)],
-        ["System", info.osImage], ["Kernel", info.kernelVersion], ["picketd", info.kubeletVersion], ["containerd", info.containerRuntimeVersion?.replace("containerd://", "")],
+        ["IP address", address], ["CPU", used(usage?.usage?.cpu, node.status.capacity?.cpu, cores)], ["Memory", used(usage?.usage?.memory, node.status.capacity?.memory, bytes)],
+        ["Operating system", info.osImage], ["Kernel", info.kernelVersion], ["picketd", info.kubeletVersion], ["containerd", info.containerRuntimeVersion?.replace("containerd://", "")],
       ]),
-      table("Pods", pods, "None runs here.", ["Name", "Ready", "Status", "Restarts", "Age", "IP"], (column, text, row) => (column === "Name" ? h("a", { href: podLink(row.object.metadata.namespace, text) }, text) : text)),
+      apiTable("Pods", pods, "No pods run on this host.", ["Name", "Ready", "Status", "Restarts", "Age", "IP"], (column, text, row) => (column === "Name" ? h("a", { href: podLink(row.object.metadata.namespace, text) }, text) : text)),
       events(happened),
       conditions(node.status.conditions, (c) => (daemons?.[c.type] ? !daemons[c.type].bad : (c.type === "Ready") === (c.status === "True")), daemons),
       h("section", {}, h("h2", {}, "Labels"), labels(node.metadata.labels)),
@@ -137,16 +143,15 @@ export function daemonSetView(main, namespace, name) {
     for (const letter of cells) n[letter] = (n[letter] ?? 0) + 1;
     const act = (action, text) => button(action, text, namespace, name);
     return [
-      top(name, h("p", { class: `badge ${{ Complete: n.f ? "bad" : "good", Blocked: "bad" }[r.state] ?? "busy"}` }, r.message), [
+      top(name, h("p", { class: `badge ${toneOf(r, cells)}` }, r.message), [
         paused ? act("resume", "Resume") : act("pause", "Pause"), why.waves?.slice(0, -1).some((w) => ["Open", "Soaking", "Held", "Stuck"].includes(w.state)) && act("promote", "Promote"),
         act("restart", "Restart"), revisions.length > 1 && act("undo", "Undo"),
       ], [namespace]),
       r.command && command(r.command),
-      bar(n),
+      h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
       why.waves?.length > 0 && h("section", {}, h("h2", {}, "Waves"), waveTable(why.waves)),
-      h("section", {}, h("h2", {}, "Hosts, in the order of their turns"), why.hosts ? hostTable(why.hosts, namespace, key) : groupTable(groups)),
-      h("section", {}, h("h2", {}, "Revisions"), h("table", {}, h("thead", {}, h("tr", {}, ["Revision", "Made", "Images", "Cause"].map((t) => h("th", { scope: "col" }, t)))),
-        h("tbody", {}, revisions.map((v) => h("tr", {}, h("td", {}, v.number, v.number === r.revision && " (now)"), h("td", {}, v.created && `${age(v.created)} ago`), h("td", {}, v.images.join(", ")), h("td", {}, v.cause)))))),
+      h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, namespace, key) : groupTable(groups)),
+      revisionList(revisions, revisions.length > 1 && act("undo", "Undo")),
       events(happened),
       yaml("daemonset", namespace, name),
     ];
@@ -154,9 +159,13 @@ export function daemonSetView(main, namespace, name) {
 }
 
 function waveTable(all) {
-  return h("table", {}, h("thead", {}, h("tr", {}, ["Wave", "Hosts", "Updated", "Available", "State", "Until"].map((t) => h("th", { scope: "col" }, t)))),
-    h("tbody", {}, all.map((w, i) => h("tr", { class: w.state === "Waiting" ? "quiet" : "" }, h("th", { scope: "row" }, `${i + 1}: ${w.selector || "all others"}`), h("td", {}, many(w.hosts)), h("td", {}, many(w.updated)), h("td", {}, many(w.available)), h("td", {}, w.state),
-      h("td", {}, w.until ? new Date(w.until).toLocaleTimeString() : w.hold && w.state !== "Done" ? "promoted" : "")))));
+  return table(["Wave", "Hosts", "Updated", "Available", "State", "Until"], all.map((w, i) => ({
+    class: w.state === "Waiting" ? "quiet" : "",
+    cells: [
+      `${i + 1}: ${w.selector || "all other hosts"}`, many(w.hosts), many(w.updated), many(w.available), w.state,
+      w.until ? new Date(w.until).toLocaleTimeString() : w.hold && w.state !== "Done" && "promoted",
+    ],
+  })));
 }
 
 // letterAt returns the state of a daemon set on a host.
@@ -164,21 +173,28 @@ const letterAt = (key, host) => fleet.sets.find((s) => s.key === key)?.cells[fle
 
 const mark = (letter) => h("span", { class: `mark cell-${letter === " " ? "-" : letter}`, "aria-hidden": "true" }, stateOf[letter].mark);
 
+const stateName = ({ state }) => (state === "Silent" ? "Unreachable" : state);
+
 function hostTable(hosts, namespace, key) {
-  return h("div", { class: "wide", tabindex: 0, role: "region", "aria-label": "Hosts" }, h("table", {}, h("thead", {}, h("tr", {}, ["Host", "Pod", "Revision", "State", "Since", "Why"].map((t) => h("th", { scope: "col" }, t)))),
-    h("tbody", {}, hosts.map((w) => h("tr", { "data-key": w.host, class: w.placed || w.pod ? "" : "quiet" },
-      h("th", { scope: "row" }, mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)),
-      h("td", {}, w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod)),
-      h("td", {}, w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`),
-      h("td", {}, w.state), h("td", {}, w.since && age(w.since)), h("td", {}, w.message || (!w.placed && w.by)))))));
+  return table(["Host", "Pod", "Revision", "State", "Since", "Message"], hosts.map((w) => ({
+    key: w.host,
+    class: w.placed || w.pod ? "" : "quiet",
+    cells: [
+      [mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)], w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod),
+      w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, stateName(w), w.since && age(w.since), w.message || (!w.placed && w.by),
+    ],
+  })));
 }
 
 function groupTable(groups) {
-  return h("table", {}, h("thead", {}, h("tr", {}, ["Hosts", "State", "Since", "Names", "Why"].map((t) => h("th", { scope: "col" }, t)))),
-    h("tbody", {}, groups.slice(0, 50).map((g) => h("tr", { class: g.troubled ? "bad" : "" },
-      h("td", { class: "number" }, many(g.count)), h("td", {}, g.first.state, g.first.pod && !g.first.current && ", old revision"), h("td", {}, g.first.since && age(g.first.since)),
-      h("td", {}, g.names.slice(0, 5).map((name, i) => [i > 0 && ", ", h("a", { href: hostLink(name) }, name)]), g.count > 5 && ` and ${many(g.count - 5)} more`),
-      h("td", {}, g.first.message || (!g.first.placed && g.first.by))))));
+  return table(["State", "Hosts", "Since", "Names", "Message"], groups.slice(0, 50).map(({ first, names, count, troubled }) => ({
+    class: troubled ? "bad" : "",
+    cells: [
+      [stateName(first), first.pod && !first.current && ", old revision"], many(count), first.since && age(first.since),
+      [names.slice(0, 5).map((name, i) => [i > 0 && ", ", h("a", { href: hostLink(name) }, name)]), count > 5 && ` and ${many(count - 5)} more`],
+      first.message || (!first.placed && first.by),
+    ],
+  })));
 }
 
 // onHostView leads from a cell of the field to its pod, or to the daemon set if there is none.
@@ -199,14 +215,15 @@ export function podView(main, namespace, name) {
     const all = [...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])];
     const ready = pod.status.conditions?.find((c) => c.type === "Ready")?.status === "True";
     const state = pod.metadata.deletionTimestamp ? "terminating" : ready ? "ready" : pod.status.phase.toLowerCase();
-    log ??= logView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
-    log.know(all);
+    log ??= new LogView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
+    log.update(all);
     return [
       top(name, h("p", { class: `badge ${ready && !why ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
         [owner ? h("a", { href: setLink(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
-      facts([["Address", pod.status.podIP], ["Started", pod.status.startTime && `${age(pod.status.startTime)} ago`], ["Uses", usageOf(usage)]]),
-      h("section", {}, h("h2", {}, "Containers"), h("table", {}, h("thead", {}, h("tr", {}, ["Name", "State", "Restarts", "Image", "Last end"].map((t) => h("th", { scope: "col" }, t)))),
-        h("tbody", {}, all.map((c) => h("tr", {}, h("th", { scope: "row" }, c.name), h("td", { class: c.ready || c.state?.terminated?.exitCode === 0 ? "" : "bad" }, containerState(c)), h("td", {}, c.restartCount), h("td", {}, c.image), h("td", {}, ended(c.lastState?.terminated))))))),
+      facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && `${age(pod.status.startTime)} ago`], ["Usage", usageOf(usage)]]),
+      h("section", {}, h("h2", {}, "Containers"), table(["Name", "State", "Restarts", "Image", "Last exit"], all.map((c) => ({
+        cells: [c.name, h("span", { class: c.ready || c.state?.terminated?.exitCode === 0 ? "" : "bad" }, containerState(c)), c.restartCount, c.image, ended(c.lastState?.terminated)],
+      })))),
       log.element,
       events(happened),
       conditions(pod.status.conditions, (c) => c.status === "True"),
@@ -228,9 +245,9 @@ function usageOf(usage) {
 }
 
 function containerState({ state = {}, ready }) {
-  if (state.running) return ready ? "ready" : "runs, not ready";
+  if (state.running) return ready ? "ready" : "running, not ready";
   if (state.terminated) return ended(state.terminated);
   return [state.waiting?.reason, state.waiting?.message].filter(Boolean).join(": ") || "waiting";
 }
 
-const ended = (t) => t && `${t.reason ?? "ended"}, code ${t.exitCode}${t.finishedAt ? `, ${age(t.finishedAt)} ago` : ""}`;
+const ended = (t) => t && `${t.reason ?? "Exited"}, exit code ${t.exitCode}${t.finishedAt ? `, ${age(t.finishedAt)} ago` : ""}`;

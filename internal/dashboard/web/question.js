@@ -1,33 +1,34 @@
-// A question before anything is done: what will happen, and whether this user may.
+// The confirmation dialog of an action. It shows the effect of the action, and whether the user is allowed to run it.
 
-import { h, show } from "./dom.js";
+import { h } from "./dom.js";
 import { ask } from "./live.js";
+import { diffView } from "./revisions.js";
 
 const dialog = document.getElementById("question");
 const send = (order) => ask("data/action", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(order) });
 
-// question asks about the action of a button, and does it after a yes.
-export async function question({ action, namespace = "", name }, done) {
+// question asks the user to confirm the action of a button, and then runs it. verb is the label of the button.
+export async function question({ action, namespace = "", name }, verb, done) {
   const order = { action, namespace, name };
   try {
     const q = await send(order);
-    tell(q.title, [h("p", {}, q.text), q.exactly && h("p", {}, h("strong", {}, q.exactly)), h("p", { class: "quiet" }, "The same as ", h("code", {}, q.command)), !q.allowed && h("p", { class: "refusal" }, `You may not do this: ${q.reason}.`)], q.allowed && (async () => {
+    tell(q.title, [h("p", {}, q.text), q.exactly && h("p", {}, h("strong", {}, q.exactly)), q.diff && diffView(q.diff), h("p", { class: "quiet" }, "Equivalent command: ", h("code", {}, q.command)), !q.allowed && h("p", { class: "refusal" }, `Permission denied: ${q.reason}.`)], q.allowed && (async () => {
       try {
         const answer = await send({ ...order, sure: true, exactly: q.exactly });
         if (answer.done) tell("Done", [h("p", {}, answer.done)]);
         else dialog.close();
         done();
       } catch (e) {
-        tell("This did not work", [h("p", { class: "refusal" }, e.message)]);
+        tell("The action failed", [h("p", { class: "refusal" }, e.message)]);
       }
-    }));
+    }), verb);
   } catch (e) {
-    tell("This is not possible", [h("p", { class: "refusal" }, e.message)]);
+    tell("The action is not available", [h("p", { class: "refusal" }, e.message)]);
   }
 }
 
-function tell(title, text, yes) {
-  const go = !yes ? null : h("button", { type: "button", class: "go" }, "Do it");
+function tell(title, text, yes, verb) {
+  const go = !yes ? null : h("button", { type: "button", class: "go" }, verb);
   const close = h("button", { type: "button" }, yes ? "Cancel" : "Close");
   dialog.replaceChildren(h("h2", { id: "question-title" }, title), ...text.filter(Boolean), h("p", { class: "buttons" }, close, go));
   close.addEventListener("click", () => dialog.close());

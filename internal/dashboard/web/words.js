@@ -1,19 +1,19 @@
-// How states, times and amounts are told.
+// The names and formats of states, times and amounts.
 
-// states are those of a pod on a host, the worst first. The marks tell them apart without colours.
+// states are those of a pod on a host, the worst first. The marks tell them apart without colors.
 export const states = [
   { letter: "f", name: "failing", mark: "✕" },
-  { letter: "s", name: "not heard", mark: "?" },
+  { letter: "s", name: "unreachable", mark: "?" },
   { letter: "c", name: "cordoned", mark: "‖" },
-  { letter: "u", name: "changing", mark: "↻" },
+  { letter: "u", name: "starting or stopping", mark: "↻" },
   { letter: "o", name: "old revision", mark: "◦" },
   { letter: "a", name: "available", mark: "✓" },
   { letter: "-", name: "not placed", mark: "·" },
-  { letter: " ", name: "not known yet", mark: "" },
+  { letter: " ", name: "loading", mark: "" },
 ];
 export const stateOf = Object.fromEntries(states.map((s) => [s.letter, s]));
 
-export const hostStates = { r: "ready", n: "not ready", s: "not heard" };
+export const hostStates = { r: "ready", n: "not ready", s: "unreachable" };
 
 // hostCells has the states of hosts as letters of states.
 export const hostCells = (nodes) => nodes.replaceAll("r", "a").replaceAll("R", "c").replaceAll(/n/gi, "f").replaceAll("S", "s");

@@ -1,0 +1,78 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/report"
+)
+
+// notesInterval is the time between requests for the inputs of notes, which cannot be watched.
+const notesInterval = 30 * time.Second
+
+// note is something that `picket status` prints although it is not a problem.
+type note struct {
+	Message string `json:"message"`
+	Command string `json:"command,omitempty"`
+}
+
+// notesOf returns the notes of a report, except those about rollouts, which the rows of the DaemonSets show.
+func notesOf(status *report.Status) []note {
+	notes := []note{}
+	for _, d := range status.DaemonSets {
+		if d.Message != "" && d.Rollout != daemonset.RolloutHeld && d.Rollout != daemonset.RolloutNoHosts {
+			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})
+		}
+	}
+	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
+		notes = append(notes, note{Message: "Doors: " + status.Doors.Advice})
+	}
+	for _, i := range status.Images {
+		notes = append(notes, note{fmt.Sprintf("%s needs the image %s on more hosts: %s", i.DaemonSet, i.Image, i.Message), i.Command})
+	}
+	if status.Prune != nil {
+		var names []string
+		for _, o := range status.Prune.Objects {
+			names = append(names, o.String())
+		}
+		for _, k := range status.Prune.Kept {
+			names = append(names, k.String())
+		}
+		notes = append(notes, note{"Removed from the manifests directory, but still in the fleet: " + daemonset.Named(names), "picket prune --dry-run"})
+	}
+	return notes
+}
+
+// pollNotes fetches the prunable objects and the images at risk. As in `picket status`, a failed request yields no note: plain hosts and
+// earlier releases reject the requests.
+func (w *watcher) pollNotes(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep(ctx, notesInterval) {
+		prunable := &prune.Result{}
+		if w.api.get(ctx, prune.Path, nil, prunable) != nil {
+			prunable = nil
+		}
+		w.do(ctx, func() { w.prunable = prunable })
+		var images []daemonset.FleetImage
+		if w.mayHaveImagesAtRisk(ctx) && w.api.get(ctx, pathImages, url.Values{"atRisk": {"true"}}, &images) != nil {
+			images = nil
+		}
+		w.do(ctx, func() { w.imagesAtRisk = images })
+	}
+}
+
+// mayHaveImagesAtRisk reports whether the request for such images is worthwhile. The agent may query a registry and other hosts for it.
+func (w *watcher) mayHaveImagesAtRisk(ctx context.Context) bool {
+	result := make(chan bool, 1)
+	w.do(ctx, func() {
+		found := w.sets == nil // not listed yet
+		for _, f := range w.sets {
+			found = found || daemonset.HasOneOfSeveral(f.ds.Status)
+		}
+		result <- found
+	})
+	return ctx.Err() == nil && <-result
+}

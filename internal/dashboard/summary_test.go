@@ -1,0 +1,66 @@
+package dashboard
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
+)
+
+func TestEveryPodReasonHasATitle(t *testing.T) {
+	for code := range 256 {
+		reason := daemonset.Code(code).String()
+		if title := titleOf(report.Problem{DaemonSet: "default/web", Hosts: []string{"a"}, Reason: reason}, &corev1.Node{}); !strings.Contains(title, " ") {
+			t.Errorf("the title for %s is %q", reason, title)
+		}
+	}
+}
+
+// watcherOf returns a watcher that has listed one host and no daemon set.
+func watcherOf(conditions ...corev1.NodeCondition) *watcher {
+	w := newWatcher(API{}, nil)
+	w.replaceNodes([]corev1.Node{{
+		ObjectMeta: metav1.ObjectMeta{Name: "a", Annotations: map[string]string{daemonset.AnnotationConditionReporters: "Other=default/detector"}},
+		Status:     corev1.NodeStatus{Conditions: conditions},
+	}})
+	w.replaceSets(nil)
+	return w
+}
+
+var ready = corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "PicketReady"}
+
+func TestTitlesOfHostProblems(t *testing.T) {
+	for want, conditions := range map[string][]corev1.NodeCondition{
+		"Host is unreachable":           nil,
+		"Host is not ready":             {{Type: corev1.NodeReady, Status: corev1.ConditionFalse, Reason: "Other"}},
+		"Disk pressure":                 {ready, {Type: corev1.NodeDiskPressure, Status: corev1.ConditionTrue}},
+		"Daemon reports a host problem": {ready, {Type: "Other", Status: corev1.ConditionTrue}},
+		"Pod API requests are rejected": {ready, {Type: "PodRequestsRefused", Status: corev1.ConditionTrue, Message: "DaemonSet default/unlisted: forbidden"}},
+	} {
+		if problems := watcherOf(conditions...).buildSnapshot(t.Context()).Sum.Problems; len(problems) != 1 || problems[0].Title != want {
+			t.Errorf("the problems are %+v, want one with the title %q", problems, want)
+		}
+	}
+}
+
+func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := watcherOf(ready)
+		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
+		w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
+		for _, wantOK := range []bool{true, false} {
+			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{{Host: "a", Placed: true, State: daemonset.HostNoPod}}})
+			if sum := w.buildSnapshot(t.Context()).Sum; sum.OK != wantOK {
+				t.Errorf("the summary is %+v, want OK %v", sum, wantOK)
+			}
+			time.Sleep(settleTime)
+		}
+	})
+}

@@ -1,0 +1,76 @@
+package dashboard
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
+)
+
+// daemonSetTitles has the titles for the reasons of pods and rollouts that have a more specific title than the default.
+var daemonSetTitles = map[string]string{
+	daemonset.CodeCrashLoopBackOff.String():           "Container keeps crashing",
+	daemonset.CodeOOMKilled.String():                  "Container ran out of memory",
+	daemonset.CodeError.String():                      "Container exited with an error",
+	daemonset.CodeImagePullBackOff.String():           "Image pull failed",
+	daemonset.CodeErrImageNeverPull.String():          "Image is missing",
+	daemonset.CodeInvalidImageName.String():           "Image name is invalid",
+	daemonset.CodeCreateContainerConfigError.String(): "Container cannot be created",
+	daemonset.CodeCreateContainerError.String():       "Container cannot be created",
+	daemonset.CodeRunContainerError.String():          "Container cannot start",
+	daemonset.CodeStartError.String():                 "Container cannot start",
+	daemonset.CodeProbe.String():                      "Readiness probe failed",
+	daemonset.CodeAside.String():                      "New pod cannot be created",
+	daemonset.CodeSurgeFails.String():                 "New pod is not ready",
+	daemonset.HostNoPod:                               "Pod is missing",
+	daemonset.ReasonUnstable:                          "Pod is unstable",
+	daemonset.RolloutBlocked:                          "Rollout is blocked",
+	daemonset.ImagesFallback:                          "Image tag lookup failed",
+	daemonset.ImagesRefused:                           "Image tag lookup failed",
+	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
+	"PodRequestsRefused":                              "Pod API requests are rejected",
+}
+
+// hostTitles has the titles for the reasons of hosts that are unclear as words.
+var hostTitles = map[string]string{
+	"OtherGossipKeys":    "Gossip keys differ",
+	"OtherAuthorities":   "CA bundle differs",
+	"PIDPressure":        "PID pressure",
+	"PodRequestsRefused": "Pod API requests are rejected",
+}
+
+// titleOf returns the heading of a problem. It depends first on what has the problem, so an unknown reason, such as one from a newer
+// release or from a daemon, also gets a meaningful title. node is the first host of the problem.
+func titleOf(p report.Problem, node *corev1.Node) string {
+	switch {
+	case p.DaemonSet != "" && len(p.Hosts) == 0:
+		return cmp.Or(daemonSetTitles[p.Reason], "DaemonSet is not available")
+	case p.DaemonSet != "":
+		return cmp.Or(daemonSetTitles[p.Reason], "Pod is not ready")
+	}
+	if _, found := report.DaemonConditions(node)[corev1.NodeConditionType(p.Reason)]; found {
+		return "Daemon reports a host problem"
+	}
+	ready := readyCondition(node)
+	switch {
+	case p.Reason != ready.Reason:
+		return cmp.Or(hostTitles[p.Reason], splitWords(p.Reason))
+	case ready.Status == corev1.ConditionFalse:
+		return "Host is not ready"
+	}
+	return "Host is unreachable"
+}
+
+var wordStart = regexp.MustCompile(`[A-Z][a-z]`)
+
+// splitWords converts the type of a condition to words: "DiskPressure" becomes "Disk pressure".
+func splitWords(name string) string {
+	if name == "" {
+		return "Host has a problem"
+	}
+	return name[:1] + wordStart.ReplaceAllStringFunc(name[1:], func(start string) string { return " " + strings.ToLower(start) })
+}

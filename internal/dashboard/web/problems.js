@@ -1,0 +1,65 @@
+// The problems and notes of the fleet. The style sheet limits the height of the list, so that the hosts stay on the first screen.
+
+import { h } from "./dom.js";
+import { age, count, hostLink, many, podLink, setLink } from "./words.js";
+
+/**
+ * @typedef {object} Problem
+ * @property {string} title
+ * @property {string} reason
+ * @property {string} message
+ * @property {number} count the number of hosts, which may be more than are listed
+ * @property {string[]} [hosts]
+ * @property {string} [daemonSet]
+ * @property {string} [pod]
+ * @property {string} [since]
+ * @property {string} [command]
+ */
+/** @typedef {{message: string, command?: string}} Note */
+
+const maxProblems = 100;
+const maxHosts = 5;
+
+/**
+ * problemList returns a section even if it is empty, so that the elements after it keep their position and their focus.
+ * @param {{problems: Problem[], notes: Note[], warning?: string}} summary
+ * @param {boolean} expanded whether the user has removed the limit of the height
+ */
+export function problemList({ problems, notes, warning }, expanded) {
+  const all = [problems.length > 0 && count(problems.length, "problem"), notes.length > 0 && count(notes.length, "note")].filter(Boolean).join(" and ");
+  return h("section", { class: expanded ? "problems expanded" : "problems", "aria-label": "Problems and notes", hidden: !all && !warning },
+    h("ul", { tabindex: 0 },
+      warning && h("li", { class: "warning" }, h("strong", {}, "Warning: "), warning),
+      problems.slice(0, maxProblems).map(problem),
+      problems.length > maxProblems && h("li", {}, `${many(problems.length - maxProblems)} more problems are not shown.`, command("picket status -o yaml")),
+      notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), n.message), n.command && command(n.command)))),
+    h("button", { type: "button", id: "expand", "aria-expanded": String(expanded) }, expanded ? "Show less" : `Show all${all && ` (${all})`}`));
+}
+
+/** @param {Problem} p */
+function problem(p) {
+  return h("li", { "data-key": `${p.daemonSet} ${p.reason} ${p.hosts?.[0]}` },
+    h("p", { class: "where" },
+      h("strong", { class: "title" }, p.title), " ",
+      p.daemonSet && h("a", { href: setLink(p.daemonSet) }, p.daemonSet), p.daemonSet && p.count > 0 && " on ",
+      (p.hosts ?? []).slice(0, maxHosts).map((host, i) => [i > 0 && ", ", h("a", { href: hostLink(host) }, host)]),
+      p.count > maxHosts && ` and ${many(p.count - maxHosts)} more`,
+      p.since && h("span", { class: "quiet" }, Date.now() - Date.parse(p.since) < 15000 ? " just now" : ` for ${age(p.since)}`),
+      addsToTitle(p) && h("span", { class: "quiet" }, " · ", p.reason)),
+    h("p", {}, p.message, p.pod && p.daemonSet && [" ", h("a", { href: podLink(p.daemonSet.split("/")[0], p.pod) }, "View pod")]),
+    p.command && command(p.command));
+}
+
+/**
+ * addsToTitle reports whether the reason tells more than the title. Users look up reasons in the manual.
+ * @param {Problem} p
+ */
+const addsToTitle = ({ reason, title }) => !["", "other", title.replaceAll(" ", "").toLowerCase()].includes(reason.toLowerCase());
+
+/**
+ * command shows a command with a button that copies it.
+ * @param {string} text
+ */
+export function command(text) {
+  return h("p", { class: "command" }, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
+}

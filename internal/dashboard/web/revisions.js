@@ -1,0 +1,29 @@
+// The revisions of a DaemonSet, and their differences.
+
+import { h } from "./dom.js";
+import { age } from "./words.js";
+
+/** @typedef {{from: number, to: number, lines: string[], error?: string}} Diff */
+/** @typedef {{number: number, created?: string, cause?: string, images: string[], diff?: Diff}} Revision */
+
+/**
+ * revisionList shows the revisions, the newest first. The changes of the newest revision are expanded, beside the button that undoes them.
+ * @param {Revision[]} revisions
+ * @param {HTMLElement | false} undo
+ */
+export function revisionList(revisions, undo) {
+  return h("section", {}, h("h2", {}, "Revisions"), h("ol", { class: "revisions" }, revisions.map((r, i) => h("li", { "data-key": r.number },
+    h("div", { class: "tools" },
+      h("h3", {}, `Revision ${r.number}`, i === 0 && " (current)"), h("span", {}, r.images.join(", ")),
+      r.created && h("span", { class: "quiet" }, `created ${age(r.created)} ago`), r.cause && h("span", { class: "quiet" }, r.cause), i === 0 && undo),
+    r.diff && h("details", { open: i === 0 }, h("summary", {}, `Changes from revision ${r.diff.from}`), diffView(r.diff))))));
+}
+
+/** @param {Diff} diff */
+export function diffView({ from, to, lines, error }) {
+  if (error || lines.length === 0) return h("p", { class: "quiet" }, error ?? "The pod templates are identical.");
+  return h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": `Changes from revision ${from} to revision ${to}` }, lines.map((line) => {
+    if (line === "@") return h("span", { class: "quiet" }, "  …\n");
+    return h(line[0] === "+" ? "ins" : line[0] === "-" ? "del" : "span", {}, `${line[0]} ${line.slice(1)}\n`);
+  }));
+}
