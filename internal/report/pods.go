@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -146,8 +147,11 @@ func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *core
 	return ""
 }
 
+// colorCodes matches the escape sequences with which programs color their output.
+var colorCodes = regexp.MustCompile(`\x1b\[[0-9;:]*m`)
+
 func lastLine(text string) string {
-	text = strings.TrimSpace(text)
+	text = strings.TrimSpace(colorCodes.ReplaceAllString(text, ""))
 	return strings.TrimSpace(text[strings.LastIndexByte(text, '\n')+1:])
 }
 

@@ -84,7 +84,7 @@ func TestDiagnosePod(t *testing.T) {
 		{"blank lines", crash, logs{"web previous": "no database\r\n\n \n"}, Diagnosis{crashed + `3. Last log line: "no database"`, previous}},
 		{"empty log", crash, logs{"web previous": ""}, Diagnosis{crashed + "3", previous}},
 		{"forbidden", crash, nil, Diagnosis{crashed + `3. Cannot read its log: "forbidden"`, previous}},
-		{"control characters", crash, logs{"web previous": "\x1b[2Ja\tb\rc\u009b\u202e\xff"}, Diagnosis{crashed + `3. Last log line: "\x1b[2Ja\tb\rc\u009b\u202e\xff"`, previous}},
+		{"control characters", crash, logs{"web previous": "\x1b[2J\x1b[1;31ma\x1b[0m\tb\rc\u009b\u202e\xff"}, Diagnosis{crashed + `3. Last log line: "\x1b[2Ja\tb\rc\u009b\u202e\xff"`, previous}},
 		{"long line", crash, logs{"web previous": strings.Repeat("é", 1<<20)}, Diagnosis{crashed + `3. Last log line: "` + strings.Repeat("é", 200) + `"...`, previous}},
 		{
 			"termination message", web(waiting("CrashLoopBackOff"), exit(137, "OOMKilled", "a\nb\x07\n")), nil,
