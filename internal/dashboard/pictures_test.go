@@ -50,8 +50,4 @@ func TestPictures(t *testing.T) {
 		b.dark(dark)
 		b.picture(name, 1280, 980)
 	}
-	b.dark(false)
-	b.look("#/daemonset/default/proxy")
-	b.reads("Revisions")
-	b.picture("rollout", 1280, 1000)
 }

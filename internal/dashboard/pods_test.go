@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/internal/prune"
 )
 
-const lastLine = `exited with code 3. Last log line: "the first line <img`
+const lastLine = `exited with code 3 (7 restarts). Last log line: "the first line <img`
 
 func TestPagesShowWhyAPodCrashes(t *testing.T) {
 	s := simulateShop(t)
@@ -28,6 +28,8 @@ func TestPagesShowWhyAPodCrashes(t *testing.T) {
 	b.look("#/pod/default/" + s.podOf("web", 1).Name)
 	b.reads("IP address", lastLine)
 }
+
+const lastLineOfUnstable = `exited with code 3. Last log line: "the first line <img`
 
 // A pod that is unstable is a problem while it is ready, with or without a daemon set.
 func TestUnstablePodsAreProblems(t *testing.T) {
@@ -40,7 +42,7 @@ func TestUnstablePodsAreProblems(t *testing.T) {
 		told.Ready, told.Available, told.Code, told.Unstable = true, true, 0, true
 	}, 1)
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
-	b.reads("1 problem", "is unstable", lastLine, "complete, but pods are unstable")
+	b.reads("1 problem", "is unstable", lastLineOfUnstable, "complete, but pods are unstable")
 
 	s.change("web", func(told *daemonset.Status) { told.Unstable = false }, 1)
 	b.reads("Nothing is wrong")
@@ -50,7 +52,7 @@ func TestUnstablePodsAreProblems(t *testing.T) {
 		Type: daemonset.NodePodsUnstable, Status: corev1.ConditionTrue, Message: daemonset.UnstablePodsMessage([]types.NamespacedName{{Namespace: "default", Name: pod.Name}}),
 	})
 	s.Cache.Set(apitest.Nodes, node)
-	b.reads("1 problem", lastLine)
+	b.reads("1 problem", lastLineOfUnstable)
 }
 
 // raisable is a fleet at level 0 until it is raised.

@@ -87,11 +87,12 @@ export function toneOf({ state, desired, available }, cells) {
 export function bar(n) {
   const shown = ["a", "o", "u", "f", "s"].filter((l) => n[l]);
   const total = shown.reduce((sum, l) => sum + n[l], 0) || 1;
+  const widths = shown.map((l) => Math.max(3, (n[l] / total) * 100)); // a single host among thousands stays visible
   let x = 0;
   const text = shown.map((l) => `${many(n[l])} ${stateOf[l].name}`).join(", ") || "no pods";
-  return h("svg", { class: "bar", viewBox: "0 0 100 8", preserveAspectRatio: "none", role: "img", "aria-label": text },
-    shown.map((l) => {
-      const width = Math.max(2, (n[l] / total) * 100);
+  return h("svg", { class: "bar", viewBox: `0 0 ${widths.reduce((sum, width) => sum + width, 0) || 100} 8`, preserveAspectRatio: "none", role: "img", "aria-label": text },
+    shown.map((l, i) => {
+      const width = widths[i];
       x += width;
       return h("rect", { class: `cell-${l}`, x: x - width, y: 0, width, height: 8 });
     }));
