@@ -129,13 +129,21 @@ func (b *browser) script(code string) string {
 	return fmt.Sprint(result)
 }
 
+// reloadIfAborted reloads a page whose scripts did not load. Chromium aborts its requests with ERR_NETWORK_CHANGED when an address of the
+// machine changes, as it does whenever another test starts a lab.
+const reloadIfAborted = `if (globalThis.document?.readyState === "complete" && document.getElementById("state")?.textContent === "Connecting…") {
+	document.getElementById("state").remove(); // reload only once
+	location.reload();
+}
+`
+
 // until waits for a condition in JavaScript.
 func (b *browser) until(condition string) {
 	b.t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	holds := chromedp.Evaluate[bool]("Boolean(" + condition + ")")
+	holds := chromedp.Evaluate[bool](reloadIfAborted + "Boolean(" + condition + ")")
 	for {
 		if ok, err := chromedp.Run(b, holds); ok && err == nil { // an error: the browser goes to another page just now
 			return
