@@ -76,7 +76,10 @@ func TestRepositoryWithApt(t *testing.T) {
 		echo "Dir \"$PWD\"; APT::Sandbox::User root; APT::Update::Error-Mode any;" >apt.conf`)
 	r.configure("etc/apt/sources.list", "deb [signed-by")
 	r.run("apt-get update && apt-get download picket && cmp picket_*.deb www/picket_*_$(dpkg --print-architecture).deb")
-	for _, file := range []string{"doc/picket/README.md", "doc/picket/docs/alerts.md", "picket/picket-rules.yml", "picket/grafana-dashboard.json"} {
+	for _, file := range []string{
+		"doc/picket/README.md", "doc/picket/docs/alerts.md", "doc/picket/configs/examples/hello.yaml",
+		"picket/picket-rules.yml", "picket/grafana-dashboard.json",
+	} {
 		r.run("[ -e contents ] || dpkg-deb --contents picket_*.deb >contents; grep ' ./usr/share/" + file + "$' contents")
 	}
 
