@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/typo"
 )
 
 const annotationPrefix = "picket.io/"
@@ -124,7 +125,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations")
 		case key == AnnotationImageSource:
 		case !known && strings.HasPrefix(key, annotationPrefix) && key != daemonset.AnnotationRolledBack:
-			d.warn(path.Key(key), "is not a known picket annotation")
+			d.warn(path.Key(key), "is not a known picket annotation"+suggestAnnotation(key))
 		}
 	}
 	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
@@ -133,4 +134,13 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 				"DaemonSet's metadata.annotations")
 		}
 	}
+}
+
+// suggestAnnotation returns a hint if key is probably a typo of one of picket's annotations, and "" otherwise.
+func suggestAnnotation(key string) string {
+	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), []string{AnnotationBackOff, AnnotationImageSource})
+	if meant, ok := typo.Nearest(key, names, 2); ok {
+		return ": did you mean " + meant + "?"
+	}
+	return ""
 }

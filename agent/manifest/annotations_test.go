@@ -26,8 +26,15 @@ func TestAnnotationsOfUpdates(t *testing.T) {
 		{
 			own: `picket.io/onfailure: Rollback`, template: `picket.io/paused: "true"`,
 			warnings: []string{
-				`metadata.annotations[picket.io/onfailure]: is not a known picket annotation`,
+				`metadata.annotations[picket.io/onfailure]: is not a known picket annotation: did you mean picket.io/on-failure?`,
 				`spec.template.metadata.annotations[picket.io/paused]: has no effect on the pod template: move it to the DaemonSet's metadata.annotations`,
+			},
+		},
+		{
+			own: `picket.io/wave: canary, picket.io/owner: ops`,
+			warnings: []string{
+				`metadata.annotations[picket.io/owner]: is not a known picket annotation`,
+				`metadata.annotations[picket.io/wave]: is not a known picket annotation: did you mean picket.io/waves?`,
 			},
 		},
 		{template: `picket.io/back-off: kubernetes`},
