@@ -46,11 +46,7 @@ func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 		}
 		cmdutil.CheckErr(o.Validate())
 		if err = o.Run(); err != nil {
-			text := explainUnservedKinds(err.Error())
-			if text == "" && !o.ServerSideApply { // with server-side apply an object may have only some of its fields
-				text = g.explainError(err.Error())
-			}
-			fmt.Fprint(streams.ErrOut, escapeControls(text))
+			fmt.Fprint(streams.ErrOut, escapeControls(explainUnservedKinds(err.Error())))
 		}
 		cmdutil.CheckErr(err)
 		if !cmdutil.GetFlagBool(cmd, "wait") || o.DryRunStrategy != cmdutil.DryRunNone {

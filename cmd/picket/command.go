@@ -71,6 +71,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
+	replaceUndoWarning(root, f, streams)
 	addNodeLogs(root, f, streams.Out)
 	root.AddCommand(newSupportBundleCommand(f, streams))
 	addFastList(root, f, streams.Out)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -39,10 +40,22 @@ func (w escapingWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
+// These match the patch in an error, as the server and as apply quote it.
+var (
+	patchInResponse = regexp.MustCompile(`patch: Invalid value: "(?:[^"\\]|\\.)*": `)
+	patchInApply    = regexp.MustCompile(`applying patch:\n.*\nto:`)
+)
+
+// shortenError removes patches, which are long and may contain a Secret's data, and kubectl's advice to install CRDs.
+func shortenError(message string) string {
+	message = patchInResponse.ReplaceAllString(patchInApply.ReplaceAllString(message, "applying patch to:"), "")
+	return strings.ReplaceAll(message, "\nensure CRDs are installed first", "")
+}
+
 // exitWithMessage replaces kubectl's handler of fatal errors, whose messages may quote objects.
 func exitWithMessage(message string, code int) {
 	if message != "" {
-		fmt.Fprintln(os.Stderr, escapeControls(strings.TrimSuffix(message, "\n")))
+		fmt.Fprintln(os.Stderr, escapeControls(strings.TrimSuffix(shortenError(message), "\n")))
 	}
 	os.Exit(code)
 }

@@ -41,12 +41,12 @@ func TestWhyOfALargeFleet(t *testing.T) {
 	const want = `daemonset.apps/web: 2500 of 4800 pods are updated
 To continue, run: picket go on
 
-HOSTS   PLACED   REVISION   STATE         SINCE    NAMES                                           WHY
-300     yes      2          NotReady      <none>   host-0000, host-0001, host-0002 and 297 more    pod web-0000 crashes
-2200    yes      2          Available     <none>   host-0600, host-0601, host-0602 and 2197 more   <none>
-2000    yes      1 (old)    Available     <none>   host-2800, host-2801, host-2802 and 1997 more   waiting for host-2799
-300     yes      2          Unreachable   <none>   host-0300, host-0301, host-0302 and 297 more    no word from it since noon
-200     no       <none>     NotPlaced     <none>   host-4800, host-4801, host-4802 and 197 more    taint dedicated=gpu:NoSchedule is not tolerated
+HOSTS   SHOULD-RUN   REVISION   STATE         SINCE    NAMES                                           WHY
+300     yes          2          NotReady      <none>   host-0000, host-0001, host-0002 and 297 more    pod web-0000 crashes
+2200    yes          2          Available     <none>   host-0600, host-0601, host-0602 and 2197 more   <none>
+2000    yes          1 (old)    Available     <none>   host-2800, host-2801, host-2802 and 1997 more   waiting for host-2799
+300     yes          2          Unreachable   <none>   host-0300, host-0301, host-0302 and 297 more    no word from it since noon
+200     no           <none>     NotPlaced     <none>   host-4800, host-4801, host-4802 and 197 more    taint dedicated=gpu:NoSchedule is not tolerated
 
 To list every host, run: picket why ds/web -n shop -o wide
 `

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -22,18 +23,30 @@ type manifestInput struct {
 	hasUnread bool // some manifests are not in files
 }
 
-// addManifestCheck makes the commands that write manifests check them first.
+// addManifestCheck makes the commands that write manifests check them first. If such a command or diff fails, its error is explained.
 func addManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *manifestInput {
 	g := &manifestInput{streams: streams}
-	for _, name := range []string{"apply", "create", "replace"} {
-		mustFind(root, name).PreRunE = func(cmd *cobra.Command, _ []string) error { return g.readManifests(cmd) }
+	for _, name := range []string{"apply", "create", "replace", "diff"} {
+		mustFind(root, name).PreRunE = func(cmd *cobra.Command, _ []string) error {
+			g.readManifests(cmd)
+			serverSide, _ := cmd.Flags().GetBool("server-side")
+			cmdutil.BehaviorOnFatal(func(message string, code int) {
+				if !serverSide { // with server-side apply an object may have only some of its fields
+					fmt.Fprint(streams.ErrOut, escapeControls(g.explainError(message)))
+				}
+				exitWithMessage(g.correctLines(message), code)
+			})
+			if name == "diff" { // it writes nothing, and exit code 1 would mean a difference
+				return nil
+			}
+			return g.reportSilentChanges()
+		}
 	}
 	return g
 }
 
-// readManifests reads the manifests, and warns about duplicate fields and objects and about documents that kubectl drops. Unreadable files,
-// pipes and URLs are left to the command; stdin is read here too. It returns an error if kubectl would alter a value.
-func (g *manifestInput) readManifests(cmd *cobra.Command) error {
+// readManifests reads the manifests. Unreadable files, pipes and URLs are left to the command; stdin is read here too.
+func (g *manifestInput) readManifests(cmd *cobra.Command) {
 	names, _ := cmd.Flags().GetStringSlice("filename")
 	recursive, _ := cmd.Flags().GetBool("recursive")
 	g.hasUnread = len(names) == 0 // a kustomization
@@ -49,6 +62,11 @@ func (g *manifestInput) readManifests(cmd *cobra.Command) error {
 			g.hasUnread = true
 		}
 	}
+}
+
+// reportSilentChanges warns about duplicate fields and objects and about documents that kubectl drops. It returns an error if kubectl would
+// alter a value.
+func (g *manifestInput) reportSilentChanges() error {
 	for _, e := range g.allErrors() {
 		switch {
 		case e.Altered:
@@ -95,11 +113,32 @@ func (g *manifestInput) explainError(err string) (text string) {
 		return ""
 	}
 	for _, e := range g.allErrors() {
-		if !e.Twice && !strings.HasSuffix(err, strings.TrimPrefix(e.Text, "yaml: ")) {
+		reason, isSyntax := strings.CutPrefix(e.Text, "yaml: ")
+		if repeated := isSyntax && strings.Contains(err, reason); !e.Twice && !repeated {
 			text += e.Error() + "\n"
 		}
 	}
 	return text
+}
+
+var syntaxError = regexp.MustCompile(`(error parsing (.*): error converting YAML to JSON: yaml: line )(\d+): (.*)`)
+
+// correctLines replaces the line numbers in kubectl's syntax errors, which count from the last "---", by those in the file. If the line in
+// the file is unknown, the message says how the line is counted.
+func (g *manifestInput) correctLines(message string) string {
+	return syntaxError.ReplaceAllStringFunc(message, func(found string) string {
+		match := syntaxError.FindStringSubmatch(found)
+		prefix, source, line, reason := match[1], match[2], match[3], match[4]
+		if source == "STDIN" {
+			source = "stdin"
+		}
+		for _, e := range g.allErrors() {
+			if e.Source == source && e.Text == "yaml: "+reason {
+				return fmt.Sprintf("%s%d: %s", prefix, e.Line, reason)
+			}
+		}
+		return prefix + line + " of the YAML document: " + reason
+	})
 }
 
 var noMatch = regexp.MustCompile(`no matches for kind "([^"]*)" in version "([^"]*)"`)

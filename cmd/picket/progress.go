@@ -25,7 +25,7 @@ import (
 var kubectlViewer = polymorphichelpers.StatusViewerFn
 
 // addRolloutProgress makes rollout status exit if a rollout is stalled, as it does for a Deployment. In a terminal it also prints the
-// progress of each host on stderr. kubectl's own output on stdout is unchanged.
+// progress of each host on stderr. kubectl's own lines on stdout are unchanged, but not repeated.
 func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 	polymorphichelpers.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
 		viewer, err := kubectlViewer(mapping)
@@ -54,11 +54,12 @@ type progressViewer struct {
 	done    chan struct{} // closed when refreshLoop has returned
 
 	heldMessage  string // the last status, if the rollout waits for a promotion
+	lastText     string
 	lastObserved appsv1.DaemonSet
 }
 
-// Status returns kubectl's text. For a stalled rollout it returns an error, worded like kubectl's for a Deployment. A rollout that waits
-// for a promotion counts as done.
+// Status returns kubectl's text, or "" if the text has not changed. For a stalled rollout it returns an error, worded like kubectl's for a
+// Deployment. A rollout that waits for a promotion counts as done.
 func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (string, bool, error) {
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
@@ -71,6 +72,10 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	if v.fetchWhy != nil {
 		v.triggerRefresh(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
 	}
+	if text == v.lastText {
+		return "", done, err
+	}
+	v.lastText = text
 	return escapeControls(text), done, err
 }
 
@@ -81,7 +86,7 @@ func heldMessage(ds *appsv1.DaemonSet) string {
 		return ""
 	}
 	s := ds.Status
-	return fmt.Sprintf("daemon set %q is waiting for promotion, %d of %d pods are updated: %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
+	return fmt.Sprintf("daemon set %q: %d of %d pods are updated; %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
 }
 
 func haltedError(ds *appsv1.DaemonSet) error {

@@ -103,6 +103,10 @@ func TestProgressBesideKubectl(t *testing.T) {
 		t.Errorf("%q %v", text, done)
 	}
 	<-looked
+	if text, done := status(0); done || text != "" {
+		t.Errorf("an unchanged status is printed again: %q %v", text, done)
+	}
+	<-looked
 	available.Store(true)
 	if text, done := status(1); !done || text != `daemon set "web" successfully rolled out`+"\n" {
 		t.Errorf("%q %v", text, done)
@@ -127,7 +131,7 @@ func TestApplyWaits(t *testing.T) {
 			s.UpdatedNumberScheduled = 0
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckHost, Message: "halted"}}
 		}},
-		{"3", "daemonset.apps/web configured\n", `daemon set "web" is waiting for promotion, 0 of 1 pods are updated: wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
+		{"3", "daemonset.apps/web configured\n", `daemon set "web": 0 of 1 pods are updated; wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByWave, Message: "wave 1 is through"}}
 		}},
 		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" is stalled: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
@@ -56,19 +59,39 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			if output.OutputFlagSpecified() && !wide {
 				answer, err := fetchRawWhy(cmd.Context(), f, name)
 				if err != nil {
-					return err
+					return suggestNamespace(cmd.Context(), f, name, err)
 				}
 				return printAs(output, json.RawMessage(answer), streams.Out)
 			}
 			why, err := fetchDiagnosedWhy(cmd.Context(), f, name)
 			if err != nil {
-				return err
+				return suggestNamespace(cmd.Context(), f, name, err)
 			}
 			return printWhy(why, wide, time.Now(), escapingWriter{streams.Out})
 		},
 	}
 	addWideOutput(cmd, output)
 	return cmd
+}
+
+// suggestNamespace adds to a NotFound error the other namespaces that have a DaemonSet of this name, if the user may list them.
+func suggestNamespace(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, err error) error {
+	var status *apierrors.StatusError
+	client, clientErr := f.KubernetesClientSet()
+	if clientErr != nil || !errors.As(err, &status) || !apierrors.IsNotFound(status) {
+		return err
+	}
+	sameName := fields.OneTermEqualSelector("metadata.name", name.Name).String()
+	list, listErr := client.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: sameName})
+	if listErr != nil {
+		return err
+	}
+	for _, ds := range list.Items[:min(len(list.Items), maxProblems)] {
+		if ds.Namespace != name.Namespace {
+			status.ErrStatus.Message += fmt.Sprintf("\nThe namespace %[1]s has a DaemonSet with this name. Run: picket why ds/%[2]s -n %[1]s", ds.Namespace, ds.Name)
+		}
+	}
+	return status
 }
 
 // daemonSetAliases are the ways to write the type of a DaemonSet.

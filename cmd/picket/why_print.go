@@ -37,7 +37,7 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	if len(why.Hosts) > report.ManyHosts && !wide {
 		return printGroups(why, now, out)
 	}
-	rows := []string{"HOST\tPLACED\tBY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
+	rows := []string{"HOST\tSHOULD-RUN\tDECIDED-BY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
 	for _, h := range why.Hosts {
 		rows = append(rows, strings.Join([]string{
 			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), stateCell(h), sinceCell(h.Since, now), orNone(h.Message),
@@ -99,7 +99,7 @@ func sinceCell(since *metav1.Time, now time.Time) string {
 
 // printGroups prints a line for each group of hosts, and the command that prints one for each host.
 func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
-	rows := []string{"HOSTS\tPLACED\tREVISION\tSTATE\tSINCE\tNAMES\tWHY"}
+	rows := []string{"HOSTS\tSHOULD-RUN\tREVISION\tSTATE\tSINCE\tNAMES\tWHY"}
 	groups := report.GroupHosts(why.Hosts)
 	for _, g := range groups[:min(len(groups), maxProblems)] {
 		h := g.First

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/kubectl/pkg/cmd/rollout"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/polymorphichelpers"
+)
+
+// kubectlRollbacker is kubectl's original RollbackerFn.
+var kubectlRollbacker = polymorphichelpers.RollbackerFn
+
+// replaceUndoWarning replaces the warning of rollout undo about 'kubectl apply', which kubectl prints even if nothing is rolled back.
+func replaceUndoWarning(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams) {
+	polymorphichelpers.RollbackerFn = func(getter genericclioptions.RESTClientGetter, mapping *meta.RESTMapping) (polymorphichelpers.Rollbacker, error) {
+		rollbacker, err := kubectlRollbacker(getter, mapping)
+		return warningRollbacker{rollbacker, streams.ErrOut}, err
+	}
+	quiet := streams
+	quiet.ErrOut = io.Discard // kubectl writes only its warning there
+	parent := mustFind(root, "rollout")
+	parent.RemoveCommand(mustFind(parent, "undo"))
+	parent.AddCommand(rollout.NewCmdRolloutUndo(root.Name(), f, quiet))
+}
+
+// warningRollbacker warns after it has rolled back a DaemonSet that was applied from a manifest.
+type warningRollbacker struct {
+	polymorphichelpers.Rollbacker
+	errOut io.Writer
+}
+
+func (r warningRollbacker) Rollback(obj runtime.Object, annotations map[string]string, revision int64, dryRun cmdutil.DryRunStrategy) (string, error) {
+	result, err := r.Rollbacker.Rollback(obj, annotations, revision, dryRun)
+	ds, ok := obj.(*appsv1.DaemonSet)
+	if ok && result == "rolled back" && dryRun == cmdutil.DryRunNone && metav1.HasAnnotation(ds.ObjectMeta, corev1.LastAppliedConfigAnnotation) {
+		fmt.Fprintln(r.errOut, "Warning: if your manifest file still has the newer version, applying it again repeats the update")
+	}
+	return result, err
+}
