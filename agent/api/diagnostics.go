@@ -97,7 +97,7 @@ func (d nodeDiagnostics) forwardToNode(w http.ResponseWriter, c *call, node stri
 	case !ok:
 		return err
 	case u.code == http.StatusForbidden:
-		return response.Errorf(u.code, metav1.StatusReasonForbidden, "%v; run the command on a door, or on %s", u, node)
+		return response.Errorf(u.code, metav1.StatusReasonForbidden, "%v%s. You can also run it on %s", u, u.advice, node)
 	}
 	return response.Errorf(u.code, metav1.StatusReasonServiceUnavailable,
 		"%v; try again when it is Ready, or log in to %s and run journalctl -u picketd (without systemd, read log/picketd.log in dataDir)", u, node)

@@ -74,7 +74,7 @@ func (h *hostClient) forwardedUser(r *http.Request, caller identity) (identity, 
 	case err != nil:
 		return refuse(err.Error())
 	case !door:
-		return refuse(node + " is not a door (its certificate was issued with --door=false)")
+		return refuse(node + " is not a door")
 	case len(r.Header[headerUser]) != 1:
 		return refuse("the request must specify exactly one user")
 	}
@@ -117,12 +117,11 @@ func (h *hostClient) setUser(header http.Header, u identity) {
 func (h *hostClient) isDoor() bool { return h.door == nil || h.door() }
 
 // checkDoor refuses changes to fleet-wide objects unless this host is a door. Pods and events are local, so any host may change them.
-func (h *hostClient) checkDoor(gr schema.GroupResource, name string) error {
+func (h *hostClient) checkDoor(c *call, gr schema.GroupResource, name string) error {
 	if gr == corev1.Resource("pods") || gr == corev1.Resource("events") || h.isDoor() {
 		return nil
 	}
-	return apierrors.NewForbidden(gr, name, fmt.Errorf("%s is not a door and does not accept writes (its certificate was issued with --door=false): "+
-		"run the command on a door", h.node))
+	return apierrors.NewForbidden(gr, name, fmt.Errorf("%s is a plain host and does not accept writes%s", h.node, h.describe.doorAdvice(c.user, h.isUnreachable)))
 }
 
 // servePeer serves the requests of other hosts' agents and refuses all other callers.
@@ -161,7 +160,8 @@ func isAction(path string) bool {
 }
 
 // actionForPath returns the action served at a path, or nil.
-func (s *Server) actionForPath(path string) *action {
+func (s *Server) actionForPath(c *call) *action {
+	path := c.URL.Path
 	if s.fleet == nil || !isAction(path) {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (s *Server) actionForPath(path string) *action {
 	}
 	node := strings.TrimPrefix(path, pathAdmit)
 	return &action{run: func(ctx context.Context, _ string) (string, error) {
-		if err := s.hosts.checkDoor(corev1.Resource("nodes"), node); err != nil {
+		if err := s.hosts.checkDoor(c, corev1.Resource("nodes"), node); err != nil {
 			return "", err
 		}
 		return node + " is admitted", s.fleet.Admit(ctx, node)
@@ -246,6 +246,37 @@ func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
 
 // describer is Options.Describe.
 type describer func() fleetinfo.Info
+
+// maxDoorsNamed limits the doors in an error message.
+const maxDoorsNamed = 3
+
+// doorAdvice returns a sentence to append to the error of a plain host. It lists a few doors, the reachable ones first. Pods get no advice,
+// because they must not learn which hosts hold all Secrets.
+func (describe describer) doorAdvice(user identity, isUnreachable func(node string) bool) string {
+	if user.account != nil {
+		return ""
+	}
+	var doors, unreachable []string
+	if describe != nil {
+		for _, door := range describe().Doors {
+			if isUnreachable(door.Name) {
+				unreachable = append(unreachable, door.Name)
+			} else {
+				doors = append(doors, door.Name)
+			}
+		}
+	}
+	doors = append(doors, unreachable...)
+	const advice = ". Run this on a door"
+	switch last := min(len(doors), maxDoorsNamed) - 1; last {
+	case -1:
+		return advice
+	case 0:
+		return advice + ": " + doors[0]
+	default:
+		return advice + ": " + strings.Join(doors[:last], ", ") + " or " + doors[last]
+	}
+}
 
 func (describe describer) serve(w http.ResponseWriter, c *call) error {
 	if c.Method != http.MethodGet {

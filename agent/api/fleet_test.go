@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // The hosts of the tests' fleet: two doors and a plain host.
@@ -380,14 +381,25 @@ func TestOwnerOutOfReach(t *testing.T) {
 
 // A plain host forwards nothing, and says so itself; its own pods it serves like any other.
 func TestAPlainHostsUsers(t *testing.T) {
-	f := startFleet(t)
+	f := startFleet(t, func(o *api.Options) {
+		o.Describe = func() fleetinfo.Info {
+			return fleetinfo.Info{Doors: []fleetinfo.Door{{Name: "down"}, {Name: "host-01"}, {Name: "host-02"}, {Name: "host-04"}}}
+		}
+	})
 	h := f.Host("host-03")
+	h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "down"}, Status: corev1.NodeStatus{
+		Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown, Reason: "NodeDown"}},
+	}})
 	k := h.Kubectl(t, "alice", apitest.Admins)
-	const noDoor = "host-03 is not a door and does not accept writes (its certificate was issued with --door=false): run the command on a door"
+	const (
+		doors     = ". Run this on a door: host-01, host-02 or host-04\n"
+		noDoor    = "host-03 is a plain host and does not accept writes" + doors
+		noForward = "host-03 is a plain host and cannot forward requests" + doors
+	)
 	for args, refusal := range map[string]string{
 		"get pods": "", "get pod web-3": "", "get pod web-1": "", "logs web-3": "", "describe node host-01": "", "diff -f -": "",
-		"logs web-1":                 "is not a door",
-		"delete pod web-1":           "is not a door",
+		"logs web-1":                 noForward,
+		"delete pod web-1":           noForward,
 		"apply -f -":                 noDoor,
 		"label node host-03 a=b":     noDoor,
 		"delete node host-01":        noDoor,

@@ -295,7 +295,7 @@ func TestLeaveAndAdmit(t *testing.T) {
 		{alice, "POST", "/picket.io/v1/admit/", 404, ""},
 		{alice, "POST", "/picket.io/v1/admit/a/b", 404, ""},
 		{alice, "POST", "/picket.io/v1/elsewhere", 404, ""},
-		{plain, "POST", admit, 403, "host-03 is not a door"},
+		{plain, "POST", admit, 403, "host-03 is a plain host"},
 		{alice, "POST", leave + "?dryRun=All", 200, "host-01 would leave the fleet: its pods would stop and picketd would exit. To rejoin afterward, start picketd"},
 	} {
 		if a := tt.c.do(tt.method, tt.path, "", ""); a.code != tt.code || !strings.Contains(a.body, tt.want) {

@@ -36,6 +36,7 @@ type unreachableError struct {
 	node   string
 	reason string
 	code   int
+	advice string // a sentence that follows the reason if this host is a plain host
 }
 
 func (u *unreachableError) Error() string { return u.node + " " + u.reason }
@@ -46,7 +47,11 @@ func (u *unreachableError) forPod(pod string) error {
 	if u.code == http.StatusForbidden {
 		reason = metav1.StatusReasonForbidden
 	}
-	return response.Errorf(u.code, reason, "pod %s is on %s, which %s", pod, u.node, u.reason)
+	return response.Errorf(u.code, reason, "%s%s", u.describePod(pod), u.advice)
+}
+
+func (u *unreachableError) describePod(pod string) string {
+	return "pod " + pod + " is on " + u.node + ", which " + u.reason
 }
 
 // hostClient sends requests to the other hosts of the fleet on behalf of the calling user.
@@ -60,6 +65,7 @@ type hostClient struct {
 	node   string
 	log    *slog.Logger
 
+	describe      describer
 	confirmations Confirmations // Options.Confirmations
 }
 
@@ -95,14 +101,17 @@ func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error
 			"%s forwarded this request to %s, but that host expects %s to handle it; one of these hosts has outdated information, so try again", c.user.forwardedBy, h.node, node)
 	}
 	if !h.isDoor() {
-		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached through %s, because only doors forward requests and %[1]s is not a door", h.node), http.StatusForbidden}
+		return nil, &unreachableError{
+			node: node, reason: "cannot be reached from here: " + h.node + " is a plain host and cannot forward requests",
+			code: http.StatusForbidden, advice: h.describe.doorAdvice(c.user, h.isUnreachable),
+		}
 	}
 	if h.isUnreachable(node) {
-		return nil, &unreachableError{node, "is unreachable", http.StatusServiceUnavailable}
+		return nil, &unreachableError{node: node, reason: "is unreachable", code: http.StatusServiceUnavailable}
 	}
 	transport, err := h.fleet.Transport(node)
 	if err != nil {
-		return nil, &unreachableError{node, "cannot be reached: " + err.Error(), http.StatusServiceUnavailable}
+		return nil, &unreachableError{node: node, reason: "cannot be reached: " + err.Error(), code: http.StatusServiceUnavailable}
 	}
 	return transport, nil
 }
@@ -136,7 +145,7 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 		},
 		ModifyResponse: func(res *http.Response) error {
 			if c.isNonKeeperResponse(res.StatusCode) {
-				return &unreachableError{node, "responded with " + res.Status, http.StatusServiceUnavailable}
+				return &unreachableError{node: node, reason: "responded with " + res.Status, code: http.StatusServiceUnavailable}
 			}
 			for name := range w.Header() {
 				res.Header.Del(name) // already set by this host
@@ -147,7 +156,7 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 			if u, ok := errors.AsType[*unreachableError](failed); ok {
 				err = u
 			} else if c.Context().Err() == nil {
-				err = &unreachableError{node, "cannot be reached: " + failed.Error(), http.StatusServiceUnavailable}
+				err = &unreachableError{node: node, reason: "cannot be reached: " + failed.Error(), code: http.StatusServiceUnavailable}
 			}
 		},
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelDebug),
@@ -203,9 +212,9 @@ func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 	code, answer, err := roundTrip(transport, r)
 	switch {
 	case ctx.Err() != nil:
-		return nil, &unreachableError{node, fmt.Sprintf("cannot be reached: no response within %s", q.timeout), http.StatusServiceUnavailable}
+		return nil, &unreachableError{node: node, reason: fmt.Sprintf("cannot be reached: no response within %s", q.timeout), code: http.StatusServiceUnavailable}
 	case err != nil:
-		return nil, &unreachableError{node, "cannot be reached: " + err.Error(), http.StatusServiceUnavailable}
+		return nil, &unreachableError{node: node, reason: "cannot be reached: " + err.Error(), code: http.StatusServiceUnavailable}
 	case len(answer) > maxRemoteResponse:
 		return nil, fmt.Errorf("the response from %s is larger than %d bytes", node, maxRemoteResponse)
 	}

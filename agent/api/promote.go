@@ -34,7 +34,7 @@ func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted i
 // promoteAction returns the action of pathPromotion. The query holds the fields of a Promotion: ?all=true&generation=7.
 func (s *Server) promoteAction(c *call, name types.NamespacedName) *action {
 	return &action{role: operator, run: func(ctx context.Context, author string) (string, error) {
-		if err := s.hosts.checkDoor(appsv1.Resource("daemonsets"), name.Name); err != nil {
+		if err := s.hosts.checkDoor(c, appsv1.Resource("daemonsets"), name.Name); err != nil {
 			return "", err
 		}
 		query := c.URL.Query()

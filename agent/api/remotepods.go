@@ -24,7 +24,7 @@ import (
 func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
 	if u, ok := errors.AsType[*unreachableError](err); ok {
-		response.Warn(w, []string{fmt.Sprintf("%v; showing the last status that %s received", u.forPod(c.name), h.node)})
+		response.Warn(w, []string{fmt.Sprintf("%s; showing the last status that %s received%s", u.describePod(c.name), h.node, u.advice)})
 		return known, nil
 	}
 	if err != nil {

@@ -160,7 +160,7 @@ func (s *Server) dispatchPath(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	path := c.URL.Path
-	if a := s.actionForPath(path); a != nil {
+	if a := s.actionForPath(c); a != nil {
 		return s.runAction(w, c, a)
 	}
 	switch name, part := parseRolloutPath(path); {

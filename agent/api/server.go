@@ -162,7 +162,7 @@ func New(o Options) (*Server, error) {
 	o.Cache.indexLocalPods(o.NodeName)
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
-	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
+	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,

@@ -195,7 +195,7 @@ func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once boo
 	if node, ok := u.cache.Get(corev1.Resource("nodes"), "", host); ok {
 		if ready := readyCondition(node.(*corev1.Node)); ready.Status == corev1.ConditionUnknown {
 			why := "cannot be reached: " + strings.TrimPrefix(ready.Message, host+": ")
-			return hostUsage{err: &unreachableError{host, why, http.StatusServiceUnavailable}}
+			return hostUsage{err: &unreachableError{node: host, reason: why, code: http.StatusServiceUnavailable}}
 		}
 	}
 	path := "/apis/" + c.resource.GroupVersion.String() + "/"

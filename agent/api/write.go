@@ -266,7 +266,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
 		// Ephemeral containers may be added only through the subresource, which needs a higher role.
 		if specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers); !specUnchanged {
-			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "cannot be changed by a pod update: use kubectl debug")})
+			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "cannot be changed by a pod update: use picket debug")})
 		}
 	}
 	errs := manifest.Validate(obj, before)
@@ -336,7 +336,7 @@ func (o *objectWriter) write(c *call, write Write) (Object, error) {
 	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.realUser().name
 	write.Pod = c.user.pod()
 	if !write.DryRun { // any host may serve `kubectl diff`
-		if err := o.checkDoor(write.Resource, write.Name); err != nil {
+		if err := o.checkDoor(c, write.Resource, write.Name); err != nil {
 			return nil, err
 		}
 	}

@@ -87,7 +87,7 @@ func TestNodeLogs(t *testing.T) {
 		{"logs node/host-03", "picketd is too old on host-03", 1},
 		{"logs node/host-04", "log in to host-04 and run journalctl", 1},
 		{"logs node/host-05", `nodes "host-05" not found`, 1},
-		{"logs node/host-01 --socket=" + f.Host("host-02").Socket, "run the command on a door, or on host-01", 1},
+		{"logs node/host-01 --socket=" + f.Host("host-02").Socket, "You can also run it on host-01", 1},
 		{"logs node/host-02 --kubeconfig=" + operator, "the role admin is required", 1},
 		{"__complete logs no", "node/\n", 0},
 		{"__complete logs node/host-0", "node/host-02\n", 0},

@@ -120,8 +120,7 @@ func CheckPermitted(by cluster.Signer, key string) error {
 	case own && owner != by.Node:
 		return &cluster.NotPermittedError{Reason: fmt.Sprintf("the host report of %s cannot be written by %s", owner, by.Node)}
 	case !own && !by.Door:
-		return &cluster.NotPermittedError{Reason: by.Node + " is a plain host (its certificate was created with --door=false) and does not accept " +
-			"writes; run the command on a door"}
+		return &cluster.NotPermittedError{Reason: by.Node + " is a plain host and does not accept writes; run the command on a door"}
 	}
 	return nil
 }
