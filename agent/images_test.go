@@ -210,7 +210,7 @@ func TestAnImageIsGone(t *testing.T) {
 		f.within(time.Minute, "the pod says what to do", func() bool {
 			p := late.ownPod()
 			return len(p.Status.ContainerStatuses) == 1 && p.Status.ContainerStatuses[0].State.Waiting != nil &&
-				strings.Contains(p.Status.ContainerStatuses[0].State.Waiting.Message, "kubectl rollout restart -n default daemonset/web")
+				strings.Contains(p.Status.ContainerStatuses[0].State.Waiting.Message, "picket rollout restart -n default daemonset/web")
 		})
 		time.Sleep(time.Second) // somebody reads that
 		f.hosts[1].put(restarted("busybox:1", "1"))

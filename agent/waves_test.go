@@ -176,6 +176,9 @@ func TestAPodThatIsLostBeforeItsWave(t *testing.T) {
 		if code := f.hosts[2].own().Code; code != daemonset.CodeWave {
 			t.Errorf("%s", code)
 		}
+		if own := f.hosts[2].own(); !strings.HasSuffix(own.Reason, "this host is in wave "+strings.Replace(own.Detail, "/", " of ", 1)) {
+			t.Errorf("the host explains its wave in other words than other hosts do: %s", own.Reason)
+		}
 	})
 }
 

@@ -126,12 +126,12 @@ var codeInfos = [...]codeInfo{
 		if w.status.OnlyConfig {
 			return "pod " + w.pod + " is being replaced: its ConfigMaps or Secrets have changed"
 		}
-		return "pod " + w.pod + " of the older revision " + w.status.Revision + " is being replaced"
+		return "pod " + w.pod + " of an older revision is being replaced"
 	}},
 	CodePaused:   {"Paused", delayedText("the update is paused by the annotation " + AnnotationPaused)},
 	CodeOnDelete: {"OnDelete", delayedText("the update strategy is OnDelete: the pod is replaced when it is deleted")},
 	CodeSurging: {"Surging", func(w messageArgs) string {
-		return w.delayedMessage("waiting for pod" + withPrefix(" ", w.localDetail) + " of revision " + w.detail + " to become available")
+		return w.delayedMessage("waiting for the pod" + withPrefix(" ", w.localDetail) + " of the new revision to become available")
 	}},
 	CodeSurgeFails: {"SurgePodFails", func(w messageArgs) string {
 		return w.delayedMessage("the new pod that runs next to it (maxSurge) is not becoming ready: " + w.detail + w.parenthesize("pod ", ""))
@@ -157,7 +157,7 @@ var codeInfos = [...]codeInfo{
 	}},
 
 	CodeWave: {"Wave", func(w messageArgs) string {
-		return w.delayedMessage("this host is in wave " + strings.Replace(w.detail, "/", " of ", 1) + w.parenthesize("", ""))
+		return w.delayedMessage("this host is in wave " + strings.Replace(w.detail, "/", " of ", 1))
 	}},
 	CodeNoWaves: {"NoWaves", func(w messageArgs) string {
 		return w.delayedMessage("picketd on " + w.detail + " " + wavesUnsupported)

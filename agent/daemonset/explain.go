@@ -69,7 +69,7 @@ func (w messageArgs) delayedMessage(why string) string {
 	if w.status.OnlyConfig {
 		return "pod " + w.pod + " runs with older ConfigMaps or Secrets: " + why
 	}
-	return "pod " + w.pod + " runs the older revision " + w.status.Revision + ": " + why
+	return "pod " + w.pod + " runs an older revision: " + why
 }
 
 // containerCode describes a code whose name is a container's reason, as kubectl shows it.

@@ -97,29 +97,29 @@ func TestReasons(t *testing.T) {
 			remote: "pod NAME is ready and counts as available at 2026-03-01T12:00:59Z",
 		},
 		{
-			code: CodeReplacing, ds: makeDS(surging), pods: []Pod{pod(revA, ready)}, here: "pod NAME of the older revision aaaa is being replaced",
+			code: CodeReplacing, ds: makeDS(surging), pods: []Pod{pod(revA, ready)}, here: "pod NAME of an older revision is being replaced",
 		},
 		{
 			code: CodePaused, ds: makeDS(pausing), pods: []Pod{pod(revA, ready)},
-			here: "pod NAME runs the older revision aaaa: the update is paused by the annotation picket.io/paused",
+			here: "pod NAME runs an older revision: the update is paused by the annotation picket.io/paused",
 		},
 		{
 			code: CodeOnDelete, ds: makeDS(deleting), pods: []Pod{pod(revA, ready)},
-			here: "pod NAME runs the older revision aaaa: the update strategy is OnDelete: the pod is replaced when it is deleted",
+			here: "pod NAME runs an older revision: the update strategy is OnDelete: the pod is replaced when it is deleted",
 		},
 		{
 			code: CodeSurging, ds: makeDS(surging), pods: []Pod{pod(revA, ready), makePod(2, revB)},
-			here:   "pod NAME runs the older revision aaaa: waiting for pod web-2 of revision bbbb to become available",
-			remote: "pod NAME runs the older revision aaaa: waiting for pod of revision bbbb to become available",
+			here:   "pod NAME runs an older revision: waiting for the pod web-2 of the new revision to become available",
+			remote: "pod NAME runs an older revision: waiting for the pod of the new revision to become available",
 		},
 		{
 			code: CodeSurgeFails, ds: makeDS(surging), pods: []Pod{pod(revA, ready), makePod(2, revB, pending, because("ErrImagePull: not found"))},
-			here:   "pod NAME runs the older revision aaaa: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull (pod web-2: not found)",
-			remote: "pod NAME runs the older revision aaaa: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull",
+			here:   "pod NAME runs an older revision: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull (pod web-2: not found)",
+			remote: "pod NAME runs an older revision: the new pod that runs next to it (maxSurge) is not becoming ready: ErrImagePull",
 		},
 		{
 			code: CodeOthersHere, ds: makeDS(surging), pods: []Pod{pod(revA, ready), makePod(0, revA, terminating)},
-			here: "pod NAME runs the older revision aaaa: waiting for the DaemonSet's other pods on this host to terminate",
+			here: "pod NAME runs an older revision: waiting for the DaemonSet's other pods on this host to terminate",
 		},
 		{
 			code: CodeCrashLoopBackOff, ds: makeDS(), pods: []Pod{pod(revB, restarted, because("CrashLoopBackOff: back-off 5m0s restarting failed container=c"))},

@@ -129,7 +129,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "paused: a healthy pod stays [TestDaemonSetUpdatesSaveOldHealthyPods]", ds: makeDS(pausing), pods: []Pod{makePod(1, revA, ready)}, want: []string{},
-			reason: "pod web-1 runs the older revision aaaa: the update is paused by the annotation picket.io/paused",
+			reason: "pod web-1 runs an older revision: the update is paused by the annotation picket.io/paused",
 		},
 		{
 			name: "paused: a pod that is not available is replaced all the same", ds: makeDS(pausing), pods: []Pod{makePod(1, revA)},
@@ -151,17 +151,17 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "OnDelete", ds: makeDS(deleting), pods: []Pod{makePod(1, revA, ready)}, want: []string{},
-			reason: "pod web-1 runs the older revision aaaa: the update strategy is OnDelete",
+			reason: "pod web-1 runs an older revision: the update strategy is OnDelete",
 		},
 		{name: "OnDelete, not even one that is not ready", ds: makeDS(deleting), pods: []Pod{makePod(1, revA)}, want: []string{}, reason: "pod web-1 is not ready"},
 		{name: "OnDelete, deleted: the new revision", ds: makeDS(deleting), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet"},
 		{
 			name: "one too many goes before the update begins", ds: makeDS(), pods: []Pod{makePod(1, revA, ready), makePod(2, revB)},
-			want: []string{"delete uid-2 SuccessfulDelete"}, reason: "pod web-1 of the older revision aaaa is being replaced",
+			want: []string{"delete uid-2 SuccessfulDelete"}, reason: "pod web-1 of an older revision is being replaced",
 		},
 		{
 			name: "a failed pod goes before the update begins", ds: makeDS(), pods: []Pod{makePod(1, revA, failed), makePod(2, revA, ready)},
-			want: []string{"delete uid-1 FailedDaemonPod"}, reason: "pod web-2 of the older revision aaaa is being replaced",
+			want: []string{"delete uid-1 FailedDaemonPod"}, reason: "pod web-2 of an older revision is being replaced",
 		},
 		{
 			name: "maxUnavailable 0% and maxSurge 0 still move", ds: makeDS(func(ds *appsv1.DaemonSet) {
@@ -177,7 +177,7 @@ func TestPlanSurge(t *testing.T) {
 		{name: "no pod", ds: makeDS(surging), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet"},
 		{
 			name: "old and available: new beside it [TestDaemonSetUpdatesPodsWithMaxSurge]", ds: makeDS(surging), pods: []Pod{makePod(1, revA, ready)},
-			want: []string{"create bbbb SuccessfulCreate"}, reason: "pod web-1 of the older revision aaaa is being replaced",
+			want: []string{"create bbbb SuccessfulCreate"}, reason: "pod web-1 of an older revision is being replaced",
 		},
 		{
 			name: "old and not available: new beside it [TestDaemonSetUpdatesAllOldPodsNotReadyMaxSurge]", ds: makeDS(surging),
@@ -185,7 +185,7 @@ func TestPlanSurge(t *testing.T) {
 		},
 		{
 			name: "old stays while new is not ready [TestSurgePreservesReadyOldPods]", ds: makeDS(surging),
-			pods: []Pod{makePod(1, revA, ready), makePod(2, revB)}, want: []string{}, reason: "waiting for pod web-2 of revision bbbb to become available",
+			pods: []Pod{makePod(1, revA, ready), makePod(2, revB)}, want: []string{}, reason: "waiting for the pod web-2 of the new revision to become available",
 		},
 		{
 			name: "old goes when new is available", ds: makeDS(surging), pods: []Pod{makePod(1, revA, ready), makePod(2, revB, ready)},
@@ -197,7 +197,7 @@ func TestPlanSurge(t *testing.T) {
 		},
 		{
 			name: "[TestSurgePreservesOldReadyWithUnsatisfiedMinReady]", ds: makeDS(surging, minReady(10)),
-			pods: []Pod{makePod(1, revA, ready), makePod(2, revB, justReady)}, want: []string{}, wake: 6 * time.Second, reason: "waiting for pod web-2",
+			pods: []Pod{makePod(1, revA, ready), makePod(2, revB, justReady)}, want: []string{}, wake: 6 * time.Second, reason: "waiting for the pod web-2",
 		},
 		{
 			name: "[TestSurgeDeletesOldReadyWithUnsatisfiedMinReady]", ds: makeDS(surging, minReady(3)),
@@ -213,12 +213,12 @@ func TestPlanSurge(t *testing.T) {
 		},
 		{
 			name: "never a third pod", ds: makeDS(surging), pods: []Pod{makePod(1, revA, terminating), makePod(2, revA, ready)}, want: []string{},
-			reason: "pod web-2 runs the older revision aaaa: waiting for the DaemonSet's other pods on this host to terminate",
+			reason: "pod web-2 runs an older revision: waiting for the DaemonSet's other pods on this host to terminate",
 		},
 		{
 			name: "more than a pair: the oldest of each [TestSurgeDealsWithExistingPods]", ds: makeDS(surging),
 			pods: []Pod{makePod(1, revA, ready), makePod(2, "cccc", ready), makePod(3, revB), makePod(4, revB)},
-			want: []string{"delete uid-4 SuccessfulDelete", "delete uid-2 SuccessfulDelete"}, reason: "waiting for pod web-3",
+			want: []string{"delete uid-4 SuccessfulDelete", "delete uid-2 SuccessfulDelete"}, reason: "waiting for the pod web-3",
 		},
 		{
 			name: "paused: no surge", ds: makeDS(surging, pausing), pods: []Pod{makePod(1, revA, ready)}, want: []string{}, reason: "picket.io/paused",
@@ -297,7 +297,7 @@ func TestWithoutHistoryNothingIsReplaced(t *testing.T) {
 	}{
 		"none runs":    {makeDS(), nil, []string{}, "no pod is running yet: the DaemonSet has no revision history"},
 		"one runs":     {makeDS(), []Pod{makePod(1, revA)}, []string{}, "pod web-1 is not ready"},
-		"a pair runs":  {makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB, ready)}, []string{}, "pod web-1 runs the older revision aaaa: the DaemonSet has no revision history"},
+		"a pair runs":  {makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB, ready)}, []string{}, "pod web-1 runs an older revision: the DaemonSet has no revision history"},
 		"none may run": {makeDS(selecting("disktype", "hdd")), []Pod{makePod(1, revA)}, []string{"delete uid-1 SuccessfulDelete"}, "node selector disktype=hdd does not match"},
 	} {
 		d := Plan(View{DaemonSet: c.ds, Generation: 1}, Self{Node: makeNode(nil)}, Observed{Pods: c.pods}, t0)

@@ -130,7 +130,7 @@ func TestAHostUpdatesUntilANewPodIsAvailable(t *testing.T) {
 
 // What a person reads when a host does not start, here and, in 120 bytes, elsewhere.
 func TestWhyNot(t *testing.T) {
-	const old = "pod web-1 runs the older revision aaaa: "
+	const old = "pod web-1 runs an older revision: "
 	first := func(w *PeerStatus) { w.Status.Node = "host-00" }
 	for _, c := range []struct {
 		code   Code
@@ -395,23 +395,23 @@ func TestBlocked(t *testing.T) {
 	}{
 		"done":      {makeDS(), []Status{good}, "NotBlocked: the rollout is not blocked"},
 		"under way": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available = true, false })}, "NotBlocked: the rollout is not blocked"},
-		"stuck":     {makeDS(), []Status{old, with("b", func(s *Status) { s.Stuck, s.Updating, s.Available, s.Reason = true, true, false, "it crashes" })}, "HostStuck: halted: a new pod did not become available within the progress deadline. Apply a working version, or run kubectl rollout undo (b: it crashes)"},
+		"stuck":     {makeDS(), []Status{old, with("b", func(s *Status) { s.Stuck, s.Updating, s.Available, s.Reason = true, true, false, "it crashes" })}, "HostStuck: halted: a new pod did not become available within the progress deadline. Apply a working version (b: it crashes)"},
 		"stuck with a ConfigMap": {
 			makeDS(),
 			[]Status{old, with("b", func(s *Status) { s.Stuck, s.OnlyConfig, s.Available, s.Reason = true, true, false, "it crashes" })},
 			"HostStuck: halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again (b: it crashes)",
 		},
-		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "no word of it" })}, "HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (b: no word of it)"},
+		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "no word of it" })}, "HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (b: no word of it)"},
 		"lost before":  {makeDS(), []Status{old, with("b", func(s *Status) { s.Generation, s.Silent = 0, "no word of it" })}, "NotBlocked: the rollout is not blocked"},
 		"lost before, and waited for": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-long-name-1"), with("host-with-a-long-name-1", unheardOf), with("c", unheardOf)},
-			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: no word of it)",
 		},
 		"one of several": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-lon… +1"), with("host-with-a-long-name-1", unheardOf)},
-			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: no word of it)",
 		},
 		"heard, and behind": {
 			makeDS(),
@@ -430,7 +430,7 @@ func TestBlocked(t *testing.T) {
 		},
 		"lost when done": {makeDS(), []Status{good, with("b", func(s *Status) { s.Silent = "no word of it" })}, "NotBlocked: the rollout is not blocked"},
 		"aside":          {makeDS(), []Status{with("b", func(s *Status) { s.Aside, s.Updated, s.Reason = true, false, "no image" })}, "CannotMakePod: some hosts cannot create the new pod and keep their current pod (b: no image)"},
-		"paused":         {makeDS(pausing), []Status{old}, "Paused: the update is paused; to continue, run picket rollout resume (a: pod  runs the older revision aaaa: the update is paused"},
+		"paused":         {makeDS(pausing), []Status{old}, "Paused: the update is paused; to continue, run picket rollout resume (a: pod  runs an older revision: the update is paused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "paused" {

@@ -58,7 +58,7 @@ func TestStatus(t *testing.T) {
 		})},
 		{"surge: the old one speaks", nil, makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB)}, with(func(s *Status) {
 			s.Revision, s.Updated, s.Updating, s.Ready, s.Available, s.Since = revA, false, true, true, true, readyAt
-			s.Reason = "pod web-1 runs the older revision aaaa: waiting for pod web-2 of revision bbbb to become available"
+			s.Reason = "pod web-1 runs an older revision: waiting for the pod web-2 of the new revision to become available"
 		})},
 		{"surge: the new one speaks once the old one goes", nil, makeDS(surging), []Pod{makePod(1, revA, ready), makePod(2, revB, ready)}, with(func(s *Status) {
 			s.Ready, s.Available, s.Since = true, true, readyAt

@@ -256,7 +256,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		return func(*Status) bool { return state == is && !Paused(ds) }
 	}
 	stuck := func(s *Status) bool { return isStuck(ds, s) }
-	halted := "halted: a new pod did not become available within the progress deadline. Apply a working version, or run kubectl rollout undo"
+	halted := "halted: a new pod did not become available within the progress deadline. Apply a working version"
 	if onlyConfig(statuses, stuck) {
 		halted = "halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again"
 	}
@@ -265,7 +265,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		match           func(*Status) bool
 	}{
 		{BlockedByStuckHost, halted, stuck},
-		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with kubectl delete node", lostHosts(ds, statuses)},
+		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses)},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate},
 		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), isWave(WaveHeld)},

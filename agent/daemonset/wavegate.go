@@ -203,12 +203,7 @@ func (p *planner) waveReason() cause {
 	if !s.isAhead(wave) {
 		wave = s.Waves
 	}
-	why := cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves), localDetail: p.view.Waves[wave-1].Selector}
-	if now, open := s.currentWave(); open {
-		why.localDetail += fmt.Sprintf("; wave %d is in progress", now)
-	}
-	why.localDetail = strings.TrimPrefix(why.localDetail, ", ")
-	return why
+	return cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves)}
 }
 
 // awaitedWave returns the wave that the host last reported waiting for, or 0. A host with an unavailable pod reports that reason instead,

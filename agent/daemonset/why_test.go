@@ -124,6 +124,18 @@ func TestWhyInOneSentence(t *testing.T) {
 	}
 }
 
+func TestNoUndoWithoutAnEarlierRevision(t *testing.T) {
+	q, _, current := webInTwoRevisions(t)
+	q.history, q.statuses = q.history[1:], []Status{whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true })}
+	q.ds.Status = Sum(q.ds, q.statuses)
+	if r := q.describeRollout(); r.State != RolloutBlocked || r.Command != "" {
+		t.Errorf("got %+v", r)
+	}
+	if c := q.ds.Status.Conditions; slices.ContainsFunc(c, func(c appsv1.DaemonSetCondition) bool { return strings.Contains(c.Message, "undo") }) {
+		t.Errorf("got %+v", c)
+	}
+}
+
 func TestWhyOfAHost(t *testing.T) {
 	q, old, current := webInTwoRevisions(t)
 	noon := time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)

@@ -107,10 +107,13 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	return "", ""
 }
 
-// undoAdvice returns the command that restores the previous revision, or a hint if that would not help.
+// undoAdvice returns the command that restores the previous revision if there is one, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
 	if onlyConfig(b.statuses, cannot) {
 		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
+	}
+	if len(b.history) < 2 {
+		return "", ""
 	}
 	return "", rolloutCommand(b.ds, "undo")
 }

@@ -70,7 +70,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			changed = append(changed, current) // marks the content as that of a file
 		case merged == nil && err == nil: // nothing would change
 		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
-			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use kubectl apply, "+
+			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use picket apply, "+
 				"or change the object in the file",
 				path, ref, describeChange(previous, object)))
 		case err != nil:
@@ -120,7 +120,7 @@ func (m *Manager) mergeFile(author string, object manifest.Object, previous clus
 		return nil, nil, fmt.Errorf("%s: %w", manifest.RefOf(object), errs.ToAggregate())
 	}
 	if n, ok := merged.(*corev1.Node); ok {
-		return nil, nil, fmt.Errorf("node %s: a manifest file cannot configure a Node; use the host's picketd.yaml, kubectl label or kubectl taint", n.Name)
+		return nil, nil, fmt.Errorf("node %s: a manifest file cannot configure a Node; use the host's picketd.yaml, picket label or picket taint", n.Name)
 	}
 	api.Manage(current, merged, author)
 	return current, merged, nil
