@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 )
 
 func TestStatusOfDoors(t *testing.T) {
+	tooLong := regexp.MustCompile(`.{111}`)
 	for _, tt := range []struct {
 		doors, plain int
 		want         string // the beginning of the line
@@ -35,7 +37,7 @@ func TestStatusOfDoors(t *testing.T) {
 		s := report.Build(report.Input{Nodes: nodes})
 		var out strings.Builder
 		printDoors(s.Doors, &out)
-		if got := out.String(); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" || strings.Count(got, "\n") > 2 {
+		if got := out.String(); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" || strings.Count(got, "\n") > 3 || tooLong.MatchString(got) {
 			t.Errorf("%d doors and %d plain hosts: %q, want %q", tt.doors, tt.plain, got, tt.want)
 		}
 		if len(s.Doors.Hosts) != tt.doors || !s.OK {

@@ -100,7 +100,7 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 
 func printDoors(d *report.DoorStatus, out io.Writer) {
 	if d != nil && d.Advice != "" {
-		fmt.Fprintf(out, "Doors: %s\n\n", d.Advice)
+		fmt.Fprintf(out, "Doors: %s\n    %s\n\n", d.Advice, d.Command)
 	}
 }
 
@@ -118,16 +118,17 @@ func printProblems(s *report.Status, out io.Writer) error {
 		return err
 	}
 	fmt.Fprintln(out, "Problems and suggested commands:")
-	for _, p := range s.Problems[:min(len(s.Problems), maxProblems)] {
+	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p report.Problem) bool { return p.Consequence })
+	for _, p := range problems[:min(len(problems), maxProblems)] {
 		fmt.Fprintf(out, "%s%s: %s\n", formatLocation(p), formatAge(p, time.Now()), p.Message)
 		if p.Command != "" {
 			fmt.Fprintf(out, "    %s\n", p.Command)
 		}
 	}
 	abbreviated := func(p report.Problem) bool { return strings.HasSuffix(daemonset.Named(p.Hosts), " more") }
-	if more := len(s.Problems) - maxProblems; more > 0 {
+	if more := len(problems) - maxProblems; more > 0 {
 		fmt.Fprintf(out, "%d more problems are not shown. To list all, run: picket status -o yaml\n", more)
-	} else if slices.ContainsFunc(s.Problems, abbreviated) {
+	} else if slices.ContainsFunc(problems, abbreviated) {
 		fmt.Fprintln(out, "To list all affected hosts, run: picket status -o yaml")
 	}
 	_, err := fmt.Fprintf(out, "\nTroubleshooting guide: %s\n", troubleshootingURL)

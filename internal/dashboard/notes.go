@@ -29,7 +29,7 @@ func notesOf(status *report.Status) []note {
 		}
 	}
 	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
-		notes = append(notes, note{Message: "Doors: " + status.Doors.Advice})
+		notes = append(notes, note{"Doors: " + status.Doors.Advice, status.Doors.Command})
 	}
 	for _, i := range status.Images {
 		notes = append(notes, note{fmt.Sprintf("%s needs the image %s on more hosts: %s", i.DaemonSet, i.Image, i.Message), i.Command})

@@ -69,7 +69,7 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 		if f := w.sets[key]; f == nil || f.row == nil { // a host reports a problem of a daemon set that the report does not list
 			key = ""
 		}
-		if key == "" || p.Reason != daemonset.RolloutProgressing {
+		if !p.Consequence && (key == "" || p.Reason != daemonset.RolloutProgressing) {
 			byDaemonSet[key] = append(byDaemonSet[key], p)
 		}
 	}

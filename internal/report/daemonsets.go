@@ -1,6 +1,8 @@
 package report
 
 import (
+	"slices"
+
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
@@ -100,7 +102,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 		s.add(rollout)
 	}
 	explained := false
-	for _, h := range why.Hosts {
+	for _, h := range knownCauseFirst(why.Hosts) {
 		explained = explained || h.State == daemonset.HostSilent
 		if HasProblem(h) {
 			explained = true
@@ -114,6 +116,16 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	if why.Rollout.State == daemonset.RolloutProgressing && !explained {
 		s.add(rollout)
 	}
+}
+
+// knownCauseFirst moves a host to the front if its message names a missing object. A problem shows the message of its first host, and only
+// the responding host's own message is complete.
+func knownCauseFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost {
+	i := slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && missingObject.MatchString(h.Message) })
+	if i <= 0 {
+		return hosts
+	}
+	return slices.Concat(hosts[i:i+1], hosts[:i], hosts[i+1:])
 }
 
 // HasProblem reports whether a host's pod has a problem that is not just its turn in an update.
@@ -143,9 +155,11 @@ func ReasonOf(h daemonset.WhyHost) string {
 	return h.Reason
 }
 
-// podCommand returns the command that shows the cause of a pod's problem.
+// podCommand returns the command that solves a pod's problem, or shows its cause.
 func podCommand(why *daemonset.Why, h daemonset.WhyHost) string {
-	switch {
+	switch create := createCommand(why.Namespace, h.Message); {
+	case create != "":
+		return create
 	case h.Pod == "" || h.Reason == daemonset.CodeAside.String():
 		return "picket describe ds/" + why.Name + NamespaceFlag(why.Namespace)
 	case h.Reason == daemonset.CodeSurgeFails.String(): // the name of that pod is known only on its own host

@@ -17,8 +17,9 @@ const (
 
 // DoorStatus lists the hosts that can write for the fleet and have all of its Secrets. Their number does not affect Status.OK.
 type DoorStatus struct {
-	Hosts  []string `json:"hosts"`
-	Advice string   `json:"advice,omitempty"`
+	Hosts   []string `json:"hosts"`
+	Advice  string   `json:"advice,omitempty"`
+	Command string   `json:"command,omitempty"` // follows the advice
 }
 
 // addDoors adds the hosts that can write for the fleet.
@@ -32,21 +33,22 @@ func (s *Status) addDoors(nodes []corev1.Node) {
 		}
 	}
 	if known {
-		s.Doors = &DoorStatus{Hosts: doors, Advice: adviseDoors(doors, len(nodes))}
+		s.Doors = &DoorStatus{Hosts: doors}
+		s.Doors.Advice, s.Doors.Command = adviseDoors(doors, len(nodes))
 	}
 }
 
-// adviseDoors returns advice on the number of doors; "" if the number is reasonable.
-func adviseDoors(doors []string, hosts int) string {
+// adviseDoors returns advice on the number of doors and the command that follows it; "" if the number is reasonable.
+func adviseDoors(doors []string, hosts int) (advice, command string) {
 	switch {
 	case len(doors) > MaxDoors && hosts > smallFleet:
-		return fmt.Sprintf("%d of %d hosts are doors, which accept writes and hold all Secrets. Three to five doors are enough. "+
-			"To create a certificate that makes a door a plain host, run: picket pki host NAME --door=false", len(doors), hosts)
+		return fmt.Sprintf("%d of %d hosts are doors, which accept writes and hold all Secrets. Three to five are enough.", len(doors), hosts),
+			"picket pki host NAME --door=false  # creates a certificate that makes a door a plain host"
 	case len(doors) == 1 && hosts > 1:
-		return fmt.Sprintf("%s is the only door (a host that accepts writes), so you cannot change anything while it is down. "+
-			"To create a join token for a second door, run this where the fleet's ca.key is: picket token create --door=NAME --address=ADDRESS --dir=DIRECTORY", doors[0])
+		return doors[0] + " is the only door, so you cannot change the fleet while it is down. To add a door:",
+			"picket token create --door=NAME --address=ADDRESS --dir=/root/picket-fleet  # the directory with ca.key"
 	case len(doors) == 0:
-		return "the fleet has no door, so no host accepts writes. To create a certificate for a door, run: picket pki host NAME --door=true"
+		return "the fleet has no door, so no host accepts writes.", "picket pki host NAME --door=true  # creates a certificate for a door"
 	}
-	return ""
+	return "", ""
 }

@@ -97,7 +97,7 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 		host = suspect
 	}
 	s.add(Problem{
-		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host), groupByMessage: true,
+		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c, host), groupByMessage: true,
 	})
 }
 
@@ -108,7 +108,7 @@ func (s *Status) HasNotJoined() bool {
 
 // unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
 func unstablePods(host string, c corev1.NodeCondition) Problem {
-	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c.Type, host)}
+	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c, host)}
 	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
 		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+NamespaceFlag(pod.Namespace)
 	}
@@ -127,18 +127,30 @@ var conditionCommands = map[corev1.NodeConditionType]string{
 	"OperationFailing":       "journalctl -u picketd -p warning  # on HOST",
 	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
 	"PeerCannotJoin":         "picket status  # on HOST",
-	"PeerUnreachable":        "nft list ruleset; ip link  # on HOST, then on the other host",
 	"RestartNeeded":          "systemctl restart picketd  # on HOST; its containers keep running",
 	"StorageFailed":          "df -h; df -i; dmesg | tail  # on HOST",
 	"WriteOverwritten":       "picket get events -A --field-selector reason=Overwritten",
 }
 
 // conditionCommand returns the command that repairs a condition of a host, or shows its details.
-func conditionCommand(kind corev1.NodeConditionType, host string) string {
-	if command, ok := conditionCommands[kind]; ok {
-		return strings.ReplaceAll(command, "HOST", host)
+func conditionCommand(c corev1.NodeCondition, host string) string {
+	command := cmp.Or(conditionCommands[c.Type], "picket describe node HOST")
+	if c.Type == "PeerUnreachable" {
+		command = connectionCommand(c.Message)
 	}
-	return "picket describe node " + host
+	return strings.ReplaceAll(command, "HOST", host)
+}
+
+// connectionCommand returns the command for the cause of a failed connection check, which only the message has. The package depends on
+// iptables, but a host may lack nft and ip.
+func connectionCommand(message string) string {
+	switch {
+	case strings.Contains(message, "; open "):
+		return "nft list ruleset 2>/dev/null; iptables-save  # on HOST, then on the other host; look for a rule or policy that blocks the port"
+	case strings.Contains(message, "MTU"):
+		return "grep . /sys/class/net/*/mtu  # on HOST, then on the other host; no MTU may exceed that of the network between them"
+	}
+	return "date -u; picketd check  # on HOST, then on the other host"
 }
 
 // plainMessages replaces the kubelet's messages, which Nodes keep for tools that expect them.

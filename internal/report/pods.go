@@ -29,7 +29,7 @@ const podReadTimeout = 2 * time.Second
 // Diagnosis is what a pod's own host knows about its problem.
 type Diagnosis struct {
 	Message string // "" if the pod has no problem, or its host is unreachable
-	Command string // shows the log of the crashing container; "" if there is none
+	Command string // shows the log of the crashing container, or creates a missing object; otherwise ""
 }
 
 // Diagnose requests a pod and explains its problem.
@@ -46,6 +46,7 @@ func Diagnose(pods Pods, namespace, name string) Diagnosis {
 // DiagnosePod explains a pod's problem. If a container crashes, it adds the exit code and the termination message or the last log line.
 func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	d := Diagnosis{Message: daemonset.ExplainPod(pod)}
+	d.Command = createCommand(pod.Namespace, d.Message)
 	containers := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
 	i := slices.IndexFunc(containers, func(c corev1.ContainerStatus) bool { return isCrashing(pod, c) })
 	if i < 0 || pod.DeletionTimestamp != nil {

@@ -44,7 +44,9 @@ func Build(in Input) *Status {
 	s.addPrunable(in.Prune)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {
+		first := len(s.Problems)
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
+		markConsequences(ds.DaemonSet, s.Problems[first:])
 	}
 	return s
 }
@@ -101,6 +103,9 @@ type Problem struct {
 	Since *metav1.Time `json:"since,omitempty"`
 	// Command solves the problem or shows details. A comment in it names conditions that only the user can judge.
 	Command string `json:"command,omitempty"`
+
+	// Consequence is true if another problem has the cause and the fix of this problem. Output for people omits such a problem.
+	Consequence bool `json:"-"`
 
 	// Namespace and Pod identify the pod of the first host, if that host may know more than Message: see Diagnose.
 	Namespace      string `json:"-"`

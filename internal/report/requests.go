@@ -17,7 +17,7 @@ func (s *Status) addRefusedRequests(host string, c corev1.NodeCondition) {
 	for line := range strings.SplitSeq(c.Message, "\n") {
 		p := Problem{
 			Hosts: []string{host}, Reason: string(c.Type), Message: line, Since: timeOrNil(c.LastTransitionTime),
-			Command: conditionCommand(c.Type, host), groupByMessage: true,
+			Command: conditionCommand(c, host), groupByMessage: true,
 		}
 		if match := workloadLine.FindStringSubmatch(line); match != nil {
 			kind, namespace, name := match[1], match[2], match[3]

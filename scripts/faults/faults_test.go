@@ -23,7 +23,7 @@ const (
 	previousLog  = `^picket logs app-\w+ .*--previous`
 	journal      = `^journalctl -u picketd`
 	checkDisk    = `^df -h`
-	checkPorts   = `^nft list ruleset`
+	checkPorts   = `^nft list ruleset 2>/dev/null; iptables-save`
 	checkJoin    = `^picketd check +# on host-03`
 )
 
@@ -258,17 +258,17 @@ var faults = []fault{
 	// Pods
 	{
 		name: "missing image", inject: app{image: "bussybox"}.apply, repair: app{}.apply,
-		want: alarm{cause: `bussybox.*not found`, command: describePod},
+		want: alarm{host: `default/app`, cause: `bussybox was not found`, command: `^picket set image ds/app app=`, untrue: `rollout undo`},
 	},
 	{
 		name: "missing Secret", inject: app{container: "envFrom: [{secretRef: {name: login}}]"}.apply,
 		repair: picket("create", "secret", "generic", "login", "--from-literal=a=b"),
-		want:   alarm{cause: `(?i)secret.*login.*not found`, command: describePod},
+		want:   alarm{cause: `(?i)secret.*login.*not found`, command: `^picket create secret generic login `},
 	},
 	{
 		name: "missing ConfigMap", inject: app{container: "envFrom: [{configMapRef: {name: settings}}]"}.apply,
 		repair: picket("create", "configmap", "settings", "--from-literal=a=b"),
-		want:   alarm{cause: `(?i)configmap.*settings.*not found`, command: describePod},
+		want:   alarm{cause: `(?i)configmap.*settings.*not found`, command: `^picket create configmap settings `},
 	},
 	{
 		name: "missing hostPath", inject: app{volume: "{name: spool, hostPath: {path: $DIR/spool, type: Directory}}"}.apply,

@@ -55,6 +55,8 @@ func (s revisionImages) describeTag(ref string) (reason, message string) {
 		return daemonset.ImagesLocal, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
 	case f.Unreachable:
 		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
+	case strings.HasSuffix(f.Message, ": not found"): // containerd's text for status 404
+		return daemonset.ImagesRefused, ref + daemonset.ImageNotFound + ": correct the image name or tag, push the image, or add a login if it is private"
 	}
 	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
 }

@@ -64,7 +64,8 @@ func (e *pullError) Unwrap() error { return e.cause }
 
 // newPullError returns an error that explains to users why an image could not be pulled.
 func newPullError(image imageName, err error) error {
-	return &pullError{"cannot pull " + image.record + ": " + describePullError(err), err}
+	name := image.record + ": " // containerd begins some errors with it
+	return &pullError{"cannot pull " + name + strings.TrimPrefix(describePullError(err), name), err}
 }
 
 // withNote appends a note to the message of an error. It returns nil if err is nil.
