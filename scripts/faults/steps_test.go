@@ -223,6 +223,10 @@ func mountDataDisk(f *fleet) {
 	if _, err := os.Stat(image); err != nil {
 		f.must(os.Mkdir(f.affected.DataDir(), 0o700))
 		f.must(f.affected.Run("mkfs.ext4", "-q", image, "64M"))
+	} else {
+		// A mount namespace that another test has created meanwhile keeps the old file system alive, and mount would return to it.
+		f.must(f.affected.Run("cp", image, image+".copy"))
+		f.must(os.Rename(image+".copy", image))
 	}
 	f.must(f.affected.Run("mount", "-o", "loop", image, f.affected.DataDir()))
 }
