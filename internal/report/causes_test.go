@@ -18,6 +18,7 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		setImage = "picket set image ds/web main=IMAGE -n shop"
 		create   = "picket create configmap hello -n shop --from-literal=KEY=VALUE"
 		config   = "the new pod cannot be created: CreateContainerConfigError"
+		oldPod   = "a pod of an older revision"
 		aside    = daemonset.BlockedByAsideHosts
 	)
 	for _, tt := range []struct {
@@ -30,6 +31,8 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		{"wrong tag in an update", notFound, aside, "Aside", []string{"ErrImagePull"}, 3, []string{setImage}},
 		{"wrong tag and a crash", notFound, "", "CrashLoopBackOff", []string{""}, 2, []string{setImage, "picket logs p -n shop --previous"}},
 		{"wrong tag and a lost host", notFound, daemonset.BlockedByLostHost, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
+		{"wrong tag and a halted rollout", notFound, daemonset.BlockedByStuckHost, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
+		{"wrong tag and a failed pull of the old image", notFound, "", "ErrImagePull", []string{oldPod}, 2, []string{setImage, "picket describe pod p -n shop"}},
 		{"wrong login", "401", "", "ErrImagePull", []string{""}, 2, []string{"picket why ds/web -n shop", "picket describe pod p -n shop"}},
 		{"missing ConfigMap", "", aside, "Aside", []string{config, config + `: configmap "hello" not found`}, 2, []string{create}},
 		{"unknown cause", "", aside, "Aside", []string{config}, 2, []string{"unblock", "picket describe ds/web -n shop"}},
@@ -51,7 +54,7 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 			why.Rollout = daemonset.WhyRollout{State: daemonset.RolloutBlocked, Command: "unblock"}
 		}
 		for _, message := range tt.messages {
-			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: daemonset.HostNotReady, Reason: tt.reason, Message: message})
+			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: daemonset.HostNotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
 		}
 		s := Build(Input{DaemonSets: []DaemonSet{{ds, why}}})
 		var got []string

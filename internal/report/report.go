@@ -46,7 +46,7 @@ func Build(in Input) *Status {
 	for _, ds := range in.DaemonSets {
 		first := len(s.Problems)
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
-		markConsequences(ds.DaemonSet, s.Problems[first:])
+		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
 	}
 	return s
 }
