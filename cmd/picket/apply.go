@@ -105,7 +105,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	}
 	switch {
 	case err == nil:
-		fmt.Fprintf(escapingWriter{streams.ErrOut}, "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
+		fmt.Fprintf(escaping(streams.ErrOut), "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
 		return nil
 	case wait.Interrupted(err): // kubectl gives no reason
 		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)

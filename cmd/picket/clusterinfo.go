@@ -29,7 +29,7 @@ func newClusterInfoCommand(f cmdutil.Factory, conn *connection, streams generici
 			picket cluster-info`),
 		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return printClusterInfo(cmd, f, conn, escapingWriter{streams.Out})
+			return printClusterInfo(cmd, f, conn, escaping(streams.Out))
 		},
 	}
 }

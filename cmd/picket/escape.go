@@ -30,7 +30,9 @@ func escapeControls(text string) string {
 	return safe.String()
 }
 
-// escapingWriter applies escapeControls. A write must not end within a character.
+// escaping returns a writer that applies escapeControls. A write must not end within a character.
+func escaping(out io.Writer) io.Writer { return escapingWriter{out} }
+
 type escapingWriter struct{ out io.Writer }
 
 func (w escapingWriter) Write(text []byte) (int, error) {

@@ -218,7 +218,7 @@ func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			if err != nil {
 				return err
 			}
-			return pullImage(cmd.Context(), client, args[0], hosts, escapingWriter{streams.Out})
+			return pullImage(cmd.Context(), client, args[0], hosts, escaping(streams.Out))
 		},
 	}
 	cmd.Flags().StringVar(&hosts, "hosts", "", "Pull only on the hosts that match this label selector, as in picket get nodes -l. The default is all hosts.")

@@ -78,5 +78,5 @@ func printResult(flags *genericclioptions.PrintFlags, result any, out io.Writer,
 	if flags.OutputFlagSpecified() {
 		return printAs(flags, result, out)
 	}
-	return printText(escapingWriter{out})
+	return printText(escaping(out))
 }

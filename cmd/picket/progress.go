@@ -37,7 +37,7 @@ func addRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return fetchDiagnosedWhy(context.Background(), f, name)
 			}
-			v.out = escapingWriter{errOut}
+			v.out = escaping(errOut)
 		}
 		return v, nil
 	}

@@ -84,9 +84,9 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Backup of the fleet %s, taken at %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
+	fmt.Fprintf(escaping(c.streams.ErrOut), "Backup of the fleet %s, taken at %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
 	for _, problem := range file.Problems {
-		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: objects may be missing from the backup: %s\n", problem)
+		fmt.Fprintf(escaping(c.streams.ErrOut), "Warning: objects may be missing from the backup: %s\n", problem)
 	}
 	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
@@ -145,7 +145,7 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 		return file, fmt.Errorf("%s is not a picket backup, or is incomplete: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
 			path, err, len(file.Objects), file.Objects[len(file.Objects)-1].Key)
 	case err != nil:
-		fmt.Fprintf(escapingWriter{c.streams.ErrOut}, "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
+		fmt.Fprintf(escaping(c.streams.ErrOut), "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
 	case file.Format == 0:
 		return file, fmt.Errorf("%s is not a picket backup: it has no format field", path)
 	}
@@ -202,7 +202,7 @@ func (c *restoreCommand) printResults(results []backup.Result) {
 		case backup.Refused:
 			text = "rejected: " + r.Message
 		}
-		fmt.Fprintf(escapingWriter{c.streams.Out}, "%s %s%s\n", r.Object, text, suffix)
+		fmt.Fprintf(escaping(c.streams.Out), "%s %s%s\n", r.Object, text, suffix)
 	}
 }
 

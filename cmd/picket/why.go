@@ -67,7 +67,7 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			if err != nil {
 				return suggestNamespace(cmd.Context(), f, name, err)
 			}
-			return printWhy(why, wide, time.Now(), escapingWriter{streams.Out})
+			return printWhy(why, wide, time.Now(), escaping(streams.Out))
 		},
 	}
 	addWideOutput(cmd, output)
