@@ -78,7 +78,10 @@ func (r *reader) run(t *testing.T, step tutorial.Step) []string {
 		group.Go(func() {
 			cmd := host.command(ctx, "env", "--chdir=/root", "bash", "-c", script)
 			cmd.WaitDelay = time.Second // the timeout kills only nsenter
-			out, _ := cmd.CombinedOutput()
+			out, err := cmd.CombinedOutput()
+			if err != nil && step.IsExcerpt() { // the omitted lines could hide the failure
+				t.Errorf("the step in line %d fails on %s: %v\n%s", step.Line, name, err, out)
+			}
 			outputs[i] = string(out)
 		})
 	}

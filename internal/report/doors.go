@@ -45,7 +45,7 @@ func adviseDoors(doors []string, hosts int) (advice, command string) {
 		return fmt.Sprintf("%d of %d hosts are doors, which accept writes and hold all Secrets. Three to five are enough.", len(doors), hosts),
 			"picket pki host NAME --door=false  # creates a certificate that makes a door a plain host"
 	case len(doors) == 1 && hosts > 1:
-		return doors[0] + " is the only door, so you cannot change the fleet while it is down. To add a door:",
+		return doors[0] + " is the only door, so you cannot change the fleet while it is down. Add another door.",
 			"picket token create --door=NAME --address=ADDRESS --dir=/root/picket-fleet  # the directory with ca.key"
 	case len(doors) == 0:
 		return "the fleet has no door, so no host accepts writes.", "picket pki host NAME --door=true  # creates a certificate for a door"

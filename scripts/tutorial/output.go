@@ -22,8 +22,8 @@ var abbreviations = []rule{
 	{regexp.MustCompile(`(?m)[ \r]+$`), ""},
 }
 
-// progress matches the lines that `rollout status` prints about the states that it sees while it waits, which depend on timing.
-var progress = regexp.MustCompile(`(?m)^(Waiting for|Warning: the rollout of) daemon set .*\n`)
+// progress matches the lines that `rollout status`, `init` and `join` print while they wait, which depend on timing.
+var progress = regexp.MustCompile(`(?m)^((Waiting for|Warning: the rollout of) daemon set|Waiting:) .*\n`)
 
 // variables mask what differs between runs, in addition to the rules of package transcript.
 var variables = []rule{
