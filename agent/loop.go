@@ -216,7 +216,7 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 		core.Signal(l.imports)
 	}
 	if l.ContainerdUp.Swap(up) != up {
-		l.Log.Info("containerd", "connected", up, "version", l.Node.Report.Info.ContainerRuntimeVersion)
+		l.Log.Info("the connection to containerd changed", "connected", up, "version", l.Node.Report.Info.ContainerRuntimeVersion)
 	}
 	l.hosts.ReportContainerd(up)
 }

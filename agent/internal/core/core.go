@@ -110,7 +110,7 @@ type Router interface {
 
 // Warn reports a problem of this host in the log and as an event of its Node. It is safe for concurrent use.
 func (e *Env) Warn(reason string, err error) {
-	e.Log.Warn("trouble", "reason", reason, "error", err)
+	e.Log.Warn("problem on this host", "reason", reason, "error", err)
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
