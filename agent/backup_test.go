@@ -27,6 +27,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 func (h *testHost) backend() *backend { return &backend{loop: h.loop} }
@@ -151,6 +152,7 @@ func webRestarting(image string) string {
 
 // All hosts lose their disks, and everything comes back through any of them. The pods run on.
 func TestAllStateIsLostAndRestored(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		one, down := f.hosts[0], f.hosts[2]
 		one.apply(backedUp + webRestarting("busybox:1"))
@@ -209,6 +211,7 @@ func TestAllStateIsLostAndRestored(t *testing.T) {
 
 // A host that was away while the others were wiped has the old state. It undoes nothing that was changed after the restore.
 func TestAHostReturnsAfterARestore(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		one, away := f.hosts[0], f.hosts[2]
 		for _, value := range []string{"1", "2"} {

@@ -188,6 +188,7 @@ func TestDeleteAndAdmitANode(t *testing.T) {
 
 // A host that left, is down or was given up is kept out by a deletion when it comes back, until it is admitted.
 func TestDeleteANodeThatIsNotThere(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, end := range map[string]func(t *testing.T, one, three *fleetHost){
 		"left": func(t *testing.T, _, three *fleetHost) {
 			three.leave()
@@ -314,6 +315,7 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 
 // A host reboots while it is cut off: it runs what it ran, and takes orders.
 func TestAHostLeftAlone(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		three := f.hosts[2]
 		f.hosts[0].apply(webOf("busybox", ""))

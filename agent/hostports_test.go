@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // onPort is a DaemonSet whose pods ask for a port of the host: published, or with hostNetwork.
@@ -110,6 +111,7 @@ func TestHostPortIsTaken(t *testing.T) {
 
 // The DaemonSet that has a port keeps it, whatever happens to its pod or to the host.
 func TestHostPortIsKept(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, happens := range map[string]func(h *testHost){
 		"a new template": func(h *testHost) {
 			h.apply(strings.Replace(onPort("first", true, listens), "busybox:1", "busybox:2", 1))
@@ -219,6 +221,7 @@ func TestPodsThatShareAPortRunOn(t *testing.T) {
 
 // An update to a port that another DaemonSet has does not take the old pod down, nor does it when the loop always has a slow plan to make.
 func TestUpdateToATakenPort(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, busy := range map[string]bool{"idle": false, "busy": true} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 1, func(t *testing.T, f *testFleet) { updateToATakenPort(t, f, busy) })

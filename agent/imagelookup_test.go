@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -109,6 +110,7 @@ func TestSlowLookupRunsTheNewImage(t *testing.T) {
 }
 
 func TestRefusalBlocksTheRollout(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, status := range []int{http.StatusUnauthorized, http.StatusNotFound, http.StatusTooManyRequests} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
@@ -166,6 +168,7 @@ func TestHostsAskWhenOnlyTheDoorIsRefused(t *testing.T) {
 
 // In an outage an update keeps the image that runs, whatever the door has under the tag. The update is finished when the registry is back.
 func TestFallbackIsShownAndRetried(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, moves := range []bool{false, true} {
 		t.Run(fmt.Sprint("the tag moves: ", moves), func(t *testing.T) {
 			withTags(t, 2, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
@@ -333,6 +336,7 @@ func TestHostDoesNotFallBackByItself(t *testing.T) {
 
 // A tag is pushed with an image that no host can pull, and then again with a good one.
 func TestUnusableDigestIsNotKept(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	const ref = "busybox:2"
 	for name, retry := range map[string]func(f *testFleet){
 		"by itself":       func(*testFleet) { time.Sleep(6 * time.Minute) },

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -154,6 +155,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 // An archive in imagesDir decides for its host alone, also when that is the one that tells what tags mean: with each policy, in a fleet that was
 // just raised, and without a registry.
 func TestAnArchiveIsForItsHostAlone(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	hotfix := runtimetest.Digest("busybox", "hotfix")
 	for _, ref := range []string{latest, "busybox:1"} {
 		withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {

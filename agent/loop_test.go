@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -258,6 +259,7 @@ func TestMissingImage(t *testing.T) {
 
 // Hundreds of pods come and go, with PICKET_SOAK a thousand; nothing of them stays.
 func TestNothingGrows(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", ""))
 		cycle := func(n int) {

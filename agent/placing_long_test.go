@@ -55,6 +55,7 @@ func (s *story) endAll() {
 // Ana and Bob change a ConfigMap on the two sides of a partition, from once to hundreds of times. The last change of each is in effect
 // afterwards, or a condition and an event name both. A host that only missed changes reports nothing.
 func TestLongPartitions(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	hs := newHistories(t)
 	type partition struct {
 		ana, bob int // numbers of changes

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -18,6 +19,7 @@ func (h *fleetHost) powerOff() {
 }
 
 func TestStatusOfAHostThatIsDown(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for _, c := range []struct {
 		name string
 		stop func(*fleetHost)

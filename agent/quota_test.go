@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 func configMapOfSize(name string, size int) *corev1.ConfigMap {
@@ -47,6 +48,7 @@ func (h *testHost) storeUnlimited(n int, object func(name string) manifest.Objec
 
 // A fleet above the limit starts, updates and deletes. It creates nothing, whichever way the object comes.
 func TestAFleetAboveTheObjectLimit(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(settings("1"))
 		saved := h.backup().Objects

@@ -265,6 +265,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 // A host returns that the update goes on without, and cannot raise its entry, or decides nothing at all. All wait for it, but not for
 // long: then it is one that holds the update within the budget, and is named.
 func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	for name, c := range map[string]struct {
 		hold, release func(h *fleetHost)
 		updates       bool // though it is held
