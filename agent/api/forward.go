@@ -102,7 +102,7 @@ func (h *hostClient) transportTo(c *call, node string) (http.RoundTripper, error
 	}
 	if !h.isDoor() {
 		return nil, &unreachableError{
-			node: node, reason: "cannot be reached from here: " + h.node + " is a plain host and cannot forward requests",
+			node: node, reason: "is accessible only through a door: " + h.node + " is a plain host and cannot forward requests",
 			code: http.StatusForbidden, advice: h.describe.doorAdvice(c.user, h.isUnreachable),
 		}
 	}

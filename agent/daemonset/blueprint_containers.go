@@ -24,7 +24,9 @@ func (b *Blueprint) setContainerStatuses(s Status, status *corev1.PodStatus) {
 	}
 	list[0].RestartCount = s.Restarts
 	if !s.LastRestart.IsZero() {
-		list[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{FinishedAt: metav1.NewTime(s.LastRestart)}
+		list[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
+			FinishedAt: metav1.NewTime(s.LastRestart), Message: "the exit code is unknown here; only the pod's own host has it",
+		}
 	}
 }
 

@@ -53,6 +53,10 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 		return d
 	}
 	c := containers[i]
+	exit := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
+	if exit != nil && exit.ExitCode == 0 && exit.Reason == "" {
+		return d // the status was derived from gossip, which has neither the exit code nor the container that exited
+	}
 	log := corev1.PodLogOptions{Container: c.Name, Previous: c.State.Terminated == nil}
 	d.Command = "picket logs " + pod.Name + NamespaceFlag(pod.Namespace)
 	if log.Previous {
@@ -61,7 +65,7 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	if len(containers) > 1 {
 		d.Command += " -c " + c.Name
 	}
-	if exit := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated); exit != nil && exit.Reason != "StartError" { // Message has that error
+	if exit != nil && exit.Reason != "StartError" { // Message has that error
 		d.Message = crashText(pod, c, exit, time.Now()) + lastOutput(pods, pod, log, exit)
 	}
 	return d

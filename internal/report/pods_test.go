@@ -106,6 +106,8 @@ func TestDiagnosePod(t *testing.T) {
 			Diagnosis{`pod p is unstable: container side repeatedly exits; container side exited with code 2. Last log line: "bye"`, previous + " -c side"},
 		},
 		{"an exit before the problem", unstable("container web flaps", 200), nil, Diagnosis{Message: "pod p is unstable: container web flaps"}},
+		{"exit code 0", web(waiting("CrashLoopBackOff"), exit(0, "Completed", "")), logs{"web previous": ""}, Diagnosis{crashed + "0", previous}},
+		{"derived from gossip", web(waiting("CrashLoopBackOff"), exit(0, "", "")), nil, Diagnosis{Message: "pod p is not ready: CrashLoopBackOff"}},
 		{"one restart", web(running, exit(3, "Error", "")), nil, Diagnosis{}},
 		{"another problem", web(waiting("ImagePullBackOff"), exit(3, "Error", "")), nil, Diagnosis{Message: "pod p is not ready: ImagePullBackOff"}},
 	} {

@@ -250,4 +250,4 @@ function containerState({ state = {}, ready }) {
   return [state.waiting?.reason, state.waiting?.message].filter(Boolean).join(": ") || "waiting";
 }
 
-const ended = (t) => t && `${t.reason ?? "Exited"}, exit code ${t.exitCode}${t.finishedAt ? `, ${age(t.finishedAt)} ago` : ""}`;
+const ended = (t) => t && `${t.reason ?? "Exited"}, exit code ${t.reason || t.exitCode ? t.exitCode : "unknown"}${t.finishedAt ? `, ${age(t.finishedAt)} ago` : ""}`;
