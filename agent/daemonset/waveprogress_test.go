@@ -66,8 +66,15 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"the selector of the first wave is misspelt", "Hold", "", 1,
 			[]Status{later("b", 2), later("c", 3)},
-			RolloutBlocked, "blocked: 0 of 2 pods are updated; no host in wave 1 of 3 (host=a) has run the new revision",
-			"picket rollout promote ds/web  # the other hosts then get the revision untested", "Stuck 0/0, Waiting 0/1, Waiting 0/1",
+			RolloutBlocked, "blocked: 0 of 2 pods are updated; wave 1 of 3 (host=a) matches no host that runs this DaemonSet",
+			"picket get nodes --show-labels  # then correct the labels or the annotation picket.io/waves; to skip the wave, run: picket rollout promote ds/web",
+			"Stuck 0/0, Waiting 0/1, Waiting 0/1",
+		},
+		{
+			"the canary was unreachable before the update", "Hold", "", 1,
+			[]Status{whyWord("a", old, true, unheard, gone), later("b", 2), later("c", 3)},
+			RolloutBlocked, "blocked: 0 of 3 pods are updated; no host in wave 1 of 3 (host=a) has run the new revision",
+			"picket rollout promote ds/web  # the other hosts then get the revision untested", "Stuck 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the canary cannot make the pod", "Hold", "", 1,

@@ -108,7 +108,7 @@ func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses
 
 // NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
 func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
-	b := whyBuilder{ds: ds, history: history, statuses: statuses, course: course}
+	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course}
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {
@@ -117,7 +117,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 	if why.Rollout.State == RolloutNoHosts {
 		why.Rollout.Message, why.Rollout.Command = noHosts(why.Hosts)
 	}
-	b.addWaves(why, nodes)
+	b.addWaves(why)
 	return why
 }
 
@@ -126,6 +126,7 @@ type whyBuilder struct {
 	ds       *appsv1.DaemonSet
 	history  []*appsv1.ControllerRevision
 	statuses []Status
+	nodes    map[string]*corev1.Node
 	course   WaveProgress
 }
 

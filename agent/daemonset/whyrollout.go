@@ -100,7 +100,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == BlockedByWave:
 		return wave, promoteCommand(b.ds)
 	case reason == BlockedByStuckWave && b.course.TooOld == "" && wave != "":
-		return wave, promoteCommand(b.ds) + "  # the other hosts then get the revision untested"
+		return b.describeStuckWave(wave)
 	case reason == BlockedByStuckWave:
 		return wave, ""
 	}

@@ -38,7 +38,7 @@ func (b whyBuilder) wavePosition() Position {
 }
 
 // addWaves sets why.Waves and the wave of each host.
-func (b whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
+func (b whyBuilder) addWaves(why *Why) {
 	if len(b.course.Waves) == 0 {
 		return
 	}
@@ -48,7 +48,7 @@ func (b whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 	}
 	for i := range why.Hosts {
 		h := &why.Hosts[i]
-		if node := nodes[h.Host]; h.Placed && node != nil {
+		if node := b.nodes[h.Host]; h.Placed && node != nil {
 			h.Wave = int(b.waveOf(h, node))
 			w := &waves[h.Wave-1]
 			w.Hosts++
@@ -74,6 +74,21 @@ func (b whyBuilder) addWaves(why *Why, nodes map[string]*corev1.Node) {
 		}
 	}
 	why.Waves = waves
+}
+
+// describeStuckWave explains a wave in which no host has run the revision. A wave without hosts usually has a misspelled label.
+func (b whyBuilder) describeStuckWave(position string) (why, command string) {
+	wave := b.wavePosition().Wave
+	mayBelong := func(s Status) bool {
+		node := b.nodes[s.Node]
+		placed, _, _ := b.hostPlacement(s, node)
+		return node == nil || placed && WaveOf(b.course.Waves, labels.Set(node.Labels)) == wave
+	}
+	if slices.ContainsFunc(b.statuses, mayBelong) {
+		return position, promoteCommand(b.ds) + "  # the other hosts then get the revision untested"
+	}
+	return b.course.waveTitle(wave) + " matches no host that runs this DaemonSet",
+		"picket get nodes --show-labels  # then correct the labels or the annotation " + AnnotationWaves + "; to skip the wave, run: " + promoteCommand(b.ds)
 }
 
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.

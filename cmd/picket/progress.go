@@ -94,7 +94,7 @@ func haltedError(ds *appsv1.DaemonSet) error {
 	case daemonset.BlockedByStuckHost:
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
 	case daemonset.BlockedByStuckWave:
-		return fmt.Errorf("the rollout of daemon set %q is stalled: %s", ds.Name, message)
+		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	}
 	return nil
 }

@@ -134,7 +134,7 @@ func TestApplyWaits(t *testing.T) {
 		{"3", "daemonset.apps/web configured\n", `daemon set "web": 0 of 1 pods are updated; wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByWave, Message: "wave 1 is through"}}
 		}},
-		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" is stalled: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
+		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" is blocked: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
 			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckWave, Message: "nobody tried it"}}
 		}},
 	} {
