@@ -188,6 +188,11 @@ func TestATokenAdmitsPlainHosts(t *testing.T) {
 			t.Error("the plain host has the token's Secret")
 		}
 		f.refuses(viaDoor(token, plain), "other", join.ReasonOtherFleet, "is a plain host")
+		info, err := plain.loop.admission.JoinInfo(t.Context())
+		f.must(err)
+		if got := info.(join.Info).Problem; !strings.HasSuffix(got, "Run this on a door: host-01, host-02") {
+			t.Errorf("picket token create on the plain host: %q", got)
+		}
 
 		// The second door admits hosts while the first is down, and knows that the token was deleted.
 		second := f.token("")

@@ -116,7 +116,8 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 			return nil, err
 		}
 	}
-	in := report.Input{Fleet: fetchFleetInfo(ctx, f).Name, Nodes: nodes}
+	info := fetchFleetInfo(ctx, f)
+	in := report.Input{Fleet: info.Name, Host: info.Host, Nodes: nodes}
 	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/report"
 )
@@ -47,5 +48,28 @@ func TestStatusOfDoors(t *testing.T) {
 	s := report.Build(report.Input{Nodes: []corev1.Node{nodeOf("host-0", corev1.ConditionTrue, "PicketReady", ""), nodeOf("host-1", corev1.ConditionTrue, "PicketReady", "")}})
 	if printDoors(s.Doors, &strings.Builder{}); s.Doors != nil {
 		t.Errorf("an earlier release tells nothing of doors, and the status has %+v", s.Doors)
+	}
+}
+
+func TestStatusOnAPlainHost(t *testing.T) {
+	var nodes []corev1.Node
+	var pods []daemonset.WhyHost
+	for _, name := range []string{"a", "b", "c"} {
+		n := nodeOf(name, corev1.ConditionTrue, "PicketReady", "")
+		n.Annotations = map[string]string{pki.AnnotationDoor: strconv.FormatBool(name == "b")}
+		nodes = append(nodes, n)
+		pods = append(pods, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostNotReady, Reason: "CrashLoopBackOff"})
+	}
+	web := setOf("default", "web", 3, 3, 0, "WaitingForAvailability")
+	sets := []report.DaemonSet{{DaemonSet: web, Why: whyOf(web, daemonset.RolloutProgressing, "", pods...)}}
+	for host, want := range map[string]string{
+		"":  "picket logs web-a --previous\n\nTroubleshooting", // an earlier release
+		"b": "picket logs web-a --previous\n\nTroubleshooting",
+		"c": "picket logs web-c --previous\n\nc is a plain host. To change the fleet or inspect the pods of other hosts, run picket on a door: b\n",
+	} {
+		var out strings.Builder
+		if err := printStatus(report.Build(report.Input{Host: host, Nodes: nodes, DaemonSets: sets}), &out); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("on %q: %v\n%s", host, err, &out)
+		}
 	}
 }

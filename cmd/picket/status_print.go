@@ -131,7 +131,11 @@ func printProblems(s *report.Status, out io.Writer) error {
 	} else if slices.ContainsFunc(problems, abbreviated) {
 		fmt.Fprintln(out, "To list all affected hosts, run: picket status -o yaml")
 	}
-	_, err := fmt.Fprintf(out, "\nTroubleshooting guide: %s\n", troubleshootingURL)
+	fmt.Fprintln(out)
+	if d := s.Doors; d != nil && d.PlainHost != "" && len(d.Hosts) > 0 {
+		fmt.Fprintf(out, "%s is a plain host. To change the fleet or inspect the pods of other hosts, run picket on a door: %s\n", d.PlainHost, daemonset.Named(d.Hosts))
+	}
+	_, err := fmt.Fprintf(out, "Troubleshooting guide: %s\n", troubleshootingURL)
 	return err
 }
 

@@ -123,9 +123,9 @@ Problems and suggested commands:
 host-02: it runs short
     df -h; df -i  # on host-02
 host-03: containerd does not answer
-    journalctl -u picketd -u containerd  # on host-03
+    systemctl status containerd  # on host-03; then start or restart containerd
 host-04, host-05 (details for host-04): no word from it since noon
-    picket delete node host-04  # only if the host is permanently gone
+    picket status  # on host-04; if the host is permanently gone, run: picket delete node host-04
 host-06: this host was deleted
     picket admit host-06  # on a door, to let the host rejoin
 

@@ -95,5 +95,5 @@ func TestRealDashboard(t *testing.T) {
 	}
 	shows("1", "unreachable")
 	t.Logf("a lost host was shown after %v", time.Since(began).Round(10*time.Millisecond))
-	b.reads("picket delete node host-04  # only if the host is permanently gone")
+	b.reads("picket status  # on host-04; if the host is permanently gone, run: picket delete node host-04")
 }

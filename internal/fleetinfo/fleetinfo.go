@@ -10,6 +10,8 @@ const MaxDoors = 16
 // Info describes a fleet as one of its hosts knows it.
 type Info struct {
 	Name string `json:"name"`
+	// Host is the name of the responding host.
+	Host string `json:"host,omitempty"`
 	// Doors is sorted by name. It includes doors that are down, but none that left or were deleted.
 	Doors []Door `json:"doors"`
 }

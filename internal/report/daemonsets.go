@@ -102,7 +102,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 		s.add(rollout)
 	}
 	explained := false
-	for _, h := range knownCauseFirst(why.Hosts) {
+	for _, h := range s.bestDetailsFirst(why.Hosts) {
 		explained = explained || h.State == daemonset.HostSilent
 		if HasProblem(h) {
 			explained = true
@@ -118,10 +118,13 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	}
 }
 
-// knownCauseFirst moves a host to the front if its message names a missing object. A problem shows the message of its first host, and only
-// the responding host's own message is complete.
-func knownCauseFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost {
+// bestDetailsFirst moves the host with the best details to the front, because a problem shows the message of its first host. That is a host
+// whose message names a missing object, or else the responding plain host, which can read only its own pods.
+func (s *Status) bestDetailsFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost {
 	i := slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && missingObject.MatchString(h.Message) })
+	if i < 0 && s.Doors != nil && s.Doors.PlainHost != "" {
+		i = slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && h.Host == s.Doors.PlainHost })
+	}
 	if i <= 0 {
 		return hosts
 	}

@@ -20,20 +20,24 @@ type DoorStatus struct {
 	Hosts   []string `json:"hosts"`
 	Advice  string   `json:"advice,omitempty"`
 	Command string   `json:"command,omitempty"` // follows the advice
+	// PlainHost is the responding host if it is a plain host, which cannot run most suggested commands or read the pods of other hosts.
+	PlainHost string `json:"-"`
 }
 
-// addDoors adds the hosts that can write for the fleet.
-func (s *Status) addDoors(nodes []corev1.Node) {
-	doors, known := []string{}, false
+// addDoors adds the hosts that can write for the fleet. self is the responding host.
+func (s *Status) addDoors(nodes []corev1.Node, self string) {
+	doors, known, plain := []string{}, false, ""
 	for _, n := range nodes {
 		door, ok := n.Annotations[pki.AnnotationDoor]
 		known = known || ok
 		if door == "true" {
 			doors = append(doors, n.Name)
+		} else if ok && n.Name == self {
+			plain = self
 		}
 	}
 	if known {
-		s.Doors = &DoorStatus{Hosts: doors}
+		s.Doors = &DoorStatus{Hosts: doors, PlainHost: plain}
 		s.Doors.Advice, s.Doors.Command = adviseDoors(doors, len(nodes))
 	}
 }

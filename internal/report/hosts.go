@@ -67,6 +67,8 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 		s.Hosts.NotReady++
 		p.Command = "journalctl -u picketd -u containerd  # on " + host
 		switch ready.Reason {
+		case "ContainerdUnreachable":
+			p.Command = "systemctl status containerd  # on " + host + "; then start or restart containerd"
 		case "NodeDeleted":
 			p.Command = "picket admit " + host + "  # on a door, to let the host rejoin"
 		case "PicketdOutdated":
@@ -74,10 +76,11 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 		}
 	default:
 		s.Hosts.NotHeard++
-		p.Command = "picket delete node " + host + "  # only if the host is permanently gone"
+		p.Command = "picket status  # on " + host
 		if ready.Reason == "NodeDown" {
-			p.Command += "; otherwise start the host"
+			p.Command += ", after you start it"
 		}
+		p.Command += "; if the host is permanently gone, run: picket delete node " + host
 	}
 	s.add(p)
 }

@@ -17,6 +17,7 @@ import (
 // Input is the state of a fleet, as the API reports it. Callers may omit the parts that they do not show.
 type Input struct {
 	Fleet        string // its name
+	Host         string // the host that has responded
 	Nodes        []corev1.Node
 	DaemonSets   []DaemonSet
 	Level        *fleetlevel.Status
@@ -40,7 +41,7 @@ func Build(in Input) *Status {
 	}
 	s.addHosts(in.Nodes)
 	s.addKeys(in.Nodes)
-	s.addDoors(in.Nodes)
+	s.addDoors(in.Nodes, in.Host)
 	s.addPrunable(in.Prune)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {

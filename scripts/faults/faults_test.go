@@ -29,7 +29,7 @@ const (
 
 var (
 	// unreachable is the alarm about a host that does not answer at all.
-	unreachable = alarm{cause: `unreachable since`, command: `^picket delete node host-0\d +# only if the host is permanently gone`}
+	unreachable = alarm{cause: `unreachable since`, command: `^picket status +# on host-0\d.*permanently gone, run: picket delete node host-0\d`}
 	// doorsUnreachable is the same alarm on that host.
 	doorsUnreachable = &alarm{host: `host-0\d`, cause: unreachable.cause, command: unreachable.command}
 	notJoined        = alarm{cause: `cannot reach 10\.[\d.]+:9745: .*time.*open .*9745.* and .*9746`, command: checkJoin, untrue: `Upgrade pending|finish-upgrade|has no door`}
@@ -115,17 +115,17 @@ var faults = []fault{
 	},
 	{
 		name: "clean shutdown", sample: true, inject: powerOff, repair: start,
-		want: alarm{cause: `shut(ting)? down`, command: `^picket delete node host-03|` + describeNode, untrue: `are not affected|keep running|continue to run|Blocked`}, hostIsOff: true,
+		want: alarm{cause: `shut(ting)? down`, command: `^picket status +# on host-03.*picket delete node host-03|` + describeNode, untrue: `are not affected|keep running|continue to run|Blocked`}, hostIsOff: true,
 	},
 	{
 		name:   "containerd stopped",
 		inject: func(f *fleet) { f.must(f.affected.StopContainerd()) }, repair: func(f *fleet) { f.must(f.affected.RestartContainerd(f.t.Context())) },
-		want: alarm{cause: `containerd|container runtime`, command: `^journalctl .*-u containerd`},
+		want: alarm{cause: `containerd|container runtime`, command: `^systemctl status containerd`},
 	},
 	{
 		name:   "containerd hung",
 		inject: func(f *fleet) { f.must(f.affected.HangContainerd(true)) }, repair: func(f *fleet) { f.must(f.affected.HangContainerd(false)) },
-		want: alarm{cause: `containerd|container runtime`, command: `^journalctl .*-u containerd`},
+		want: alarm{cause: `containerd|container runtime`, command: `^systemctl status containerd`},
 	},
 	{
 		name: "default runtime missing", inject: missingDefaultRuntime, repair: installDefaultRuntime,

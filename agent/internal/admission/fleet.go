@@ -65,7 +65,9 @@ func (m *Manager) JoinInfo(ctx context.Context) (any, error) {
 	renewer, noRenewer := m.readRenewer()
 	err := m.env.Do(ctx, func() error {
 		var admitter string
+		var doors []string
 		for _, d := range byPreference(m.listDoors(), f.Settings.Node) {
+			doors = append(doors, d.Node)
 			if d.API != "" && len(info.Doors) < join.MaxDoors {
 				info.Doors = append(info.Doors, d.API)
 			}
@@ -80,6 +82,9 @@ func (m *Manager) JoinInfo(ctx context.Context) (any, error) {
 			noRenewer = m.checkTrust(admitter)
 		}
 		info.Problem, info.PlainProblem = errorText(m.checkFleet()), errorText(noRenewer)
+		if info.Problem != "" && len(doors) > 0 && !f.IsDoor(f.Settings.Node) {
+			info.Problem = f.Settings.Node + " is a plain host and does not accept writes. Run this on a door: " + daemonset.Named(doors)
+		}
 		return nil
 	})
 	return info, err

@@ -19,7 +19,7 @@ type Describer struct {
 
 // Describe returns the current description.
 func (d *Describer) Describe() fleetinfo.Info {
-	info := fleetinfo.Info{Name: d.Fleet.Settings.Name, Doors: []fleetinfo.Door{}}
+	info := fleetinfo.Info{Name: d.Fleet.Settings.Name, Host: d.Fleet.Settings.Node, Doors: []fleetinfo.Door{}}
 	if d.Fleet.Membership == nil {
 		return info
 	}
