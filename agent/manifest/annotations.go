@@ -125,7 +125,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations")
 		case key == AnnotationImageSource:
 		case !known && strings.HasPrefix(key, annotationPrefix) && key != daemonset.AnnotationRolledBack:
-			d.warn(path.Key(key), "is not a known picket annotation"+suggestAnnotation(key))
+			d.warn(path.Key(key), "is not a known picket annotation%s", suggestAnnotation(key))
 		}
 	}
 	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
