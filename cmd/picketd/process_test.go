@@ -121,6 +121,10 @@ func TestProcess(t *testing.T) {
 
 // TestReloadSignalsOnlyPicketd: a picketd of the first release knows only the signal, which ends any other program.
 func TestReloadSignalsOnlyPicketd(t *testing.T) {
+	// Under nohup, a child would ignore SIGHUP too, unless this process handles the signal.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	for _, name := range []string{"picketd", "database"} {
 		program := filepath.Join(t.TempDir(), name)
 		if err := os.Symlink("/bin/cat", program); err != nil {
