@@ -25,7 +25,7 @@ function changed() {
   setTimeout(tell, 100); // no frames are drawn for a page in the background
 }
 
-let again; // begins the stream anew that this tab has for itself, without a worker
+let again; // restarts the tab's own stream, which it uses if there is no worker
 function alone() {
   if (again) again();
   else again = listen(take);

@@ -51,7 +51,7 @@ function problem(p) {
 }
 
 /**
- * addsToTitle reports whether the reason tells more than the title. Users look up reasons in the manual.
+ * addsToTitle reports whether the reason adds information to the title. Users look up reasons in the manual.
  * @param {Problem} p
  */
 const addsToTitle = ({ reason, title }) => !["", "other", title.replaceAll(" ", "").toLowerCase()].includes(reason.toLowerCase());

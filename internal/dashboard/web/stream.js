@@ -1,7 +1,7 @@
 // The server's messages about the fleet. All tabs share one stream, in a worker: browsers allow six connections to a server.
 
 // listen calls tell with each message, and with { lost } when the connection is lost. It connects again by itself. It returns a function that
-// begins anew: then the next message has the whole picture.
+// restarts: then the next message has the whole picture.
 export function listen(tell) {
   let source;
   const connect = () => {
