@@ -160,19 +160,21 @@ func TestOneClientLeavesRoom(t *testing.T) {
 		refused := make(chan answer, 1)
 		var requests sync.WaitGroup
 		// More than a client may have: one of them is refused, and only one client's.
-		for range 300 {
-			requests.Go(func() {
-				a, err := greedy.until(ctx, tt.method, tt.path, tt.body)
-				if err == nil && a.code == http.StatusTooManyRequests {
-					select {
-					case refused <- a:
-					default:
-					}
-				}
-			})
+		// They use established connections that stay below HTTP/2's limit of streams, so that none waits in the client.
+		for range 3 {
+			connection := newClient(t, h, "greedy", apitest.Admins)
+			connection.do("GET", "/version", "", "")
+			for range 100 {
+				requests.Go(func() { connection.repeatUntilRejected(ctx, tt.method, tt.path, tt.body, refused) })
+			}
 		}
-		if a := <-refused; a.header.Get("Retry-After") != "1" || a.status.Reason != metav1.StatusReasonTooManyRequests {
-			t.Errorf("%s: %+v", tt.path, a)
+		select {
+		case a := <-refused:
+			if a.header.Get("Retry-After") != "1" || a.status.Reason != metav1.StatusReasonTooManyRequests {
+				t.Errorf("%s: %+v", tt.path, a)
+			}
+		case <-time.After(5 * time.Minute):
+			t.Errorf("%s: no request is rejected", tt.path)
 		}
 		if a := modest.do(tt.method, tt.path, "application/json", tt.body); a.code/100 != 2 {
 			t.Errorf("%s of another client: %d %s", tt.path, a.code, a.body)
@@ -184,6 +186,19 @@ func TestOneClientLeavesRoom(t *testing.T) {
 		requests.Wait()
 	}
 	eventually(t, "room for the greedy one", func() bool { return greedy.do("GET", "/api/v1/nodes", "", "").code == http.StatusOK })
+}
+
+// repeatUntilRejected keeps one request open until ctx ends or the answer is 429. It offers that answer to rejected.
+func (c *client) repeatUntilRejected(ctx context.Context, method, path, body string, rejected chan<- answer) {
+	for ctx.Err() == nil {
+		if a, err := c.until(ctx, method, path, body); err == nil && a.code == http.StatusTooManyRequests {
+			select {
+			case rejected <- a:
+			default:
+			}
+			return
+		}
+	}
 }
 
 // until sends a request that may last, and waits for its end.
