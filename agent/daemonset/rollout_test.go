@@ -387,7 +387,7 @@ func TestBlocked(t *testing.T) {
 	waits := func(code Code, detail string) Status {
 		return with("a", func(s *Status) { s.Updated, s.Revision, s.Code, s.Detail = false, revA, code, detail })
 	}
-	unheardOf := func(s *Status) { *s = Status{Node: s.Node, Unheard: true, Silent: "no word of it"} }
+	unheardOf := func(s *Status) { *s = Status{Node: s.Node, Unheard: true, Silent: "not reachable"} }
 	for name, c := range map[string]struct {
 		ds    *appsv1.DaemonSet
 		words []Status
@@ -401,17 +401,17 @@ func TestBlocked(t *testing.T) {
 			[]Status{old, with("b", func(s *Status) { s.Stuck, s.OnlyConfig, s.Available, s.Reason = true, true, false, "it crashes" })},
 			"HostStuck: halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again (b: it crashes)",
 		},
-		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "no word of it" })}, "HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (b: no word of it)"},
-		"lost before":  {makeDS(), []Status{old, with("b", func(s *Status) { s.Generation, s.Silent = 0, "no word of it" })}, "NotBlocked: the rollout is not blocked"},
+		"lost in turn": {makeDS(), []Status{old, with("b", func(s *Status) { s.Updating, s.Available, s.Silent = true, false, "not reachable" })}, "HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (b: not reachable)"},
+		"lost before":  {makeDS(), []Status{old, with("b", func(s *Status) { s.Generation, s.Silent = 0, "not reachable" })}, "NotBlocked: the rollout is not blocked"},
 		"lost before, and waited for": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-long-name-1"), with("host-with-a-long-name-1", unheardOf), with("c", unheardOf)},
-			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: not reachable)",
 		},
 		"one of several": {
 			makeDS(),
 			[]Status{waits(CodeFailed, "host-with-a-lon… +1"), with("host-with-a-long-name-1", unheardOf)},
-			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: no word of it)",
+			"HostLost: waiting for unreachable hosts; remove a host that is permanently gone with picket delete node (host-with-a-long-name-1: not reachable)",
 		},
 		"heard, and behind": {
 			makeDS(),
@@ -428,7 +428,7 @@ func TestBlocked(t *testing.T) {
 			[]Status{waits(CodeUnavailable, "b"), with("b", func(s *Status) { s.Available, s.Reason = false, "it is pending" })},
 			"NotBlocked: the rollout is not blocked",
 		},
-		"lost when done": {makeDS(), []Status{good, with("b", func(s *Status) { s.Silent = "no word of it" })}, "NotBlocked: the rollout is not blocked"},
+		"lost when done": {makeDS(), []Status{good, with("b", func(s *Status) { s.Silent = "not reachable" })}, "NotBlocked: the rollout is not blocked"},
 		"aside":          {makeDS(), []Status{with("b", func(s *Status) { s.Aside, s.Updated, s.Reason = true, false, "no image" })}, "CannotMakePod: some hosts cannot create the new pod and keep their current pod (b: no image)"},
 		"paused":         {makeDS(pausing), []Status{old}, "Paused: the update is paused; to continue, run picket rollout resume (a: pod  runs an older revision: the update is paused"},
 	} {
