@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/levels"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/revocations"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -51,6 +51,7 @@ func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err erro
 // RaiseFleetLevel implements api.Levels. It raises the fleet level immediately to the highest level that all hosts support.
 func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done string, err error) {
 	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
+	b.loop.levels.WaitForReports(ctx)
 	err = b.loop.Do(ctx, func() error {
 		b.loop.hosts.RefreshMembers()
 		s := b.loop.levels.LevelStatus()
@@ -61,8 +62,9 @@ func (b *backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 			done = fmt.Sprintf("the upgrade is finished (level %d)", s.Next)
 			return b.loop.levels.UpgradeFormatLevel(s.Next, author)
 		case len(s.HeldBackBy) > 0:
-			return apierrors.NewConflict(nodes.Resource, s.HeldBackBy[0], fmt.Errorf(
-				"cannot finish the upgrade: %s, so the fleet stays at level %d. Upgrade picketd there, or remove the host with picket delete node", revocations.DescribeHeldBack(s), s.Level))
+			cause, fix := levels.DescribeHeldBack(s)
+			return apierrors.NewConflict(nodes.Resource, append(s.Outdated(), s.Unreported...)[0], fmt.Errorf(
+				"cannot finish the upgrade: %s, so the fleet stays at level %d. %s", cause, s.Level, fix))
 		}
 		done = fmt.Sprintf("no upgrade is pending: the fleet already uses all features that its hosts support (level %d)", s.Level)
 		return nil

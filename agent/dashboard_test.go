@@ -85,7 +85,7 @@ func labelsOf(series string) map[string]bool {
 func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		first := f.hosts[0]
-		f.raiseToLevel7()
+		f.guard()
 		f.addEphemeral("spot-1", pki.EphemeralValidity)
 		first.apply(webUpdating("busybox", "1", waved)) // with all reasons for which an update may wait
 		f.within(time.Minute, "web runs", func() bool { return first.webReady(3, 3) })

@@ -21,17 +21,9 @@ const oneDay = 24 * time.Hour
 func withEphemeralFleet(t *testing.T, doors int, run func(t *testing.T, f *testFleet)) {
 	t.Helper()
 	withFleet(t, doors, func(t *testing.T, f *testFleet) {
-		f.raiseToLevel7()
+		f.guard()
 		f.runWeb(int32(doors))
 		run(t, f)
-	})
-}
-
-func (f *testFleet) raiseToLevel7() {
-	f.t.Helper()
-	f.within(time.Minute, "the fleet is raised", func() bool {
-		_, _ = f.hosts[0].raiseLevel() // it fails until all hosts have reported their level
-		return f.everywhere(func(h *fleetHost) bool { return h.loop.Fleet.Level() >= 7 })
 	})
 }
 

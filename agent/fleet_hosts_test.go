@@ -189,11 +189,11 @@ func (h *fleetHost) powerCut() {
 	h.fake = runtimetest.NewFake()
 }
 
-// within waits in virtual time.
+// within waits in virtual time. It checks only while all hosts are idle, so that it never sees a half-applied change.
 func (f *testFleet) within(limit time.Duration, what string, ok func() bool) time.Duration {
 	f.t.Helper()
 	began := time.Now()
-	for !ok() {
+	for synctest.Wait(); !ok(); synctest.Wait() {
 		if time.Since(began) > limit {
 			f.t.Fatalf("not within %s: %s\n%s", limit, what, f.report())
 		}
@@ -230,10 +230,20 @@ func (h *fleetHost) nodeReady(name string) corev1.ConditionStatus {
 	return conditionOf(o.(*corev1.Node), corev1.NodeReady).Status
 }
 
+// allReady reports whether all running hosts show each other as Ready, and have each other's current Report. Ready alone may date from
+// before a restart.
 func (f *testFleet) allReady() bool {
 	return f.everywhere(func(h *fleetHost) bool {
-		return f.everywhere(func(o *fleetHost) bool { return h.nodeReady(o.cfg.Node.Name) == corev1.ConditionTrue })
+		return f.everywhere(func(o *fleetHost) bool {
+			return h.nodeReady(o.cfg.Node.Name) == corev1.ConditionTrue && h.hasReportOf(o)
+		})
 	})
+}
+
+func (h *fleetHost) hasReportOf(o *fleetHost) bool {
+	got, _ := h.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
+	want, _ := o.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
+	return got.Version.Hash == want.Version.Hash || !h.loop.Store.Believed(got.Key) && got.Key != "" // of an earlier host with this name
 }
 
 // webReady says whether a host shows the DaemonSet web with so many ready pods of so many, and the pods.

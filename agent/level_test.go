@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -123,6 +124,70 @@ func TestRaiseTheFleetAtOnce(t *testing.T) {
 		})
 		if done, err := one.raiseLevel(); err != nil || !strings.Contains(done, "already") {
 			t.Errorf("once more: %q, %v", done, err)
+		}
+	})
+}
+
+// holdComparisons makes a host answer no comparison until release is closed, from its next start on. Pushed changes still arrive.
+func (h *fleetHost) holdComparisons(release <-chan struct{}) {
+	h.peerHandler = func(a *Agent) http.Handler {
+		next := a.peerHandler()
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == cluster.PeerPath+"compare" {
+				<-release
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+}
+
+// A host writes its Report before it joins, so the Report arrives with a comparison, which a pushed status can overtake.
+func TestAStatusOvertakesTheReport(t *testing.T) {
+	withFleet(t, 0, func(t *testing.T, f *testFleet) {
+		held, release := context.WithCancel(t.Context())
+		defer release()
+		for _, name := range []string{"door", "new"} {
+			h := f.prepare(name, true)
+			h.holdComparisons(held.Done())
+			f.hosts = append(f.hosts, h)
+			h.boot()
+		}
+		door, joined := f.hosts[0], f.hosts[1]
+		f.within(time.Minute, "the status arrives", func() bool {
+			_ = joined.do(func() error {
+				joined.loop.hosts.ReportContainerd(false)
+				joined.loop.hosts.ReportContainerd(true)
+				return nil
+			})
+			time.Sleep(time.Second)
+			_, ok := door.loop.Fleet.Statuses.Get("new", nodes.StatusUnit)
+			return ok
+		})
+		if _, err := door.raiseLevel(); err == nil || !strings.Contains(err.Error(), "picketd on new has not reported its release yet") {
+			t.Errorf("without the Report: %v", err)
+		}
+		if ready := conditionOf(door.loop.NodeObject("new"), corev1.NodeReady); ready.Reason != "NodeStatusNeverUpdated" {
+			t.Errorf("without the Report: %+v", ready)
+		}
+		release()
+		f.within(2*time.Minute, "the host is Ready", func() bool { return door.nodeReady("new") == corev1.ConditionTrue })
+		if s := door.levels(); s.Next != fleetlevel.Known {
+			t.Errorf("with the Report: %+v", s)
+		}
+	})
+}
+
+func TestFinishUpgradeWaitsForTheLastHost(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		two.becomes(0)
+		f.within(time.Minute, "it is back", f.allReady)
+		if _, err := one.raiseLevel(); err == nil || !strings.Contains(err.Error(), "picketd is too old on host-02") {
+			t.Errorf("before the host is upgraded: %v", err)
+		}
+		two.becomes(fleetlevel.Known)
+		if _, err := one.raiseLevel(); err != nil {
+			t.Errorf("immediately after the host is upgraded: %v", err)
 		}
 	})
 }

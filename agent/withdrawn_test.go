@@ -58,13 +58,16 @@ func withGuardedFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
 	})
 }
 
+// guard finishes the upgrade, and waits until all running hosts have the new level.
 func (f *testFleet) guard() {
 	f.t.Helper()
 	if _, err := f.hosts[0].raiseLevel(); err != nil {
 		f.t.Fatal(err)
 	}
 	f.within(time.Minute, "all know the level", func() bool {
-		return f.everywhere(func(h *fleetHost) bool { return h.loop.Fleet.IsProtected() })
+		return f.everywhere(func(h *fleetHost) bool {
+			return h.loop.Fleet.IsProtected() && h.loop.Fleet.Level() == f.hosts[0].loop.Fleet.Level()
+		})
 	})
 }
 

@@ -66,8 +66,15 @@ type Status struct {
 	// Newest is the highest level that any host supports. HeldBackBy lists the hosts that do not support it.
 	Newest     uint     `json:"newest"`
 	HeldBackBy []string `json:"heldBackBy,omitempty"`
+	// Unreported lists the hosts in HeldBackBy whose report has not arrived: their release is unknown, and may be the newest.
+	Unreported []string `json:"unreported,omitempty"`
 	// Releases are the releases of picketd in the fleet, the most frequent first.
 	Releases []Release `json:"releases"`
+}
+
+// Outdated returns the hosts that have reported a level below Newest.
+func (s Status) Outdated() []string {
+	return slices.DeleteFunc(slices.Clone(s.HeldBackBy), func(name string) bool { return slices.Contains(s.Unreported, name) })
 }
 
 // Unprotected returns a warning if the fleet's Secrets are not protected yet, and "" otherwise.
@@ -78,6 +85,8 @@ func (s Status) Unprotected() string {
 		return ""
 	case Level6.EnabledAt(s.Next):
 		return risk + ". To fix this now (you cannot downgrade afterwards), run: picket finish-upgrade"
+	case len(s.Unreported) > 0 && len(s.Outdated()) == 0:
+		return risk + ". To fix this, wait until all hosts have reported their release, then run: picket finish-upgrade"
 	}
 	return risk + ". To fix this, upgrade picketd on all hosts, then run: picket finish-upgrade"
 }

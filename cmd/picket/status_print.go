@@ -74,13 +74,17 @@ func visibleDaemonSets(all []report.DaemonSetLine) []report.DaemonSetLine {
 // printFormats prints the releases of picketd if there are several, and the fleet level if it is below that of the newest release.
 // Neither is an error.
 func printFormats(f *fleetlevel.Status, out io.Writer) {
-	if f == nil || len(f.Releases) < 2 && f.Level >= f.Newest {
+	if f == nil {
 		return
 	}
-	if len(f.Releases) > 1 {
+	known := slices.DeleteFunc(slices.Clone(f.Releases), func(r fleetlevel.Release) bool { return r.Version == "" })
+	if len(known) < 2 && f.Level >= f.Newest {
+		return
+	}
+	if len(known) > 1 {
 		fmt.Fprintln(out, "The hosts run different releases of picketd:")
 		for _, r := range f.Releases {
-			fmt.Fprintf(out, "    %s on %s\n", cmp.Or(r.Version, "unknown (never reachable)"), daemonset.Named(r.Hosts))
+			fmt.Fprintf(out, "    %s on %s\n", cmp.Or(r.Version, "unknown (not reported yet)"), daemonset.Named(r.Hosts))
 		}
 	}
 	switch {
@@ -89,8 +93,10 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 			f.RaisedAt.UTC().Format(time.RFC3339))
 	case f.Level < f.Newest && len(f.HeldBackBy) == 0:
 		fmt.Fprintln(out, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade")
+	case f.Level < f.Newest && len(f.Outdated()) == 0:
+		fmt.Fprintf(out, "Upgrade pending: new features are off, and picketd on %s has not reported its release yet.\n", daemonset.Named(f.Unreported))
 	case f.Level < f.Newest:
-		fmt.Fprintf(out, "Upgrade pending: new features stay off until you upgrade picketd on %s.\n", daemonset.Named(f.HeldBackBy))
+		fmt.Fprintf(out, "Upgrade pending: new features stay off until you upgrade picketd on %s.\n", daemonset.Named(f.Outdated()))
 	}
 	if warning := f.Unprotected(); warning != "" {
 		fmt.Fprintf(out, "Warning: %s\n", warning)

@@ -225,6 +225,22 @@ func TestStatusOfSeveralReleases(t *testing.T) {
 	}
 }
 
+// A host whose report has not arrived is neither called outdated nor counted as a different release.
+func TestStatusOfAnUnreportedRelease(t *testing.T) {
+	for level, want := range map[uint]string{
+		fleetlevel.Known: "",
+		6:                "Upgrade pending: new features are off, and picketd on host-02 has not reported its release yet.\n\n",
+	} {
+		formats := fleetlevel.Sum(level, []fleetlevel.Host{{Name: "host-01", Release: "v0.3.0", Level: fleetlevel.Known}, {Name: "host-02"}})
+		formats.Unreported = []string{"host-02"}
+		var out strings.Builder
+		printFormats(&formats, &out)
+		if out.String() != want {
+			t.Errorf("at level %d: got %q, want %q", level, out.String(), want)
+		}
+	}
+}
+
 // A fleet of 5,000 hosts in the worst of states fits on a screen; as data nothing is left out.
 func TestStatusIsBounded(t *testing.T) {
 	const hosts = 5000

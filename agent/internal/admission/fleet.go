@@ -126,7 +126,7 @@ func (m *Manager) checkFleet() error {
 	}
 	// A host that has just joined has not reported its release yet.
 	older := m.hostsWith(func(n *nodes.Node) bool {
-		return n.Report.Info.Architecture != "" && !fleetlevel.Level7.EnabledAt(n.Report.Level)
+		return n.Report.IsKnown() && !fleetlevel.Level7.EnabledAt(n.Report.Level)
 	})
 	switch level := m.env.Fleet.Level(); {
 	case len(older) > 0:

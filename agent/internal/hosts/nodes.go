@@ -3,6 +3,8 @@ package hosts
 import (
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
@@ -30,7 +32,7 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 		m.Cache.Delete(nodes.Resource, "", n.Name)
 		return
 	}
-	n.Health, n.Conflict, n.Ephemeral = m.healthOf(n.Name), nil, m.Fleet.Roster.IsEphemeral(n.Name)
+	n.Health, n.Conflict, n.Ephemeral = m.healthOf(n), nil, m.Fleet.Roster.IsEphemeral(n.Name)
 	if door := m.Fleet.IsDoor(n.Name); door != n.Door {
 		n.Door, n.DoorSince = door, m.Now()
 	}
@@ -62,8 +64,10 @@ func (m *Manager) FullNode(name string) *nodes.Node {
 	return m.nodeRecipe(m.NodeEntry(name)).Node()
 }
 
-// healthOf returns the status that a host reports. It is Unknown if the host is not alive.
-func (m *Manager) healthOf(name string) nodes.Health {
+// healthOf returns the status that a host reports. It is Unknown if the host is not alive. Status and Report travel separately, and a
+// host is not Ready before both have arrived: its Node would lack the host's labels, taints, addresses and release.
+func (m *Manager) healthOf(n *nodes.Node) nodes.Health {
+	name := n.Name
 	if name == m.Node.Name {
 		return m.Status
 	}
@@ -75,7 +79,8 @@ func (m *Manager) healthOf(name string) nodes.Health {
 		return unknown
 	}
 	if st, ok := m.Fleet.Statuses.Get(name, nodes.StatusUnit); ok {
-		if w, err := nodes.DecodeStatus(st.Body); err == nil {
+		w, err := nodes.DecodeStatus(st.Body)
+		if err == nil && (n.Report.IsKnown() || w.StorageError != "" || w.Ready().Status != corev1.ConditionTrue) { // never hide a problem
 			return w
 		}
 	}

@@ -35,7 +35,7 @@ func (f *founding) Ensure() error {
 	level := f.initialLevel()
 	for _, h := range levelHosts(m) {
 		// A host that has not reported yet would otherwise delay the protection by a day.
-		if m.hosts.NodeEntry(h.Name).Report.Info.Architecture != "" {
+		if m.hosts.NodeEntry(h.Name).Report.IsKnown() {
 			level = min(level, h.Level)
 		}
 	}

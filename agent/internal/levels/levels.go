@@ -2,6 +2,7 @@
 package levels
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hosts"
@@ -58,6 +61,11 @@ func levelHosts(m *Manager) []fleetlevel.Host {
 // LevelStatus returns what this host knows about the fleet level.
 func (m *Manager) LevelStatus() fleetlevel.Status {
 	s := fleetlevel.Sum(m.Fleet.Level(), levelHosts(m))
+	for _, name := range s.HeldBackBy {
+		if !m.hosts.NodeEntry(name).Report.IsKnown() {
+			s.Unreported = append(s.Unreported, name)
+		}
+	}
 	if s.Next > s.Level {
 		since := m.levelReached.Since
 		if m.levelReached.Level != s.Next {
@@ -67,6 +75,28 @@ func (m *Manager) LevelStatus() fleetlevel.Status {
 		s.RaisedAt = &at
 	}
 	return s
+}
+
+// reportTimeout is how long WaitForReports waits, and reportPoll how often it checks.
+const reportTimeout, reportPoll = 3 * time.Second, 100 * time.Millisecond
+
+// WaitForReports waits briefly while a host holds the fleet back: the Report of a host that has just joined, or has just been upgraded,
+// may be in transit. Call it outside the loop.
+func (m *Manager) WaitForReports(ctx context.Context) {
+	_ = wait.PollUntilContextTimeout(ctx, reportPoll, reportTimeout, true, func(context.Context) (done bool, err error) {
+		err = m.Do(ctx, func() error { done = len(m.LevelStatus().HeldBackBy) == 0; return nil })
+		return err == nil && done, err
+	})
+}
+
+// DescribeHeldBack explains why the fleet cannot use the newest level, and what to do.
+func DescribeHeldBack(s fleetlevel.Status) (cause, fix string) {
+	if outdated := s.Outdated(); len(outdated) > 0 || len(s.Unreported) == 0 {
+		return fmt.Sprintf("picketd is too old on %s (level %d is needed)", daemonset.Named(outdated), s.Newest),
+			"Upgrade picketd there, or remove the host with picket delete node"
+	}
+	return fmt.Sprintf("picketd on %s has not reported its release yet", daemonset.Named(s.Unreported)),
+		"Wait until picket get nodes shows the host as Ready, or remove it with picket delete node"
 }
 
 // checkLevel raises the fleet level when all hosts have supported a higher level for fleetlevel.Wait.

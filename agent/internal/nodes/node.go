@@ -96,6 +96,9 @@ type Report struct {
 	HasDropped bool `json:"hasDropped,omitempty"`
 }
 
+// IsKnown reports whether the host's Report has arrived. Every release reports its architecture.
+func (s Report) IsKnown() bool { return s.Info.Architecture != "" }
+
 // Brief returns the fields that the loop needs from the Reports of other hosts.
 func (s Report) Brief() Report {
 	info := corev1.NodeSystemInfo{KubeletVersion: s.Info.KubeletVersion, Architecture: s.Info.Architecture}

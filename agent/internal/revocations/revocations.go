@@ -7,7 +7,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/levels"
@@ -69,12 +68,7 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 			"cannot revoke certificates while the upgrade is pending (the fleet is at level %d, and revocation needs level %d). All hosts are upgraded, "+
 				"so first run: picket finish-upgrade", s.Level, fleetlevel.Guarded))
 	}
+	cause, fix := levels.DescribeHeldBack(s)
 	return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
-		"cannot revoke certificates, because hosts with an earlier release would still accept them: %s. Upgrade picketd there, or remove those hosts "+
-			"with picket delete node. Then run: picket finish-upgrade", DescribeHeldBack(s)))
-}
-
-// DescribeHeldBack lists the hosts that do not support the newest level.
-func DescribeHeldBack(s fleetlevel.Status) string {
-	return fmt.Sprintf("picketd is too old on %s (level %d is needed)", daemonset.Named(s.HeldBackBy), s.Newest)
+		"cannot revoke certificates, because hosts with an earlier release would still accept them: %s. %s. Then run: picket finish-upgrade", cause, fix))
 }

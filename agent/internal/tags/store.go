@@ -25,7 +25,7 @@ func (m *Manager) CheckPinningSupport() {
 	}
 	all := !fleetlevel.HostBelow6(m.KnownLevel)
 	for name, member := range m.hosts.Members {
-		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.Info.Architecture != "" && fleetlevel.HostBelow6(n.Report.Level) {
+		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.IsKnown() && fleetlevel.HostBelow6(n.Report.Level) {
 			all = false
 			break
 		}
