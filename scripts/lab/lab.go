@@ -21,7 +21,10 @@ import (
 )
 
 // maxHosts is limited by the addresses of the lab's /24 network.
-const maxHosts = 200
+const maxHosts = lastByteHome - lastByteHosts
+
+// maxConcurrent is the number of hosts that boot or are removed at a time.
+const maxConcurrent = 8
 
 // Options configure a lab. The zero value is valid.
 type Options struct {
@@ -244,7 +247,7 @@ func (l *Lab) Close() error {
 	if l.lock == nil {
 		return errForeign
 	}
-	errs := []error{forEachHost(l.Hosts, func(h *Host) error {
+	errs := []error{forEachHostLimited(l.Hosts, func(h *Host) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return h.cutPower()
@@ -271,6 +274,16 @@ func forEachHost(hosts []*Host, f func(*Host) error) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// forEachHostLimited is forEachHost for work that needs much CPU. It runs few calls at a time, so that their timeouts hold in a large lab.
+func forEachHostLimited(hosts []*Host, f func(*Host) error) error {
+	slots := make(chan struct{}, maxConcurrent)
+	return forEachHost(hosts, func(h *Host) error {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		return f(h)
+	})
 }
 
 func (l *Lab) logf(format string, args ...any) {
