@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench soak race clean deps packages package-test package-lint cross
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -133,6 +133,11 @@ reference:
 # bench prints what the bars of the issues are measured by; nothing fails because of time.
 bench: deps build
 	go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
+
+# scale measures a fleet of 100 real hosts, which takes half an hour. SCALEFLAGS=-help lists the options.
+scale: deps build
+	@go build -o bin/scale/ ./scripts/scale/...
+	bin/scale/scale -binaries bin $(SCALEFLAGS)
 
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps

@@ -1,0 +1,277 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/runtime/runtimetest"
+)
+
+// The bars, which are those of 100 hosts on two cores.
+const (
+	barHosts       = 100
+	barReady       = 60   // seconds
+	barCalm        = 60   // seconds
+	barIdleTraffic = 1000 // bytes per second
+	barUpdateKB    = 5    // per host of the fleet
+	barUpdateCPU   = 0.5  // seconds
+	barConnections = 32
+)
+
+const (
+	pollInterval     = 500 * time.Millisecond
+	progressInterval = 10 * time.Second
+	// quietWindow is the period over which a fleet must be near its idle cost to be quiet.
+	quietWindow = 10 * time.Second
+	// calmHold is how long a calm fleet is watched for further failures.
+	calmHold = 30 * time.Second
+)
+
+// fleet runs the phases that agents and bare members have in common.
+type fleet struct {
+	options
+	report    *report
+	processes []*process // the doors are first
+	bare      bool       // the floor, to which no bars apply
+	// missing describes why not all hosts are ready everywhere. It is empty if they are.
+	missing func(context.Context) string
+
+	baseline usage // of an idle period
+	peak     int   // of the connections of a plain host in all phases
+}
+
+func (f *fleet) label(name string) string {
+	if f.bare {
+		return "floor " + name
+	}
+	return name
+}
+
+func (f *fleet) add(name string, value float64, unit string, bar float64) {
+	if f.bare {
+		bar = noBar
+	}
+	f.report.add(f.label(name), value, unit, bar)
+}
+
+// describe prints a value of each host, for doors and plain hosts separately.
+func (f *fleet) describe(name string, values []float64, unit string) {
+	doors, plain := values[:doorCount], values[doorCount:]
+	f.report.logf("  %-42s doors: median %s, max %s; plain hosts: median %s, max %s", f.label(name)+" ("+unit+")",
+		format(median(doors)), format(slices.Max(doors)), format(median(plain)), format(slices.Max(plain)))
+}
+
+// cost prints a cost of each host, and records it for the comparison of sizes.
+func (f *fleet) cost(name string, values []float64, unit string) {
+	f.describe(name, values, unit)
+	if !f.bare {
+		f.report.addCost(name, values, unit)
+	}
+}
+
+// addPerHost adds the results of the median and the busiest host.
+func (f *fleet) addPerHost(name string, values []float64, unit string, bar float64) {
+	f.add(name+", median", median(values), unit, bar)
+	f.add(name+", maximum", slices.Max(values), unit, bar)
+}
+
+// endPhase reports the false failures and connections of a phase.
+func (f *fleet) endPhase(phase string, used usage, barFailures float64) {
+	f.add(phase+": false failures", sum(used.failures), "in total", barFailures)
+	if sum(used.failures) > 0 {
+		f.describe(phase+": false failures", used.failures, "per host")
+	}
+	var peaks []float64
+	for _, p := range f.processes {
+		peaks = append(peaks, float64(p.takePeak()))
+	}
+	f.describe(phase+": peer connections", peaks, "peak")
+	f.peak = max(f.peak, int(slices.Max(peaks[doorCount:])))
+}
+
+// sampleConnections runs until ctx is done.
+func (f *fleet) sampleConnections(ctx context.Context) {
+	for sleep(ctx, pollInterval) {
+		for _, p := range f.processes {
+			p.sampleConnections()
+		}
+	}
+}
+
+// await polls until missing returns "", and returns the seconds since began, or never after the timeout. It prints the progress.
+func (f *fleet) await(ctx context.Context, began time.Time, missing func(context.Context) string) float64 {
+	ctx, cancel := context.WithDeadline(ctx, began.Add(f.timeout))
+	defer cancel()
+	for last := readUsage(f.processes); ; {
+		state := missing(ctx)
+		if state == "" {
+			return time.Since(began).Seconds()
+		}
+		if time.Since(last.at) >= progressInterval {
+			last = f.printProgress(last, state)
+		}
+		if !sleep(ctx, pollInterval) {
+			f.report.logf("  stopped waiting: %s", state)
+			return never
+		}
+	}
+}
+
+func (f *fleet) printProgress(last usage, state string) usage {
+	now := readUsage(f.processes)
+	u := now.since(last)
+	f.report.logf("  ... %s; last %.0f s: %.0f false failures, per host %.2f %% CPU and %.0f B/s",
+		state, u.seconds, sum(u.failures), 100*u.rate(u.cpu), u.rate(u.bytes))
+	return now
+}
+
+// awaitQuiet waits for a quietWindow to which missing has no objection, and returns the counters at its start. After the timeout it returns
+// the current counters and false.
+func (f *fleet) awaitQuiet(ctx context.Context, began time.Time, missing func(context.Context, usage) string) (usage, bool) {
+	var window []usage
+	took := f.await(ctx, began, func(ctx context.Context) string {
+		now := readUsage(f.processes)
+		window = append(window, now)
+		for len(window) > 1 && now.at.Sub(window[1].at) >= quietWindow {
+			window = window[1:]
+		}
+		if period := now.since(window[0]); period.seconds >= quietWindow.Seconds() {
+			return missing(ctx, period)
+		}
+		return "measuring"
+	})
+	if took == never {
+		return readUsage(f.processes), false
+	}
+	return window[0], true
+}
+
+// start measures the start of processes that were launched at began.
+func (f *fleet) start(ctx context.Context, began time.Time) {
+	f.report.logf("%s: all processes were launched after %.1f s", f.label("start"), time.Since(began).Seconds())
+	f.add("start: all hosts Ready everywhere", f.await(ctx, began, f.missing), "s", barReady)
+	used := readUsage(f.processes)
+	f.describe("start: CPU", used.cpu, "s")
+	f.endPhase("start", used, noBar)
+}
+
+func (f *fleet) measureIdle(ctx context.Context) {
+	before := readUsage(f.processes)
+	last := before
+	const parts = 4
+	for part := range parts {
+		if !sleep(ctx, f.idle/parts) {
+			return
+		}
+		previous := last
+		last = f.printProgress(last, fmt.Sprintf("idle, part %d of %d", part+1, parts))
+		f.baseline = last.since(previous) // the last part is the least affected by earlier phases
+	}
+	used := last.since(before)
+	var memory []float64
+	for _, p := range f.processes {
+		memory = append(memory, p.privateMB())
+	}
+	traffic, cpu := scaled(used.bytes, 1/used.seconds), scaled(used.cpu, 100/used.seconds)
+	f.cost("idle: sent", traffic, "B/s")
+	f.describePackets("idle", used, 1/used.seconds, "per s")
+	f.cost("idle: CPU", cpu, "% of a core")
+	f.cost("idle: private memory", memory, "MB")
+	f.addPerHost("idle: sent", traffic, "B/s", barIdleTraffic)
+	f.add("idle: CPU, median", median(cpu), "% of a core", noBar)
+	f.add("idle: private memory, median", median(memory), "MB", noBar)
+	f.endPhase("idle", used, 0)
+}
+
+func (f *fleet) describePackets(phase string, used usage, factor float64, unit string) {
+	f.describe(phase+": UDP packets", scaled(used.datagrams, factor), unit)
+	f.describe(phase+": TCP and other packets", scaled(subtract(used.packets, used.datagrams), factor), unit)
+}
+
+// ensureBaseline measures the idle cost if the idle phase has not.
+func (f *fleet) ensureBaseline(ctx context.Context) {
+	if f.baseline.seconds == 0 {
+		sleep(ctx, quietWindow)
+		before := readUsage(f.processes)
+		sleep(ctx, quietWindow)
+		f.baseline = f.printProgress(before, "idle baseline").since(before)
+	}
+}
+
+func (f *fleet) measureStarvation(ctx context.Context) error {
+	f.ensureBaseline(ctx)
+	before := readUsage(f.processes)
+	if err := starve(ctx, f.processes, f.starve, f.freeze, func() { f.printProgress(before, "starved") }); err != nil || ctx.Err() != nil {
+		return err
+	}
+	released := time.Now()
+	f.add("starve: all hosts Ready everywhere", f.await(ctx, released, f.missing), "s", noBar)
+	calm, ok := f.awaitQuiet(ctx, released, f.whyNotCalm)
+	if !ok {
+		f.add("starve: calm", never, "s", barCalm)
+	} else {
+		f.add("starve: calm", calm.at.Sub(released).Seconds(), "s", barCalm)
+		sleep(ctx, time.Until(calm.at.Add(calmHold)))
+		f.add("starve: false failures after calm", sum(readUsage(f.processes).since(calm).failures), "in total", 0)
+	}
+	f.endPhase("starve", readUsage(f.processes).since(before), noBar)
+	return nil
+}
+
+// whyNotCalm accepts a period without failures and with at most twice the idle CPU, if all hosts are ready.
+func (f *fleet) whyNotCalm(ctx context.Context, period usage) string {
+	const slack = 0.001 // of a core, for periodic work such as a garbage collection
+	if sum(period.failures) > 0 {
+		return "hosts are still declared failed"
+	}
+	if limit := 2*f.baseline.rate(f.baseline.cpu) + slack; period.rate(period.cpu) > limit {
+		return fmt.Sprintf("CPU is above %.2f %%", 100*limit)
+	}
+	return f.missing(ctx)
+}
+
+// finish adds the results that cover all phases, and keeps the logs.
+func (f *fleet) finish() error {
+	exited := 0
+	for _, p := range f.processes {
+		if !runtimetest.Alive(p.pid) {
+			exited++
+			f.report.logf("the process on %s has exited, so its figures are wrong; -logs keeps its log", p.host.Name)
+		}
+	}
+	f.add("all phases: peer connections of a plain host", float64(f.peak), "at most", barConnections)
+	f.add("all phases: processes that exited", float64(exited), "in total", 0)
+	if f.logs == "" {
+		return nil
+	}
+	var errs []error
+	for _, p := range f.processes {
+		text, err := os.ReadFile(p.logFile)
+		errs = append(errs, err, f.keep(p, filepath.Base(p.logFile), text))
+	}
+	return errors.Join(errs...)
+}
+
+// keep writes a file of a host to the directory of -logs.
+func (f *fleet) keep(p *process, name string, text []byte) error {
+	dir := filepath.Join(f.logs, fmt.Sprint(len(f.processes)))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, p.host.Name+"-"+name), text, 0o644)
+}
+
+// sleep returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

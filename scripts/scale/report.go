@@ -1,0 +1,138 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"text/tabwriter"
+	"time"
+)
+
+// noBar is the bar of a result that is only informative.
+const noBar = -1
+
+// never is the result of a wait that timed out.
+var never = math.Inf(1)
+
+// result is a value that must not exceed its bar.
+type result struct {
+	hosts      int
+	name, unit string
+	value, bar float64
+}
+
+func (r result) failed() bool { return r.bar != noBar && !(r.value <= r.bar) }
+
+func (r result) columns() (value, bar, verdict string) {
+	value = format(r.value) + " " + r.unit
+	if r.value == never {
+		value = "timed out"
+	}
+	switch {
+	case r.bar == noBar:
+		return value, "", ""
+	case r.failed():
+		return value, format(r.bar) + " " + r.unit, "FAILED"
+	}
+	return value, format(r.bar) + " " + r.unit, "ok"
+}
+
+func format(v float64) string {
+	if math.Abs(v) >= 100 {
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprintf("%.3g", v)
+}
+
+// report prints results as they arrive, and collects them for the final tables.
+type report struct {
+	out     io.Writer
+	hosts   int // of the current fleet
+	results []result
+	costs   []result // per host, for the comparison of sizes
+}
+
+func (r *report) logf(format string, args ...any) {
+	fmt.Fprintf(r.out, "%s [%d] %s\n", time.Now().Format(time.TimeOnly), r.hosts, fmt.Sprintf(format, args...))
+}
+
+func (r *report) add(name string, value float64, unit string, bar float64) {
+	res := result{r.hosts, name, unit, value, bar}
+	r.results = append(r.results, res)
+	if text, limit, verdict := res.columns(); bar == noBar {
+		r.logf("%s: %s", name, text)
+	} else {
+		r.logf("%s: %s (bar %s) %s", name, text, limit, verdict)
+	}
+}
+
+// addCost records the median and maximum of a cost per host.
+func (r *report) addCost(name string, values []float64, unit string) {
+	r.costs = append(r.costs, result{r.hosts, name + ", median", unit, median(values), noBar},
+		result{r.hosts, name + ", maximum", unit, slices.Max(values), noBar})
+}
+
+// printGrowth compares the costs of the fleets, and adds a result for each cost: from the smallest to the largest fleet, it must not grow
+// faster than the number of hosts.
+func (r *report) printGrowth() {
+	var names []string
+	series := map[string][]result{}
+	for _, c := range r.costs {
+		if series[c.name] == nil {
+			names = append(names, c.name)
+		}
+		series[c.name] = append(series[c.name], c)
+	}
+	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	for _, name := range names {
+		costs := series[name]
+		first, last := costs[0], costs[len(costs)-1]
+		if first.hosts == last.hosts {
+			continue
+		}
+		fmt.Fprintf(w, "\n%s (%s)", name, first.unit)
+		for _, c := range costs {
+			fmt.Fprintf(w, "\t%d hosts: %s", c.hosts, format(c.value))
+		}
+		growth := 1.0
+		if last.value != first.value {
+			growth = last.value / first.value
+		}
+		r.results = append(r.results,
+			result{last.hosts, fmt.Sprintf("growth from %d hosts: %s", first.hosts, name), "x", growth, float64(last.hosts) / float64(first.hosts)})
+	}
+	fmt.Fprintln(w)
+	_ = w.Flush()
+}
+
+// printSummary prints all results, and returns an error if one has missed its bar.
+func (r *report) printSummary() error {
+	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "\nHOSTS\tMEASUREMENT\tBAR\tVALUE\tRESULT")
+	failed := 0
+	for _, res := range r.results {
+		value, bar, verdict := res.columns()
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", res.hosts, res.name, bar, value, verdict)
+		if res.failed() {
+			failed++
+		}
+	}
+	_ = w.Flush()
+	if failed > 0 {
+		return fmt.Errorf("missed bars: %d", failed)
+	}
+	return nil
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+func sum(values []float64) (total float64) {
+	for _, v := range values {
+		total += v
+	}
+	return total
+}
