@@ -109,6 +109,9 @@ func TestLargeFleet(t *testing.T) {
 			f.start(f.hosts)
 			f.within(5*time.Minute, "all hear all", func() bool { return f.met(n) })
 		})
+		if _, err := f.hosts[0].raiseLevel(); err != nil { // as in a new fleet
+			t.Fatal(err)
+		}
 		time.Sleep(2 * time.Minute) // young hosts look around
 		f.step("a minute without news", func() { time.Sleep(time.Minute) })
 		f.step("a DaemonSet is applied", func() {

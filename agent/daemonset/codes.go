@@ -52,6 +52,8 @@ const (
 	CodeReturned       Code = 47
 	CodeStranger       Code = 48
 	CodeHalted         Code = 49
+	// CodeAwaitingTurn is sent instead of some of these codes, see Status.WithoutBlockers.
+	CodeAwaitingTurn Code = 55
 
 	// Why the host itself cannot start its update.
 	CodeRaising   Code = 56
@@ -149,6 +151,8 @@ var codeInfos = [...]codeInfo{
 	CodeReturned:       waitCode("Returned", "which can no longer be skipped: it is reachable again, or it had already received the new version"),
 	CodeStranger:       waitCode("Stranger", "which does not have this host in its member list yet"),
 	CodeHalted:         waitCode("Halted", "whose update is stuck, so the rollout is halted"),
+
+	CodeAwaitingTurn: {"AwaitingTurn", delayedText("waiting for its turn")},
 
 	CodeRaising:   {"Raising", delayedText("waiting for all hosts to acknowledge this host again")},
 	CodePreparing: {"Preparing", delayedText("the new pod is being prepared")},

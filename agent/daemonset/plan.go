@@ -42,6 +42,7 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	p.prepareNextPod()
 	p.Status = p.buildStatus()
 	p.advanceStage()
+	p.AckUnused = p.ruling.Pending && p.isAckUnused()
 	return p.Decision
 }
 

@@ -281,14 +281,19 @@ const (
 
 // waitCause returns a cause that lists other hosts. localDetail is the first host's own reason.
 func (p *planner) waitCause(code Code, nodes ...string) cause {
-	why := cause{code: code, detail: nodes[0]}
-	if more := len(nodes) - 1; more > 0 {
-		why.detail = fmt.Sprint(shortenText(nodes[0], maxFirstHostName), moreHostsSeparator, more)
-	}
+	why := cause{code: code, detail: waitDetail(nodes)}
 	if s := p.view.Others[nodes[0]].Status; code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
 		why.localDetail = shortenText(s.Explain(p.view.DaemonSet.Name), maxReason)
 	}
 	return why
+}
+
+// waitDetail returns the first of the hosts, and the number of the others.
+func waitDetail(nodes []string) string {
+	if more := len(nodes) - 1; more > 0 {
+		return fmt.Sprint(shortenText(nodes[0], maxFirstHostName), moreHostsSeparator, more)
+	}
+	return nodes[0]
 }
 
 // hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.

@@ -171,6 +171,8 @@ type Decision struct {
 	Raise bool
 	// Blockers are the hosts that this host waits for in a rolling update.
 	Blockers []Blocker
+	// AckUnused: the update is paused or held, so a status in which only View has changed need not be sent yet.
+	AckUnused bool
 	// Next are the other hosts whose turn comes first. They get the status directly.
 	Next []string
 	// Exclude are hosts that the version may continue without, with their entries. Any door may write these exclusions.

@@ -88,6 +88,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	if m.aggregateBuffer = statuses; d.Peers.ByHost == nil {
 		m.aggregateBuffer = nil
 	}
+	m.addBlockers(d, statuses)
 	rest := daemonset.Rest{
 		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
@@ -133,6 +134,7 @@ func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 	for _, name := range names {
 		statuses = append(statuses, m.statusOf(d, name))
 	}
+	m.addBlockers(d, statuses)
 	return statuses
 }
 

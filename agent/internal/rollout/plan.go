@@ -133,7 +133,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	d.SetOwnStatus(decision.Status)
 	d.Stage.Untried = decision.Untried
 	m.startProbe(ctx, name, d)
-	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision.Status, now).Encode(), waiting...); err != nil {
+	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision, m.hosts.Status.GoingDown, now).Encode(), waiting...); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)

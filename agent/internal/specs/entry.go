@@ -14,9 +14,6 @@ import (
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
-// sendReasonInterval limits how often a host sends a status in which only the list of blocking hosts has changed.
-const sendReasonInterval = time.Second
-
 // Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
 //
@@ -29,10 +26,9 @@ type Entry struct {
 	ShownGeneration int64     // the generation that users see
 	ChangedAt       time.Time // when this host received the current version
 	Known           bool
-	dirty           bool             // the next round plans it
-	wakeUp          time.Time        // when it is planned at the latest; zero is never
-	sentStatus      daemonset.Status // the status as last sent, see StatusToSend
-	reasonSentAt    time.Time        // when a new reason was last sent
+	dirty           bool      // the next round plans it
+	wakeUp          time.Time // when it is planned at the latest; zero is never
+	sender          statusSender
 
 	// Written by package rollout:
 	Memory         state.Memory
@@ -126,20 +122,6 @@ func (d *Entry) RestartConfig() string {
 		return d.Config
 	}
 	return ""
-}
-
-// StatusToSend returns the status for other hosts. It rate-limits changes of the blocking hosts: these change with every status that a
-// waiting host receives, and would make up most of the traffic in a large fleet.
-func (d *Entry) StatusToSend(s daemonset.Status, now time.Time) daemonset.Status {
-	if next := d.reasonSentAt.Add(sendReasonInterval); s.WaitsForTurn() && s.Code == d.sentStatus.Code && s.Detail != d.sentStatus.Detail && now.Before(next) {
-		s.Detail = d.sentStatus.Detail
-		d.WakeUpBy(next)
-	}
-	if s.Code != d.sentStatus.Code || s.Detail != d.sentStatus.Detail {
-		d.reasonSentAt = now
-	}
-	d.sentStatus = s
-	return s
 }
 
 // StartFailed records that the host's turn could not begin, and schedules a plan immediately: the other hosts wait for its status.

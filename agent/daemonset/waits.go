@@ -1,0 +1,108 @@
+package daemonset
+
+import (
+	"slices"
+	"time"
+)
+
+// The hosts that a host waits for change with nearly every status of an update. From fleet level 7, a waiting host sends CodeAwaitingTurn
+// instead, and each receiver derives these hosts from the statuses that it has anyway.
+
+// derivedCodes are the reasons that a receiver can derive, in the order of planner.blockedBy. CodeFailed is not among them, because only the
+// waiting host knows which hosts it cannot reach.
+var derivedCodes = []Code{CodeUnavailable, CodeUpdating, CodeQuiet, CodeUnheard, CodeUnacknowledged, CodeBefore}
+
+// WithoutBlockers returns the status without the hosts that it waits for, if View.AddBlockers can derive them.
+func (s Status) WithoutBlockers() Status {
+	if slices.Contains(derivedCodes, s.Code) {
+		s.Code, s.Detail, s.Reason = CodeAwaitingTurn, "", ""
+	}
+	return s
+}
+
+// AddBlockers replaces CodeAwaitingTurn in statuses with the hosts that each host waits for, according to the view. own is this host's
+// status. The code stays if the view has no such host; the host is then about to start, or has not received a status yet.
+func (v *View) AddBlockers(statuses []Status, own Status, now time.Time) {
+	blockers := v.blockersByCode(own, now)
+	for i := range statuses {
+		s := &statuses[i]
+		if s.Code != CodeAwaitingTurn {
+			continue
+		}
+		for _, code := range derivedCodes {
+			nodes := blockers[code]
+			at, listed := slices.BinarySearch(nodes, s.Node)
+			switch {
+			case code == CodeBefore:
+				nodes = nodes[:at]
+			case listed:
+				nodes = slices.Concat(nodes[:at], nodes[at+1:])
+			}
+			if len(nodes) > 0 {
+				s.Code, s.Detail = code, shortenText(waitDetail(nodes), maxDetail)
+				break
+			}
+		}
+	}
+}
+
+// blockersByCode returns the sorted hosts that count against the budget of a host whose turn is the last.
+func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
+	t := Turn{View: v.Common, Digest: v.Digest, Before: func(_, _ string) bool { return true }}
+	if len(v.Waves) > 0 {
+		t.Overdue = func(node string) bool {
+			s := v.Others[node].Status
+			if node == own.Node {
+				s = own
+			}
+			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet)))
+		}
+	}
+	blockers := map[Code][]string{}
+	for _, node := range v.Common.sortedNames() {
+		p := v.Peers[node]
+		if node == own.Node {
+			p = PeerStatus{Status: own, Told: own.Generation > 0}.Peer(v.Revision)
+		}
+		p.Quiet, p.Failed = p.Quiet && !p.Failed, false // the waiting hosts reach it, or they would send CodeFailed
+		if code := t.blockingCode(node, p); code != CodeNone && v.Common.isCounted(node) {
+			blockers[code] = append(blockers[code], node)
+		}
+	}
+	return blockers
+}
+
+// IsUrgentAfter reports whether the status differs from an earlier one in a field that the update rule reads. Other changes are only
+// shown to users. That includes the exit of the old pod, because the other hosts wait for the end of the turn anyway.
+func (s Status) IsUrgentAfter(earlier Status) bool {
+	now, before := PeerStatus{Status: s}.Peer(s.Revision), PeerStatus{Status: earlier}.Peer(earlier.Revision)
+	if s.Updating {
+		now.Old = before.Old
+	}
+	return now != before
+}
+
+// isAckUnused reports whether no host can use this host's acknowledgment of the view: no host may start, and the stage cannot end. A change
+// of that is a new version, a new stage or a status, and makes this host plan again.
+func (p *planner) isAckUnused() bool {
+	ds, stage := p.view.DaemonSet, p.view.Common.Stage
+	if Paused(ds) || isOnDelete(ds) && stage.Waves == 0 {
+		return !p.Status.Stuck
+	}
+	// If this host fails, the hosts that it has not acknowledged must not wait for it. So clause i must be able to exclude it.
+	wave, open := stage.currentWave()
+	if !open || p.Status.Code != CodeWave || !stage.isAhead(p.ownWave()) || countsLost(ds) {
+		return false
+	}
+	held := p.view.Waves[wave-1].Hold
+	for node, peer := range p.rule.Peers {
+		if !peer.Placed || peer.Wave > wave || !p.view.Common.isCounted(node) {
+			continue
+		}
+		if peer.Old {
+			return false // it may start, or roll back because it cannot create the pod
+		}
+		held = held || peer.Soaking && !peer.Aside
+	}
+	return held
+}
