@@ -2,7 +2,6 @@ package specs
 
 import (
 	"bytes"
-	"os"
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -28,7 +27,6 @@ type statusSender struct {
 // StatusToSend returns the status for other hosts, and schedules a plan for changes that it holds back. With flush, it does not batch.
 func (d *Entry) StatusToSend(decision daemonset.Decision, flush bool, now time.Time) daemonset.Status {
 	w, s := &d.sender, decision.Status
-	flush = flush || os.Getenv("OFF") != "" // TMP
 	if fleetlevel.Level7.EnabledAt(d.Common.Level) {
 		s = s.WithoutBlockers()
 	}
