@@ -19,6 +19,9 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
+// scrapeTimeout limits a scrape of all hosts.
+const scrapeTimeout = 15 * time.Second
+
 const daemonSetPath = "/apis/apps/v1/namespaces/default/daemonsets/scale"
 
 // daemonSet is formatted with hostNetwork and a version. Its container uses no CPU.
@@ -49,13 +52,8 @@ type agents struct {
 }
 
 func measureAgents(ctx context.Context, l *lab.Lab, f *fleet) (err error) {
-	defer func() {
-		for _, h := range l.Hosts { // all at once, or the last ones would be busy with the failure of the first
-			if pid := h.PID(); pid != 0 {
-				_ = syscall.Kill(pid, syscall.SIGKILL)
-			}
-		}
-	}()
+	defer killAgents(l)
+	defer context.AfterFunc(ctx, func() { killAgents(l) })() // first, because on a saturated machine everything else is slow
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	began := time.Now()
@@ -74,9 +72,31 @@ func measureAgents(ctx context.Context, l *lab.Lab, f *fleet) (err error) {
 		a.doors = append(a.doors, newDoor(h))
 	}
 	f.missing = a.whyNotReady
+	defer raisePriority()()
 	go f.sampleConnections(ctx)
-	f.start(ctx, began)
-	a.createDaemonSet(ctx)
+	if f.start(ctx, began) && a.createDaemonSet(ctx) {
+		err = a.runPhases(ctx)
+	} else {
+		f.report.logf("skipping the remaining phases of the agents")
+	}
+	return errors.Join(err, f.finish(ctx))
+}
+
+// killAgents signals all agents before it waits, or the last ones would be busy with the failure of the first.
+func killAgents(l *lab.Lab) {
+	for _, h := range l.Hosts {
+		if pid := h.PID(); pid != 0 {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
+	for _, h := range l.Hosts {
+		_ = h.Kill() // Lab.Close tries again
+	}
+}
+
+// runPhases runs the selected phases on a fleet that is ready and runs the DaemonSet.
+func (a *agents) runPhases(ctx context.Context) (err error) {
+	f := a.fleet
 	if f.has("idle") && ctx.Err() == nil {
 		a.withCounters(ctx, "idle", f.measureIdle)
 	}
@@ -87,9 +107,11 @@ func measureAgents(ctx context.Context, l *lab.Lab, f *fleet) (err error) {
 	if f.has("starve") && ctx.Err() == nil {
 		running := a.containers()
 		a.withCounters(ctx, "starve", func(ctx context.Context) { err = f.measureStarvation(ctx) })
-		f.add("starve: containers that restarted or did not run", float64(len(l.Hosts)-len(slices.DeleteFunc(running, hasExited))), "in total", 0)
+		f.add("starve: containers that restarted or did not run", float64(len(f.processes)-len(slices.DeleteFunc(running, hasExited))), "", 0)
+		clear(a.confirmed)
+		f.add("starve: all hosts confirm that they see all members", f.await(ctx, time.Now(), f.missing), "s", barCalm)
 	}
-	return errors.Join(err, f.finish())
+	return err
 }
 
 // whyNotReady asks the doors first, because a scrape of all hosts is expensive. For the same reason, it scrapes a host that saw all members
@@ -100,8 +122,9 @@ func (a *agents) whyNotReady(ctx context.Context) string {
 		if err := d.get(ctx, "/api/v1/nodes", &nodes); err != nil {
 			return err.Error()
 		}
+		known := len(nodes.Items)
 		if ready := len(slices.DeleteFunc(nodes.Items, isNotReady)); ready != len(a.processes) {
-			return fmt.Sprintf("%s shows %d hosts as Ready", d.name, ready)
+			return fmt.Sprintf("%s knows %d hosts and shows %d as Ready", d.name, known, ready)
 		}
 	}
 	unconfirmed := slices.DeleteFunc(slices.Clone(a.processes), func(p *process) bool { p.readLog(); return a.isConfirmed(p) })
@@ -146,16 +169,16 @@ func (a *agents) rollOut(ctx context.Context, version int) float64 {
 	})
 }
 
-func (a *agents) createDaemonSet(ctx context.Context) {
-	if ctx.Err() != nil {
-		return
-	}
+// createDaemonSet reports whether it became available.
+func (a *agents) createDaemonSet(ctx context.Context) bool {
 	before := readUsage(a.processes)
-	a.add("DaemonSet: available on all hosts", a.rollOut(ctx, 1), "s", a.timeout.Seconds())
+	took := a.rollOut(ctx, 1)
+	a.add("DaemonSet: available on all hosts", took, "s", a.timeout.Seconds())
 	used := readUsage(a.processes).since(before)
 	a.describe("DaemonSet: sent", scaled(used.bytes, 1e-3), "kB")
 	a.describe("DaemonSet: CPU", used.cpu, "s")
 	a.endPhase("DaemonSet", used, 0)
+	return took != never
 }
 
 // measureUpdate counts everything from the change until the traffic is near its idle rate, including the idle traffic of that time.
@@ -164,7 +187,7 @@ func (a *agents) measureUpdate(ctx context.Context) {
 	before := readUsage(a.processes)
 	a.add("update: available on all hosts", a.rollOut(ctx, 2), "s", a.timeout.Seconds())
 	limit := 1.5*a.baseline.rate(a.baseline.bytes) + slack
-	after, quiet := a.awaitQuiet(ctx, time.Now(), func(_ context.Context, period usage) string {
+	after, quiet := a.awaitQuiet(ctx, func(context.Context) string { return "" }, func(period usage) string {
 		if period.rate(period.bytes) > limit {
 			return fmt.Sprintf("traffic is above %.0f B/s", limit)
 		}
@@ -207,7 +230,7 @@ func hasExited(pid int) bool { return !runtimetest.Alive(pid) }
 // scrape returns the metrics of the hosts, or "" for a host that does not respond. It connects inside each host's network namespace, so
 // that nothing is sent on the wire.
 func scrape(ctx context.Context, processes []*process) []string {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	texts := make([]string, len(processes))
 	var wg sync.WaitGroup

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // The bars, which are those of 100 hosts on two cores.
@@ -82,7 +80,7 @@ func (f *fleet) addPerHost(name string, values []float64, unit string, bar float
 
 // endPhase reports the false failures and connections of a phase.
 func (f *fleet) endPhase(phase string, used usage, barFailures float64) {
-	f.add(phase+": false failures", sum(used.failures), "in total", barFailures)
+	f.add(phase+": false failures of all hosts", sum(used.failures), "", barFailures)
 	if sum(used.failures) > 0 {
 		f.describe(phase+": false failures", used.failures, "per host")
 	}
@@ -130,18 +128,22 @@ func (f *fleet) printProgress(last usage, state string) usage {
 	return now
 }
 
-// awaitQuiet waits for a quietWindow to which missing has no objection, and returns the counters at its start. After the timeout it returns
-// the current counters and false.
-func (f *fleet) awaitQuiet(ctx context.Context, began time.Time, missing func(context.Context, usage) string) (usage, bool) {
+// awaitQuiet waits for a quietWindow in which disturbed always returns "", and for whose usage busy returns "". It returns the counters at
+// the start of that window, or the current counters and false after the timeout.
+func (f *fleet) awaitQuiet(ctx context.Context, disturbed func(context.Context) string, busy func(usage) string) (usage, bool) {
 	var window []usage
-	took := f.await(ctx, began, func(ctx context.Context) string {
+	took := f.await(ctx, time.Now(), func(ctx context.Context) string {
+		if state := disturbed(ctx); state != "" {
+			window = nil
+			return state
+		}
 		now := readUsage(f.processes)
 		window = append(window, now)
 		for len(window) > 1 && now.at.Sub(window[1].at) >= quietWindow {
 			window = window[1:]
 		}
 		if period := now.since(window[0]); period.seconds >= quietWindow.Seconds() {
-			return missing(ctx, period)
+			return busy(period)
 		}
 		return "measuring"
 	})
@@ -151,13 +153,15 @@ func (f *fleet) awaitQuiet(ctx context.Context, began time.Time, missing func(co
 	return window[0], true
 }
 
-// start measures the start of processes that were launched at began.
-func (f *fleet) start(ctx context.Context, began time.Time) {
+// start measures the start of processes that were launched at began, and reports whether all became ready.
+func (f *fleet) start(ctx context.Context, began time.Time) bool {
 	f.report.logf("%s: all processes were launched after %.1f s", f.label("start"), time.Since(began).Seconds())
-	f.add("start: all hosts Ready everywhere", f.await(ctx, began, f.missing), "s", barReady)
+	took := f.await(ctx, began, f.missing)
+	f.add("start: all hosts Ready everywhere", took, "s", barReady)
 	used := readUsage(f.processes)
-	f.describe("start: CPU", used.cpu, "s")
+	f.cost("start: CPU", used.cpu, "s")
 	f.endPhase("start", used, noBar)
+	return took != never
 }
 
 func (f *fleet) measureIdle(ctx context.Context) {
@@ -170,7 +174,9 @@ func (f *fleet) measureIdle(ctx context.Context) {
 		}
 		previous := last
 		last = f.printProgress(last, fmt.Sprintf("idle, part %d of %d", part+1, parts))
-		f.baseline = last.since(previous) // the last part is the least affected by earlier phases
+		if u := last.since(previous); part == 0 || u.rate(u.cpu) < f.baseline.rate(f.baseline.cpu) {
+			f.baseline = u // the part that is least affected by earlier phases
+		}
 	}
 	used := last.since(before)
 	var memory []float64
@@ -193,9 +199,9 @@ func (f *fleet) describePackets(phase string, used usage, factor float64, unit s
 	f.describe(phase+": TCP and other packets", scaled(subtract(used.packets, used.datagrams), factor), unit)
 }
 
-// ensureBaseline measures the idle cost if the idle phase has not.
+// ensureBaseline measures the idle cost if the idle phase has not, or only briefly.
 func (f *fleet) ensureBaseline(ctx context.Context) {
-	if f.baseline.seconds == 0 {
+	if f.baseline.seconds < quietWindow.Seconds() {
 		sleep(ctx, quietWindow)
 		before := readUsage(f.processes)
 		sleep(ctx, quietWindow)
@@ -210,21 +216,20 @@ func (f *fleet) measureStarvation(ctx context.Context) error {
 		return err
 	}
 	released := time.Now()
-	f.add("starve: all hosts Ready everywhere", f.await(ctx, released, f.missing), "s", noBar)
-	calm, ok := f.awaitQuiet(ctx, released, f.whyNotCalm)
+	calm, ok := f.awaitQuiet(ctx, f.missing, f.whyNotCalm)
 	if !ok {
 		f.add("starve: calm", never, "s", barCalm)
 	} else {
 		f.add("starve: calm", calm.at.Sub(released).Seconds(), "s", barCalm)
 		sleep(ctx, time.Until(calm.at.Add(calmHold)))
-		f.add("starve: false failures after calm", sum(readUsage(f.processes).since(calm).failures), "in total", 0)
+		f.add("starve: false failures after calm", sum(readUsage(f.processes).since(calm).failures), "", 0)
 	}
 	f.endPhase("starve", readUsage(f.processes).since(before), noBar)
 	return nil
 }
 
-// whyNotCalm accepts a period without failures and with at most twice the idle CPU, if all hosts are ready.
-func (f *fleet) whyNotCalm(ctx context.Context, period usage) string {
+// whyNotCalm accepts a period without failures and with at most twice the idle CPU.
+func (f *fleet) whyNotCalm(period usage) string {
 	const slack = 0.001 // of a core, for periodic work such as a garbage collection
 	if sum(period.failures) > 0 {
 		return "hosts are still declared failed"
@@ -232,20 +237,20 @@ func (f *fleet) whyNotCalm(ctx context.Context, period usage) string {
 	if limit := 2*f.baseline.rate(f.baseline.cpu) + slack; period.rate(period.cpu) > limit {
 		return fmt.Sprintf("CPU is above %.2f %%", 100*limit)
 	}
-	return f.missing(ctx)
+	return ""
 }
 
 // finish adds the results that cover all phases, and keeps the logs.
-func (f *fleet) finish() error {
+func (f *fleet) finish(ctx context.Context) error {
 	exited := 0
 	for _, p := range f.processes {
-		if !runtimetest.Alive(p.pid) {
+		if hasExited(p.pid) && ctx.Err() == nil {
 			exited++
 			f.report.logf("the process on %s has exited, so its figures are wrong; -logs keeps its log", p.host.Name)
 		}
 	}
-	f.add("all phases: peer connections of a plain host", float64(f.peak), "at most", barConnections)
-	f.add("all phases: processes that exited", float64(exited), "in total", 0)
+	f.add("all phases: most peer connections of a plain host", float64(f.peak), "", barConnections)
+	f.add("all phases: processes that exited", float64(exited), "", 0)
 	if f.logs == "" {
 		return nil
 	}

@@ -89,7 +89,7 @@ func run() error {
 	// With SIGPIPE, the lab is also removed when the reader of the output exits.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
-	r := &report{out: os.Stdout}
+	r := &report{out: os.Stdout, interrupted: func() bool { return ctx.Err() != nil }}
 	var errs []error
 	for _, n := range o.sizes {
 		if ctx.Err() == nil {

@@ -96,8 +96,11 @@ func measureFloor(ctx context.Context, l *lab.Lab, f *fleet) error {
 	f.missing = func(context.Context) string {
 		return describeIncomplete(f.processes, func(p *process) bool { return p.joins-p.failures == len(f.processes) })
 	}
+	defer raisePriority()()
 	go f.sampleConnections(ctx)
-	f.start(ctx, began)
+	if !f.start(ctx, began) {
+		return f.finish(ctx)
+	}
 	alone := len(f.phases) == 1
 	if alone || f.has("idle") {
 		f.measureIdle(ctx)
@@ -105,7 +108,7 @@ func measureFloor(ctx context.Context, l *lab.Lab, f *fleet) error {
 	if (alone || f.has("starve")) && ctx.Err() == nil {
 		err = f.measureStarvation(ctx)
 	}
-	return errors.Join(err, f.finish())
+	return errors.Join(err, f.finish(ctx))
 }
 
 func launchBare(ctx context.Context, program string, p *process, seeds []*lab.Host) error {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 )
@@ -25,7 +26,7 @@ type result struct {
 func (r result) failed() bool { return r.bar != noBar && !(r.value <= r.bar) }
 
 func (r result) columns() (value, bar, verdict string) {
-	value = format(r.value) + " " + r.unit
+	value, bar = strings.TrimSpace(format(r.value)+" "+r.unit), strings.TrimSpace(format(r.bar)+" "+r.unit)
 	if r.value == never {
 		value = "timed out"
 	}
@@ -33,9 +34,9 @@ func (r result) columns() (value, bar, verdict string) {
 	case r.bar == noBar:
 		return value, "", ""
 	case r.failed():
-		return value, format(r.bar) + " " + r.unit, "FAILED"
+		return value, bar, "FAILED"
 	}
-	return value, format(r.bar) + " " + r.unit, "ok"
+	return value, bar, "ok"
 }
 
 func format(v float64) string {
@@ -47,17 +48,26 @@ func format(v float64) string {
 
 // report prints results as they arrive, and collects them for the final tables.
 type report struct {
-	out     io.Writer
+	out io.Writer
+	// interrupted reports whether a signal has cut the measurements short, which makes further results invalid.
+	interrupted func() bool
+
 	hosts   int // of the current fleet
 	results []result
 	costs   []result // per host, for the comparison of sizes
 }
 
 func (r *report) logf(format string, args ...any) {
+	if r.interrupted() {
+		return
+	}
 	fmt.Fprintf(r.out, "%s [%d] %s\n", time.Now().Format(time.TimeOnly), r.hosts, fmt.Sprintf(format, args...))
 }
 
 func (r *report) add(name string, value float64, unit string, bar float64) {
+	if r.interrupted() {
+		return
+	}
 	res := result{r.hosts, name, unit, value, bar}
 	r.results = append(r.results, res)
 	if text, limit, verdict := res.columns(); bar == noBar {
@@ -69,6 +79,9 @@ func (r *report) add(name string, value float64, unit string, bar float64) {
 
 // addCost records the median and maximum of a cost per host.
 func (r *report) addCost(name string, values []float64, unit string) {
+	if r.interrupted() {
+		return
+	}
 	r.costs = append(r.costs, result{r.hosts, name + ", median", unit, median(values), noBar},
 		result{r.hosts, name + ", maximum", unit, slices.Max(values), noBar})
 }
@@ -84,17 +97,18 @@ func (r *report) printGrowth() {
 		}
 		series[c.name] = append(series[c.name], c)
 	}
-	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	var rows []string
 	for _, name := range names {
 		costs := series[name]
 		first, last := costs[0], costs[len(costs)-1]
 		if first.hosts == last.hosts {
 			continue
 		}
-		fmt.Fprintf(w, "\n%s (%s)", name, first.unit)
+		row := fmt.Sprintf("%s (%s)", name, first.unit)
 		for _, c := range costs {
-			fmt.Fprintf(w, "\t%d hosts: %s", c.hosts, format(c.value))
+			row += fmt.Sprintf("\t%d hosts: %s", c.hosts, format(c.value))
 		}
+		rows = append(rows, row)
 		growth := 1.0
 		if last.value != first.value {
 			growth = last.value / first.value
@@ -102,23 +116,31 @@ func (r *report) printGrowth() {
 		r.results = append(r.results,
 			result{last.hosts, fmt.Sprintf("growth from %d hosts: %s", first.hosts, name), "x", growth, float64(last.hosts) / float64(first.hosts)})
 	}
-	fmt.Fprintln(w)
+	r.printTable("COST PER HOST", rows)
+}
+
+// printTable prints rows whose columns are separated by tabs, if there are any.
+func (r *report) printTable(header string, rows []string) {
+	if len(rows) == 0 {
+		return
+	}
+	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintf(w, "\n%s\n%s\n\n", header, strings.Join(rows, "\n"))
 	_ = w.Flush()
 }
 
 // printSummary prints all results, and returns an error if one has missed its bar.
 func (r *report) printSummary() error {
-	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nHOSTS\tMEASUREMENT\tBAR\tVALUE\tRESULT")
+	var rows []string
 	failed := 0
 	for _, res := range r.results {
 		value, bar, verdict := res.columns()
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", res.hosts, res.name, bar, value, verdict)
+		rows = append(rows, fmt.Sprintf("%d\t%s\t%s\t%s\t%s", res.hosts, res.name, bar, value, verdict))
 		if res.failed() {
 			failed++
 		}
 	}
-	_ = w.Flush()
+	r.printTable("HOSTS\tMEASUREMENT\tBAR\tVALUE\tRESULT", rows)
 	if failed > 0 {
 		return fmt.Errorf("missed bars: %d", failed)
 	}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestCountPeerConnections(t *testing.T) {
+	const table = `  sl  local_address rem_address   st
+   0: 0E54D50A:2612 00000000:0000 0A listens
+   1: 0E54D50A:2612 0D54D50A:C268 01 accepted
+   2: 0E54D50A:A13A 0C54D50A:2612 01 opened
+   3: 0E54D50A:A13A 0C54D50A:2612 01 repeated
+   4: 0E54D50A:A13B 0C54D50A:2612 06 closed
+   5: 0E54D50A:A13C 0E54D50A:2613 01 a scrape
+`
+	if got := countPeerConnections(table); got != 2 {
+		t.Errorf("got %d connections, want 2", got)
+	}
+}
+
+func TestFindCPUGroup(t *testing.T) {
+	for own, want := range map[string]string{
+		"3:cpuset:/a\n2:cpu,cpuacct:/b\n0::/c\n": "/sys/fs/cgroup/cpu/b",
+		"0::/user.slice/c\n":                     "/sys/fs/cgroup/user.slice/c",
+	} {
+		if root, path, _ := findCPUGroup(own); root+path != want {
+			t.Errorf("%q: got %s, want %s", own, root+path, want)
+		}
+	}
+}
+
+// A line that is read while it is written counts once.
+func TestReadLog(t *testing.T) {
+	const text = "host is unreachable a\nhost is unreachable b\n"
+	p := &process{logFile: filepath.Join(t.TempDir(), "log")}
+	for i := range text {
+		if err := os.WriteFile(p.logFile, []byte(text[:i+1]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.readLog()
+	}
+	if p.failures != 2 {
+		t.Errorf("got %d failures, want 2", p.failures)
+	}
+}
+
+func TestGrowth(t *testing.T) {
+	for cost, fails := range map[float64]bool{1: false, 10: false, 10.5: true} {
+		r := &report{out: io.Discard, interrupted: func() bool { return false }, hosts: 10}
+		r.addCost("sent", []float64{1}, "kB")
+		r.hosts = 100
+		r.addCost("sent", []float64{cost}, "kB")
+		r.printGrowth()
+		if err := r.printSummary(); (err != nil) != fails {
+			t.Errorf("%v times the cost for 10 times the hosts: %v", cost, err)
+		}
+	}
+}
