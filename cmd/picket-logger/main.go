@@ -23,6 +23,10 @@ const (
 // drainTimeout is how long the pipes may stay open after SIGTERM.
 const drainTimeout = 2 * time.Second
 
+// gcPercent starts the first garbage collection at a heap of 13 % of 4 MB. That is just more than the logger allocates at its start, and it
+// allocates almost nothing later. So a quiet logger does not pay for the collector's own data, which is a third of its memory.
+const gcPercent = 13
+
 // format is the version of the interface between agent and logger: arguments, descriptors and the messages of attach. It grows with
 // each addition.
 const format = 1
@@ -53,13 +57,12 @@ func run(args []string) int {
 		}
 		return 0
 	}
+	restartWithOneProcessor()
 	o, err := parseArgs(args)
 	if err != nil {
 		return fail(2, err)
 	}
-	// Use one processor and a small heap: more of either costs memory, and the logger allocates almost nothing once it runs.
-	goruntime.GOMAXPROCS(1)
-	debug.SetGCPercent(10)
+	debug.SetGCPercent(gcPercent)
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	signal.Ignore(syscall.SIGINT, syscall.SIGHUP)
@@ -67,6 +70,18 @@ func run(args []string) int {
 		return fail(1, err)
 	}
 	return 0
+}
+
+// restartWithOneProcessor executes the logger again, with the same process ID and descriptors, and GOMAXPROCS=1. The Go runtime sets up
+// every processor before main runs and never releases that memory, which is 1.5 MB on a host with 64 cores. Only the environment prevents
+// that, and the shim does not let the agent set it. If the restart fails, the logger continues and uses more memory.
+func restartWithOneProcessor() {
+	if os.Getenv("GOMAXPROCS") == "" && goruntime.GOMAXPROCS(0) > 1 {
+		if program, err := os.Executable(); err == nil && os.Setenv("GOMAXPROCS", "1") == nil {
+			_ = syscall.Exec(program, os.Args, os.Environ())
+		}
+	}
+	goruntime.GOMAXPROCS(1)
 }
 
 func fail(code int, err error) int {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	goruntime "runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -133,4 +134,17 @@ func eventually(t testing.TB, what string, done func() bool) {
 			t.Fatal("never:", what)
 		}
 	}
+}
+
+// The logger restarts itself with one processor, and keeps the environment by which the agent recognizes it.
+func TestRunsWithOneProcessor(t *testing.T) {
+	if goruntime.GOMAXPROCS(0) == 1 {
+		t.Skip("with one processor, the logger does not restart")
+	}
+	p := start(t, "path", filepath.Join(t.TempDir(), "0.log"))
+	environ, err := os.ReadFile("/proc/" + strconv.Itoa(p.cmd.Process.Pid) + "/environ")
+	if want := "CONTAINER_ID=c\x00CONTAINER_NAMESPACE=picket\x00GOMAXPROCS=1\x00"; err != nil || string(environ) != want {
+		t.Errorf("the environment is %q (%v), want %q", environ, err, want)
+	}
+	p.finish()
 }
