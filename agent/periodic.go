@@ -97,7 +97,7 @@ type housekeeper struct {
 
 // expiryTask removes old changes from the cache.
 func (k *housekeeper) expiryTask() periodicTask {
-	return periodicTask{interval: time.Minute, run: func(context.Context) error {
+	return periodicTask{interval: 20 * time.Second, run: func(context.Context) error {
 		k.loop.Cache.Expire()
 		return nil
 	}}

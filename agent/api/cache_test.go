@@ -149,6 +149,38 @@ func TestHistoryExpires(t *testing.T) {
 	})
 }
 
+// A minute after a burst, the history keeps only its newest changes. Many current objects allow it more.
+func TestHistoryShrinksAfterABurst(t *testing.T) {
+	for _, tt := range []struct{ objects, kept int }{{1, 3}, {40, 10}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := NewCache(counter(1))
+			set := func(name, value int) {
+				c.Set(configMaps, configMap("", fmt.Sprintf("c%02d", name), fmt.Sprintf("%0*d", settledHistoryBytes/4, value)))
+			}
+			for name := range tt.objects {
+				set(name, 0)
+			}
+			start := c.currentVersion()
+			for value := range 30 {
+				set(0, value+1)
+			}
+			time.Sleep(burstAge)
+			c.Expire()
+			if n := changesOf(t, c, start); n != 30 {
+				t.Errorf("with %d objects, %d changes of the burst are kept at first", tt.objects, n)
+			}
+			time.Sleep(time.Second)
+			c.Expire()
+			if n := changesOf(t, c, c.stores[configMaps].history.floor); n != tt.kept {
+				t.Errorf("with %d objects, %d changes are kept later, want %d", tt.objects, n, tt.kept)
+			}
+			if _, _, _, err := c.changesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
+				t.Errorf("a client that has missed the burst got %v", err)
+			}
+		})
+	}
+}
+
 func TestHistoryKeepsASpecOnce(t *testing.T) {
 	c := NewCache(counter(1))
 	set := func(image string, phase corev1.PodPhase) *corev1.Pod {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"reflect"
+	"slices"
 	"sort"
 	"time"
 
@@ -13,13 +14,17 @@ import (
 // Limits of one resource's history. Watches read the history at their own pace. A watch that falls behind it gets 410 Expired and starts
 // over, so a slow client needs no buffer.
 const (
-	// minHistoryAge is how long every change is kept. Up to maxChanges are kept until maxHistoryAge.
+	// minHistoryAge is how long changes are kept regardless of their number. Up to maxChanges are kept until maxHistoryAge.
 	minHistoryAge = 5 * time.Minute
 	maxHistoryAge = 15 * time.Minute
 	maxChanges    = 512
 	// maxHistoryBytes bounds the encoded size of the replaced states, which need about four times as much memory. If the current objects
 	// are larger, their size is the bound, because a host that fails or recovers changes all of its pods at once.
 	maxHistoryBytes = 512 << 10
+	// The full bound is for bursts. Changes older than burstAge are kept only while the history is smaller than settledHistoryBytes, or
+	// than a quarter of the current objects. Otherwise every resource would hold megabytes long after its watches have read them.
+	burstAge            = time.Minute
+	settledHistoryBytes = 32 << 10
 )
 
 // change is one change of an object in a resource's history.
@@ -88,11 +93,24 @@ func shareEqual[T any](part, old *T) {
 func (c *Cache) Expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	oldest := time.Now().Add(-maxHistoryAge)
+	now := time.Now()
 	for _, s := range c.stores {
-		for h := &s.history; len(h.changes) > 0 && h.changes[0].at.Before(oldest); {
-			h.dropOldest()
+		s.history.expire(now, max(settledHistoryBytes, s.bytes/4))
+	}
+}
+
+// expire drops the changes older than maxHistoryAge, and those older than burstAge until the history fits into settledBytes.
+func (h *history) expire(now time.Time, settledBytes int) {
+	before := len(h.changes)
+	for len(h.changes) > 0 {
+		age := now.Sub(h.changes[0].at)
+		if age <= burstAge || age <= maxHistoryAge && h.bytes <= settledBytes {
+			break
 		}
+		h.dropOldest()
+	}
+	if len(h.changes) < before/2 {
+		h.changes = slices.Clone(h.changes) // releases the large array
 	}
 }
 

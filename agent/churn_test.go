@@ -1,0 +1,89 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	goruntime "runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/objects"
+)
+
+// envAlone is set in a process that runs only one test.
+const envAlone = "PICKET_TEST_ALONE"
+
+// After a first round of updates and ConfigMap changes, two more equal rounds add almost nothing to the live heap of two doors. The test
+// runs in its own process, because other tests share the heap.
+func TestChurnDoesNotGrowTheHeap(t *testing.T) {
+	if os.Getenv(envAlone) == "" {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+		cmd.Env = append(os.Environ(), envAlone+"=1")
+		out, err := cmd.CombinedOutput()
+		if t.Logf("%s", out); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		var skipped atomic.Int64 // the events' clock is ahead, because an hour of gossip is slow even in virtual time
+		f.hosts[0].quiet()
+		for _, h := range f.hosts {
+			h.loop.Events.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+		}
+		var heap [3]int64
+		for round := range heap {
+			churn(f, round)
+			skipped.Add(int64(2 * events.TTL))
+			heap[round] = settledHeap(f)
+		}
+		t.Logf("live heap after each round, in bytes: %d", heap)
+		if growth := heap[2] - heap[0]; growth > 1<<20 { // connections and the log of the fake runtime take up to 0.4 MB
+			t.Errorf("two rounds added %d KiB to the live heap", growth>>10)
+		}
+	})
+}
+
+// churn creates a DaemonSet, updates it and a ConfigMap many times, and deletes it.
+func churn(f *testFleet, round int) {
+	const updates = 15
+	door := f.hosts[0]
+	for n := round * updates; n < (round+1)*updates; n++ {
+		hostname := fmt.Sprint("h", n)
+		door.apply(webOf("busybox", "hostname: "+hostname))
+		f.within(time.Minute, "the update is complete", func() bool {
+			return f.everywhere(func(h *fleetHost) bool {
+				p := h.ownPod()
+				return p != nil && p.Spec.Hostname == hostname && h.webReady(2, 2)
+			})
+		})
+		for i := range 3 {
+			door.apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {a: '%01000d'}}", 3*n+i))
+		}
+	}
+	if err := door.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
+		f.t.Fatal(err)
+	}
+	f.within(time.Minute, "the pods are gone", func() bool {
+		return f.everywhere(func(h *fleetHost) bool { return len(h.pods()) == 0 })
+	})
+}
+
+// settledHeap returns the live heap after the agents' periodic cleanup.
+func settledHeap(f *testFleet) int64 {
+	for _, h := range f.hosts {
+		h.loop.Events.Expire()
+	}
+	f.hosts[0].after(70 * time.Second)
+	for _, h := range f.hosts {
+		h.loop.Cache.Expire()
+	}
+	var stats goruntime.MemStats
+	goruntime.GC()
+	goruntime.GC() // the second collection empties sync.Pools
+	goruntime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
