@@ -5,8 +5,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -43,7 +41,7 @@ func BenchmarkIdle(b *testing.B) {
 	var loggers, most float64
 	for _, id := range runtimetest.ProcessesOf(b, "picket-logger", h.dir) {
 		loggers++
-		most = max(most, privateKB(b, id)/1024)
+		most = max(most, runtimetest.PrivateKB(b, id)/1024)
 	}
 	b.ReportMetric(loggers, "loggers")
 	b.ReportMetric(most, "logger-private-MB")
@@ -56,16 +54,4 @@ func BenchmarkIdle(b *testing.B) {
 	time.Sleep(time.Minute)
 	b.ReportMetric(runtimetest.StatusKB(b, pid, "VmRSS")/1024, "worked-RSS-MB")
 	b.ReportMetric(runtimetest.StatusKB(b, pid, "RssAnon")/1024, "worked-anon-MB")
-}
-
-// privateKB is the memory that a process shares with nobody.
-func privateKB(b *testing.B, pid int) (sum float64) {
-	b.Helper()
-	for line := range strings.Lines(readFile(b, fmt.Sprintf("/proc/%d/smaps_rollup", pid))) {
-		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[0], "Private_") {
-			n, _ := strconv.ParseFloat(f[1], 64)
-			sum += n
-		}
-	}
-	return sum
 }

@@ -18,6 +18,7 @@ var version string
 func init() { version = release.Version(version) }
 
 func main() {
+	tuneHeapProfile()
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	os.Exit(run(os.Args[1:], process{

@@ -13,27 +13,47 @@ func TestMemoryIsReturned(t *testing.T) {
 		done := make(chan struct{})
 		defer close(done)
 		go returnMemory(done)
-		for _, c := range []struct {
-			what         string
-			works, freed bool
-		}{
-			{"the start", true, false},
-			{"the end of the start", false, true},
-			{"nothing", false, false},
-			{"later work", true, false},
-			{"its end", false, true},
-		} {
-			if c.works {
-				work = make([]byte, burstBytes)
-			}
-			collected := collections()
-			time.Sleep(memoryCheckInterval)
-			synctest.Wait()
-			if freed := collections() > collected; freed != c.freed {
-				t.Errorf("after %s: free memory is returned: %t", c.what, freed)
-			}
+		var m goruntime.MemStats
+		goruntime.ReadMemStats(&m)
+		work = make([]byte, burstBytes+m.HeapAlloc)
+		before := collections()
+		time.Sleep(memoryCheckInterval)
+		synctest.Wait()
+		if collections() != before {
+			t.Error("memory is returned during a burst")
+		}
+		time.Sleep(memoryCheckInterval)
+		synctest.Wait()
+		if collections() == before {
+			t.Error("no memory is returned after a burst")
 		}
 	})
+}
+
+func TestWhenMemoryIsReturned(t *testing.T) {
+	const mb = 1 << 20
+	var garbage garbageMeter
+	var total uint64
+	for _, c := range []struct {
+		what            string
+		allocated, live uint64
+		due             bool
+	}{
+		{"the start", 20 * mb, 6 * mb, false},
+		{"the end of the start", 0, 6 * mb, true},
+		{"nothing", 0, 6 * mb, false},
+		{"a little idle garbage", mb, 6 * mb, false},
+		{"more idle garbage", mb, 6 * mb, true},
+		{"a small burst in a large fleet", 3 * mb, 60 * mb, false},
+		{"its end", mb, 60 * mb, false},
+		{"a large burst", 30 * mb, 60 * mb, false},
+		{"its end", mb, 60 * mb, true},
+	} {
+		total += c.allocated
+		if due := garbage.due(total, c.live); due != c.due {
+			t.Errorf("after %s: memory is returned: %t", c.what, due)
+		}
+	}
 }
 
 // collections is how often free memory was returned.

@@ -40,6 +40,18 @@ func StatusKB(b *testing.B, pid int, key string) float64 {
 	return 0
 }
 
+// PrivateKB returns the memory that a process shares with no other process.
+func PrivateKB(b testing.TB, pid int) (sum float64) {
+	b.Helper()
+	for line := range strings.Lines(readProc(b, pid, "smaps_rollup")) {
+		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[0], "Private_") {
+			n, _ := strconv.ParseFloat(f[1], 64)
+			sum += n
+		}
+	}
+	return sum
+}
+
 // ProcessesOf returns the running processes of a program whose arguments contain part.
 func ProcessesOf(b testing.TB, program, part string) (pids []int) {
 	b.Helper()

@@ -64,35 +64,51 @@ func BenchmarkIdleFleet(b *testing.B) {
 	}
 }
 
-// BenchmarkMemoryAfterAnHour prints the resident memory of three agents, an hour after ten daemons were applied and updated twice. It looks every second
-// for five minutes, because the figure rises with each garbage collection. Without PICKET_SOAK=1 the hour is a minute.
-func BenchmarkMemoryAfterAnHour(b *testing.B) {
+// BenchmarkOwnMemory prints the private memory of the agent and its loggers on three doors, from 20 seconds after ten daemons were applied
+// and updated four times. With PICKET_SOAK=1, it measures again an hour later.
+func BenchmarkOwnMemory(b *testing.B) {
+	const daemons = 10
 	f := newRealFleet(b, 3, 0, lab.Options{})
-	for n := range 30 {
-		daemon := strings.NewReplacer("web", fmt.Sprint("web-", n%10), "sleep 0.1", fmt.Sprintf("sleep %d & wait", 10000+n))
+	for n := range 5 * daemons {
+		daemon := strings.NewReplacer("web", fmt.Sprint("web-", n%daemons), "sleep 0.1", fmt.Sprintf("sleep %d & wait", 10000+n))
 		f.run(f.Hosts[0], daemon.Replace(fleetWeb), "apply", "--wait", "-f", "-")
 	}
-	hour := time.Minute
+	time.Sleep(20 * time.Second)
+	most := sampleOwnMemory(b, f.Hosts)
 	if os.Getenv("PICKET_SOAK") != "" {
-		hour = time.Hour
-	}
-	time.Sleep(hour)
-	const looks = 300
-	resident := map[*lab.Host][]float64{}
-	for range looks {
-		time.Sleep(time.Second)
-		for _, h := range f.Hosts {
-			resident[h] = append(resident[h], runtimetest.StatusKB(b, h.PID(), "VmRSS")/1024)
-		}
+		time.Sleep(time.Hour)
+		b.Log("an hour later:")
+		sampleOwnMemory(b, f.Hosts)
 	}
 	for b.Loop() { // it is measured once, whatever -benchtime says
 	}
 	b.ReportMetric(0, "ns/op")
-	for _, h := range f.Hosts {
-		mb := slices.Sorted(slices.Values(resident[h]))
-		b.Logf("%s: median %.1f MB, nine of ten looks up to %.1f, most %.1f; %.1f MB are not of files",
-			h.Name, mb[looks/2], mb[looks*9/10], mb[looks-1], runtimetest.StatusKB(b, h.PID(), "RssAnon")/1024)
+	b.ReportMetric(most, "most-MB")
+}
+
+// sampleOwnMemory logs the private memory of each host's agent and loggers, and returns the highest sum in MB. It samples for two minutes,
+// because the value rises between garbage collections.
+func sampleOwnMemory(b *testing.B, hosts []*lab.Host) (most float64) {
+	b.Helper()
+	const samples = 60
+	agents := map[*lab.Host][]float64{}
+	for range samples {
+		for _, h := range hosts {
+			agents[h] = append(agents[h], runtimetest.PrivateKB(b, h.PID())/1024)
+		}
+		time.Sleep(2 * time.Second)
 	}
+	for _, h := range hosts {
+		pids, loggers := runtimetest.ProcessesOf(b, "picket-logger", h.Dir+"/"), 0.0
+		for _, pid := range pids {
+			loggers += runtimetest.PrivateKB(b, pid) / 1024
+		}
+		mb := slices.Sorted(slices.Values(agents[h]))
+		b.Logf("%s: the agent has %.1f MB in the median and at most %.1f MB, and %.1f MB resident; %d loggers have %.1f MB",
+			h.Name, mb[samples/2], mb[samples-1], runtimetest.StatusKB(b, h.PID(), "VmRSS")/1024, len(pids), loggers)
+		most = max(most, mb[samples-1]+loggers)
+	}
+	return most
 }
 
 // startBareMember starts a bare member, which ends with the test, and returns its address.
