@@ -36,7 +36,7 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 		}
 		var heap [3]int64
 		for round := range heap {
-			churn(f, round)
+			churnOnce(f, round)
 			skipped.Add(int64(2 * events.TTL))
 			heap[round] = settledHeap(f)
 		}
@@ -47,8 +47,8 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 	})
 }
 
-// churn creates a DaemonSet, updates it and a ConfigMap many times, and deletes it.
-func churn(f *testFleet, round int) {
+// churnOnce creates a DaemonSet, updates it and a ConfigMap many times, and deletes it.
+func churnOnce(f *testFleet, round int) {
 	const updates = 15
 	door := f.hosts[0]
 	for n := round * updates; n < (round+1)*updates; n++ {
