@@ -13,6 +13,7 @@
 //	secrets      which Secrets and ConfigMaps this host keeps
 //	registry     writes, deletions, backups
 //	conflicts    concurrent writes
+//	compactor    the bound on what is kept of deleted objects
 //	tags         digests of image tags
 //	signer       signatures that are about to be refused
 //	levels       the fleet's format level

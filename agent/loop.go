@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/admission"
 	"github.com/picketd/picket/agent/internal/archive"
+	"github.com/picketd/picket/agent/internal/compactor"
 	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
@@ -55,6 +56,7 @@ type loop struct {
 	secrets     *secrets.Manager
 	registry    *registry.Manager
 	conflicts   *conflicts.Manager
+	compactor   *compactor.Manager
 	tags        *tags.Manager
 	signer      *signer.Manager
 	levels      *levels.Manager
@@ -135,6 +137,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)
 	l.registry = registry.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets)
 	l.conflicts = conflicts.New(env, l.specs, l.hosts, l.registry)
+	l.compactor = compactor.New(env, l.hosts)
 	l.tags = tags.New(env, l.specs, l.hosts, l.localPods, l.progress, l.registry)
 	l.signer = signer.New(env, l.hosts, l.secrets)
 	l.levels = levels.New(env, l.hosts, l.registry, l.signer)
@@ -238,6 +241,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
 		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
+		l.compactor.CompactTask(),
 	} {
 		if !t.Due.IsZero() && !now.Before(t.Due) {
 			t.Run()

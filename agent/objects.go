@@ -86,7 +86,7 @@ func (l *loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
-	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey {
+	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey || cluster.IsDeletionList(o.Key) {
 		return nil // their users read the store
 	}
 	if o.Key == objects.LevelKey {
@@ -99,6 +99,7 @@ func (l *loop) Apply(o cluster.Object) error {
 	}
 	if o.Deleted {
 		l.applyDeletion(ref)
+		l.compactor.CheckSoon()
 		return nil
 	}
 	if o.Withheld {

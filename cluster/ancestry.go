@@ -185,6 +185,14 @@ func (a ancestry) encode(generation uint64) []byte {
 	return append(append(b, byte(count)), list...)
 }
 
+// ancestryEntries splits an encoded ancestry into entries of Past.
+func ancestryEntries(b []byte) (entries [][32]byte) {
+	for part := range slices.Chunk(b, ancestryPart) {
+		entries = append(entries, ancestryEntry(len(entries), part))
+	}
+	return entries
+}
+
 func ancestryEntry(number int, part []byte) (entry [32]byte) {
 	copy(entry[copy(entry[:], ancestryMark):], []byte{byte(number)})
 	copy(entry[len(ancestryMark)+1:], part)

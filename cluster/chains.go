@@ -100,9 +100,6 @@ func (w ownChains) extendChain(o Object, parents []Object) ancestor {
 func (w ownChains) addAncestry(o *Object, parents ...Object) {
 	c := chainsFrom(parents...)
 	c.list = append(c.list, w.extendChain(*o, parents))
-	var entries [][32]byte
-	for part := range slices.Chunk(append(ancestryFrom(parents...).encode(o.Version.Generation), c.encode(o.Version.Generation)...), ancestryPart) {
-		entries = append(entries, ancestryEntry(len(entries), part))
-	}
+	entries := ancestryEntries(append(ancestryFrom(parents...).encode(o.Version.Generation), c.encode(o.Version.Generation)...))
 	o.Past = slices.Concat(o.Past[max(0, len(o.Past)+len(entries)-maxPast):], entries)
 }

@@ -162,12 +162,12 @@ func (c *contentFetcher) requestContents(due []*wantedContent) {
 // uses the old content until the new one arrives. answered reports whether the last request got a response.
 func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	store, newest := c.config.Store, w.object
-	current, exists := store.Get(newest.Key)
+	current, exists := store.getStored(newest.Key)
 	behind := !exists || winsOver(newest, current)
 	if !behind {
 		newest = current
 	}
-	lacks := store.privacy.needsContent(newest)
+	lacks := store.privacy.needsContent(newest) && !store.deletions.Covers(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
 			c.pusher.publish(setObjects, []string{newest.Key}, "")

@@ -6,7 +6,8 @@
 //   - Store (store.go) holds the objects, in memory (index.go) and on disk (db.go). One writer at a time calls PutAll: every write
 //     gets the next generation of its key, is signed (signing.go) and is on disk when PutAll returns. MergeAll adds other hosts'
 //     objects (merge.go): the higher Version wins. TakeNews returns what merges changed, and which writes were lost. Traced objects know
-//     their ancestors (ancestry.go), so that the agent can merge a lost write into the winner (replaced.go).
+//     their ancestors (ancestry.go), so that the agent can merge a lost write into the winner (replaced.go). Doors replace old
+//     tombstones with a compact list (deletions.go, compact.go).
 //   - Statuses (statuses.go) holds what hosts report of themselves: small, signed, in memory only. The higher sequence wins. A large
 //     fleet has 100,000, which sets their form in memory (status_memory.go) and how they are checked after a start (status_joint.go).
 //   - Roster (roster.go) holds the state of every host that ever was in the fleet. Hosts sign Notices (notice.go); the roster keeps the
@@ -33,6 +34,7 @@
 // The agent calls, in this order:
 //
 //	OpenDB, OpenRoster, OpenStore, SealWith, KeepPrivate, Trace, Decrypt, OpenStatuses    the file must stay open longer than the rest
+//	ExpireWhen, Sweep                      of Store.Deletions
 //	StartMembership, NewPeers, StartReplication
 //	Joined                                 closed when another host has answered; never in a fleet of one
 //	CatchUp                                whether this host has the fleet's data (catchup.go)

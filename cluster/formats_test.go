@@ -33,6 +33,8 @@ func formats() []struct {
 	}
 	gone := web
 	gone.Deleted, gone.Version.Hash, gone.Content, gone.Body = true, [32]byte{}, [32]byte{}, nil
+	traced := Object{Version: gone.Version, Past: ancestryEntries(ancestry{list: []ancestor{{2, [shortHash]byte{7}}}, completeAbove: 1}.encode(3))}
+	deletions := &deletionList{round: 9, floor: 4, entries: []deletionEntry{newDeletionEntry(newKeyID("Secret/default/a", true), traced, 9)}}
 	later := web
 	later.extension = anyBytes("later")
 	private := web
@@ -85,6 +87,7 @@ func formats() []struct {
 			[]wire.Record{{Set: setObjects, Key: "a", Data: []byte("b")}, {Set: setStatuses, Key: "c", Data: []byte("d")}},
 		},
 		{"items", merkle.AppendItem(nil, itemOf(web)), func(b []byte) (any, error) { return merkle.DecodeItems(b) }, []merkle.Item{itemOf(web)}},
+		{"deletion list 1", deletions.encode(), func(b []byte) (any, error) { return decodeDeletionList(b) }, deletions},
 		{"keys", wire.AppendKeys(nil, []string{"a", "bc"}), func(b []byte) (any, error) { return wire.DecodeKeys(b) }, []string{"a", "bc"}},
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 // objectIndex holds the current version of every object in memory.
 type objectIndex struct {
-	auth Authenticator // interns the credentials; may be nil
+	auth      Authenticator // interns the credentials; may be nil
+	deletions Deletions
 
 	mu                 sync.RWMutex // guards the fields below
 	objects            map[string]Object
@@ -39,6 +40,19 @@ func (x *objectIndex) setObject(o Object) {
 	x.objects[o.Key] = o
 }
 
+// removeObject removes an object, or a damaged record, from memory. The caller holds mu.
+func (x *objectIndex) removeObject(key string) {
+	x.removeFromOrigin(x.objects[key])
+	x.tree.Remove(key)
+	delete(x.objects, key)
+	delete(x.notReplicated, key)
+	delete(x.damaged, key)
+	delete(x.unsaved, key)
+	if x.awaitedGenerations[key] <= x.deletions.Generation(key) {
+		delete(x.awaitedGenerations, key)
+	}
+}
+
 // removeFromOrigin removes an object from byOrigin. The caller holds mu.
 func (x *objectIndex) removeFromOrigin(o Object) {
 	keys := x.byOrigin[o.Origin]
@@ -50,15 +64,30 @@ func (x *objectIndex) removeFromOrigin(o Object) {
 	}
 }
 
-// Get returns an object, or a tombstone (Deleted). It returns false for an object whose record is damaged.
+// Get returns an object, or a tombstone (Deleted). A tombstone that is rebuilt from a deletion list has no Origin. Get returns false for an
+// object whose record is damaged.
 func (x *objectIndex) Get(key string) (Object, bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	o, ok := x.objects[key]
+	if _, damaged := x.damaged[key]; ok || damaged {
+		return o, ok
+	}
+	if e := x.deletions.entryOf(key); e.round > 0 {
+		return e.tombstone(key), true
+	}
+	return Object{}, false
+}
+
+// getStored is like Get, but ignores the deletion lists.
+func (x *objectIndex) getStored(key string) (Object, bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	o, ok := x.objects[key]
 	return o, ok
 }
 
-// All returns every object sorted by key, tombstones included.
+// All returns every object sorted by key, including the tombstones that are not compacted.
 func (x *objectIndex) All() []Object {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

@@ -35,7 +35,7 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 		o.Time = recordTime(o.Time)
 		current, exists := merged[o.Key]
 		if !exists {
-			current, exists = s.Get(o.Key)
+			current, exists = s.getStored(o.Key)
 		}
 		added, err := s.shouldReplace(o, current, exists)
 		switch {
@@ -63,7 +63,7 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 
 // shouldReplace reports whether o replaces the current object. The caller holds the writing lock.
 func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
-	if err := checkMerged(o); err != nil {
+	if err := checkMerged(o); err != nil || s.deletions.Covers(o) {
 		return false, err
 	}
 	known := s.highestVersion(o.Key).Version
@@ -112,6 +112,9 @@ func checkMerged(o Object) error {
 		return &TooLargeError{Key: o.Key, Size: len(o.Body)}
 	case len(o.Past) > maxPast:
 		return fmt.Errorf("the object has %d history entries; the maximum is %d", len(o.Past), maxPast)
+	case IsDeletionList(o.Key):
+		_, err := decodeDeletionList(o.Body)
+		return err
 	}
 	return nil
 }
@@ -185,6 +188,8 @@ func (s *Store) TakeNews() (changed []Object, overwrites []Overwrite) {
 	for _, key := range keys {
 		if o, ok := s.Get(key); ok {
 			changed = append(changed, o)
+		} else if e := s.deletions.entryOf(key); e.generation > 0 { // the floor of a deletion list has deleted it
+			changed = append(changed, e.tombstone(key))
 		}
 	}
 	return changed, overwrites

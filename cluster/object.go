@@ -25,7 +25,8 @@ func (v Version) Compare(o Version) int {
 	return bytes.Compare(v.Hash[:], o.Hash[:])
 }
 
-// Object is a replicated object with its metadata. A tombstone (Deleted) is kept for ever, so that the object never comes back.
+// Object is a replicated object with its metadata. A tombstone (Deleted) keeps the object from coming back, until a deletion
+// list replaces it (deletions.go).
 type Object struct {
 	Key     string // "DaemonSet/default/web"; opaque here
 	Version Version

@@ -87,7 +87,7 @@ func (l *replacedLog) replacedVersions(objects []Object, overwrites []Overwrite)
 	stays := map[string]Object{}
 	for _, o := range objects {
 		stays[o.Key] = o
-		if previous, ok := l.index.Get(o.Key); ok && previous.Version != o.Version && l.keepsReplaced(previous) {
+		if previous, ok := l.index.getStored(o.Key); ok && previous.Version != o.Version && l.keepsReplaced(previous) {
 			replaced = append(replaced, replacement{previous, isConcurrent(o, previous)})
 		}
 	}
@@ -180,6 +180,17 @@ func (l *replacedLog) pruneReplaced(bucket *bbolt.Bucket, key string) error {
 			if err := bucket.Delete(k); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// deleteReplacedOf deletes all replaced versions of an object.
+func deleteReplacedOf(bucket *bbolt.Bucket, key string) error {
+	prefix, c := append([]byte(key), 0), bucket.Cursor()
+	for k, _ := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, _ = c.Seek(prefix) {
+		if err := c.Delete(); err != nil {
+			return err
 		}
 	}
 	return nil

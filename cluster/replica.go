@@ -199,10 +199,10 @@ var errTooManyForged = errors.New("not verified, because the sender sent too man
 
 // isRelevant reports whether a received object would change something: it wins, adds a content, or is a lost write.
 func (s *Store) isRelevant(o Object) bool {
-	if s.isObsolete(o) {
+	if s.isObsolete(o) || s.deletions.Covers(o) {
 		return false
 	}
-	current, ok := s.Get(o.Key)
+	current, ok := s.getStored(o.Key)
 	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o) || s.succeedsObsolete(o, current)
 }
 

@@ -18,7 +18,7 @@ var (
 
 // hasPlaintextContent reports whether the stored record of a private object has its content in plaintext.
 func (s *Store) hasPlaintextContent(key string) bool {
-	previous, ok := s.Get(key)
+	previous, ok := s.getStored(key)
 	return ok && !previous.Withheld && s.privacy.isPrivate(key) && (!previous.private || len(s.keys) == 0)
 }
 

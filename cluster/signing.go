@@ -276,7 +276,7 @@ func (s *Store) Resign(key string) ([]Object, error) {
 
 // ResignWith is Resign for bodies that contain the object's generation; body returns the corrected one.
 func (s *Store) ResignWith(key string, body func(Object) []byte) ([]Object, error) {
-	o, ok := s.Get(key)
+	o, ok := s.getStored(key)
 	if !ok || o.Withheld {
 		return nil, fmt.Errorf("cannot sign object %q: this host does not have the object or its content", key)
 	}

@@ -87,6 +87,8 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the objects in %s: %w", db.Path(), err)
 	}
+	s.deletions.store = s
+	s.deletions.load()
 	return s, nil
 }
 
@@ -137,7 +139,7 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 		if !again {
 			previous = s.highestVersion(w.Key)
 		}
-		o := nextVersion(previous, w)
+		o := s.deletions.nextVersion(previous, w)
 		o.Version.Generation = max(o.Version.Generation, s.awaitedGeneration(w.Key)+1)
 		if w.Version != nil {
 			o.Version = *w.Version
@@ -167,7 +169,7 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 
 // Birth returns the Birth that the object would get if it were written now.
 func (s *Store) Birth(key string) uint64 {
-	return nextVersion(s.highestVersion(key), Write{Key: key}).Birth
+	return s.deletions.nextVersion(s.highestVersion(key), Write{Key: key}).Birth
 }
 
 // recordTime rounds a time to what records store.
@@ -183,12 +185,19 @@ func (s *Store) highestVersion(key string) Object {
 	if d, ok := s.damaged[key]; ok && d.head != nil {
 		return Object{Key: key, Version: d.head.version, Birth: d.head.birth, Deleted: d.head.deleted, Content: d.head.version.Hash}
 	}
+	if e := s.deletions.entryOf(key); e.generation > s.unreadableMax {
+		return e.tombstone(key)
+	}
 	return Object{Key: key, Version: Version{Generation: s.unreadableMax}, Deleted: true}
 }
 
 // commit is like saveObjects, but applies the objects in memory if the disk fails and all of them are urgent.
 func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 	err := s.saveObjects(objects, overwrites)
+	if err == nil && slices.ContainsFunc(objects, func(o Object) bool { return IsDeletionList(o.Key) }) {
+		s.deletions.load()
+		_ = s.deletions.sweep() // Forget retries, and returns the error
+	}
 	if err == nil || len(objects) == 0 || slices.ContainsFunc(objects, func(o Object) bool { return !s.isUrgent(o) }) {
 		return err
 	}
@@ -253,23 +262,36 @@ func (s *Store) Forget() error {
 		o, _ := s.Get(key)
 		return !s.isObsolete(o)
 	})
-	if len(keys) == 0 {
+	if err := s.removeObjects(keys, nil, nil); err != nil {
+		return err
+	}
+	return s.deletions.sweep()
+}
+
+// removeObjects deletes objects and saves lost versions, in one transaction. It also deletes the replaced versions of the objects, except
+// for the keys in keepReplaced. The caller holds writing.
+func (s *Store) removeObjects(keys []string, lost []replacement, keepReplaced map[string]bool) error {
+	if len(keys)+len(lost) == 0 {
 		return nil
 	}
-	if traced := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !s.isTraced(key) }); len(traced) > 0 {
-		if err := s.deleteReplaced(func(key string, _ []byte) bool { return slices.Contains(traced, key) }); err != nil {
-			return err
-		}
-	}
+	leaves := slices.ContainsFunc(keys, s.hasPlaintextContent)
 	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
-		bucket := tx.Bucket(bucketObjects)
+		if leaves {
+			if _, err := tx.CreateBucketIfNotExists(bucketScrub); err != nil {
+				return nil, err
+			}
+		}
 		for _, key := range keys {
-			if err := bucket.Delete([]byte(key)); err != nil {
+			err := tx.Bucket(bucketObjects).Delete([]byte(key))
+			if err == nil && !keepReplaced[key] {
+				err = deleteReplacedOf(tx.Bucket(bucketReplaced), key)
+			}
+			if err != nil {
 				return nil, fmt.Errorf("object %q: %w", key, err)
 			}
 			counted = counted.remove(key)
 		}
-		return counted, nil
+		return counted, s.saveReplaced(tx, nil, lost)
 	})
 	if err != nil {
 		return err
@@ -277,13 +299,13 @@ func (s *Store) Forget() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range keys {
-		s.removeFromOrigin(s.objects[key])
-		delete(s.objects, key)
-		s.tree.Remove(key)
-		delete(s.notReplicated, key)
-		delete(s.lost, key)
+		s.removeObject(key)
 		delete(s.chains, key)
+		if !keepReplaced[key] {
+			delete(s.lost, key)
+		}
 	}
+	s.updateLost(nil, lost)
 	return nil
 }
 

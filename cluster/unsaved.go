@@ -70,7 +70,7 @@ func (s *Store) saveUnsaved() error {
 	defer s.writing.Unlock()
 	var objects []Object
 	for _, key := range slices.Sorted(maps.Keys(s.unsaved)) {
-		if o, ok := s.Get(key); ok {
+		if o, ok := s.getStored(key); ok {
 			objects = append(objects, o)
 		}
 	}

@@ -106,7 +106,7 @@ func (s *Store) ResignAll(keys []string, body func(Object) []byte) (signed []Obj
 	for part := range slices.Chunk(keys, maxResigned) {
 		var writes []Write
 		for _, key := range part {
-			if o, ok := s.Get(key); ok && !o.Withheld && !s.updates.has(key) && s.checkNotNewerFormat(key) == nil {
+			if o, ok := s.getStored(key); ok && !o.Withheld && !s.updates.has(key) && s.checkNotNewerFormat(key) == nil {
 				writes = append(writes, Write{
 					Key: key, Body: body(o), Hash: o.Version.Hash, Content: o.Content, Deleted: o.Deleted, Author: o.Author, Seen: true,
 				})

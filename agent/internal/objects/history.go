@@ -86,6 +86,18 @@ func (h history) ByHand(object manifest.Object) bool {
 	return hand
 }
 
+// HasFileContent reports whether the object has had a content that may be in a manifest file.
+func (h history) HasFileContent() bool {
+	marked := false
+	for _, c := range h {
+		if strings.HasPrefix(string(c[:]), markFile) || !marked && !IsMark(c) {
+			return true
+		}
+		marked = IsMark(c)
+	}
+	return false
+}
+
 // Since returns the part of the history that is newer than the older contents. marked reports whether older has their marks too.
 func (h history) Since(older []Content, marked bool) history {
 	for _, c := range older {
