@@ -423,7 +423,10 @@ func (s *hostShare) measure(f *figures) {
 	f.loss = s.step("another host is lost", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], false) }) })
 	s.step("it is back", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], true) }) })
 	s.step("a DaemonSet is updated", 1, func(int) { s.apply(strings.ReplaceAll(webOf("busybox:2", ""), "web", s.sets[3].Name)) })
-	f.acknowledging = s.step("another host says something of it", few, func(i int) { s.hear(later[i][1]) })
+	f.acknowledging = s.step("another host says something of it", few, func(i int) {
+		s.hear(later[i][1])
+		s.after(50 * time.Millisecond) // plans are batched, see core.BatchPause
+	})
 }
 
 // restart starts the agent again. It has the roster and what all hosts are on its disk, and hears all statuses anew.

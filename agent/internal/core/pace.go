@@ -23,6 +23,18 @@ func (e *Env) PaceSince(began time.Time) Pace {
 	return Pace{now, max(now.Sub(began), e.LeastWork)}
 }
 
+// BatchPause returns the least pause between two runs of work that each status of another host causes, but that no host waits for. It keeps
+// the number of runs in an update independent of the size of the fleet. A small fleet has none.
+func BatchPause(hosts int) time.Duration {
+	const smallFleet, perHost, longest = 10, 5 * time.Millisecond, 400 * time.Millisecond
+	return min(time.Duration(max(hosts-smallFleet, 0))*perHost, longest)
+}
+
+// AtLeast returns the pace with a minimum pause.
+func (p Pace) AtLeast(pause time.Duration) Pace {
+	return Pace{p.at, max(p.took, pause/(paceShare-1))}
+}
+
 // NextRun returns when the work may run again: now, unless its last run was long and recent.
 func (p Pace) NextRun(now time.Time) time.Time {
 	if soon := p.at.Add(min((paceShare-1)*p.took, maxPause)); soon.After(now) {

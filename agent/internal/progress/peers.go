@@ -30,6 +30,7 @@ func (m *Manager) refreshPeers(d *specs.Entry) {
 	w := &d.Peers
 	if w.ByHost == nil {
 		w.ByHost, w.Peers, w.Stale = make(map[string]daemonset.PeerStatus, len(m.hosts.Roster)), make(map[string]daemonset.Peer, len(m.hosts.Roster)), map[string]bool{}
+		w.Waves = map[string]uint{}
 		for node := range m.hosts.Roster {
 			m.refreshPeer(d, node)
 		}
@@ -54,7 +55,10 @@ func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 	peer := daemonset.PeerStatus{Status: status, Told: reported, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
 	peer.Failed = peer.Failed || status.Unheard && m.isLongNotReady(node, d)
 	if len(d.Waves) > 0 {
-		peer.Wave = m.WaveOf(d, node)
+		if d.Peers.Waves[node] == 0 {
+			d.Peers.Waves[node] = m.WaveOf(d, node)
+		}
+		peer.Wave = d.Peers.Waves[node]
 	}
 	d.Peers.ByHost[node], d.Peers.Peers[node] = peer, peer.Peer(specs.CurrentRevision(d.Revisions))
 }

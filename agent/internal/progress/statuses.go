@@ -53,7 +53,7 @@ func (m *Manager) applyStatus(st cluster.Status) error {
 	unit := types.NamespacedName{Namespace: namespace, Name: name}
 	d, known := m.specs.Entries[unit]
 	if known {
-		d.Peers.Invalidate(st.Node)
+		d.Peers.InvalidateStatus(st.Node)
 	}
 	if len(st.Body) == 0 {
 		if known {
@@ -227,7 +227,7 @@ func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 			return m.aggregatePace.NextRun(now).Sub(now)
 		}
 		m.AggregateStatus(d)
-		m.aggregatePace = m.PaceSince(began)
+		m.aggregatePace = m.PaceSince(began).AtLeast(core.BatchPause(len(m.hosts.Roster)))
 	}
 	return core.Tick
 }

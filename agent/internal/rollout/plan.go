@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -95,6 +96,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
 	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
+	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {
+		d.PlanPace = d.PlanPace.AtLeast(core.BatchPause(len(m.hosts.Roster))) // no status lets this host start a turn or a wave
+	}
 	if m.hosts.Status.GoingDown {
 		decision = statusOnly(decision, d.Memory)
 	}
@@ -154,18 +158,22 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 // connection to each waiting host. In a larger fleet, relaying through neighbours is faster.
 const maxDirect = 100
 
+// maxDirectNext limits the next hosts that get a status directly, because each costs a TLS handshake. Neighbours relay it to the others.
+const maxDirectNext = 4
+
 // DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn is next and, when this host acknowledges a
 // new view, the host where the DaemonSet was written, because users watch the update there.
 func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
+	next := slices.Clip(decision.Next[:min(len(decision.Next), maxDirectNext)])
 	switch s := decision.Status; {
 	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
 		return nil // they keep waiting for this host
 	case s.View == d.OwnStatus.View || len(decision.Next) == 0 && (len(d.Waves) == 0 || !d.IsPending()):
-		return decision.Next
+		return next
 	case len(m.hosts.Roster) > maxDirect:
 		return nil
 	}
-	return append(decision.Next, m.specs.OriginOf(d))
+	return append(next, m.specs.OriginOf(d))
 }
 
 // forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.

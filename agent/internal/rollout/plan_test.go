@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -28,5 +29,12 @@ func TestWhoGetsAStatusDirectly(t *testing.T) {
 		if got := (&Manager{}).DirectRecipients(&specs.Entry{OwnStatus: c.own}, daemonset.Decision{Status: c.status, Next: []string{"host-02"}}); (len(got) > 0) != c.direct {
 			t.Errorf("%s: %q get it directly", c.what, got)
 		}
+	}
+}
+
+func TestFewHostsGetAStatusDirectly(t *testing.T) {
+	decision := daemonset.Decision{Next: []string{"a", "b", "c", "d", "e", "f"}}
+	if got := (&Manager{}).DirectRecipients(&specs.Entry{}, decision); !slices.Equal(got, decision.Next[:4]) {
+		t.Errorf("%q get it directly, want the first four", got)
 	}
 }

@@ -36,10 +36,17 @@ type PeerCache struct {
 	Peers  map[string]daemonset.Peer       // the input of the update rule
 	Stale  map[string]bool                 // the hosts whose entries must be recomputed
 	Quiet  map[string]bool
+	Waves  map[string]uint // the wave of each host by its labels, which are expensive to read
 }
 
 // Invalidate marks the entries of a host as stale.
 func (w *PeerCache) Invalidate(node string) {
+	delete(w.Waves, node)
+	w.InvalidateStatus(node)
+}
+
+// InvalidateStatus is Invalidate for a host whose labels have not changed.
+func (w *PeerCache) InvalidateStatus(node string) {
 	if w.ByHost != nil {
 		w.Stale[node] = true
 	}
