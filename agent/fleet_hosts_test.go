@@ -243,7 +243,7 @@ func (f *testFleet) allReady() bool {
 func (h *fleetHost) hasReportOf(o *fleetHost) bool {
 	got, _ := h.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
 	want, _ := o.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
-	return got.Version.Hash == want.Version.Hash || !h.loop.Store.Believed(got.Key) && got.Key != "" // of an earlier host with this name
+	return got.Version.Hash == want.Version.Hash
 }
 
 // webReady says whether a host shows the DaemonSet web with so many ready pods of so many, and the pods.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/signer"
 	"github.com/picketd/picket/agent/internal/usage"
@@ -68,6 +69,24 @@ func (f *testFleet) guard() {
 		return f.everywhere(func(h *fleetHost) bool {
 			return h.loop.Fleet.IsProtected() && h.loop.Fleet.Level() == f.hosts[0].loop.Fleet.Level()
 		})
+	})
+}
+
+// The Report of the earlier installation has a higher generation, and the new one never receives it: its certificate was replaced.
+func TestAReinstalledHostReplacesItsReport(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.guard()
+		door, old := f.hosts[0], f.hosts[1]
+		for i := range 10 {
+			old.loop.hosts.ReportProblem(t.Context(), nodes.ConditionRestart, "Changed", fmt.Sprint("change ", i))
+		}
+		f.within(time.Minute, "the Report arrives", f.allReady)
+		old.kill()
+		time.Sleep(time.Minute)
+		f.hosts[1] = f.prepare("host-02", true)
+		f.hosts[1].cfg.Node.Labels["disktype"] = "nvme"
+		f.hosts[1].boot()
+		f.within(time.Minute, "the new labels are shown", func() bool { return door.loop.NodeObject("host-02").Labels["disktype"] == "nvme" })
 	})
 }
 

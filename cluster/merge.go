@@ -71,16 +71,21 @@ func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
 		return false, fmt.Errorf("generation %d is more than 2^32 above the known generation %d", o.Version.Generation, known.Generation)
 	}
 	if exists {
-		return winsOver(o, current) || addsContentTo(o, current) || s.succeedsObsolete(o, current), nil
+		return winsOver(o, current) || addsContentTo(o, current) || s.succeedsEarlierHost(o, current), nil
 	}
 	d, ok := s.damaged[o.Key]
 	return !ok || d.head == nil || o.Version.Compare(d.head.version) >= 0, nil
 }
 
-// succeedsObsolete reports whether o takes the place of a higher version that Forget has not deleted yet. A new host with the name of an
-// ephemeral host starts again at generation 1.
-func (s *Store) succeedsObsolete(o, current Object) bool {
-	return o.Origin == current.Origin && !bytes.Equal(o.Credential, current.Credential) && s.isObsolete(current) && !s.isObsolete(o)
+// succeedsEarlierHost reports whether o takes the place of a higher version from an earlier host of the same name. The new host never
+// receives that version, and starts again at generation 1. Either the version is obsolete and Forget has not deleted it yet (an ephemeral
+// host), or it is an orphan that no door can re-sign, because it is the host's own object (a reinstalled host).
+func (s *Store) succeedsEarlierHost(o, current Object) bool {
+	if o.Origin != current.Origin || bytes.Equal(o.Credential, current.Credential) || s.isObsolete(o) {
+		return false
+	}
+	own := s.seal != nil && s.seal.checkPermitted(Signer{Node: o.Origin}, o.Key) == nil // even as a plain host
+	return s.isObsolete(current) || own && !s.isAccepted(current) && s.isAccepted(o)
 }
 
 // winsOver is a total order of the versions of one object. Two hosts that write the same content at once make the same Version, but

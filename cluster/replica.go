@@ -203,7 +203,7 @@ func (s *Store) isRelevant(o Object) bool {
 		return false
 	}
 	current, ok := s.getStored(o.Key)
-	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o) || s.succeedsObsolete(o, current)
+	return !ok || winsOver(o, current) || addsContentTo(o, current) || isConcurrent(current, o) || s.succeedsEarlierHost(o, current)
 }
 
 type statusReplica struct{ statuses *Statuses }

@@ -320,7 +320,11 @@ type objectSignature struct {
 // Believed reports whether the object exists and other hosts accept it, see Orphans.
 func (s *Store) Believed(key string) bool {
 	o, ok := s.Get(key)
-	return ok && (s.seal == nil || s.seal.acceptedByPeers()(objectSignature{credential: o.Credential, signature: o.Signature}))
+	return ok && s.isAccepted(o)
+}
+
+func (s *Store) isAccepted(o Object) bool {
+	return s.seal == nil || s.seal.acceptedByPeers()(objectSignature{credential: o.Credential, signature: o.Signature})
 }
 
 // refreshTree removes orphans from the hash tree, because they would be offered and refused forever, and adds objects that are accepted
