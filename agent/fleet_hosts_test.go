@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -244,6 +245,18 @@ func (h *fleetHost) hasReportOf(o *fleetHost) bool {
 	got, _ := h.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
 	want, _ := o.loop.Store.Get(nodes.Key(o.cfg.Node.Name))
 	return got.Version.Hash == want.Version.Hash
+}
+
+// statusesArrived reports whether all running hosts have each other's current status of the DaemonSet web. A test needs that before it
+// asks one host about what it has observed on another.
+func (f *testFleet) statusesArrived() bool {
+	return f.everywhere(func(o *fleetHost) bool {
+		want, _ := o.loop.Fleet.Statuses.Get(o.cfg.Node.Name, web.String())
+		return f.everywhere(func(h *fleetHost) bool {
+			got, _ := h.loop.Fleet.Statuses.Get(o.cfg.Node.Name, web.String())
+			return bytes.Equal(got.Body, want.Body)
+		})
+	})
 }
 
 // webReady says whether a host shows the DaemonSet web with so many ready pods of so many, and the pods.

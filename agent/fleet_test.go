@@ -290,6 +290,14 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 			return f.allReady() && f.everywhere(func(h *fleetHost) bool { return len(h.running()) == 3 && len(h.pods()) == 9 })
 		})
 		t.Logf("all agree %s after the heal", took)
+		f.within(10*time.Second, "picket status names both writers, whichever host it asks", func() bool {
+			return f.everywhere(func(h *fleetHost) bool {
+				return slices.ContainsFunc(core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource), func(n *corev1.Node) bool {
+					text := conditionOf(n, conflicts.ConditionOverwritten).Message
+					return strings.Contains(text, "tester on host-01") && strings.Contains(text, "tester on host-02")
+				})
+			})
+		})
 		told := 0
 		for _, h := range f.hosts {
 			for _, text := range h.eventsOf("Overwritten") {
@@ -302,14 +310,6 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 		if told == 0 {
 			t.Error("nobody tells that a write was lost")
 		}
-		f.within(10*time.Second, "picket status names both writers, whichever host it asks", func() bool {
-			return f.everywhere(func(h *fleetHost) bool {
-				return slices.ContainsFunc(core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource), func(n *corev1.Node) bool {
-					text := conditionOf(n, conflicts.ConditionOverwritten).Message
-					return strings.Contains(text, "tester on host-01") && strings.Contains(text, "tester on host-02")
-				})
-			})
-		})
 	})
 }
 

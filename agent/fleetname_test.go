@@ -133,9 +133,10 @@ func TestHostThatIsStuckInTheDefaultFleetJoins(t *testing.T) {
 			if now := stuck.running(); len(now) != 1 || now[0].ID != before {
 				t.Errorf("the container was restarted: %+v", now)
 			}
-			if _, known := one.loop.Store.Get(objects.RevocationOfUser("ana")); !known {
-				t.Error("the revocation is lost")
-			}
+			f.within(2*time.Minute, "its revocation is the fleet's", func() bool {
+				_, known := one.loop.Store.Get(objects.RevocationOfUser("ana"))
+				return known
+			})
 		})
 	}
 }

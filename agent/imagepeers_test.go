@@ -55,10 +55,7 @@ func TestImagesGoWhereTheyAreNeeded(t *testing.T) {
 		}
 		door.apply(strings.Replace(web, "metadata: {name: web", "metadata: {annotations: {picket.io/image-source: Registry}, name: web", 1))
 		f.within(10*time.Second, "only the registry may have it", func() bool { status, _ := ask(user); return status == http.StatusForbidden })
-		pod := user.ownPod()
-		if !tags.OnlyFromRegistry(user.loop.Cache, pod) {
-			t.Error("the annotation of the DaemonSet does not hold for its pod")
-		}
+		f.within(10*time.Second, "the annotation of the DaemonSet applies to its pod", func() bool { return tags.OnlyFromRegistry(user.loop.Cache, user.ownPod()) })
 	})
 }
 

@@ -62,7 +62,7 @@ func (h *fleetHost) runsDigest(digest string) bool {
 func (f *testFleet) allRun(digest string) time.Duration {
 	f.t.Helper()
 	return f.within(time.Minute, "all run "+digest, func() bool {
-		return f.everywhere(func(h *fleetHost) bool { return h.runsDigest(digest) && h.own().Available })
+		return f.everywhere(func(h *fleetHost) bool { return h.runsDigest(digest) && h.own().Available }) && f.statusesArrived()
 	})
 }
 

@@ -203,9 +203,7 @@ func (f *testFleet) runsLater() {
 	}
 	f.within(time.Minute, "all are of a later release", f.allReady)
 	f.runWeb(int32(len(f.hosts)))
-	if _, err := f.hosts[0].raiseLevel(); err != nil {
-		f.t.Fatal(err)
-	}
+	f.guard()
 }
 
 // A host comes back with a release that is older than the fleet: it says so and leaves alone what runs, and the fleet goes on without it.

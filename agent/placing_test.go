@@ -85,9 +85,7 @@ func TestAWriteOutlivesAPartition(t *testing.T) {
 			if told := h.eventsOf("Overwritten"); len(told) > 0 {
 				t.Errorf("%s tells of a write that was not lost: %v", h.cfg.Node.Name, told)
 			}
-			if len(h.loop.Store.Lost()) > 0 {
-				t.Errorf("%s still has something to place", h.cfg.Node.Name)
-			}
+			f.within(10*time.Second, h.cfg.Node.Name+" has no lost write left", func() bool { return len(h.loop.Store.Lost()) == 0 })
 		}
 	})
 }

@@ -148,7 +148,7 @@ func TestReapedHostHoldsNoUpdate(t *testing.T) {
 	for name, lose := range map[string]func(f *testFleet){
 		"lost in its turn": func(f *testFleet) {
 			f.hosts[2].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 5\n", 1))
-			f.within(time.Minute, "host-01 updates", func() bool { return f.hosts[0].own().Updating })
+			f.within(time.Minute, "host-01 updates", func() bool { return f.hosts[0].own().Updating && f.statusesArrived() })
 			f.hosts[0].kill()
 		},
 		"lost before, and Count": func(f *testFleet) {
@@ -210,7 +210,7 @@ func TestGivingUpAHostThatDiedInItsTurn(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.runWeb(3)
 		f.hosts[2].apply(strings.Replace(webOf("busybox:2", ""), "spec:\n", "spec:\n  minReadySeconds: 5\n", 1))
-		f.within(time.Minute, "host-01 updates", func() bool { return f.hosts[0].own().Updating })
+		f.within(time.Minute, "host-01 updates", func() bool { return f.hosts[0].own().Updating && f.statusesArrived() })
 		f.hosts[0].kill()
 		time.Sleep(20 * time.Second)
 		if err := f.hosts[1].delete(nodes.Resource, "", "host-01"); err != nil {

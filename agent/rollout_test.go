@@ -69,7 +69,7 @@ func (f *testFleet) rollsOut(limit time.Duration, image string, budget int) (tim
 				order = append(order, name)
 			}
 		}
-		if len(now) == 0 && f.everywhere(func(h *fleetHost) bool { return h.runs(image) && h.own().Available }) {
+		if len(now) == 0 && f.everywhere(func(h *fleetHost) bool { return h.runs(image) && h.own().Available }) && f.statusesArrived() {
 			return time.Since(began), order
 		}
 		if time.Since(began) > limit {

@@ -96,7 +96,8 @@ func TestSecretsGoWhereTheyAreNeeded(t *testing.T) {
 				t.Errorf("%s: %q", reason, told)
 			}
 		}
-		if !f.hosts[0].hasSecret("login") || !f.hosts[0].hasSecret("other") || !user.hasSecret("login") || user.hasSecret("other") || other.hasSecret("login") {
+		f.within(10*time.Second, "the other door has both", func() bool { return f.hosts[0].hasSecret("login") && f.hosts[0].hasSecret("other") })
+		if !user.hasSecret("login") || user.hasSecret("other") || other.hasSecret("login") {
 			t.Error("the Secrets are not exactly where they are needed")
 		}
 		if other.diskHolds(loginValue) || other.diskHolds("b3Blbi1zZXNhbWU") {
@@ -233,8 +234,12 @@ func TestVersionsTellNothingOfSecrets(t *testing.T) {
 			return len(key.Body) > 0
 		})
 		f.hosts[1].apply(loginOf)
-		f.within(time.Minute, "all know the Secret", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { _, ok := h.loop.Store.Get("Secret/default/login"); return ok })
+		f.within(time.Minute, "all know the Secret and the key", func() bool {
+			return f.everywhere(func(h *fleetHost) bool {
+				_, secret := h.loop.Store.Get("Secret/default/login")
+				_, key := h.loop.Store.Get(objects.HashKey)
+				return secret && key
+			})
 		})
 		o, _ := f.hosts[1].loop.Cache.Get(objects.ResourceSecrets, "default", "login")
 		known, _ := f.hosts[3].loop.Store.Get("Secret/default/login")

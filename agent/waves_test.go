@@ -124,7 +124,7 @@ func TestAHostIsLostInAnUpdateInWaves(t *testing.T) {
 		f.hosts[1].apply(slow)
 		f.within(20*time.Second, "the canary updates", func() bool { return f.hosts[2].own().Updating })
 		f.hosts[4].kill() // of the second wave
-		f.within(time.Minute, "the second wave begins without it", func() bool { return f.hosts[0].own().Updating })
+		f.within(time.Minute, "the second wave begins without it", func() bool { return f.hosts[0].own().Updating && f.statusesArrived() })
 		f.hosts[0].kill()
 		time.Sleep(time.Minute)
 		if f.hosts[1].runs("busybox:2") || f.hosts[3].runs("busybox:2") {
@@ -234,7 +234,9 @@ func TestTheDoorThatBeganAWaveIsDeleted(t *testing.T) {
 	withFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		f.hosts[3].apply(webUpdating("busybox:2", "1", waved+`, picket.io/wave-soak: "Hold"`))
-		f.within(20*time.Second, "the canary has it", func() bool { return f.hosts[2].runs("busybox:2") && f.hosts[2].own().Available })
+		f.within(20*time.Second, "the canary has it", func() bool {
+			return f.hosts[2].runs("busybox:2") && f.hosts[2].own().Available && f.statusesArrived()
+		})
 		if _, err := f.hosts[3].promote(false); err != nil {
 			t.Fatal(err)
 		}
