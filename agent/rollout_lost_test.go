@@ -142,6 +142,58 @@ func TestAHostThatDiesInItsTurnHoldsTheUpdate(t *testing.T) {
 	})
 }
 
+// A host that dies in its turn takes one place in the budget, and no more, also after a restart and a join. The host that joined cannot take
+// part in the next update, because the dead host does not know it. It lets the others pass, and follows when the dead host is removed.
+func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
+	withFleet(t, 4, func(t *testing.T, f *testFleet) {
+		slow := func(image string) string {
+			return strings.Replace(webUpdating(image, "2", ""), "spec:\n", "spec:\n  minReadySeconds: 30\n", 1)
+		}
+		f.raise()
+		f.runWeb(4)
+		dead, restarted, door := f.hosts[0], f.hosts[2], f.hosts[3]
+		door.apply(slow("busybox:2"))
+		f.within(time.Minute, "the others know that host-01 updates", func() bool {
+			return dead.runs("busybox:2") && f.everywhere(func(h *fleetHost) bool { return h == dead || h.knowsUpdating("host-01") })
+		})
+		dead.kill()
+		restarted.kill()
+		restarted.cfg.Cluster.Join = []string{door.machine.Addr().String() + ":9745"}
+		restarted.boot()
+		joined := f.prepare("host-00", true) // the first in the order of turns
+		joined.cfg.Cluster.Join = restarted.cfg.Cluster.Join
+		f.hosts = append(f.hosts, joined)
+		joined.boot()
+		f.rollsOut(5*time.Minute, "busybox:2", 1)
+
+		door.apply(slow("busybox:3"))
+		f.within(5*time.Minute, "the hosts that host-01 knows are updated", func() bool {
+			if now := f.updating(); len(now) > 1 {
+				t.Fatalf("%v update beside the dead host", now)
+			}
+			return f.everywhere(func(h *fleetHost) bool { return h == joined || h.runs("busybox:3") && h.own().Available })
+		})
+		if own := joined.own(); !joined.runs("busybox:2") || !strings.Contains(own.Reason, "waiting for host-01, which is unreachable") {
+			t.Errorf("the host that joined reports %+v", own)
+		}
+		f.within(time.Minute, "picket why names the dead host", func() bool {
+			why, err := (&backend{loop: door.loop}).Why(t.Context(), web)
+			return err == nil && strings.HasPrefix(why.Rollout.Command, "picket delete node host-01  #")
+		})
+		if err := door.delete(nodes.Resource, "", "host-01"); err != nil {
+			t.Fatal(err)
+		}
+		f.rollsOut(5*time.Minute, "busybox:3", 1)
+	})
+}
+
+// knowsUpdating reports whether the last status that this host has of another host says that it is in its turn.
+func (h *fleetHost) knowsUpdating(node string) bool {
+	sent, _ := h.loop.Fleet.Statuses.Get(node, web.String())
+	status, err := daemonset.DecodeStatus(sent.Body)
+	return err == nil && status.Updating
+}
+
 // A host that stays away holds an update no longer than cluster.ReapAfter, whether it died in its turn or is waited for with Count.
 func TestReapedHostHoldsNoUpdate(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)

@@ -7,7 +7,7 @@ import (
 )
 
 // Digest is a hash of a view of a DaemonSet. Hosts that send the same digest have the same inputs for the rule of rolling updates. A host
-// that sends the zero Digest acknowledges no view. The first bit is not part of the hash, see markLapsed.
+// that sends the zero Digest acknowledges no view. The first bit is not part of the hash, see markLapsed. See also rosterTag.
 type Digest [12]byte
 
 const bitLapsed = 0x80
@@ -26,6 +26,17 @@ func (d Digest) clearLapsed() Digest {
 	d[0] &^= bitLapsed
 	return d
 }
+
+// rosterTag returns the first four bytes. From rosterTagLevel on, they depend only on the names in the roster.
+func (d Digest) rosterTag() uint32 {
+	d = d.clearLapsed()
+	return binary.BigEndian.Uint32(d[:])
+}
+
+// rosterTagLevel is fleetlevel.Level7. Clauses 6 and 7 of docs/design/rollouts.md changed with it, and clause 13 was added.
+const rosterTagLevel = 7
+
+func (c Common) hasRosterTag() bool { return c.Level >= rosterTagLevel }
 
 // Version is the compact identity of a version of a DaemonSet. A change of a ConfigMap that restarts the pods is a new version.
 type Version struct {
@@ -121,6 +132,14 @@ func (c Common) Digest() Digest {
 		b = appendText(b, s.Stored)
 	}
 	sum := sha256.Sum256(b)
+	if c.hasRosterTag() {
+		b = b[:0]
+		for _, node := range c.sortedNames() {
+			b = appendText(b, node)
+		}
+		names := sha256.Sum256(b)
+		copy(sum[:4], names[:])
+	}
 	return Digest(sum[:]).clearLapsed()
 }
 

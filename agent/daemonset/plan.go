@@ -25,7 +25,7 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	}
 	eventReason := p.evaluatePlacement(o.Evictions)
 	p.Failures = o.Failures.validAt(v.Generation, now)
-	p.Memory, p.Said, p.startup = o.Memory, o.Said, o.Found
+	p.Memory, p.Said, p.startup, p.lostDisk = o.Memory, o.Said, o.Found, o.LostDisk
 	if v.Revision != "" {
 		p.applyRule()
 	}
@@ -56,6 +56,7 @@ type planner struct {
 	warm []Warm
 
 	startup    StartupState
+	lostDisk   bool
 	rule       Turn
 	ruling     Ruling
 	own        SelfState

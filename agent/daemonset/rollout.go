@@ -106,7 +106,7 @@ func (p *planner) soleAvailablePod() (pod Pod, ok bool) {
 // ownState returns this host's own state for the rule.
 func (p *planner) ownState() SelfState {
 	now := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
-	own := SelfState{Placed: p.Placement.ShouldRun, Unsure: p.startup == now}
+	own := SelfState{Placed: p.Placement.ShouldRun, Unsure: p.startup == now, LostDisk: p.lostDisk}
 	live := p.livePods()
 	for _, pod := range live {
 		own.Old = own.Old || !p.isCurrent(pod)

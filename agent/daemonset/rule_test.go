@@ -159,7 +159,7 @@ func TestRuleAcknowledges(t *testing.T) {
 		t.Errorf("but a version is: %+v", r)
 	}
 	a = newAsks(func(a *asks) { a.turn.View.Roster["b"] = Entry{Number: 2}; a.turn.Digest = a.turn.View.Digest() })
-	if r := a.rule(); !reflect.DeepEqual(r.Said, AckedViews{2, a.turn.View.Version(), []Digest{a.turn.Digest}}) || r.Stranger != "a" || r.Start {
+	if r := a.rule(); !reflect.DeepEqual(r.Said, AckedViews{Entry: 2, Version: a.turn.View.Version(), Views: []Digest{a.turn.Digest}}) || r.Stranger != "a" || r.Start {
 		t.Errorf("what was said with an earlier entry counts: %+v", r)
 	}
 	away := newAsks(func(a *asks) { a.own.Aside = true }).rule()

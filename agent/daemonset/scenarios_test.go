@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -18,7 +19,8 @@ import (
 //	permit a     what a may do now it shall do later ...    use a        ... which is now (without the clause against it)
 //	turn a       a learns what would turn its order round   persist a    what is on a's disk if it tells more than it keeps
 //	stick a      a passes its deadline                      config a     a writes a ConfigMap that restarts the pods
-//	fill a       a's disk does not take what a says
+//	fill a       a's disk does not take what a says         budget a 1   a writes the next version, with maxUnavailable 1
+//	raise a      a raises its entry
 //	mute a       a cannot raise its entry                   lift a       a lets those count again that it knows better of
 //
 // and in waves, with the zone of each host, which is its wave:
@@ -44,6 +46,9 @@ const updateA = "write a 1; hear b a; hear a b; start a; finish a; hear b a; "
 
 // firstWave is the beginning of an update in waves of a and b: the first one is open.
 const firstWave = "write a 1; hear b a; hear a b; next a; hear b a; hear a b; "
+
+// deadA is the beginning of an update of a, b and c, in which a dies in its turn.
+const deadA = "write a 1; hear b a; hear c a; hear a b; hear a c; start a; hear b a; hear c a; fail b a; fail c a; "
 
 var scenarios = []scenario{
 	{
@@ -132,6 +137,41 @@ var scenarios = []scenario{
 		why:     "b runs its old pod beside the new one of version 1, and has acknowledged version 2 since",
 		without: noSecond, hosts: 2, budget: 1, surge: true, starts: "a b",
 		script: updateA + "start b; write a 2; hear b a; hear a b; start a",
+	}, {
+		why:     "a died in its turn, and the agent of b restarts: b and c update one at a time beside it",
+		without: noTag, hosts: 3, budget: 2, starts: "a b c",
+		script: deadA + "restart b; hear b c; start b; hear c b; hear b c; start b; hear c b; start c; finish b; hear c b; start c",
+	}, {
+		why:     "a died in its turn, and b returns from an exclusion: it is in the last roster of a, although it never had that view",
+		without: noTag, hosts: 3, budget: 2, starts: "a b",
+		script: "write a 1; fail a b; fail c b; exclude a b; hear c a; hear a c; start a; hear c a; fail c a; heal c b; hear b c; fail b a;" +
+			"hear c b; hear b c; start b",
+	}, {
+		why:     "a died in its turn, and the other agents restart together, so that its status is lost",
+		without: noRemember, hosts: 3, budget: 2, starts: "a b",
+		script: deadA + "restart b; restart c; hear b c; start b; hear c b; hear b c; start b",
+	}, {
+		why:     "a died in its turn, and c raises its entry: half of three is still two",
+		without: noDeadShare, hosts: 3, budget: 50, percent: true, starts: "a b",
+		script: deadA + "raise c; hear b c; start b",
+	}, {
+		why:     "a died in its turn, and then b joins with an old pod: b cannot start, and lets c go first",
+		without: noAbstain, hosts: 3, knows: []string{"ac", "abc", "ac"}, budget: 2, starts: "a c",
+		script: "write a 1; hear c a; hear a c; start a; hear c a; fail c a; hear b c; fail b a; hear c b; hear b c; start b; start c",
+	}, {
+		why:     "hosts join a and b on both sides of a partition: each side sees what it would see if the other side were dead",
+		without: noWitness, hosts: 6, knows: []string{"ab", "ab", "abce", "abdf", "abce", "abdf"}, budget: 3, starts: "",
+		script: "write a 1; hear b a; hear a b; finish a; finish b; hear b a; hear a b; fail a b; fail b a;" +
+			"hear c a; hear e a; fail c b; fail e b; hear a c; hear a e; hear c a; hear e a; start c; start e;" +
+			"hear d b; hear f b; fail d a; fail f a; hear b d; hear b f; hear d b; hear f b; start d; start f",
+	}, {
+		why:     "a started under a version that allows one; b joins, and gets the status of a but not that version",
+		without: noAhead, hosts: 2, knows: []string{"a", "ab"}, budget: 2, starts: "a",
+		script: "write a 1; hear b a; budget a 1; start a; hear a b; word b a; start b",
+	}, {
+		why:     "b acknowledged a version that allows one, lost its disk, and gets only the version before it",
+		without: noConfirm, hosts: 2, budget: 2, starts: "a",
+		script: "write a 1; hear b a; save a; budget a 1; hear b a; hear a b; wipe b; old b a; start b; start a",
 	}, {
 		why:     "a is of the second wave, and the first by name",
 		without: noGate, hosts: 2, budget: 2, zones: "10", starts: "b",
@@ -288,13 +328,17 @@ func (c scenario) play(t *testing.T, without mutant) scenarioRun {
 }
 
 var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
-	"write":   func(*scenarioRun, int, int) {},
+	"write": func(*scenarioRun, int, int) {},
+	"budget": func(r *scenarioRun, i, n int) {
+		r.write(i, simContent{revision: len(r.versions), budget: int(uint8(n) + 'a' - '0')})
+	},
 	"config":  func(r *scenarioRun, i, _ int) { r.configure(i) },
 	"hear":    func(r *scenarioRun, i, j int) { r.deliver(i, j, &r.hosts[j].simState) },
 	"save":    func(r *scenarioRun, i, _ int) { r.saved[i] = new(r.hosts[i].simState) },
 	"old":     func(r *scenarioRun, i, j int) { r.deliver(i, j, r.saved[j]) },
 	"finish":  func(r *scenarioRun, i, _ int) { r.finish(i, r.current(r.hosts[i].common)) },
 	"persist": func(r *scenarioRun, i, _ int) { r.onDisk[i] = r.hosts[i].common },
+	"raise":   func(r *scenarioRun, i, _ int) { r.raise(i); r.say(i) },
 	"wipe":    func(r *scenarioRun, i, _ int) { r.wipe(i) },
 	"taint":   func(r *scenarioRun, i, _ int) { r.taint(i) },
 	"aside":   func(r *scenarioRun, i, _ int) { r.standAside(i) },
@@ -359,7 +403,7 @@ func TestScenarios(t *testing.T) {
 			if c.without == intact {
 				return
 			}
-			if r := c.play(t, c.without); r.broke == "" && (c.without != noLost || strings.Join(r.started, " ") == c.starts) {
+			if r := c.play(t, c.without); r.broke == "" && (!slices.Contains(stallMutants, c.without) || strings.Join(r.started, " ") == c.starts) {
 				t.Errorf("without the clause nothing is broken\n%s\n%s", strings.Join(r.trace, "\n"), r.stand())
 			}
 		})

@@ -67,10 +67,11 @@ func (s *simulation) outside(z, y int) bool {
 	return c.isOut(y) || lost && s.view(c).heard&(1<<y) == 0
 }
 
-// promised is how many may be down with z: a percentage is of those that ever said under its view that they are placed.
+// promised is how many may be down with z: a percentage is of those that ever said under its view that they are placed, or
+// said so for its version before they failed.
 func (s *simulation) promised(z int) int {
 	c := s.hosts[z].started
-	return s.versions[c.version].allowed(bits.OnesCount8(s.view(c).placed | 1<<z))
+	return s.versions[c.version].allowed(bits.OnesCount8(s.view(c).placed | s.hosts[z].deadShare | 1<<z))
 }
 
 // witness looks at a host that starts.
@@ -84,26 +85,30 @@ func (s *simulation) witness(i int) {
 	}
 }
 
-// heal makes an end of all trouble.
-func (s *simulation) heal() {
+// heal ends all faults. Hosts that are down return only with revive.
+func (s *simulation) heal(revive bool) {
 	s.flight, s.storm = nil, 0
-	s.note("ALL IS WELL FROM NOW ON")
+	s.note("ALL IS WELL FROM NOW ON, and dead hosts return: %t", revive)
 	known := false
 	for i, h := range s.hosts {
 		h.cut = [maxSimHosts]bool{}
 		known = known || h.exists && h.common.roster[i] > 0
 	}
 	for i, h := range s.hosts {
+		if h.down && !revive {
+			continue
+		}
 		if h.down || h.common.blind {
 			h.down, h.common.blind = false, false
 			s.restart(i)
 		}
 		stirred := h.aside || h.stuck
 		h.aside, h.permit, h.stuck = false, nil, false
-		for j := range s.hosts {
-			stirred = stirred || (h.failed[j] || h.quiet[j]) && s.stirs(i)
+		for j, o := range s.hosts {
+			dead := o.down && !revive
+			stirred = stirred || (h.failed[j] != dead || h.quiet[j] != dead) && s.stirs(i)
+			h.failed[j], h.quiet[j] = dead, dead
 		}
-		h.failed, h.quiet = [maxSimHosts]bool{}, [maxSimHosts]bool{}
 		if h.exists && !known {
 			s.raise(i) // all have lost their disks: a person begins anew
 		}
@@ -116,10 +121,11 @@ func (s *simulation) heal() {
 // end heals everything, lets the hosts talk, and says who is not on the newest version then. What cannot be healed from outside comes
 // last: until then it holds others up within the budget, and is named.
 func (s *simulation) end() (wrong string) {
-	s.heal()
+	wrong = s.outlive()
+	s.heal(true)
 	if slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.frozen || h.mute }) {
 		s.converse()
-		wrong = s.blame()
+		wrong += s.blame()
 		for i, h := range s.hosts {
 			if h.frozen || h.mute {
 				h.frozen, h.mute = false, false
@@ -146,6 +152,7 @@ func (s *simulation) converse() {
 		for i := range s.hosts {
 			if s.up(i) {
 				s.hear(i)
+				s.excludeDead(i)
 			}
 		}
 		for i := range s.hosts {
@@ -199,7 +206,7 @@ func (s *simulation) blame() (wrong string) {
 func (s *simulation) hear(i int) {
 	before := s.hosts[i].simState
 	for j, o := range s.hosts {
-		if i != j && o.exists {
+		if i != j && o.exists && !o.down {
 			s.merge(i, j, &o.simState)
 		}
 	}

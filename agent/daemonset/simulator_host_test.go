@@ -10,6 +10,7 @@ func (s *simulation) say(i int) {
 	s.record(i)
 	h.ruling = s.ask(i)
 	h.said, h.memory.Away = h.ruling.Said, h.ruling.Memory.Away
+	s.recordKnowledge(i)
 	if s.without != noPersist || s.chance(8) {
 		h.disk = h.common
 	}
@@ -38,7 +39,8 @@ func (s *simulation) word(i int) Peer {
 	h := s.hosts[i]
 	updating := h.updating && !h.forgot && (s.without != noSecond || !h.second)
 	word := Peer{
-		Told: true, View: h.ruling.Acknowledge, Version: s.view(h.common).common.Version(), Placed: s.places(i), Aside: h.aside || s.isEarly(i) && s.without != noGate,
+		Told: true, View: h.ruling.Acknowledge, Version: s.view(h.common).common.Version(), Placed: s.places(i),
+		Aside:     h.aside || h.ruling.Abstain || s.isEarly(i) && s.without != noGate,
 		Available: h.available && (!updating || h.second), Updating: updating, Stuck: h.stuck,
 		Done: h.available && !updating && h.runs == s.current(h.common),
 	}
@@ -59,6 +61,7 @@ func (s *simulation) raise(i int) {
 	h := s.hosts[i]
 	h.common.roster[i] = max(h.common.roster[i], h.common.exclusions[i]>>1) + 1
 	h.common.out &^= 1 << i
+	h.common.exclusions[i] = 0 // it is obsolete, and so not part of the view
 	s.note("%s raises its entry to %d", simNames[i], h.common.roster[i])
 }
 
@@ -74,7 +77,8 @@ func (s *simulation) deliver(i, from int, state *simState) {
 func (s *simulation) concerned(i int, before *simState) bool {
 	h := s.hosts[i]
 	was, now, current := before.common, h.common, s.current(h.common)
-	if was.version != now.version || was.config != now.config || was.exclusions != now.exclusions || was.stage != now.stage || was.roster[i] != now.roster[i] || was.isOut(i) != now.isOut(i) {
+	if was.version != now.version || was.config != now.config || was.exclusions != now.exclusions || was.stage != now.stage || was.upgraded != now.upgraded ||
+		was.roster[i] != now.roster[i] || was.isOut(i) != now.isOut(i) {
 		return true
 	}
 	settled := s.isSettled(i)
@@ -156,6 +160,7 @@ func (s *simulation) join(mine, theirs *simCommon) {
 	if s.compareStages(theirs.stage, mine.stage) > 0 {
 		mine.stage = theirs.stage
 	}
+	mine.upgraded = mine.upgraded || theirs.upgraded
 	for j, e := range theirs.roster {
 		switch bit := uint8(1) << j; {
 		case e > mine.roster[j]:
@@ -212,6 +217,7 @@ func (s *simulation) act(i int, r Ruling) {
 	}
 	s.note("%s STARTS under version %d, config %d, exclusions %v, roster %v", simNames[i], h.common.version, h.common.config, h.common.exclusions, h.common.roster)
 	s.witness(i)
+	h.deadShare = s.placedDead(i)
 	h.updating, h.forgot, h.started, h.permit, h.memory = true, false, h.common, nil, r.Memory
 	h.second = s.versions[h.common.version].surge
 	h.ruling.Start = false
@@ -261,9 +267,9 @@ func (s *simulation) restart(i int) {
 		h.forgot, h.memory.Updating, h.available = true, false, true
 	}
 	h.words = [maxSimHosts]simWord{}
-	h.said, h.permit = AckedViews{}, nil
+	h.permit, h.lostDisk = nil, h.lostDisk && h.common.roster[i] == 0
 	if h.full {
-		h.memory.Away = Digest{}
+		h.memory.Away, h.said, h.amnesia = Digest{}, AckedViews{}, true
 	}
 	h.found = StartupState{s.view(h.common).common.Version(), uint64(h.common.roster[i])}
 	s.note("the agent of %s restarts", simNames[i])

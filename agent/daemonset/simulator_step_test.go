@@ -9,14 +9,20 @@ func newSimulation(seed uint64, without mutant, tracing bool) *simulation {
 	s := newFleet(seed, without, tracing)
 	s.waved = seed%3 == 0 && without == intact || slices.Contains(waveMutants, without)
 	n := 3 + s.random.IntN(4)
-	if without == noPersist || without == noStranger {
+	if without == noPersist || without == noStranger || without == noWitness {
 		n = 3 // few have told a newer view, or know a new host
 	}
 	s.version(1, s.content(0))
 	s.storm = []int{10, 20, 40, 80}[s.random.IntN(4)]
-	s.partial = s.chance(3) || without == noStranger
+	s.partial = s.chance(3) || without == noStranger || without == noWitness
 	late := s.chance(3)
 	s.empower()
+	if without == intact && seed%8 == 1 {
+		s.level6 = true
+		if s.chance(2) {
+			s.powers = append(s.powers, (*simulation).upgrade)
+		}
+	}
 	for i := range n {
 		s.hosts = append(s.hosts, &simHost{exists: i < 2 || !late || s.chance(2), available: true, placed: true})
 		if s.waved {

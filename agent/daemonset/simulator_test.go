@@ -37,6 +37,14 @@ const (
 	noDoubt    mutant = "who may have forgotten that it shall not start does not ask anew"
 	noSecond   mutant = "a host that runs two pods does not count"
 	noWord     mutant = "an exclusion holds though a member knows that the host took up the version"
+	noWitness  mutant = "a failed host does not have to know the host that starts"
+	noAhead    mutant = "a roster tag counts although the peer has a later version"
+	noConfirm  mutant = "a host that lost its disk relies on roster tags"
+
+	noTag       mutant = "a failed host has to know the present entry, as below level 7"
+	noAbstain   mutant = "a host that a failed host does not know keeps its place in the order"
+	noRemember  mutant = "a failed host whose status is lost no longer knows anybody"
+	noDeadShare mutant = "a percentage shrinks when a failed host cannot acknowledge a view"
 
 	noGate  mutant = "a host starts though its wave is not open"
 	noWait  mutant = "a wave ends though some in it are not done"
@@ -54,11 +62,15 @@ const (
 
 var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
+	noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
 	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome,
 }
 
 // waveMutants are those of updates in waves.
 var waveMutants = mutants[slices.Index(mutants, noGate):]
+
+// stallMutants are safe, but stall an update.
+var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noLost}
 
 const maxSimHosts = 8
 
@@ -104,6 +116,7 @@ type simCommon struct {
 	exclusions      [maxSimHosts]uint16 // up to which entry, and in the last bit whether it was lifted
 	roster          [maxSimHosts]uint16
 	stage           simStage
+	upgraded        bool // a fleet that began at level 6 has reached level 7
 	blind           bool // the host's own: its agent knows no waves
 }
 
@@ -130,6 +143,7 @@ type simHost struct {
 	disk     simCommon // what noPersist falls back to
 	sequence uint64
 	memory   Memory
+	said     AckedViews // unless the disk is full
 	// What its containerd has; it outlives the agent.
 	exists    bool
 	runs      int // a revision, see simulation.current
@@ -146,18 +160,21 @@ type simHost struct {
 	stuck     bool
 	started   simCommon // the view it took its pod down under
 	// In memory.
-	said          AckedViews
+	lostDisk      bool
 	found         StartupState
 	failed, quiet [maxSimHosts]bool // what it thinks of the others
 	ruling        Ruling            // on how it stands now
 	permit        *Ruling           // noAtomic
 	turned        bool              // noTurn
 	// The world's.
-	down   bool
-	mute   bool              // it cannot raise its entry
-	frozen bool              // it cannot do anything, and is heard all the same
-	full   bool              // its disk does not take what it says
-	cut    [maxSimHosts]bool // who does not hear it
+	rosters   [1 << maxSimHosts]bool // the sets of hosts that it has had in its roster, as bits
+	amnesia   bool                   // it has lost its memory of acknowledged views
+	deadShare uint8                  // who had failed for it when it started, and had reported for that version that it is placed
+	down      bool
+	mute      bool              // it cannot raise its entry
+	frozen    bool              // it cannot do anything, and is heard all the same
+	full      bool              // its disk does not take what it says
+	cut       [maxSimHosts]bool // who does not hear it
 }
 
 // simState is what a host tells.
@@ -186,6 +203,9 @@ type simulation struct {
 	powers   []func(*simulation, int) // what is rare, and may happen in this schedule
 	storm    int                      // how rare, in a thousand
 	partial  bool                     // in the beginning hosts know some of the others only
+	level6   bool                     // the fleet begins at level 6
+	patient  bool                     // no host is excluded at the end, as with picket.io/unreachable: Count
+	outlived int                      // how many hosts were updated at the end while others were dead
 	waved    bool                     // updates go in waves
 	late     bool                     // a host may have come too late for its wave
 	setBacks int                      // how often an agent was replaced by one that knows no waves, or by a newer one
@@ -202,7 +222,7 @@ func newFleet(seed uint64, without mutant, tracing bool) *simulation {
 	return &simulation{
 		random: rand.New(rand.NewPCG(seed, 1)), without: without, tracing: tracing, configs: []simConfig{{}},
 		lost: map[simScope][maxSimHosts]uint16{}, views: map[simCommon]*simView{}, peers: map[string]Peer{}, storm: 20,
-		facts: map[int]simFacts{}, released: map[simPlan]uint{},
+		facts: map[int]simFacts{}, released: map[simPlan]uint{}, level6: without == noTag,
 	}
 }
 
@@ -270,8 +290,11 @@ func (s *simulation) view(c simCommon) *simView {
 	v := s.versions[c.version]
 	view := &simView{common: Common{
 		Generation: v.generation, Hash: [32]byte{v.hash}, Configs: []byte{c.config}, Changes: s.configs[c.config].generation,
-		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{},
+		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{}, Level: rosterTagLevel,
 	}}
+	if s.level6 && !c.upgraded {
+		view.common.Level--
+	}
 	if s.without == noConfig {
 		view.common.Configs, view.common.Changes = nil, 0
 	}
@@ -283,7 +306,7 @@ func (s *simulation) view(c simCommon) *simView {
 			view.common.Exclusions[simNames[i]] = Exclusion{uint64(c.exclusions[i] >> 1), c.exclusions[i]&1 == 1}
 		}
 	}
-	view.common.Stage = s.stageOf(c)
+	view.common.Names, view.common.Stage = sortedKeys(view.common.Roster), s.stageOf(c)
 	view.digest = view.common.Digest()
 	s.views[c] = view
 	return view
@@ -341,6 +364,12 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		if p.Failed && p.Told && !p.Placed {
 			p.View = view.digest
 		}
+	case noAhead:
+		if p.Version.Generation > view.common.Generation {
+			p.Version = view.common.Version()
+		}
+	case noDeadShare:
+		p.Placed = p.Placed && (!p.Failed || p.View == view.digest)
 	case noHalt:
 		p.Stuck = false
 	case noLost:
@@ -360,12 +389,18 @@ func (s *simulation) ask(i int) Ruling {
 	old := h.runs != s.current(h.common) && h.runs != noPod
 	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot), Stuck: h.stuck}
 	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
-	memory, said := h.memory, h.said
-	if s.without == noEntry {
+	own.LostDisk = h.lostDisk
+	memory, said := h.memory, s.mutateAcks(t, h.said)
+	switch s.without {
+	case noEntry:
 		memory.Away, own.Unsure = Digest{}, false
+	case noConfirm, noWipe:
+		own.LostDisk = false
 	}
 	if s.without != noStranger {
-		return t.Rule(own, memory, said)
+		r := t.Rule(own, memory, said)
+		r.Abstain = r.Abstain && s.without != noAbstain
+		return r
 	}
 	met := t.dropStaleAcks(said)
 	for _, p := range t.Peers {
@@ -374,6 +409,19 @@ func (s *simulation) ask(i int) Ruling {
 	r := t.Rule(own, memory, met)
 	r.Said = t.Rule(own, memory, said).Said
 	return r
+}
+
+// mutateAcks returns a host's memory for clause 7 as it is without a part of that clause.
+func (s *simulation) mutateAcks(t Turn, said AckedViews) AckedViews {
+	switch s.without {
+	case noConfirm:
+		said = t.dropStaleAcks(said)
+	case noRemember:
+		said.KnownBy = nil
+	case noWitness:
+		said.KnownBy = slices.DeleteFunc(slices.Clone(t.View.Names), func(node string) bool { return !t.Peers[node].Failed })
+	}
+	return said
 }
 
 // places says whether the DaemonSet is to run on host i.

@@ -8,13 +8,13 @@ var simPowers = []struct {
 }{
 	{do: (*simulation).split, concerns: []mutant{noScope, noVouch, noOwnWord}},
 	{do: (*simulation).deafen, concerns: []mutant{noOwnWord}},
-	{do: (*simulation).crash, concerns: []mutant{noScope, noOwnWord, noWord}},
-	{do: (*simulation).reboot, concerns: []mutant{noPersist, noIntent, noDoubt}},
+	{do: (*simulation).crash, concerns: []mutant{noScope, noOwnWord, noWord, noTag, noAbstain, noDeadShare}},
+	{do: (*simulation).reboot, concerns: []mutant{noPersist, noIntent, noDoubt, noTag, noDeadShare}},
 	{do: (*simulation).fail},
 	{do: (*simulation).taint, concerns: []mutant{noEntry, noDoubt, noUpdating, noOwnWord, noShare}},
 	{do: (*simulation).label},
 	{do: (*simulation).standAside, concerns: []mutant{noEntry}},
-	{do: (*simulation).arriveNew},
+	{do: (*simulation).arriveNew, concerns: []mutant{noAbstain, noWitness}},
 	{do: (*simulation).remove},
 	{do: (*simulation).leave},
 	{do: (*simulation).wipe, concerns: []mutant{noWipe}, wipes: true},
@@ -22,10 +22,10 @@ var simPowers = []struct {
 	{do: (*simulation).silence},
 	{do: (*simulation).freeze},
 	{do: (*simulation).fill, concerns: []mutant{noDoubt}},
-	{do: (*simulation).flap},
+	{do: (*simulation).flap, concerns: []mutant{noWitness}},
 	{do: (*simulation).stick, concerns: []mutant{noHalt}},
 	{do: (*simulation).rollBack},
-	{do: (*simulation).push, concerns: []mutant{noStranger, noWord, noSecond}},
+	{do: (*simulation).push, concerns: []mutant{noStranger, noWord, noSecond, noWitness}},
 	{do: (*simulation).change, concerns: []mutant{noConfig}},
 	{do: (*simulation).recreate},
 	{do: func(s *simulation, i int) { s.hosts[i].turned = !s.hosts[i].turned; s.say(i) }, concerns: []mutant{noTurn}},
@@ -34,6 +34,15 @@ var simPowers = []struct {
 // up says whether the agent of host i runs, and can do anything.
 func (s *simulation) up(i int) bool {
 	return s.hosts[i].exists && !s.hosts[i].down && !s.hosts[i].frozen
+}
+
+// upgrade takes a fleet from level 6 to level 7.
+func (s *simulation) upgrade(i int) {
+	if h := s.hosts[i]; s.up(i) && !h.common.upgraded {
+		h.common.upgraded = true
+		s.note("%s finishes the upgrade", simNames[i])
+		s.settle(i)
+	}
 }
 
 // silence: a host cannot raise its entry, say for its certificate, or can again.
@@ -203,6 +212,7 @@ func (s *simulation) wipe(i int) {
 	s.late = true
 	if h := s.hosts[i]; s.up(i) && !h.updating {
 		h.common, h.sequence, h.memory = simCommon{}, 0, Memory{}
+		h.said, h.lostDisk, h.amnesia = AckedViews{}, true, true
 		if s.without == noWipe {
 			h.common.roster[i] = 1
 		}

@@ -13,7 +13,7 @@ import (
 func (p *planner) buildStatus() Status {
 	s := Status{
 		Node: p.self.Node.Name, View: p.ruling.Acknowledge, Tag: p.view.Common.Version().Tag, Generation: p.view.Generation,
-		Placed: p.Placement.ShouldRun, HasPod: len(p.pods) > 0, Aside: p.own.Aside, Stuck: p.own.Stuck,
+		Placed: p.Placement.ShouldRun, HasPod: len(p.pods) > 0, Aside: p.own.Aside || p.ruling.Abstain, Stuck: p.own.Stuck,
 	}
 	pod, ok := p.reportedPod()
 	if ok {

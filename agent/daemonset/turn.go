@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -51,6 +52,8 @@ type SelfState struct {
 	Stuck bool
 	// Unsure is set if the agent may have abstained under this version before a restart, without saving that.
 	Unsure bool
+	// LostDisk is set if the host may have its roster entry because it lost its disk.
+	LostDisk bool
 }
 
 // StartupState is the version and this host's roster entry when the agent started. The previous agent may have sent a status for them.
@@ -85,11 +88,17 @@ type Memory struct {
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory { return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation} }
 
-// AckedViews has the views that a host has acknowledged with its present entry, for clause 7. It is kept in memory while the agent runs.
+// AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.
 type AckedViews struct {
 	Entry   uint64
 	Version Version
-	Views   []Digest // the latest is the last
+	Views   []Digest // acknowledged with Entry; the latest is the last
+	// Rosters are the roster tags of the host's latest views, with any entry.
+	Rosters []uint32 `json:",omitempty"`
+	// KnownBy are the failed peers that know this host, sorted. It outlasts their statuses, Views and Rosters.
+	KnownBy []string `json:",omitempty"`
+	// Unconfirmed: the host may have forgotten views that it acknowledged, and not all peers have acknowledged its entry since then.
+	Unconfirmed bool `json:",omitempty"`
 }
 
 // maxAckedViews limits AckedViews.Views. A peer that acknowledges an older view counts as not knowing this host.
@@ -129,6 +138,8 @@ type Ruling struct {
 	Raise bool
 	// Start: the host may start its update now; Memory.Updating is set.
 	Start bool
+	// Abstain: the host must report that it abstains, because a failed peer does not know it (clause 13).
+	Abstain bool
 	// Blockers, Stranger and Halted are why it may not start: awaited hosts, a host that does not know this host yet, a stuck host.
 	Blockers []Blocker
 	Stranger string
@@ -143,7 +154,7 @@ type Ruling struct {
 
 // Rule decides what the host may do and which view it acknowledges. The caller must save Memory before it does anything else.
 func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
-	r := Ruling{Memory: m, Said: t.dropStaleAcks(acked), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
+	r := Ruling{Memory: m, Said: t.updateAcks(own, acked), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
 	r.Acknowledge = r.Said.lastView().markLapsed()
 	if t.View.Excluded(t.Self) && t.View.Roster[t.Self].Number > 0 {
 		r.Raise = true // clause 12, even if this host waits for others: all hosts may be excluded at once
@@ -156,9 +167,9 @@ func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
 	if !own.Wants || own.Stuck || m.Updating || !own.Placed || own.Aside {
 		return r
 	}
-	may := false
-	may, r.Blockers, r.Stranger, r.Halted = t.canStart(r.Said)
-	switch {
+	switch may := r.canStart(t); {
+	case r.Abstain:
+		r.Memory.Away = r.Acknowledge
 	case !may:
 	case r.Memory.Away == t.Digest, own.Unsure:
 		r.Raise = true // clause 10
@@ -166,14 +177,6 @@ func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
 		r.Start, r.Memory.Updating = true, true // clause 9
 	}
 	return r
-}
-
-// dropStaleAcks drops the views that were acknowledged with an earlier entry.
-func (t Turn) dropStaleAcks(acked AckedViews) AckedViews {
-	if entry := t.View.Roster[t.Self].Number; acked.Entry != entry {
-		return AckedViews{Entry: entry}
-	}
-	return acked
 }
 
 // ackView sets the view that the host acknowledges. While no pod is of an older revision, the host repeats the last view of this
@@ -205,30 +208,35 @@ func (t Turn) hasOldPods(own SelfState) bool {
 	return false
 }
 
-// canStart reports whether the host may stop its available old pod now and, if not, which hosts it waits for (clauses 6 to 8).
-func (t Turn) canStart(acked AckedViews) (may bool, blockers []Blocker, stranger, halted string) {
-	placed := 1
+// canStart reports whether the host may stop its available old pod now (clauses 6 to 8). It sets which hosts it waits for, and Abstain.
+func (r *Ruling) canStart(t Turn) bool {
+	placed, failed, failedStranger := 1, 0, false
 	for _, node := range t.View.sortedNames() {
 		if node == t.Self || !t.View.isCounted(node) {
 			continue
 		}
 		p := t.Peers[node]
-		acknowledged := p.hasAcked(t.Digest)
-		if met := p.Told && slices.Contains(acked.Views, p.View.clearLapsed()); !met && stranger == "" {
-			stranger = node
+		if !t.isKnownBy(node, p, r.Said) {
+			r.Stranger, failedStranger = cmp.Or(r.Stranger, node), failedStranger || p.Failed
 		}
-		if acknowledged && p.Stuck && halted == "" {
-			halted = node
+		if p.hasAcked(t.Digest) && p.Stuck && r.Halted == "" {
+			r.Halted = node
 		}
-		if acknowledged && p.Placed {
-			placed++
-		}
+		placed += int(oneIf(t.addsToBudget(p)))
 		if why := t.blockingCode(node, p); why != CodeNone {
-			blockers = append(blockers, Blocker{node, why})
+			r.Blockers = append(r.Blockers, Blocker{node, why})
+			failed += int(oneIf(why == CodeFailed))
 		}
 	}
-	may = t.View.isCounted(t.Self) && stranger == "" && halted == "" && len(blockers) < t.Budget(placed)
-	return may, blockers, stranger, halted
+	budget := t.Budget(placed)
+	r.Abstain = t.View.hasRosterTag() && failedStranger && failed < budget // otherwise no host can start anyway
+	return t.View.isCounted(t.Self) && r.Stranger == "" && r.Halted == "" && len(r.Blockers) < budget
+}
+
+// addsToBudget reports whether a percentage refers to a peer (clause 6). A failed peer counts against the budget under all later views of
+// its version, so a change of the roster must not shrink the budget too.
+func (t Turn) addsToBudget(p Peer) bool {
+	return p.Placed && (p.hasAcked(t.Digest) || t.View.hasRosterTag() && p.Failed && p.Version == t.View.Version())
 }
 
 // blockingCode returns why a host counts against the budget, by clauses 1 to 5.

@@ -4,6 +4,7 @@ import (
 	"os"
 	goruntime "runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,8 +51,9 @@ func seeds(t testing.TB) (first, count uint64) {
 	return 0, simulated
 }
 
-// simTotals counts what happened in a campaign: updates of a host, and partitions during a hold and during a soak.
-type simTotals struct{ updates, holdCuts, soakCuts atomic.Int64 }
+// simTotals counts what happened in a campaign: updates of a host, those of them that ended a schedule beside dead hosts, and
+// partitions during a hold and during a soak.
+type simTotals struct{ updates, outlived, holdCuts, soakCuts atomic.Int64 }
 
 // campaign runs schedules on all processors until one goes wrong; it returns the seed of that.
 func campaign(first, count uint64, without mutant, bad func(wrong string) bool) (seed uint64, found bool, totals *simTotals) {
@@ -65,6 +67,7 @@ func campaign(first, count uint64, without mutant, bad func(wrong string) bool) 
 			for n := next.Add(1) - 1; n < int64(count); n = next.Add(1) - 1 {
 				wrong, s := simulate(first+uint64(n), without, simSteps, false)
 				totals.updates.Add(int64(s.finished))
+				totals.outlived.Add(int64(s.outlived))
 				totals.holdCuts.Add(int64(s.cuts.hold))
 				totals.soakCuts.Add(int64(s.cuts.soak))
 				if !bad(wrong) {
@@ -96,6 +99,10 @@ func TestSimulatedRollouts(t *testing.T) {
 	}
 	hold, soak := totals.holdCuts.Load(), totals.soakCuts.Load()
 	t.Logf("%d updates of a host, %d partitions during a hold and %d during a soak in %d schedules", totals.updates.Load(), hold, soak, count)
+	t.Logf("%d updates beside hosts that stayed dead", totals.outlived.Load())
+	if !found && count >= 1000 && totals.outlived.Load() < int64(count/20) {
+		t.Error("too few schedules end with dead hosts")
+	}
 	if !found && count >= 1000 && min(hold, soak) < int64(count/100) {
 		t.Error("too few schedules partition the network during a hold or a soak")
 	}
@@ -105,11 +112,13 @@ func TestSimulatedRollouts(t *testing.T) {
 func TestMutantsOfTheRule(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	for _, m := range mutants {
-		if m == noLift || m == noShut || m == noLost {
-			continue // one schedule in tens of thousands, or none, since all hosts come back in the end: its scenario has to do
+		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember}, m) {
+			continue // one schedule in tens of thousands, or none: its scenario has to do
 		}
 		t.Run(string(m), func(t *testing.T) {
-			seed, found, _ := campaign(0, simulated, m, func(wrong string) bool { return wrong != "" && !strings.HasPrefix(wrong, unfinished) })
+			seed, found, _ := campaign(0, simulated, m, func(wrong string) bool {
+				return wrong != "" && strings.HasPrefix(wrong, unfinished) == slices.Contains(stallMutants, m)
+			})
 			if !found {
 				t.Fatal("it survives")
 			}

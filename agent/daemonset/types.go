@@ -63,6 +63,8 @@ type Observed struct {
 	Said   AckedViews
 	// Found is the state at the agent's start; zero if the DaemonSet had no version then.
 	Found StartupState
+	// LostDisk: see SelfState.
+	LostDisk bool
 	// Warm are the pods that were created ahead of the host's turn, and the revisions whose images were pulled.
 	Warm []Warm
 	// Evictions has the timer of each NoExecute taint that is tolerated for a limited time, keyed by taint ("key=value:NoExecute").
@@ -206,7 +208,7 @@ type Status struct {
 	Tag        [4]byte // of the version it has acted on, see Version
 	Generation int64   // of that version
 	Placed     bool
-	Aside      bool // it abstains: it cannot create the next pod or its wave is closed, so it does not start under this view
+	Aside      bool // it abstains, so it does not start under this view: for example, it cannot create the next pod
 	Stuck      bool // it has replaced a pod, and no pod was available within the progress deadline
 	OnlyConfig bool // only ConfigMaps or Secrets are new to its pod: it ran this template before
 

@@ -47,8 +47,15 @@ func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	m.LastBump = now
 	if err := m.Fleet.BumpEntry(); err != nil {
 		m.ReportFailure("EntryNotRaised", err)
+	} else {
+		m.bumps++
 	}
 	d.WakeUpBy(now.Add(bumpInterval))
+}
+
+// mayHaveLostDisk reports whether the agent started with an empty disk, and this host's entry is too high for a new host.
+func (m *Manager) mayHaveLostDisk() bool {
+	return m.initialEntry == 0 && m.hosts.Roster[m.Node.Name].Number > 1+m.bumps
 }
 
 // pingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.

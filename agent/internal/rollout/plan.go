@@ -91,6 +91,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	d.Failed.MarkWarm(observed.Warm)
 	d.Probe.MarkWarm(observed.Warm)
 	observed.Found = daemonset.StartupState{Version: d.LoadedVersion, Entry: m.initialEntry}
+	observed.LostDisk = m.mayHaveLostDisk()
 	if d.Object != nil && (d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
