@@ -106,6 +106,7 @@ func (f *fleet) await(ctx context.Context, began time.Time, missing func(context
 	ctx, cancel := context.WithDeadline(ctx, began.Add(f.timeout))
 	defer cancel()
 	for last := readUsage(f.processes); ; {
+		asked := time.Now()
 		state := missing(ctx)
 		if state == "" {
 			return time.Since(began).Seconds()
@@ -113,7 +114,8 @@ func (f *fleet) await(ctx context.Context, began time.Time, missing func(context
 		if time.Since(last.at) >= progressInterval {
 			last = f.printProgress(last, state)
 		}
-		if !sleep(ctx, pollInterval) {
+		// A door that answers slowly is busy, and polls would use much of its CPU time.
+		if !sleep(ctx, min(pollInterval+4*time.Since(asked), 8*pollInterval)) {
 			f.report.logf("  stopped waiting: %s", state)
 			return never
 		}

@@ -67,13 +67,11 @@ func (p *process) privateMB() float64 {
 	return number(fieldsAfter(p.read("status"), "RssAnon:"), 0) / 1024
 }
 
-// sampleConnections updates the peak. The table of sockets is expensive to read, so it first checks a counter that is an upper bound.
+// sampleConnections updates the peak. It reads a counter, because the kernel walks the sockets of all namespaces to list those of one.
 func (p *process) sampleConnections() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if int(snmpValue(p.read("net/snmp"), "Tcp:", "CurrEstab")) > p.peak {
-		p.peak = max(p.peak, countPeerConnections(p.read("net/tcp")))
-	}
+	p.peak = max(p.peak, int(snmpValue(p.read("net/snmp"), "Tcp:", "CurrEstab")))
 }
 
 func (p *process) takePeak() int {
@@ -83,21 +81,6 @@ func (p *process) takePeak() int {
 	peak := p.peak
 	p.peak = 0
 	return peak
-}
-
-// countPeerConnections counts the established connections in /proc/net/tcp between different addresses. That omits the scrapes.
-func countPeerConnections(table string) int {
-	const established = "01"
-	seen := map[string]bool{} // a table that changes while it is read can repeat a line
-	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 3 && f[3] == established {
-			local, _, _ := strings.Cut(f[1], ":")
-			if !strings.HasPrefix(f[2], local) {
-				seen[f[1]+f[2]] = true
-			}
-		}
-	}
-	return len(seen)
 }
 
 // snmpValue returns a counter of /proc/net/snmp, which has a line of names and a line of values for each protocol.

@@ -7,20 +7,6 @@ import (
 	"testing"
 )
 
-func TestCountPeerConnections(t *testing.T) {
-	const table = `  sl  local_address rem_address   st
-   0: 0E54D50A:2612 00000000:0000 0A listens
-   1: 0E54D50A:2612 0D54D50A:C268 01 accepted
-   2: 0E54D50A:A13A 0C54D50A:2612 01 opened
-   3: 0E54D50A:A13A 0C54D50A:2612 01 repeated
-   4: 0E54D50A:A13B 0C54D50A:2612 06 closed
-   5: 0E54D50A:A13C 0E54D50A:2613 01 a scrape
-`
-	if got := countPeerConnections(table); got != 2 {
-		t.Errorf("got %d connections, want 2", got)
-	}
-}
-
 func TestFindCPUGroup(t *testing.T) {
 	for own, want := range map[string]string{
 		"3:cpuset:/a\n2:cpu,cpuacct:/b\n0::/c\n": "/sys/fs/cgroup/cpu/b",
