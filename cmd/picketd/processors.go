@@ -3,6 +3,8 @@ package main
 import (
 	"os"
 	goruntime "runtime"
+	"strconv"
+	"time"
 )
 
 // maxProcessors is enough for an agent, even in a fleet of 5,000 hosts.
@@ -13,5 +15,17 @@ const maxProcessors = 4
 func limitProcessors() {
 	if os.Getenv("GOMAXPROCS") == "" && goruntime.GOMAXPROCS(0) > maxProcessors {
 		goruntime.GOMAXPROCS(maxProcessors)
+	}
+}
+
+// timerSlack is how much later than requested the kernel may end a thread's sleep.
+const timerSlack = time.Millisecond
+
+// relaxTimers sets the timer slack of all threads; new threads inherit it. While a goroutine runs or waits for a processor, Go's monitor
+// thread wakes up every 20 µs at first, which on an overloaded host is a sixth of the agent's CPU time. Errors only leave that cost.
+func relaxTimers() {
+	threads, _ := os.ReadDir("/proc/self/task")
+	for _, thread := range threads {
+		_ = os.WriteFile("/proc/"+thread.Name()+"/timerslack_ns", strconv.AppendInt(nil, timerSlack.Nanoseconds(), 10), 0o600)
 	}
 }
