@@ -157,7 +157,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 
 // maxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a
 // connection to each waiting host. In a larger fleet, relaying through neighbours is faster.
-const maxDirect = 100
+const maxDirect = 10
 
 // maxDirectNext limits the next hosts that get a status directly, because each costs a TLS handshake. Neighbours relay it to the others.
 const maxDirectNext = 4
