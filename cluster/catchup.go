@@ -54,9 +54,10 @@ const (
 // seeds that has never met another host has all guarantees, and so does a nil CatchUp, which stands for a host that has not joined yet.
 type CatchUp struct {
 	*replicationEnv
-	contact  *contactTracker
-	contents *contentFetcher
-	compare  func(ctx context.Context, node string) (differed bool, gained int, err error)
+	contact    *contactTracker
+	contents   *contentFetcher
+	neighbours func() []string
+	compare    func(ctx context.Context, node string) (differed bool, gained int, err error)
 
 	synced   chan struct{} // closed by the first successful scheduled comparison
 	syncOnce sync.Once
@@ -142,13 +143,18 @@ func waitClosed(ctx context.Context, done <-chan struct{}) bool {
 	}
 }
 
+// timeout returns catchUpTimeout, extended while the fleet is overloaded. Users' requests wait that long, so a local stall does not extend it.
+func (c *CatchUp) timeout() time.Duration {
+	return catchUpTimeout + c.config.Membership.overload.fleetPatience()/2
+}
+
 func (c *CatchUp) markSynced() { c.syncOnce.Do(func() { close(c.synced) }) }
 
 // isStandalone reports whether there is no host to sync with.
 func (c *CatchUp) isStandalone() bool { return c.config.NoSeeds && len(c.roster.All()) <= 1 }
 
 func (c *CatchUp) isUpToDate() bool {
-	if time.Since(c.contact.lastContact()) > c.contact.limit {
+	if time.Since(c.contact.lastContact()) > c.contact.maxSilence() {
 		return !c.config.Membership.hasOthers()
 	}
 	upToDate, _ := c.startAttempt(false)
@@ -184,10 +190,10 @@ func (c *CatchUp) startAttempt(awaited bool) (upToDate bool, done <-chan struct{
 // runAttempt retries for catchUpTimeout, because a host that has just started finds other hosts soon. An isolated host tries only once.
 func (c *CatchUp) runAttempt(isolated bool) {
 	began := time.Now()
-	gaps, caughtUp := c.contact.gapCount(began), c.syncWithAny()
+	gaps, caughtUp := c.contact.gapCount(began), c.syncWithAny(c.nearHosts(catchUpFanout))
 	for !caughtUp && !isolated && c.ctx.Err() == nil && time.Since(began) < catchUpTimeout {
 		sleep(c.ctx, catchUpRetryDelay)
-		gaps, caughtUp = c.contact.gapCount(time.Now()), c.syncWithAny()
+		gaps, caughtUp = c.contact.gapCount(time.Now()), c.syncWithAny(c.randomHosts(catchUpFanout))
 	}
 	a := &c.attempt
 	a.Lock()
@@ -198,8 +204,7 @@ func (c *CatchUp) runAttempt(isolated bool) {
 }
 
 // syncWithAny syncs with several hosts at once, and returns when the first has succeeded or all have failed.
-func (c *CatchUp) syncWithAny() bool {
-	nodes := c.randomHosts(catchUpFanout)
+func (c *CatchUp) syncWithAny(nodes []string) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, 2*callTimeout)
 	defer cancel()
 	results := make(chan error, len(nodes))
@@ -222,13 +227,24 @@ func (c *CatchUp) syncWithAny() bool {
 
 // syncWith fetches the notices and the elements that this host lacks from another host.
 func (c *CatchUp) syncWith(ctx context.Context, node string) error {
-	rosterCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	rosterCtx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	if err := c.fetchRoster(rosterCtx, node); err != nil {
 		return err
 	}
 	_, _, err := c.compare(ctx, node)
 	return err
+}
+
+// nearHosts is randomHosts, but in a large fleet it prefers neighbours, which need no handshake. Overload causes many gaps.
+func (c *CatchUp) nearHosts(n int) []string {
+	members := &c.config.Membership.members
+	nodes := slices.DeleteFunc(slices.Clone(c.neighbours()), func(node string) bool { return !members.isAlive(node) })
+	if len(nodes) < n || members.aliveCount()-1 <= smallFleet {
+		return c.randomHosts(n)
+	}
+	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	return nodes[:n]
 }
 
 // randomHosts returns at most n other live hosts. After a long partition all hosts count as failed; then it chooses among the failed hosts.
@@ -262,12 +278,12 @@ func (c *CatchUp) startRosterCheck() <-chan struct{} {
 }
 
 func (c *CatchUp) runRosterCheck() {
-	ctx, cancel := context.WithTimeout(c.ctx, catchUpTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout())
 	defer cancel()
 	gaps, known := c.contact.gapCount(time.Now()), !c.config.Membership.hasOthers()
-	for !known && ctx.Err() == nil {
+	for choose := c.nearHosts; !known && ctx.Err() == nil; choose = c.randomHosts {
 		gaps = c.contact.gapCount(time.Now())
-		nodes := c.randomHosts(1)
+		nodes := choose(1)
 		if known = len(nodes) > 0 && c.fetchRoster(ctx, nodes[0]) == nil; !known {
 			sleep(ctx, catchUpRetryDelay)
 		}

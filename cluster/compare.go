@@ -183,9 +183,9 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 	}
 	if len(give) > manyElements {
 		give = nil
-		r.broadcastDigests() // then the other host compares, and fetches them
+		r.scheduler.announceDigests() // then the other host compares, and fetches them
 	}
-	r.pusher.enqueue(node, set, give)
+	r.pusher.enqueue(node, set, give, set == setObjects)
 	r.config.Store.sortUrgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
 		n, err := r.fetchElements(ctx, node, set, keys)
@@ -370,13 +370,13 @@ func (sets *replicas) answerFetch(from Signer, body []byte) ([]byte, error) {
 }
 
 func (r *Replication) compareOnce(node string) {
-	ctx, cancel := context.WithTimeout(r.ctx, 2*callTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, 2*r.extend(callTimeout))
 	defer cancel()
 	r.catchUp.Wait(ctx, RosterKnown)
 	began := time.Now()
 	differed, gained, err := r.compareWith(ctx, node)
 	r.monitor.objects.recordComparison(node, began, gained, err)
-	r.scheduler.finishComparison(node, comparisonResult{took: time.Since(began), differed: differed, gained: gained, err: err})
+	r.scheduler.finishComparison(node, comparisonResult{slow: time.Since(began) > r.extend(slowComparison), differed: differed, gained: gained, err: err})
 	switch {
 	case err == nil:
 		r.catchUp.markSynced()

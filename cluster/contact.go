@@ -12,8 +12,9 @@ const missedProbes = 4
 // contactTracker detects gaps in this host's contact with other hosts, during which it may have missed changes. Gossip and calls feed it.
 type contactTracker struct {
 	mu       sync.Mutex
-	limit    time.Duration // a longer silence is a gap
-	last     time.Time     // of the last contact
+	limit    time.Duration // a longer silence is a gap, in a quiet fleet
+	overload *overloadTracker
+	last     time.Time // of the last contact
 	gaps     int
 	upToDate bool // there was no gap since this host caught up
 	isolated bool // an attempt to catch up that a caller waited for has failed, and there was no gap since
@@ -21,8 +22,11 @@ type contactTracker struct {
 
 // isGap reports whether the current silence is a gap. It also compares the wall clock, because the monotonic clock stops during suspend.
 func (c *contactTracker) isGap(now time.Time) bool {
-	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.limit
+	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.maxSilence()
 }
+
+// maxSilence is longer while the fleet is overloaded, because each gap causes several comparisons. A stall of this agent alone is a gap.
+func (c *contactTracker) maxSilence() time.Duration { return c.limit + c.overload.fleetPatience()/2 }
 
 func (c *contactTracker) recordContact(now time.Time) {
 	c.mu.Lock()

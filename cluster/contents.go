@@ -170,7 +170,7 @@ func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	lacks := store.privacy.needsContent(newest) && !store.deletions.Covers(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
-			c.pusher.publish(setObjects, []string{newest.Key}, "")
+			c.pusher.publish(setObjects, []string{newest.Key})
 		}
 	}
 	c.mu.Lock()

@@ -28,6 +28,9 @@
 // Every host checks all paths to the next one on a ring (health_links.go), and records failed joins (health_join.go) and objects that it
 // fails to get (health_objects.go). Replication.Health describes the failures that last.
 //
+// The work per host is bounded. Pauses that grow with the fleet batch its messages (pace.go), and only the connections to neighbours stay open
+// (peers_pools.go). Under overload, timeouts get longer and repair work gets rarer, until the overload has ended (overload.go).
+//
 // One update costs the same in a fleet of any size (TestShareOfAFleet). State derived from the roster is updated only for the hosts that
 // have changed (Roster.watch).
 //

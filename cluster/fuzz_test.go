@@ -130,7 +130,7 @@ func FuzzAnswers(f *testing.F) {
 	a := fuzzed(f)
 	digest := a.r.sets.digest()
 	canned := &answersOf{}
-	a.peers.http.RegisterProtocol("https", canned)
+	a.peers.pools.occasional.RegisterProtocol("https", canned)
 	a.peers.config.Address = func(string) (string, bool) { return "", true }
 	full, err := a.r.sets.answerCompare(make([]byte, rootsLength))
 	if err != nil {

@@ -129,6 +129,10 @@ func (m *Membership) handleEvent(event any) {
 // maxRelayed bounds the notices that are relayed by gossip at once. Push/pulls spread larger batches.
 const maxRelayed = 64
 
+// maxRelayedJoins is the backlog up to which the first notices of new hosts are relayed. Only two notices fit into a packet, and a host that
+// receives the gossip of an unlisted host requests its notice (hasOverdueNotice).
+const maxRelayedJoins = 8
+
 // mergeNotices merges notices and gossips the new ones.
 func (m *Membership) mergeNotices(b []byte) error {
 	notices, unread, err := decodeNotices(b)
@@ -151,7 +155,9 @@ func (m *Membership) mergeNotices(b []byte) error {
 	}
 	if len(changed) <= maxRelayed {
 		for _, n := range changed {
-			m.gossipNotice(n)
+			if isFirst := n.Entry == 1 && n.source() == sourceSelf; !isFirst || len(changed)+m.queues.Roster.NumQueued() <= maxRelayedJoins {
+				m.gossipNotice(n)
+			}
 		}
 	}
 	if err := m.announcer.updateOwnNotice(); err != nil {

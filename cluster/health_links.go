@@ -117,7 +117,7 @@ func (c *linkChecker) isFailing(node string) bool {
 
 // checkAll checks hosts concurrently. representative is true if their result applies to the whole fleet.
 func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representative bool) {
-	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.r.extend(linkCheckTimeout))
 	defer cancel()
 	var checks sync.WaitGroup
 	var passed [linkCount]atomic.Int32
@@ -209,7 +209,7 @@ func (c *linkChecker) describeFailures() string {
 	var parts []string
 	var lasting [linkCount][]streak.Streak
 	for link := range lasting {
-		lasting[link] = streak.Lasting(c.failures[link].All(), confirmAfter)
+		lasting[link] = streak.Lasting(c.failures[link].All(), c.r.extend(confirmAfter))
 	}
 	if len(lasting[linkConnect]) > 0 { // calls need a connection
 		lasting[linkCall] = nil

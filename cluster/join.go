@@ -62,6 +62,7 @@ type rejoiner struct {
 	mu       sync.Mutex
 	seeds    []string
 	dialing  map[netip.AddrPort]bool
+	dialedAt time.Time                    // start of the last push/pull
 	answered map[netip.AddrPort]time.Time // when an address last answered
 }
 
@@ -106,14 +107,9 @@ func (j *rejoiner) runRejoinLoop() {
 	}
 }
 
-// sleepJittered sleeps between d/2 and d. It returns false when the Membership closes.
+// sleepJittered sleeps between d/2 and d, and longer under overload. It returns false when the Membership closes.
 func (j *rejoiner) sleepJittered(d time.Duration) bool {
-	select {
-	case <-j.m.ctx.Done():
-		return false
-	case <-time.After(d/2 + rand.N(d/2+1)):
-		return true
-	}
+	return j.m.overload.sleep(j.m.ctx, d+j.m.overload.pause())
 }
 
 // rejoinRound runs every few seconds, so it avoids listing all hosts unless something has changed.
@@ -182,12 +178,16 @@ func dialQuota(missing, alive int) int {
 	return min(missing, joinsPerRound, (dialersPerMissingHost*missing+rand.N(alive))/alive)
 }
 
-// pushPull exchanges states with an address in the background.
+// pushPull exchanges states with an address in the background. Under overload it does nothing if the last exchange was too recent: the
+// callers try again, or the rejoin loop does.
 func (j *rejoiner) pushPull(addr netip.AddrPort) {
 	m := j.m
+	pause := m.overload.pause()
 	j.mu.Lock()
-	busy := j.dialing[addr]
-	j.dialing[addr] = true
+	busy := j.dialing[addr] || time.Since(j.dialedAt) < pause/2
+	if !busy {
+		j.dialing[addr], j.dialedAt = true, time.Now()
+	}
 	j.mu.Unlock()
 	if busy {
 		return

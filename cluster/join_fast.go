@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -112,8 +113,17 @@ func (j *rejoiner) runInitialSync() {
 		if quiet == stableRounds {
 			return
 		}
-		j.syncWithRandomPeer()
+		if !j.isDialingLiveHost() { // the hosts or the network are slow
+			j.syncWithRandomPeer()
+		}
 	}
+}
+
+func (j *rejoiner) isDialingLiveHost() bool {
+	j.mu.Lock()
+	dialing := slices.SortedFunc(maps.Keys(j.dialing), netip.AddrPort.Compare)
+	j.mu.Unlock()
+	return len(dialing) > len(j.m.members.unusedAddresses(slices.Clone(dialing)))
 }
 
 // pingBusySeed pings a seed that was too busy for a push/pull. memberlist piggybacks gossip on ping and ack: the seed learns of this host,

@@ -79,6 +79,7 @@ type Membership struct {
 	joins       rejoiner
 	deaths      deathChecker
 	contact     contactTracker
+	overload    overloadTracker
 
 	ctx   context.Context // cancelled by Close; memberlist's callbacks have no context
 	stop  context.CancelFunc
@@ -111,7 +112,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	}
 	m.announcer = announcer{node: config.Node, api: config.API, roster: m.roster, address: m.members.ownAddress, publish: m.publishNotice}
 	m.conflicts = conflictTracker{node: config.Node, log: m.log, observed: &m.stats.conflicts, changed: m.notifyChanged, byNode: map[string]Conflict{}}
-	m.deaths.m = m
+	m.deaths = deathChecker{m: m, slots: make(chan struct{}, maxDeathChecks)}
 	m.joins = rejoiner{m: m, hostFailed: make(chan struct{}, 1), seeds: config.Gossip.Join, dialing: map[netip.AddrPort]bool{}, answered: map[netip.AddrPort]time.Time{}}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.calls.SetLimit(maxCalls)
@@ -147,7 +148,7 @@ func (m *Membership) loadState() (err error) {
 	if m.profile, err = profileOf(c.Gossip.Profile); err != nil {
 		return err
 	}
-	m.contact.limit = missedProbes * m.profile.newConfig().ProbeInterval
+	m.contact.limit, m.contact.overload = missedProbes*m.profile.newConfig().ProbeInterval, &m.overload
 	if c.Gossip.KeyFile != "" {
 		file, err := pki.ReadGossipKeys(c.Gossip.KeyFile)
 		if err != nil {
@@ -238,12 +239,7 @@ func (m *Membership) Changes() <-chan struct{} { return m.changes }
 func (m *Membership) Joined() <-chan struct{} { return m.joined }
 
 func (m *Membership) hasJoined() bool {
-	select {
-	case <-m.joined:
-		return true
-	default:
-		return false
-	}
+	return isClosed(m.joined)
 }
 
 // Messages receives other hosts' broadcasts. They may come in any order, twice or never; if nobody reads them, they are dropped and

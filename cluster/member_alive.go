@@ -192,6 +192,9 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 	if !alive && p.alive && m.deaths.enqueue(n.Name, p, inFleet) {
 		return
 	}
+	if alive && p.wasReportedWrongly(info, now) {
+		m.overload.recordSlowHost(n.Name)
+	}
 	was := p.alive
 	p.checkingDeath = false
 	if alive {

@@ -12,7 +12,7 @@ import (
 
 // memberlist's dead messages are not trusted: anyone with the gossip key can send one about any host, and so does a host with a bad
 // link, or one that is overloaded. So this host pings a member at its last address before marking it failed. While it answers it stays
-// alive, and regular push/pulls with it make memberlist accept it again.
+// alive, and regular push/pulls with it make memberlist accept it again. Under overload the host gets more time (overloadTracker).
 
 const (
 	// deathPings is the number of pings, deathPingInterval apart, that must all be lost before a host is marked failed.
@@ -20,8 +20,10 @@ const (
 	deathPingInterval = 50 * time.Millisecond
 	// maxStall is how long a CPU-starved agent may leave pings unanswered while its machine still accepts connections.
 	maxStall = 3 * time.Second
-	// localStallMargin is how much longer than planned the pings may take. Beyond it, this agent was stalled and may have unread acks.
-	localStallMargin = 100 * time.Millisecond
+	// stalledPatience times the patience extends maxStall under overload, so that a host is pinged in at least two more rounds.
+	stalledPatience = 3
+	// maxDeathChecks bounds the hosts that are pinged at once. It allows about 50 verdicts per second.
+	maxDeathChecks = 16
 	// probesPerPushPull is the number of probe intervals between push/pulls with a host that answers but is dead in memberlist.
 	probesPerPushPull = 10
 	// missedFailuresDelay is the delay of the push/pulls that follow the failure of several hosts. memberlist retransmits a dead message
@@ -33,12 +35,15 @@ const (
 type deadReport struct {
 	node string
 	addr netip.AddrPort
+	// number distinguishes the reports about one host. A check ends when there is a later report.
+	number uint64
 }
 
 // deathChecker pings hosts that memberlist considers dead.
 type deathChecker struct {
 	m              *Membership
 	running        sync.WaitGroup // the checks that the loop has started
+	slots          chan struct{}  // holds a value for each host that is being pinged
 	recentFailures int            // hosts marked failed since the last syncMissedFailures; guarded by members.mu
 }
 
@@ -48,8 +53,9 @@ func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 	if !inFleet || !p.addr.IsValid() || d.m.announcer.leaving.Load() || d.m.ctx.Err() != nil {
 		return false
 	}
+	p.deadReports++
 	select {
-	case d.m.events <- deadReport{node: node, addr: p.addr}:
+	case d.m.events <- deadReport{node: node, addr: p.addr, number: p.deadReports}:
 		p.checkingDeath = true
 	default:
 		d.m.stats.dropped.Add(1)
@@ -59,24 +65,68 @@ func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 
 // confirmDeath pings a host until it has failed, left or moved, or memberlist considers it alive again.
 func (d *deathChecker) confirmDeath(dead deadReport) {
-	for lastAnswer, answers := time.Now(), 0; ; {
-		answered, stalled := d.pingRepeatedly(dead)
-		if d.m.ctx.Err() != nil || !d.m.members.isCheckingDeath(dead) {
+	m := d.m
+	for lastAnswer, answers, stalled := time.Now(), 0, false; ; {
+		answered, slow := d.checkHost(dead, !stalled)
+		if !d.isOpen(dead) {
 			return
+		}
+		if answered || slow {
+			m.overload.recordSlowHost(dead.node)
 		}
 		if answered {
 			lastAnswer = time.Now()
 			answers++
 			d.refuteDeath(dead, answers)
 		}
-		if !answered && (!stalled || time.Since(lastAnswer) >= maxStall) || !d.m.roster.inFleet(dead.node) {
+		stalled = !answered && (stalled || slow)
+		if !answered && time.Since(lastAnswer) >= d.allowedSilence(stalled) || !m.roster.inFleet(dead.node) {
 			d.markFailed(dead)
 			return
 		}
-		select {
-		case <-time.After(d.m.profile.newConfig().ProbeInterval):
-		case <-d.m.ctx.Done():
-		}
+		sleep(m.ctx, m.profile.newConfig().ProbeInterval)
+	}
+}
+
+// allowedSilence returns how long a host may leave pings unanswered.
+func (d *deathChecker) allowedSilence(stalled bool) time.Duration {
+	least, patience := paceOf(d.m.members.aliveCount()-1).silence, d.m.overload.patience()
+	if stalled {
+		return least + maxStall + stalledPatience*patience
+	}
+	return least + patience/2
+}
+
+// isOpen reports whether a report still needs a verdict.
+func (d *deathChecker) isOpen(dead deadReport) bool {
+	return d.m.ctx.Err() == nil && d.m.members.isCheckingDeath(dead)
+}
+
+// checkHost is pingRepeatedly. Under overload it first waits, because most hosts refute the report by gossip at no further cost. It then
+// also accepts any packet from the host's address as an answer, because acks arrive after their timeout.
+func (d *deathChecker) checkHost(dead deadReport, dial bool) (answered, stalled bool) {
+	patience := d.m.overload.patience()
+	if patience == 0 {
+		return d.pingRepeatedly(dead, dial)
+	}
+	arrived, stop := d.m.guard.Expect(dead.addr)
+	defer stop()
+	if d.m.overload.sleep(d.m.ctx, patience); isClosed(arrived) {
+		return true, false
+	}
+	if answered, stalled = d.pingRepeatedly(dead, dial); answered || !d.isOpen(dead) {
+		return answered, stalled
+	}
+	d.m.overload.sleep(d.m.ctx, patience/2)
+	return isClosed(arrived), stalled
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -94,8 +144,14 @@ func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	}
 }
 
-// pingRepeatedly pings a host deathPings times. Without an answer, stalled reports whether either agent may have been CPU-starved.
-func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) {
+// pingRepeatedly pings a host deathPings times. Without an answer, stalled reports whether either agent may have been CPU-starved. With dial
+// it also tries whether the host's machine accepts a connection.
+func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) (answered, stalled bool) {
+	d.slots <- struct{}{}
+	defer func() { <-d.slots }()
+	if !d.isOpen(dead) {
+		return false, false
+	}
 	begun := time.Now()
 	answer := make(chan bool, deathPings)
 	for i := range deathPings {
@@ -115,24 +171,20 @@ func (d *deathChecker) pingRepeatedly(dead deadReport) (answered, stalled bool) 
 			}
 			left--
 		case <-late:
-			d.running.Go(func() { accepted.Store(d.acceptsConnection(dead)) })
+			if dial {
+				d.running.Go(func() { accepted.Store(checkStreams(d.m, dead.node) == nil) })
+			}
 		}
 	}
 	planned := d.m.profile.newConfig().ProbeTimeout + (deathPings-1)*deathPingInterval
-	return false, accepted.Load() || time.Since(begun) > planned+localStallMargin
-}
-
-// acceptsConnection reports whether a host's machine accepts a TCP message. The content is irrelevant: its agent need not read it.
-func (d *deathChecker) acceptsConnection(dead deadReport) bool {
-	own := encodeNotice(d.m.roster.noticesOf(d.m.config.Node)[sourceSelf])
-	return d.m.list.SendReliable(memberlistNode(dead.node, dead.addr), append([]byte{kindNotices}, own...)) == nil
+	return false, d.m.overload.recordDelay(time.Since(begun)-planned) || accepted.Load()
 }
 
 // markFailed marks a host failed unless it has become alive again.
 func (d *deathChecker) markFailed(dead deadReport) {
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
-	if p := d.m.members.hosts[dead.node]; p != nil && p.checkingDeath {
+	if p := d.m.members.hosts[dead.node]; p != nil && p.checkingDeath && p.deadReports == dead.number {
 		p.checkingDeath, p.alive, p.since = false, false, time.Now()
 		d.m.notifyChanged()
 		if d.recentFailures++; d.recentFailures == 2 {

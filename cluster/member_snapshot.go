@@ -92,9 +92,10 @@ func (m *Membership) Snapshot() Snapshot {
 
 // Stats holds counters since the start and a few gauges. The agent exports them as metrics.
 type Stats struct {
-	Alive, Listed, Missing int // hosts; alert on Missing
-	HealthScore            int // memberlist's health score of this host; 0 is healthy
-	Queued                 int // broadcasts queued for a packet
+	Alive, Listed, Missing int     // hosts; alert on Missing
+	HealthScore            int     // memberlist's health score of this host; 0 is healthy
+	PatienceSeconds        float64 // how much longer than usual this host waits for other hosts, because of overload
+	Queued                 int     // broadcasts queued for a packet
 	Incarnation            uint64
 	KeyFingerprints        []string // the first one encrypts
 
@@ -132,7 +133,7 @@ func (c *counters) addRefusals(r Refusals) {
 func (m *Membership) Stats() Stats {
 	c := &m.stats
 	s := Stats{
-		HealthScore: m.list.GetHealthScore(), Queued: m.queues.NumQueued(), KeyFingerprints: m.keys.Fingerprints(),
+		HealthScore: m.list.GetHealthScore(), PatienceSeconds: m.overload.patience().Seconds(), Queued: m.queues.NumQueued(), KeyFingerprints: m.keys.Fingerprints(),
 		RefusedOversize: m.queues.Refused.Load(), DroppedQueued: m.queues.Dropped.Load(),
 		Received: c.received.Load(), DroppedReceived: c.dropped.Load(), Malformed: c.malformed.Load(),
 		RefusedTraffic: c.refusedTraffic.Load(), TurnedAway: c.refusedUnlisted.Load(),

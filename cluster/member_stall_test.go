@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/picketd/picket/cluster/clustertest"
 )
 
@@ -65,10 +66,14 @@ func (s *stallable) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 }
 
 func (s *stallable) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	return s.DialTimeout(a.Addr, timeout)
+}
+
+func (s *stallable) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	if s.busy.Load() {
 		return nil, errors.New("no answer in time")
 	}
-	return s.Transport.DialAddressTimeout(a, timeout)
+	return s.Transport.DialTimeout(address, timeout)
 }
 
 func TestAnAgentWithoutProcessorTimeIsNotFailed(t *testing.T) {

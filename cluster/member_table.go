@@ -21,6 +21,7 @@ type member struct {
 	unverified bool
 	// checkingDeath: memberlist considers the host dead, and it still answers pings or is being pinged.
 	checkingDeath bool
+	deadReports   uint64    // how often memberlist has reported the host as dead
 	since         time.Time // last change of alive
 	lastContact   time.Time
 	rtt           time.Duration
@@ -162,7 +163,7 @@ func (t *memberTable) removeFailed(nodes []string) {
 
 func (t *memberTable) isCheckingDeath(d deadReport) bool {
 	p, _ := t.get(d.node)
-	return p.checkingDeath && p.addr == d.addr
+	return p.checkingDeath && p.addr == d.addr && p.deadReports == d.number
 }
 
 // admitUnlisted counts a host that is not in the roster, or refuses it if there are too many. The caller holds mu.
@@ -212,6 +213,12 @@ func (p *member) applyClaim(c claim, listed, verified bool) {
 	case !p.alive || !p.verified: // it was accepted before its notice arrived
 		p.alive, p.unverified, p.meta = false, true, meta{}
 	}
+}
+
+// wasReportedWrongly reports whether an alive message refutes a recent report of the member's death, although its agent has not restarted.
+func (p *member) wasReportedWrongly(alive meta, now time.Time) bool {
+	justFailed := !p.alive && p.deadReports > 0 && now.Sub(p.since) < maxPatience/2
+	return (p.checkingDeath || justFailed) && p.meta.incarnation == alive.incarnation
 }
 
 // aliveUnlisted returns the hosts that gossip and are not in the roster, sorted by name.

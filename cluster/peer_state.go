@@ -95,7 +95,7 @@ func maxTime(a, b time.Time) time.Time {
 }
 
 type comparisonResult struct {
-	took     time.Duration
+	slow     bool // see slowComparison
 	differed bool
 	gained   int
 	err      error
@@ -112,7 +112,7 @@ func (d *peerState) recordResult(now time.Time, o comparisonResult) {
 	case o.gained > 0 && o.err != nil: // it takes long, or the sets change meanwhile
 		d.failures = 0
 		d.scheduleAt(now.Add(mismatchDelay))
-	case o.err != nil || o.gained == 0 && o.took > slowComparison:
+	case o.err != nil || o.gained == 0 && o.slow:
 		d.failures++
 		d.scheduleAt(now.Add(d.backoff()))
 	default:

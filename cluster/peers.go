@@ -19,13 +19,8 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-const (
-	// peerDialTimeout bounds connecting to another host, peerIdleTimeout how long an unused connection stays open.
-	peerDialTimeout = 3 * time.Second
-	peerIdleTimeout = 5 * time.Minute
-	// idlePerHost is the number of open connections per host, so that pushes, comparisons and forwarded requests run in parallel.
-	idlePerHost = 3
-)
+// peerDialTimeout bounds connecting to another host.
+const peerDialTimeout = 3 * time.Second
 
 // PeersConfig configures the connections to other hosts.
 type PeersConfig struct {
@@ -44,7 +39,7 @@ type PeersConfig struct {
 // Peers holds the connections to other hosts' APIs. They use mutual TLS, verify the node's name, and refuse deleted hosts.
 type Peers struct {
 	config PeersConfig
-	http   *http.Transport
+	pools  connectionPools
 	trust  *certificates
 
 	mu         sync.Mutex
@@ -58,16 +53,16 @@ func NewPeers(config PeersConfig) *Peers {
 		config.Dial = (&net.Dialer{KeepAliveConfig: keepAlive, Control: setUserTimeout}).DialContext
 	}
 	p := &Peers{config: config, trust: &certificates{identity: config.Identity, trusted: map[[sha256.Size]byte]trustedCertificate{}}}
-	p.http = &http.Transport{
-		DialTLSContext: p.dialTLS, MaxIdleConnsPerHost: idlePerHost, IdleConnTimeout: peerIdleTimeout, DisableCompression: true,
-		ForceAttemptHTTP2: false, MaxResponseHeaderBytes: 64 << 10,
-	}
+	p.pools.open(p.dialTLS, config.Identity().Door())
 	return p
 }
 
 // After a power failure a host sends nothing. A followed log or an exec must then end soon, not after TCP's 15 minutes. Keep-alive probes
 // detect this on idle connections, TCP_USER_TIMEOUT while data is unacknowledged.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 3}
+
+// slowKeepAlive is longer than the 15 s of the other host's listener, so that only one end probes.
+var slowKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 20 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 const userTimeout = 15 * time.Second
 
@@ -83,7 +78,7 @@ func setUserTimeout(_, _ string, c syscall.RawConn) error {
 }
 
 // Close closes the unused connections.
-func (p *Peers) Close() { p.http.CloseIdleConnections() }
+func (p *Peers) Close() { p.pools.closeIdle() }
 
 // Caller returns the host of a client certificate. The connection was verified when it was opened, but may be old: Caller also
 // refuses certificates that have expired or were replaced since, or whose authority is no longer trusted.
@@ -103,17 +98,22 @@ func (p *Peers) Caller(cert *x509.Certificate) (Signer, error) {
 
 // Transport returns a transport that sends all requests to a host's API, whatever their URL's scheme and host.
 func (p *Peers) Transport(node string) (http.RoundTripper, error) {
+	return p.transport(node, p.pools.api)
+}
+
+func (p *Peers) transport(node string, pool *http.Transport) (http.RoundTripper, error) {
 	if s, ok := p.config.Roster.Standing(node); ok && s.State == RosterDeleted {
 		return nil, fmt.Errorf("%s was deleted from the fleet", node)
 	}
 	if _, ok := p.config.Address(node); !ok {
 		return nil, fmt.Errorf("the address of %s is unknown: no gossip has been received from it since picketd started", node)
 	}
-	return peerTransport{peers: p, node: node}, nil
+	return peerTransport{peers: p, pool: pool, node: node}, nil
 }
 
 type peerTransport struct {
 	peers *Peers
+	pool  *http.Transport
 	node  string
 }
 
@@ -125,7 +125,7 @@ func (t peerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Host == "" {
 		r.Host = t.node
 	}
-	res, err := t.peers.http.RoundTrip(r)
+	res, err := t.pool.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
@@ -147,13 +147,13 @@ func (p *Peers) currentIdentity() int {
 	identities := p.identities
 	p.mu.Unlock()
 	if changed {
-		p.http.CloseIdleConnections()
+		p.pools.closeIdle()
 	}
 	return identities
 }
 
 // dialTLS connects to the node in the URL's host.
-func (p *Peers) dialTLS(ctx context.Context, network, hostPort string) (net.Conn, error) {
+func (p *Peers) dialTLS(ctx context.Context, network, hostPort string, limits poolLimits) (net.Conn, error) {
 	node, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
 		return nil, err
@@ -162,11 +162,16 @@ func (p *Peers) dialTLS(ctx context.Context, network, hostPort string) (net.Conn
 	if !ok {
 		return nil, fmt.Errorf("the address of %s is unknown", node)
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, limits.handshakeTimeout)
 	defer cancel()
-	raw, err := p.config.Dial(ctx, network, address)
+	dialCtx, cancelDial := context.WithTimeout(ctx, peerDialTimeout)
+	defer cancelDial()
+	raw, err := p.config.Dial(dialCtx, network, address)
 	if err != nil {
 		return nil, err
+	}
+	if tcp, ok := raw.(*net.TCPConn); ok && limits.shortCalls {
+		_ = tcp.SetKeepAliveConfig(slowKeepAlive) // a failure leaves the frequent probes
 	}
 	conn := tls.Client(raw, p.tlsConfig(node))
 	if err := conn.HandshakeContext(ctx); err != nil {
@@ -229,12 +234,15 @@ type peerRequest struct {
 	path   string
 	header http.Header // may be nil
 	body   []byte
-	limit  int64 // of the response body, in bytes
+	limit  int64         // of the response body, in bytes
+	wait   time.Duration // how long the request may wait for a connection that is in use
 }
 
 // doRequest is post with headers.
 func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]byte, http.Header, error) {
-	t, err := p.Transport(node)
+	pool := p.pools.forReplication(node)
+	defer pool.awaitTurn(ctx, req.wait)()
+	t, err := p.transport(node, pool.Transport)
 	if err != nil {
 		return nil, nil, err
 	}

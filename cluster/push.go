@@ -26,13 +26,6 @@ const (
 	maxMessage = MaxBody + maxPush + maxInline
 )
 
-// batchDelayPerHost times the size of the fleet is how long changes for a neighbour are batched after each push, at most maxBatchDelay. In
-// a large fleet something changes all the time, and a message costs more than the few changes in it.
-const (
-	batchDelayPerHost = 50 * time.Microsecond
-	maxBatchDelay     = 20 * time.Millisecond
-)
-
 // pusher sends changed elements to other hosts, with one outbox and one goroutine for each host that has pending elements.
 type pusher struct {
 	*replicationEnv
@@ -47,6 +40,7 @@ type pusher struct {
 type outbox struct {
 	pending  map[element]bool
 	draining bool
+	urgent   chan struct{} // ends the pause between two pushes of statuses
 }
 
 type element struct {
@@ -54,24 +48,25 @@ type element struct {
 	key string
 }
 
-// publish sends changed elements to all neighbours except one, or compares with them, and gossips the new digests.
-func (p *pusher) publish(set int, keys []string, except string) {
+// publish sends changed elements to all neighbours except some, or compares with them, and gossips the new digests.
+func (p *pusher) publish(set int, keys []string, except ...string) {
 	if len(keys) == 0 {
 		return
 	}
 	for _, node := range p.scheduler.neighbours() {
 		switch {
-		case node == except:
+		case slices.Contains(except, node):
 		case len(keys) > maxForwarded:
 			p.scheduler.compareSoon(node)
 		default:
-			p.enqueue(node, set, keys)
+			p.enqueue(node, set, keys, set == setObjects)
 		}
 	}
-	p.broadcastDigests()
+	p.scheduler.announceDigests()
 }
 
-func (p *pusher) enqueue(node string, set int, keys []string) {
+// enqueue adds elements to a host's outbox. Unless they are urgent, they may wait for more elements; see pace.
+func (p *pusher) enqueue(node string, set int, keys []string, urgent bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ctx.Err() != nil {
@@ -79,11 +74,14 @@ func (p *pusher) enqueue(node string, set int, keys []string) {
 	}
 	o := p.outboxes[node]
 	if o == nil {
-		o = &outbox{pending: map[element]bool{}}
+		o = &outbox{pending: map[element]bool{}, urgent: make(chan struct{}, 1)}
 		p.outboxes[node] = o
 	}
 	for _, key := range keys {
 		o.pending[element{set, key}] = true
+	}
+	if urgent && len(keys) > 0 {
+		wake(o.urgent)
 	}
 	if !o.draining && len(o.pending) > 0 {
 		o.draining = true
@@ -116,12 +114,28 @@ func (p *pusher) drainOutbox(node string, o *outbox) {
 		}
 		batch := slices.Collect(maps.Keys(o.pending))
 		clear(o.pending)
+		select {
+		case <-o.urgent:
+		default:
+		}
 		p.mu.Unlock()
 		if err := p.pushBatch(node, batch); err != nil && p.ctx.Err() == nil {
 			p.scheduler.recordFailedCall(node, "cannot push changes to a peer", err)
 		}
-		if pause := p.scheduler.batchDelay(); pause >= time.Millisecond { // not worth it in a small fleet
-			sleep(p.ctx, pause)
+		p.pauseAfterPush(node, o)
+	}
+}
+
+func (p *pusher) pauseAfterPush(node string, o *outbox) {
+	pace := p.scheduler.paceFor(node)
+	if pace.push >= time.Millisecond { // not worth it in a small fleet
+		sleep(p.ctx, pace.push)
+	}
+	if pace.statuses > 0 {
+		select {
+		case <-time.After(pace.statuses):
+		case <-o.urgent:
+		case <-p.ctx.Done():
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestChangesAreGatheredInALargeFleet(t *testing.T) {
 			time.Sleep(time.Minute)
 			r := list[0].r
 			r.scheduler.mu.Lock()
-			r.scheduler.otherHosts = hosts - 1
+			r.scheduler.pace = paceOf(hosts - 1)
 			r.scheduler.mu.Unlock()
 			before := r.Stats().Pushes
 			for i := range changes {

@@ -29,8 +29,10 @@ const (
 	randomEvery  = 8
 	// checkPerObject times the number of objects is the least time between two checks of all their certificates: 100 s among 5,000 hosts.
 	checkPerObject = 20 * time.Millisecond
-	// refreshEvery is the minimum interval between computations of the neighbours, which are expensive while many hosts join.
+	// refreshEvery is the minimum interval between computations of the neighbours, which are expensive while many hosts join; see pace.
 	refreshEvery = 50 * time.Millisecond
+	// connectionWait is how long a call waits for the connection to a neighbour before it opens another one.
+	connectionWait = 100 * time.Millisecond
 	// callTimeout bounds one call to another host.
 	callTimeout = 10 * time.Second
 )
@@ -74,21 +76,24 @@ func StartReplication(config ReplicationConfig) *Replication {
 	env := &r.replicationEnv
 	r.scheduler = &scheduler{
 		replicationEnv: env, refreshSets: r.refreshSets, compare: r.compareOnce, ringNext: &r.monitor.links.next,
-		signal: make(chan struct{}, 1), peerStates: map[string]*peerState{},
+		signal: make(chan struct{}, 1), peerStates: map[string]*peerState{}, changedAt: time.Now(),
 	}
 	r.pusher = &pusher{replicationEnv: env, scheduler: r.scheduler, outboxes: map[string]*outbox{}}
 	r.contents = &contentFetcher{
 		replicationEnv: env, scheduler: r.scheduler, pusher: r.pusher, fetchElements: r.fetchElements,
 		wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{}),
 	}
-	r.catchUp = &CatchUp{replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, compare: r.compareWith, synced: make(chan struct{})}
+	r.catchUp = &CatchUp{
+		replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, neighbours: r.scheduler.neighbours, compare: r.compareWith,
+		synced: make(chan struct{}),
+	}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
 	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have set statuses before it was in the roster
 	r.refreshSets(true)
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.scheduler.compareSoon, changed: r.scheduler.wake})
+	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.scheduler.compareOnHint, changed: r.scheduler.wake})
 	r.start(r.run)
 	r.start(func() { r.monitor.run(r.ctx, config.Membership) })
 	return r
@@ -109,19 +114,18 @@ func (r *Replication) Tell(objects []Object) {
 	for _, o := range objects {
 		keys = append(keys, o.Key)
 	}
-	r.pusher.publish(setObjects, keys, "")
+	r.pusher.publish(setObjects, keys)
 }
 
 // TellStatus sends a status of this host. The hosts in waiting get it directly, not through neighbours.
 func (r *Replication) TellStatus(st Status, waiting ...string) {
 	key := st.id().key()
-	near := r.scheduler.neighbours()
+	r.pusher.publish(setStatuses, []string{key}, waiting...)
 	for _, node := range waiting {
-		if node != r.config.Node && r.roster.inFleet(node) && !slices.Contains(near, node) {
-			r.pusher.enqueue(node, setStatuses, []string{key})
+		if node != r.config.Node && r.roster.inFleet(node) {
+			r.pusher.enqueue(node, setStatuses, []string{key}, true)
 		}
 	}
-	r.pusher.publish(setStatuses, []string{key}, "")
 }
 
 // run starts comparisons when they are due, and receives other hosts' digests.
@@ -152,9 +156,9 @@ func (r *Replication) run() {
 			}
 			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2))
 		}
-		next := r.scheduler.startDue(now, regular)
-		if !r.scheduler.neighboursCurrent(r.config.Membership.epoch.Load()) {
-			next = minTime(next, now.Add(refreshEvery))
+		next := minTime(r.scheduler.startDue(now, regular), r.scheduler.gossipDue(now, regular))
+		if due, stale := r.scheduler.neighboursDue(); stale {
+			next = minTime(next, due)
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
 	}
@@ -188,7 +192,7 @@ func (r *Replication) refreshSets(all bool) {
 	}
 	r.config.Store.refreshTree(moved)
 	if r.sets.digest() != before {
-		r.broadcastDigests()
+		r.scheduler.announceDigests()
 	}
 }
 

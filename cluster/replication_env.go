@@ -29,7 +29,7 @@ type replicationEnv struct {
 // kindDigest marks a broadcast of digests: kind 1 | digests 32 | node.
 const kindDigest = 1
 
-// broadcastDigests gossips the digests of this host's sets. Hosts with other digests will compare.
+// broadcastDigests gossips the digests of this host's sets. Hosts with other digests will compare. See scheduler.announceDigests.
 func (e *replicationEnv) broadcastDigests() {
 	d := e.sets.digest()
 	message := append(append([]byte{kindDigest}, d[:]...), e.config.Node...)
@@ -49,8 +49,11 @@ func (e *replicationEnv) call(ctx context.Context, node, path string, body []byt
 }
 
 func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.extend(callTimeout))
 	defer cancel()
+	if req.path != pathRoster { // the other request may be waiting for this one, see RosterKnown
+		req.wait = connectionWait + e.config.Membership.overload.patience()/2
+	}
 	e.stats.sent.Add(uint64(len(req.body)))
 	answer, header, err := e.config.Peers.doRequest(ctx, node, req)
 	if header.Get(headerUnknown) != "" {
@@ -58,6 +61,11 @@ func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequ
 	}
 	e.stats.taken.Add(uint64(len(answer)))
 	return answer, err
+}
+
+// extend returns a timeout for the current overload. A call that times out closes its connection, and the next call needs a handshake.
+func (e *replicationEnv) extend(timeout time.Duration) time.Duration {
+	return timeout + e.config.Membership.overload.patience()
 }
 
 // start runs f in the background. It returns false if the replication is closed.

@@ -90,7 +90,7 @@ func TestComparisonAfterTheLastNeighbourIsLost(t *testing.T) {
 	withAgents(t, 5, lossless, func(_ *testing.T, f *agents) {
 		r := f.addMany(1)[0].r.scheduler
 		r.mu.Lock()
-		r.neighbourNames, r.neighboursEpoch, r.neighboursTime = []string{"host-01"}, 0, time.Now()
+		r.neighbourNames, r.neighboursEpoch, r.neighboursUntil = []string{"host-01"}, 0, time.Now().Add(refreshEvery)
 		r.nextNeighbour = randomEvery - 1
 		r.mu.Unlock()
 		r.scheduleRegular(time.Now())

@@ -22,21 +22,31 @@ type scheduler struct {
 	mu              sync.Mutex
 	peerStates      map[string]*peerState
 	neighbourNames  []string  // as last computed
-	otherHosts      int       // number of live hosts at that time
+	treeNeighbours  int       // how many of them come first and are neighbours in the tree; the others are only on the ring
+	pace            pace      // for the number of live hosts at that time
 	neighboursEpoch uint64    // the Membership's epoch at that time
-	neighboursTime  time.Time // that time
+	neighboursUntil time.Time // they are not computed again before
 	rosterVersion   uint64    // the roster's version at that time
 	ownEntry        uint64    // this host's entry in the roster at that time
 	nextNeighbour   int       // index of the next neighbour to compare with; used by the loop only
+
+	changedAt   time.Time     // last change of the neighbours
+	size        [2]int        // the number of other hosts that gossip, and how many of them are in the roster
+	resizedAt   time.Time     // last change of size
+	changePause time.Duration // see allowNewNeighbours
+
+	digestsChanged bool // since they were last gossiped
+	gossipedAt     time.Time
+	hintedAt       time.Time // when a hint last caused a comparison
 }
 
 // neighbours returns this host's current neighbours, and schedules a comparison with new ones.
 func (s *scheduler) neighbours() []string {
 	epoch := s.config.Membership.epoch.Load()
 	s.mu.Lock()
-	near, computedEpoch, computedAt, known := s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion
+	near, computedEpoch, until, known := s.neighbourNames, s.neighboursEpoch, s.neighboursUntil, s.rosterVersion
 	s.mu.Unlock()
-	if computedEpoch == epoch+1 || time.Since(computedAt) < refreshEvery {
+	if computedEpoch == epoch+1 || time.Now().Before(until) {
 		return near
 	}
 	roster := s.roster.Version()
@@ -44,20 +54,66 @@ func (s *scheduler) neighbours() []string {
 		s.refreshSets(false)
 	}
 	members := s.liveMembers()
-	now := overlay.Neighbours(s.config.Node, members)
-	next, _ := overlay.Ring(s.config.Node, now)
-	s.ringNext.Store(&next)
+	otherHosts := max(s.config.Membership.members.aliveCount()-1, len(members)) // with those whose notices have not arrived yet
+	near, inTree := overlay.Neighbours(s.config.Node, members)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, node := range now {
-		if !slices.Contains(s.neighbourNames, node) {
-			s.stateOf(node).reset(time.Now())
-		}
+	if size := [2]int{otherHosts, len(members)}; size != s.size {
+		s.size, s.resizedAt = size, time.Now()
 	}
 	s.resetFailures()
-	s.otherHosts = len(members)
-	s.neighbourNames, s.neighboursEpoch, s.neighboursTime, s.rosterVersion = now, epoch+1, time.Now(), roster // 0 means never computed
-	return now
+	s.pace, s.rosterVersion = paceOf(otherHosts), roster
+	s.neighboursUntil = time.Now().Add(s.pace.neighbours)
+	if slices.Equal(near, s.neighbourNames) || s.allowNewNeighbours(otherHosts) {
+		s.setNeighbours(near, inTree)
+		s.neighboursEpoch = epoch + 1 // 0 means never computed
+	}
+	return s.neighbourNames
+}
+
+// allowNewNeighbours reports whether the neighbours may change now. Each host that joins or fails changes the neighbours of many hosts, and
+// each new neighbour costs a handshake and a comparison. So in a large fleet the pause after a change doubles while changes continue. Under
+// overload the neighbours change only when the membership has settled. The caller holds mu.
+func (s *scheduler) allowNewNeighbours(otherHosts int) bool {
+	since := time.Since(s.changedAt)
+	switch {
+	case s.isUnsettled() && since < maxChangePause+settleTime+s.config.Membership.overload.patience():
+		return false
+	case otherHosts <= smallFleet || len(s.neighbourNames) == 0:
+		s.changePause = 0
+	case since < s.changePause:
+		return false
+	case since < 2*(s.changePause+s.pace.neighbours):
+		s.changePause = min(2*s.changePause+s.pace.neighbours, maxChangePause)
+	default:
+		s.changePause = 0
+	}
+	s.changedAt = time.Now()
+	return true
+}
+
+// isUnsettled reports whether hosts have just joined or failed, and there is overload or the notices of many hosts are still missing. The
+// caller holds mu.
+func (s *scheduler) isUnsettled() bool {
+	wait := s.config.Membership.overload.pause()
+	if unlisted := s.size[0] - s.size[1]; unlisted > smallFleet/2 {
+		wait = settleTime
+	}
+	return time.Since(s.resizedAt) < wait
+}
+
+// setNeighbours schedules a comparison with each new neighbour. The caller holds mu.
+func (s *scheduler) setNeighbours(near []string, inTree int) {
+	for _, node := range near {
+		if !slices.Contains(s.neighbourNames, node) {
+			s.stateOf(node).reset(time.Now())
+			s.wake()
+		}
+	}
+	next, _ := overlay.Ring(s.config.Node, near)
+	s.ringNext.Store(&next)
+	s.config.Peers.pools.setNeighbours(near)
+	s.neighbourNames, s.treeNeighbours = near, inTree
 }
 
 // resetFailures resets the backoff of hosts with a new roster entry, and of all hosts if this host has a new entry: the host may have been
@@ -78,11 +134,59 @@ func (s *scheduler) resetFailures() {
 	s.ownEntry = own.Entry
 }
 
-// neighboursCurrent reports whether the neighbours were computed in this epoch of the Membership.
-func (s *scheduler) neighboursCurrent(epoch uint64) bool {
+// neighboursDue reports whether the Membership has changed since the neighbours were computed, and when they are computed again.
+func (s *scheduler) neighboursDue() (at time.Time, stale bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.neighboursEpoch == epoch+1
+	return s.neighboursUntil, s.neighboursEpoch != s.config.Membership.epoch.Load()+1
+}
+
+// announceDigests gossips this host's digests after a change: at once, or at the end of the pause that follows the last time.
+func (s *scheduler) announceDigests() {
+	s.mu.Lock()
+	scheduled := s.digestsChanged
+	s.digestsChanged = true
+	s.mu.Unlock()
+	if !scheduled {
+		s.wake()
+	}
+}
+
+// gossipDue gossips the digests if that is due. It returns when to call it again, which is no later than regular.
+func (s *scheduler) gossipDue(now, regular time.Time) time.Time {
+	s.mu.Lock()
+	changed, at := s.digestsChanged, s.gossipedAt.Add(s.pace.hints)
+	due := changed && !now.Before(at)
+	if due {
+		s.digestsChanged, s.gossipedAt = false, now
+	}
+	s.mu.Unlock()
+	if due {
+		s.broadcastDigests()
+	} else if changed {
+		return minTime(regular, at)
+	}
+	return regular
+}
+
+// allowHint reports whether another host's digests may cause a comparison now. While changes spread, the digests of all hosts differ, and
+// each comparison would need a new connection. Regular comparisons find what ignored hints have shown. The caller holds mu.
+func (s *scheduler) allowHint(now time.Time) bool {
+	if s.isUnsettled() || s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+s.config.Membership.overload.patience() {
+		return false
+	}
+	s.hintedAt = now
+	return true
+}
+
+// compareOnHint is compareSoon for a host whose digests differed in a push/pull.
+func (s *scheduler) compareOnHint(node string) {
+	s.mu.Lock()
+	allowed := s.allowHint(time.Now())
+	s.mu.Unlock()
+	if allowed {
+		s.compareSoon(node)
+	}
 }
 
 func (s *scheduler) scheduleRegular(now time.Time) {
@@ -144,8 +248,9 @@ func (s *scheduler) startDue(now, regular time.Time) time.Time {
 		case d.mismatch.digest == digest:
 			d.mismatch = mismatch{}
 		case d.hasMismatch() && !now.Before(d.mismatch.checkAt):
-			d.mismatch = mismatch{}
-			d.scheduleAt(now)
+			if d.mismatch = (mismatch{}); s.allowHint(now) {
+				d.scheduleAt(now)
+			}
 		case d.hasMismatch():
 			regular = minTime(regular, d.mismatch.checkAt)
 		}
@@ -191,11 +296,18 @@ func (s *scheduler) isFailing(node string) bool {
 	return d != nil && d.failures > 0
 }
 
-// batchDelay returns the pause after each push to a neighbour.
-func (s *scheduler) batchDelay() time.Duration {
+// paceFor returns the delays of the pushes to a host.
+func (s *scheduler) paceFor(node string) pace {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return min(time.Duration(s.otherHosts)*batchDelayPerHost, maxBatchDelay)
+	p := s.pace
+	if p.statuses > 0 {
+		p.push += s.config.Membership.overload.pause() / 16
+	}
+	if slices.Contains(s.neighbourNames[s.treeNeighbours:], node) {
+		p.statuses *= ringSlowdown
+	}
+	return p
 }
 
 func (s *scheduler) recordFailedCall(node, what string, err error) {
@@ -223,7 +335,9 @@ func (s *scheduler) receiveBroadcast(message []byte) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stateOf(node).recordMismatch(digest, time.Now())
+	if now := time.Now(); now.Add(mismatchDelay).Sub(s.hintedAt) >= s.pace.hints {
+		s.stateOf(node).recordMismatch(digest, now)
+	}
 }
 
 // recordProgress records that a host has sent a new element.

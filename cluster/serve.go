@@ -36,7 +36,7 @@ const (
 // ServeHTTP checks to which host it belongs and whether that host was deleted.
 func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.stats.served.Add(1)
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(callTimeout)) // fails with a test's recorder
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(r.extend(callTimeout))) // fails with a test's recorder
 	from, err := r.authenticateCaller(req)
 	if err == nil && req.URL.Path != pathRoster && !r.catchUp.Has(RosterKnown) {
 		r.catchUp.Wait(req.Context(), RosterKnown)

@@ -64,7 +64,7 @@ func TestHostileReplacedCertificate(t *testing.T) {
 
 func TestContact(t *testing.T) {
 	now := time.Now()
-	c := contactTracker{limit: 2 * time.Second}
+	c := contactTracker{limit: 2 * time.Second, overload: &overloadTracker{}}
 	catchUp := func() { gaps := c.gapCount(now); c.recordContact(now); c.recordAttempt(now, gaps, true, true) }
 	expect := func(complete bool, what string) {
 		t.Helper()

@@ -192,7 +192,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketgossipkeysdiffer
 
       - alert: PicketGossipUnhealthy
-        expr: picket_gossip_health_score > 0
+        expr: picket_gossip_health_score > 0 or picket_gossip_overload_delay_seconds > 0
         for: 10m
         labels: {severity: warning}
         annotations:

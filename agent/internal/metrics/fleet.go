@@ -53,7 +53,7 @@ func (s *Fleet) countOtherKeys() (n int) {
 
 type fleetFamily = family[*Fleet]
 
-func fleetGauge[N int | uint64](name, help string, read func(*Fleet) N) fleetFamily {
+func fleetGauge[N int | uint64 | float64](name, help string, read func(*Fleet) N) fleetFamily {
 	return fleetFamily{name: name, help: help, kind: prometheus.GaugeValue, read: func(s *Fleet, put func(float64, ...string)) { put(float64(read(s))) }}
 }
 

@@ -28,7 +28,7 @@ func testFleetSnapshot() *Fleet {
 			},
 		},
 		Membership: cluster.Stats{
-			Alive: 4, Listed: 3, Missing: 1, HealthScore: 2, Queued: 5, Incarnation: 6, KeyFingerprints: []string{"new", "old"},
+			Alive: 4, Listed: 3, Missing: 1, HealthScore: 2, PatienceSeconds: 1.5, Queued: 5, Incarnation: 6, KeyFingerprints: []string{"new", "old"},
 			RefusedOversize: 7, DroppedQueued: 8, Received: 9, DroppedReceived: 10, Malformed: 11, RefusedTraffic: 12, RefusedAlive: 13, TurnedAway: 25, Conflicts: 14,
 			JoinsTried: 15, JoinsAnswered: 16, FailedPlaces: 17, FailedCalls: 18, FalseDeaths: 19, Exchanges: 20, KeyErrors: 21,
 			Roster: cluster.Refusals{Stale: 22, Malformed: 23, Unsigned: 24},
@@ -103,6 +103,7 @@ picket_gossip_malformed_messages_total 11
 picket_gossip_messages_total 9
 picket_gossip_other_keys_members 1
 picket_gossip_oversize_broadcasts_total 7
+picket_gossip_overload_delay_seconds 1.5
 picket_gossip_packet_size_bytes_bucket{direction="received",le="0.5"} 30
 picket_gossip_packet_size_bytes_bucket{direction="received",le="+Inf"} 31
 picket_gossip_packet_size_bytes_sum{direction="received"} 15.5

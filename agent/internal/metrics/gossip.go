@@ -12,6 +12,8 @@ import (
 var gossipFamilies = []fleetFamily{
 	fleetGauge("picket_gossip_health_score", "Gossip health score of this host; 0 is healthy. Alert if it stays above 0: the host is overloaded, or "+
 		"its network loses packets.", func(s *Fleet) int { return s.Membership.HealthScore }),
+	fleetGauge("picket_gossip_overload_delay_seconds", "Time by which this host extends its timeouts for other hosts; 0 is healthy. Alert if it stays "+
+		"above 0: this host, several other hosts or the network are overloaded.", func(s *Fleet) float64 { return s.Membership.PatienceSeconds }),
 	{
 		"picket_gossip_queued_broadcasts", "Broadcasts that are waiting to be sent, by queue: picket or memberlist (sampled every 30 seconds). Alert " +
 			"if it stays in the thousands.", prometheus.GaugeValue,

@@ -26,26 +26,29 @@ const MaxStreams = 16
 // Guard is a transport that refuses traffic that would crash or exhaust memberlist.
 type Guard struct {
 	memberlist.NodeAwareTransport
-	keys    *Keyring // nil without encryption; then nothing is checked
-	label   string
-	refused *atomic.Uint64
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	open    atomic.Int64 // streams opened by other hosts
-	pumps   sync.WaitGroup
-	once    sync.Once
-	closing chan struct{} // closed when forwarding to memberlist stops
-	closed  chan struct{} // closed when the wrapped transport has shut down
+	keys     *Keyring // nil without encryption; then nothing is checked
+	label    string
+	refused  *atomic.Uint64
+	patience func() time.Duration
+	packets  chan *memberlist.Packet
+	streams  chan net.Conn
+	open     atomic.Int64 // streams opened by other hosts
+	pumps    sync.WaitGroup
+	once     sync.Once
+	closing  chan struct{} // closed when forwarding to memberlist stops
+	closed   chan struct{} // closed when the wrapped transport has shut down
 
-	expected  sync.Map     // netip.AddrPort -> chan struct{}, see Expect
-	expecting atomic.Int32 // callers of Expect that have not stopped
+	mu       sync.Mutex
+	expected map[netip.AddrPort][]chan struct{} // see Expect
 }
 
-// NewGuard wraps a transport. refused counts refused packets and streams.
-func NewGuard(inner memberlist.NodeAwareTransport, keys *Keyring, label string, refused *atomic.Uint64) *Guard {
+// NewGuard wraps a transport. refused counts refused packets and streams. patience extends the timeouts of all streams, which memberlist
+// cannot change while it runs.
+func NewGuard(inner memberlist.NodeAwareTransport, keys *Keyring, label string, refused *atomic.Uint64, patience func() time.Duration) *Guard {
 	g := &Guard{
-		NodeAwareTransport: inner, keys: keys, label: label, refused: refused,
+		NodeAwareTransport: inner, keys: keys, label: label, refused: refused, patience: patience,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), closing: make(chan struct{}), closed: make(chan struct{}),
+		expected: map[netip.AddrPort][]chan struct{}{},
 	}
 	g.pumps.Go(g.pumpPackets)
 	g.pumps.Go(g.pumpStreams)
@@ -89,11 +92,8 @@ func (g *Guard) passPacket(p *memberlist.Packet) {
 		g.refused.Add(1)
 		return
 	}
-	if from, ok := p.From.(*net.UDPAddr); ok && g.expecting.Load() > 0 {
-		at := from.AddrPort()
-		if arrived, ok := g.expected.LoadAndDelete(netip.AddrPortFrom(at.Addr().Unmap(), at.Port())); ok {
-			close(arrived.(chan struct{}))
-		}
+	if from, ok := p.From.(*net.UDPAddr); ok {
+		g.notifyExpecting(netip.AddrPortFrom(from.AddrPort().Addr().Unmap(), uint16(from.Port)))
 	}
 	select {
 	case g.packets <- p:
@@ -101,16 +101,29 @@ func (g *Guard) passPacket(p *memberlist.Packet) {
 	}
 }
 
-// Expect returns a channel that is closed when a packet arrives from an address, until stop is called. There may be one caller for each
-// address at a time.
+// Expect returns a channel that is closed when a packet arrives from an address, until stop is called.
 func (g *Guard) Expect(from netip.AddrPort) (arrived <-chan struct{}, stop func()) {
 	c := make(chan struct{})
-	g.expected.Store(from, c)
-	g.expecting.Add(1)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.expected[from] = append(g.expected[from], c)
 	return c, func() {
-		g.expecting.Add(-1)
-		g.expected.Delete(from)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.expected[from] = slices.DeleteFunc(g.expected[from], func(o chan struct{}) bool { return o == c })
+		if len(g.expected[from]) == 0 {
+			delete(g.expected, from)
+		}
 	}
+}
+
+func (g *Guard) notifyExpecting(from netip.AddrPort) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, c := range g.expected[from] {
+		close(c)
+	}
+	delete(g.expected, from)
 }
 
 func usesOldEncryption(packet []byte) bool {
@@ -141,11 +154,11 @@ func (g *Guard) pumpStreams() {
 }
 
 func (g *Guard) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return g.guardDialed(g.NodeAwareTransport.DialTimeout(addr, timeout))
+	return g.guardDialed(g.NodeAwareTransport.DialTimeout(addr, timeout+g.patience()))
 }
 
 func (g *Guard) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return g.guardDialed(g.NodeAwareTransport.DialAddressTimeout(a, timeout))
+	return g.guardDialed(g.NodeAwareTransport.DialAddressTimeout(a, timeout+g.patience()))
 }
 
 func (g *Guard) guardDialed(c net.Conn, err error) (net.Conn, error) {
@@ -162,6 +175,13 @@ type guardedConn struct {
 	in      io.Reader // the source for Read, once the first message is checked
 	err     error     // the reason why the stream was refused
 	onClose func()    // may be nil
+}
+
+func (c *guardedConn) SetDeadline(t time.Time) error {
+	if !t.IsZero() {
+		t = t.Add(c.guard.patience())
+	}
+	return c.Conn.SetDeadline(t)
 }
 
 // Read supports one reader, which is all that memberlist has.

@@ -8,19 +8,18 @@ import (
 	"slices"
 )
 
-// fanOut is the number of children of a host in the tree.
-const fanOut = 8
+// fanOut is the number of children of a host in the tree. A host with children sends each change that many times.
+const fanOut = 4
 
 // Neighbours returns the hosts to which self sends changes: its parent and children in a tree over the sorted names, and both neighbours on
-// a ring in another order, so that an undetected failure isolates no host. The diameter is two hops for up to nine hosts, and ten for
-// 5,000. names lists the live hosts, with or without self.
-func Neighbours(self string, names []string) []string {
+// a ring in another order, so that an undetected failure isolates no host. The tree's diameter is two hops for up to five hosts, and
+// twelve for 5,000. names lists the live hosts, with or without self. The first inTree results are neighbours in the tree.
+func Neighbours(self string, names []string) (found []string, inTree int) {
 	all := slices.Clone(names)
 	if !slices.Contains(all, self) {
 		all = append(all, self)
 	}
 	slices.Sort(all)
-	var found []string
 	add := func(name string) {
 		if name != self && !slices.Contains(found, name) {
 			found = append(found, name)
@@ -33,10 +32,11 @@ func Neighbours(self string, names []string) []string {
 	for child := at*fanOut + 1; child <= at*fanOut+fanOut && child < len(all); child++ {
 		add(all[child])
 	}
+	inTree = len(found)
 	next, previous := Ring(self, all)
 	add(next)
 	add(previous)
-	return found
+	return found, inTree
 }
 
 // Ring returns the hosts after and before this one on the ring; self if there is no other host.

@@ -6,13 +6,18 @@ import (
 	"testing"
 )
 
+func neighbours(self string, names []string) []string {
+	all, _ := Neighbours(self, names)
+	return all
+}
+
 // reached counts the hosts that news of the first host reaches, and the hops it takes, when the given ones are gone unnoticed.
 func reached(names []string, gone ...string) (hosts, hops int) {
 	seen := map[string]bool{names[0]: true}
 	for wave := []string{names[0]}; len(wave) > 0; hops++ {
 		var next []string
 		for _, name := range wave {
-			for _, n := range Neighbours(name, names) {
+			for _, n := range neighbours(name, names) {
 				if !seen[n] && !slices.Contains(gone, n) {
 					seen[n] = true
 					next = append(next, n)
@@ -40,12 +45,12 @@ func TestNewsReachesAll(t *testing.T) {
 			}
 		}
 		for _, name := range names {
-			for _, other := range Neighbours(name, names) {
-				if !slices.Contains(Neighbours(other, names), name) {
+			for _, other := range neighbours(name, names) {
+				if !slices.Contains(neighbours(other, names), name) {
 					t.Fatalf("%s passes on to %s, but not the other way round", name, other)
 				}
 			}
-			if near := Neighbours(name, names); len(near) > fanOut+3 {
+			if near := neighbours(name, names); len(near) > fanOut+3 {
 				t.Fatalf("%s has %d neighbours", name, len(near))
 			}
 		}
