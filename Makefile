@@ -11,7 +11,7 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale soak race clean deps packages package-test package-lint cross
+.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -138,6 +138,11 @@ bench: deps build
 scale: deps build
 	@go build -o bin/scale/ ./scripts/scale/...
 	bin/scale/scale -binaries bin $(SCALEFLAGS)
+
+# compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each (docs/measurements.md). It needs micromamba and cgroup v1.
+# COMPAREFLAGS='-systems picket,nomad -rows update -rounds 1' selects a part.
+compare: build
+	peers=$$(scripts/compare/install) && go run ./scripts/compare -peers "$$peers" $(COMPAREFLAGS)
 
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps

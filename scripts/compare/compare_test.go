@@ -1,0 +1,72 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestUpdateGaps(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		before, after []string // the probes' files, by host
+		want          []time.Duration
+		wantErr       string
+	}{
+		{name: "one at a time", before: []string{"1\n-30\n", "2\n-10\n"}, after: []string{"37\n", "15\n"}, want: []time.Duration{5, 7}},
+		{name: "overlap", before: []string{"1\n-12\n", "2\n-10\n"}, after: []string{"37\n", "15\n"}, wantErr: "at the same time"},
+		{name: "new daemon first", before: []string{"1\n-12\n"}, after: []string{"11\n"}, wantErr: "did not stop"},
+		{name: "no SIGTERM", before: []string{"1\n"}, after: []string{"11\n"}, wantErr: "did not stop"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			parse := func(files []string) (records []record) {
+				for _, text := range files {
+					r, err := parseRecord(text)
+					if err != nil {
+						t.Fatal(err)
+					}
+					records = append(records, r)
+				}
+				return records
+			}
+			got, err := updateGaps(parse(test.before), parse(test.after))
+			if !slices.Equal(got, test.want) || err != nil && (test.wantErr == "" || !strings.Contains(err.Error(), test.wantErr)) {
+				t.Errorf("got %v, %v; want %v, %q", got, err, test.want, test.wantErr)
+			}
+		})
+	}
+}
+
+func TestTableAndVerdict(t *testing.T) {
+	own, slow, fast := contender{id: "p", name: picketName}, contender{id: "slow", name: "Swarm"}, contender{id: "fast", name: "Swarm"}
+	columns := []string{picketName, "Swarm"}
+	var r results
+	for _, seconds := range []float64{9, 1, 2} {
+		r.add(own, rowUpdate, seconds)
+	}
+	r.add(slow, rowUpdate, 11)
+	r.add(own, rowCommand, 0.06)
+	r.add(slow, rowCommand, 0.04)
+	r.add(slow, rowControlMemory, 123.4)
+
+	var out strings.Builder
+	r.print(&out, columns, map[string]string{"Swarm": "20.10.24"})
+	err := r.verdict(&out, columns)
+	const want = `| Measurement | picket | Swarm 20.10.24 |
+|---|---|---|
+| The command that creates it | 0.060 s | 0.040 s |
+| Rolling update, one host at a time | 2.0 s | 11 s |
+| Private memory of the control plane | none | 123 MB |
+picket is not ahead of Swarm in "The command that creates it": 0.060 s against 0.040 s
+`
+	if out.String() != want || err != nil {
+		t.Errorf("got error %v and\n%s\nwant no error and\n%s", err, out.String(), want)
+	}
+
+	r.add(fast, rowUpdate, 1)
+	r.add(fast, rowUpdate, 3)
+	if err := r.verdict(&out, columns); err == nil || !strings.Contains(err.Error(), "2.0 s against 2.0 s") {
+		t.Errorf("a tie with the better configuration in a required row: got %v, want an error", err)
+	}
+}

@@ -1,0 +1,197 @@
+// Command compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each, and prints the table of docs/measurements.md,
+// which also describes the method. It fails unless picket is ahead in update time, update gap, restart time and memory per host.
+// Run it with make compare. It needs root and cgroup v1.
+//
+// Every host is a set of namespaces with a read-only view of this machine's root file system and no route out. All hosts exit with this
+// process.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const picketName = "picket"
+
+// contender is a system in one configuration.
+type contender struct {
+	id         string
+	name       string   // of its column
+	agent      []string // the programs that count as its agent; the first prints the version
+	updateOnly bool     // the other rows come from another configuration of the system
+	newSystem  func() system
+}
+
+var contenders = []contender{
+	{id: "picket", name: picketName, agent: []string{"picketd", "picket-logger"}, newSystem: func() system { return new(picket) }},
+	{id: "swarm", name: "Swarm", agent: []string{"dockerd"}, newSystem: func() system { return &swarm{hostNetwork: true} }},
+	{id: "swarm-bridge", name: "Swarm", agent: []string{"dockerd"}, updateOnly: true, newSystem: func() system { return new(swarm) }},
+	{id: "nomad", name: "Nomad", agent: []string{"nomad"}, newSystem: func() system { return new(nomad) }},
+	{id: "kubernetes", name: "Kubernetes", agent: []string{"kubelet"}, newSystem: func() system { return new(kubernetes) }},
+}
+
+type options struct {
+	contenders []contender
+	rows       []string
+	rounds     int
+	idle       time.Duration
+	path       string // $PATH on the machines
+	dir        string // for all files of the run
+	images     images
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	var err error
+	if len(os.Args) == 4 && os.Args[1] == bootCommand {
+		err = boot(os.Args[2], os.Args[3])
+	} else {
+		err = run()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "compare:", err)
+		os.Exit(1)
+	}
+}
+
+func parseFlags() (o options, err error) {
+	var ids []string
+	for _, c := range contenders {
+		ids = append(ids, c.id)
+	}
+	groups := []string{groupCreate, groupUpdate, groupRestart, groupLost, groupIdle}
+	systems := flag.String("systems", strings.Join(ids, ","), "the systems to measure")
+	rows := flag.String("rows", strings.Join(groups, ","), "the groups of rows to measure")
+	bin := flag.String("bin", "bin", "the directory of picket's programs")
+	peers := flag.String("peers", "", "the directory of Nomad, Kubernetes and etcd, which scripts/compare/install prints")
+	flag.IntVar(&o.rounds, "rounds", 3, "how often each time is measured")
+	flag.DurationVar(&o.idle, "idle", 100*time.Second, "how long the ten daemons run before their memory is measured")
+	flag.Parse()
+	if o.rounds < 1 || o.idle <= 0 || flag.NArg() > 0 {
+		return o, errors.New("-rounds and -idle must be positive, and there are no other arguments")
+	}
+	selected, systemsErr := parseList("-systems", *systems, ids)
+	o.contenders = slices.DeleteFunc(slices.Clone(contenders), func(c contender) bool { return !slices.Contains(selected, c.id) })
+	o.rows, err = parseList("-rows", *rows, groups)
+	binDir, binErr := filepath.Abs(*bin)
+	peersDir, peersErr := filepath.Abs(*peers)
+	o.path = binDir + ":" + peersDir + ":/usr/sbin:/usr/bin:/sbin:/bin"
+	return o, errors.Join(systemsErr, err, binErr, peersErr)
+}
+
+func parseList(name, list string, valid []string) ([]string, error) {
+	items := strings.Split(list, ",")
+	for _, item := range items {
+		if !slices.Contains(valid, item) {
+			return nil, fmt.Errorf("%s: unknown name %q; choose from %s", name, item, strings.Join(valid, ","))
+		}
+	}
+	return items, nil
+}
+
+func (o options) wants(groups ...string) bool {
+	return slices.ContainsFunc(groups, func(group string) bool { return slices.Contains(o.rows, group) })
+}
+
+func run() (err error) {
+	o, err := parseFlags()
+	if err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		return errors.New("the comparison needs root")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	defer stop()
+	if o.dir, err = os.MkdirTemp("/tmp", "picket-compare-"); err != nil { // not $TMPDIR, which may be a directory that machines hide
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
+	if o.images, err = buildImages(ctx, o.dir); err != nil {
+		return err
+	}
+	c := comparison{options: o, versions: map[string]string{}}
+	if err := errors.Join(c.measure(ctx), context.Cause(ctx)); err != nil {
+		return err
+	}
+	fmt.Println()
+	c.results.print(os.Stdout, c.columns, c.versions)
+	fmt.Println()
+	return c.results.verdict(os.Stdout, c.columns)
+}
+
+// comparison is one run.
+type comparison struct {
+	options
+	results  results
+	columns  []string
+	versions map[string]string
+}
+
+// measure times each system while no other runs. Then it starts new fleets of all systems together, for the rows that only take waiting.
+func (c *comparison) measure(ctx context.Context) error {
+	if c.wants(groupCreate, groupUpdate, groupRestart) {
+		for _, one := range c.contenders {
+			err := c.withFleets(ctx, []contender{one}, func(f *fleet) error { return measureLifecycles(ctx, f, c.options, &c.results) })
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if !c.wants(groupLost, groupIdle) {
+		return nil
+	}
+	return c.withFleets(ctx, slices.DeleteFunc(slices.Clone(c.contenders), func(one contender) bool { return one.updateOnly }),
+		func(f *fleet) error { return f.createIdleDaemons(ctx) },
+		func(f *fleet) error { return f.measureWaiting(ctx, c.options, &c.results) })
+}
+
+// withFleets starts a fleet for each contender, runs each step on all fleets at once, and stops the fleets.
+func (c *comparison) withFleets(ctx context.Context, list []contender, steps ...func(*fleet) error) (err error) {
+	var fleets []*fleet
+	defer func() { err = errors.Join(err, each(fleets, (*fleet).close)) }()
+	for _, one := range list {
+		log.Printf("%s: starting", one.id)
+		f, err := startFleet(ctx, one, c.options)
+		fleets = append(fleets, f)
+		if err == nil {
+			err = c.addColumn(ctx, f)
+		}
+		if err != nil {
+			return f.explain(ctx, err)
+		}
+		log.Printf("%s: ready", one.id)
+	}
+	for _, step := range steps {
+		if err := each(fleets, func(f *fleet) error { return f.explain(ctx, step(f)) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
+
+func (c *comparison) addColumn(ctx context.Context, f *fleet) error {
+	if slices.Contains(c.columns, f.name) {
+		return nil
+	}
+	c.columns = append(c.columns, f.name)
+	if f.name == picketName { // its version is that of the page
+		return nil
+	}
+	out, err := f.hosts[0].run(ctx, f.agent[0], "--version")
+	c.versions[f.name] = versionNumber.FindString(out)
+	return err
+}

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+const picketConfig = `cluster:
+  name: compare
+  bind: %[1]s:9745
+  join: [%[2]s:9745, %[3]s:9745]
+  gossipKeys: /etc/picket/pki/gossip.keys
+api:
+  listen: %[1]s:9746
+  pki: /etc/picket/pki
+`
+
+// picket runs with its default settings. All hosts are doors, which do more work than plain hosts.
+type picket struct{ daemonSets }
+
+func (p *picket) start(ctx context.Context, f *fleet) error {
+	first := f.hosts[0]
+	p.daemonSets = daemonSets{on: first, program: "picket", client: first.api("unix", "/run/picket/picket.sock", nil), url: "http://picket"}
+	ca, gossip, err := pki.InitFleet(filepath.Join(f.dir, "pki"), "compare", uint(fleetlevel.Known), time.Now())
+	if err != nil {
+		return err
+	}
+	return each(f.hosts, func(h *machine) error {
+		pair, err := ca.IssueHost(pki.Host{Node: h.name, Addresses: []string{h.address}, Door: true}, time.Now())
+		if err != nil {
+			return err
+		}
+		err = errors.Join(
+			pki.HostKit{CA: ca.TrustedPEM(), Pair: pair, Gossip: gossip}.Write(h.dir+"/etc/picket/pki", true),
+			h.write("/etc/picket/picketd.yaml", fmt.Sprintf(picketConfig, h.address, first.address, f.hosts[1].address)),
+			startContainerd(ctx, h, withoutCRI))
+		if err != nil {
+			return err
+		}
+		if err := h.do(ctx, "ctr", "--namespace=picket", "images", "import", probeArchive); err != nil {
+			return err
+		}
+		return h.serve(ctx, "picketd")
+	})
+}
