@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -97,6 +98,12 @@ func (h *compactionHistory) step(keep int) {
 	switch n := h.random.IntN(20); {
 	case n < 11:
 		h.write(s, []string{"s1", "s2", "s3", "s4", "s5", "d1"}[h.random.IntN(6)])
+	case n < 12: // as after a rotation of the CA
+		lists, err := s.ResignAll(slices.Sorted(maps.Keys(s.deletions.state.Load().lists)), func(o Object) []byte { return o.Body })
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		h.written = append(h.written, lists...)
 	case n < 15:
 		h.written = append(h.written, compactAll(h.t, s, keep)...)
 	case n < 16:
