@@ -236,33 +236,35 @@ func TestCostOfDeletedObjects(t *testing.T) {
 	if os.Getenv("PICKET_SOAK") == "" {
 		t.Skip("a measurement: set PICKET_SOAK=1")
 	}
-	for _, compact := range []bool{true, false} {
+	t.Run("compacted", func(t *testing.T) { withHost(t, measureRevisions) })
+	t.Run("kept", func(t *testing.T) {
 		withHost(t, func(t *testing.T, h *testHost) {
-			h.loop.Fleet.RaiseLevel(fleetlevel.Known)
-			if !compact {
-				h.limitDeleted(math.MaxInt32, 1)
-			}
-			measure := func() (heap, used, file float64) {
-				h.after(2 * time.Hour)
-				var stats goruntime.MemStats
-				goruntime.GC()
-				goruntime.GC()
-				goruntime.ReadMemStats(&stats)
-				db := h.loop.Fleet.DB
-				_ = db.View(func(tx *bbolt.Tx) error { file = float64(tx.Size()); return nil })
-				return float64(stats.HeapAlloc) / 1e6, (file - float64(db.Stats().FreeAlloc)) / 1e6, file / 1e6
-			}
-			h.helmRevision(0)
-			before, _, _ := measure()
-			n := 0
-			for _, total := range []int{1000, 5000} {
-				for ; n < total; n++ {
-					h.helmRevision(n + 1)
-					h.after(100 * time.Millisecond)
-				}
-				heap, used, file := measure()
-				t.Logf("compaction %t, %d revisions: %.2f MB more heap, %.2f MB in use in a state file of %.1f MB", compact, total, heap-before, used, file)
-			}
+			h.limitDeleted(math.MaxInt32, 1)
+			measureRevisions(t, h)
 		})
+	})
+}
+
+func measureRevisions(t *testing.T, h *testHost) {
+	h.loop.Fleet.RaiseLevel(fleetlevel.Known)
+	measure := func() (heap, used, file float64) {
+		h.after(20 * time.Minute)
+		h.loop.Cache.Expire() // a periodic task of the agent
+		var stats goruntime.MemStats
+		goruntime.GC()
+		goruntime.GC()
+		goruntime.ReadMemStats(&stats)
+		db := h.loop.Fleet.DB
+		_ = db.View(func(tx *bbolt.Tx) error { file = float64(tx.Size()); return nil })
+		return float64(stats.HeapAlloc) / 1e6, (file - float64(db.Stats().FreeAlloc)) / 1e6, file / 1e6
+	}
+	h.helmRevision(0)
+	before, _, _ := measure()
+	for n := 1; n <= 5000; n++ {
+		h.helmRevision(n)
+		if h.after(100 * time.Millisecond); n == 1000 || n == 5000 {
+			heap, used, file := measure()
+			t.Logf("%d revisions: %.2f MB more heap, %.2f MB in use in a state file of %.1f MB", n, heap-before, used, file)
+		}
 	}
 }
