@@ -67,7 +67,9 @@ func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 func (d *deathChecker) confirmDeath(dead deadReport) {
 	m := d.m
 	for lastAnswer, answers, stalled := time.Now(), 0, false; ; {
-		answered, slow := d.checkHost(dead, !stalled)
+		// In a large fleet the first rounds only ping, or a slow host would get a connection from every other host.
+		final := time.Since(lastAnswer) >= d.minSilence()
+		answered, slow := d.checkHost(dead, final && !stalled)
 		if !d.isOpen(dead) {
 			return
 		}
@@ -80,7 +82,7 @@ func (d *deathChecker) confirmDeath(dead deadReport) {
 			d.refuteDeath(dead, answers)
 		}
 		stalled = !answered && (stalled || slow)
-		if !answered && time.Since(lastAnswer) >= d.allowedSilence(stalled) || !m.roster.inFleet(dead.node) {
+		if final && !answered && time.Since(lastAnswer) >= d.allowedSilence(stalled) || !m.roster.inFleet(dead.node) {
 			d.markFailed(dead)
 			return
 		}
@@ -90,11 +92,15 @@ func (d *deathChecker) confirmDeath(dead deadReport) {
 
 // allowedSilence returns how long a host may leave pings unanswered.
 func (d *deathChecker) allowedSilence(stalled bool) time.Duration {
-	least, patience := paceOf(d.m.members.aliveCount()-1).silence, d.m.overload.patience()
+	patience := d.m.overload.patience()
 	if stalled {
-		return least + maxStall + stalledPatience*patience
+		return d.minSilence() + maxStall + stalledPatience*patience
 	}
-	return least + patience/2
+	return patience / 2
+}
+
+func (d *deathChecker) minSilence() time.Duration {
+	return paceOf(d.m.members.aliveCount() - 1).silence
 }
 
 // isOpen reports whether a report still needs a verdict.
@@ -177,7 +183,10 @@ func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) (answered, sta
 		}
 	}
 	planned := d.m.profile.newConfig().ProbeTimeout + (deathPings-1)*deathPingInterval
-	return false, d.m.overload.recordDelay(time.Since(begun)-planned) || accepted.Load()
+	if stalled = d.m.overload.recordDelay(time.Since(begun) - planned); dial && !stalled && !accepted.Load() {
+		sleep(d.m.ctx, d.minSilence()/8) // the dial may be late
+	}
+	return false, stalled || accepted.Load()
 }
 
 // markFailed marks a host failed unless it has become alive again.

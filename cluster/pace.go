@@ -10,7 +10,7 @@ const smallFleet = 8
 type pace struct {
 	// push is the pause after each push to a neighbour.
 	push time.Duration
-	// statuses is the pause after a push until more statuses are pushed. Objects, and statuses for which the receiver waits, end it.
+	// statuses is the pause after a push until more statuses are pushed to a child in the tree. Objects, and statuses for which the receiver waits, end it.
 	statuses time.Duration
 	// hints is the pause after this host has gossiped its digests, and after it has compared because of another host's digests.
 	hints time.Duration
@@ -27,16 +27,20 @@ const (
 	settleTime = 5 * time.Second
 )
 
-// ringSlowdown multiplies pace.statuses for neighbours on the ring, which usually get the same statuses through the tree.
-const ringSlowdown = 4
+const (
+	// parentSpeedup divides pace.statuses for the parent in the tree, which gets only the statuses of this host's subtree.
+	parentSpeedup = 4
+	// ringSlowdown multiplies it for neighbours on the ring, which get the same statuses through the tree unless a host has failed.
+	ringSlowdown = 5
+)
 
 func paceOf(otherHosts int) pace {
 	beyond := time.Duration(max(otherHosts-smallFleet, 0))
 	return pace{
 		push:       min(time.Duration(otherHosts)*50*time.Microsecond, 20*time.Millisecond),
-		statuses:   min(beyond*3*time.Millisecond, 250*time.Millisecond),
+		statuses:   min(beyond*7*time.Millisecond, 600*time.Millisecond),
 		hints:      min(beyond*200*time.Millisecond, compareEvery),
-		silence:    min(beyond*10*time.Millisecond, time.Second),
+		silence:    min(beyond*20*time.Millisecond, 2*time.Second),
 		neighbours: min(refreshEvery+beyond*10*time.Millisecond, time.Second),
 	}
 }

@@ -306,6 +306,8 @@ func (s *scheduler) paceFor(node string) pace {
 	}
 	if slices.Contains(s.neighbourNames[s.treeNeighbours:], node) {
 		p.statuses *= ringSlowdown
+	} else if node < s.config.Node {
+		p.statuses /= parentSpeedup
 	}
 	return p
 }
