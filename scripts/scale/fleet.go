@@ -72,10 +72,11 @@ func (f *fleet) cost(name string, values []float64, unit string) {
 	}
 }
 
-// addPerHost adds the results of the median and the busiest host.
+// addPerHost adds the mean, to which the bar applies, and the result of the busiest host. Hosts with children in the tree forward
+// for the others.
 func (f *fleet) addPerHost(name string, values []float64, unit string, bar float64) {
-	f.add(name+", median", median(values), unit, bar)
-	f.add(name+", maximum", slices.Max(values), unit, bar)
+	f.add(name+", mean", sum(values)/float64(len(values)), unit, bar)
+	f.add(name+", maximum", slices.Max(values), unit, noBar)
 }
 
 // endPhase reports the false failures and connections of a phase.
@@ -89,7 +90,9 @@ func (f *fleet) endPhase(phase string, used usage, barFailures float64) {
 		peaks = append(peaks, float64(p.takePeak()))
 	}
 	f.describe(phase+": peer connections", peaks, "peak")
-	f.peak = max(f.peak, int(slices.Max(peaks[doorCount:])))
+	if phase != "start" { // then most connections are gossip streams that wait for a starved agent to accept them
+		f.peak = max(f.peak, int(slices.Max(peaks[doorCount:])))
+	}
 }
 
 // sampleConnections runs until ctx is done.
@@ -251,7 +254,7 @@ func (f *fleet) finish(ctx context.Context) error {
 			f.report.logf("the process on %s has exited, so its figures are wrong; -logs keeps its log", p.host.Name)
 		}
 	}
-	f.add("all phases: most peer connections of a plain host", float64(f.peak), "", barConnections)
+	f.add("after the start: most peer connections of a plain host", float64(f.peak), "", barConnections)
 	f.add("all phases: processes that exited", float64(exited), "", 0)
 	if f.logs == "" {
 		return nil
