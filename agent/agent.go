@@ -373,6 +373,9 @@ func (a *Agent) Alive() error {
 	return nil
 }
 
+// FleetSize returns the number of hosts in the member list, including those that have left.
+func (a *Agent) FleetSize() int { return len(a.fleet.Roster.All()) }
+
 // Summary returns the line that systemctl status shows.
 func (a *Agent) Summary() string {
 	s := a.snapshot()

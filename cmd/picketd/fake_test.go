@@ -79,6 +79,8 @@ func (f *fakeAgent) Alive() error {
 
 func (f *fakeAgent) Left() <-chan struct{} { return f.left }
 
+func (f *fakeAgent) FleetSize() int { return 1 }
+
 func (f *fakeAgent) Summary() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

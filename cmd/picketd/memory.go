@@ -9,11 +9,29 @@ import (
 	"time"
 )
 
-// tuneGC starts a garbage collection when the heap has grown by half, not only when it has doubled. The agent is mostly idle,
-// and the pods need the memory: a smaller resident set is worth a little CPU time. GOGC overrides it.
-func tuneGC() {
+const (
+	// baseGCPercent starts a garbage collection when the heap has grown by half, not only when it has doubled. The agent is mostly idle,
+	// and the pods need the memory: a smaller resident set is worth a little CPU time.
+	baseGCPercent = 50
+	// busyFleet is the number of hosts from which a small heap may grow by minHeadroom instead. Each host then processes so many statuses
+	// that collections would take a fifth of its CPU time. The headroom costs about 4 MB even when the agent is idle.
+	busyFleet   = 20
+	minHeadroom = 12 << 20
+)
+
+// gcPercent returns the value for tuneGC, in steps of baseGCPercent so that it rarely changes.
+func gcPercent(hosts int, live uint64) int {
+	if hosts < busyFleet {
+		return baseGCPercent
+	}
+	steps := 100 * minHeadroom / baseGCPercent / max(live, minHeadroom/2)
+	return baseGCPercent * int(max(steps, 1))
+}
+
+// tuneGC sets the garbage collector's target, unless GOGC overrides it. It stops all goroutines for a moment.
+func tuneGC(percent int) {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(50)
+		debug.SetGCPercent(percent)
 	}
 }
 
@@ -37,20 +55,25 @@ const (
 )
 
 // returnMemory returns free memory to the host, because Go keeps it for a long time. That costs a garbage collection, so it is never done
-// while the agent is busy. It returns when done is closed.
-func returnMemory(done <-chan struct{}) {
+// while the agent is busy. It also adapts the collector to the number of hosts. It returns when done is closed.
+func returnMemory(done <-chan struct{}, hosts func() int) {
 	tick := time.NewTicker(memoryCheckInterval)
 	defer tick.Stop()
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	var garbage garbageMeter
-	for {
+	for percent := baseGCPercent; ; {
 		select {
 		case <-done:
 			return
 		case <-tick.C:
 		}
 		metrics.Read(samples)
-		if garbage.due(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
+		allocated, live := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+		if wanted := gcPercent(hosts(), live); wanted != percent {
+			percent = wanted
+			tuneGC(percent)
+		}
+		if garbage.due(allocated, live) {
 			debug.FreeOSMemory()
 		}
 	}

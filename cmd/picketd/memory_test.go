@@ -12,7 +12,7 @@ func TestMemoryIsReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		done := make(chan struct{})
 		defer close(done)
-		go returnMemory(done)
+		go returnMemory(done, func() int { return 3 })
 		var m goruntime.MemStats
 		goruntime.ReadMemStats(&m)
 		work = make([]byte, burstBytes+m.HeapAlloc)
@@ -64,3 +64,11 @@ func collections() uint32 {
 }
 
 var work []byte
+
+func TestHeadroomOnlyInLargeFleets(t *testing.T) {
+	for _, c := range []struct{ hosts, liveMB, want int }{{3, 6, 50}, {100, 0, 200}, {100, 8, 150}, {500, 12, 100}, {5000, 56, 50}} {
+		if got := gcPercent(c.hosts, uint64(c.liveMB)<<20); got != c.want {
+			t.Errorf("%d hosts with a live heap of %d MB: got %d, want %d", c.hosts, c.liveMB, got, c.want)
+		}
+	}
+}

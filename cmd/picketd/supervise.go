@@ -20,6 +20,7 @@ type service interface {
 	Reloaded(err error)
 	Alive() error
 	Summary() string
+	FleetSize() int
 	ShutDown(ctx context.Context)
 	Left() <-chan struct{}
 }
@@ -134,7 +135,7 @@ func (d *supervisor) agentContext(ctx, life context.Context, a service) context.
 // onReady notifies systemd that the agent is ready, and starts the background goroutines.
 func (d *supervisor) onReady(ctx, life context.Context, a service) {
 	d.notify.send(daemon.SdNotifyReady)
-	d.background.Go(func() { returnMemory(life.Done()) })
+	d.background.Go(func() { returnMemory(life.Done(), a.FleetSize) })
 	st := &statusLine{summary: a.Summary, notify: d.notify}
 	if d.notify != nil {
 		d.background.Go(func() { st.run(life) })
