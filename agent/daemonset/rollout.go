@@ -17,9 +17,8 @@ const (
 	maxSettleTime = 2 * time.Second
 	// minPreparingHosts is the minimum number of hosts that prepare their next pod. Preparing takes longer than a turn.
 	minPreparingHosts = 4
-	// maxDirectRecipients limits the hosts that get the status directly. Each needs a TLS handshake, and all hosts may be next. The end
-	// of one turn allows only one host to start.
-	maxDirectRecipients = 4
+	// maxDirectRecipients limits the hosts that get the status directly. Each needs a connection, and all hosts may be next.
+	maxDirectRecipients = 64
 	// probationTime is how long a new pod has to be ready before Plan forgets its host's turn.
 	probationTime = 10 * time.Second
 	// abstainAfter is how long the next pod must have an error before its host abstains: containerd may only be restarting.

@@ -11,7 +11,7 @@ import (
 
 // A rollout of a large fleet in virtual time: every host runs the rule on what it alone knows, and the network is an event queue. What
 // it is for is the time between one host's turn and the next, and how much is said for it. The network is ideal, so that the figures show
-// the cost of the rule alone: package cluster batches statuses for longer, and sends fewer of them directly.
+// the cost of the rule alone: the agent batches statuses for longer, and sends fewer of them directly.
 
 const (
 	hop       = 200 * time.Microsecond // from one host to another, with what both do with a message
@@ -24,8 +24,7 @@ const (
 	sizeWord   = 220  // of a status of at most 120 bytes, with the host's name, sequence and signature
 	sizeObject = 2048 // of the DaemonSet
 
-	treeFanOut  = 8
-	directHosts = 64
+	treeFanOut = 8
 )
 
 // stage is a host's last word.
@@ -185,7 +184,7 @@ func (f *largeFleet) next(i int) []int {
 		if j != i && known < stageUpdating {
 			found = append(found, j)
 		}
-		if len(found) == min(2*f.budget, directHosts) {
+		if len(found) == min(2*f.budget, maxDirectRecipients) {
 			break
 		}
 	}
