@@ -54,10 +54,9 @@ const (
 // seeds that has never met another host has all guarantees, and so does a nil CatchUp, which stands for a host that has not joined yet.
 type CatchUp struct {
 	*replicationEnv
-	contact    *contactTracker
-	contents   *contentFetcher
-	neighbours func() []string
-	compare    func(ctx context.Context, node string) (differed bool, gained int, err error)
+	contact  *contactTracker
+	contents *contentFetcher
+	compare  func(ctx context.Context, node string) (differed bool, gained int, err error)
 
 	synced   chan struct{} // closed by the first successful scheduled comparison
 	syncOnce sync.Once
@@ -190,10 +189,10 @@ func (c *CatchUp) startAttempt(awaited bool) (upToDate bool, done <-chan struct{
 // runAttempt retries for catchUpTimeout, because a host that has just started finds other hosts soon. An isolated host tries only once.
 func (c *CatchUp) runAttempt(isolated bool) {
 	began := time.Now()
-	gaps, caughtUp := c.contact.gapCount(began), c.syncWithAny(c.nearHosts(catchUpFanout))
+	gaps, caughtUp := c.contact.gapCount(began), c.syncWithAny()
 	for !caughtUp && !isolated && c.ctx.Err() == nil && time.Since(began) < catchUpTimeout {
 		sleep(c.ctx, catchUpRetryDelay)
-		gaps, caughtUp = c.contact.gapCount(time.Now()), c.syncWithAny(c.randomHosts(catchUpFanout))
+		gaps, caughtUp = c.contact.gapCount(time.Now()), c.syncWithAny()
 	}
 	a := &c.attempt
 	a.Lock()
@@ -204,7 +203,8 @@ func (c *CatchUp) runAttempt(isolated bool) {
 }
 
 // syncWithAny syncs with several hosts at once, and returns when the first has succeeded or all have failed.
-func (c *CatchUp) syncWithAny(nodes []string) bool {
+func (c *CatchUp) syncWithAny() bool {
+	nodes := c.randomHosts(catchUpFanout)
 	ctx, cancel := context.WithTimeout(c.ctx, 2*callTimeout)
 	defer cancel()
 	results := make(chan error, len(nodes))
@@ -234,17 +234,6 @@ func (c *CatchUp) syncWith(ctx context.Context, node string) error {
 	}
 	_, _, err := c.compare(ctx, node)
 	return err
-}
-
-// nearHosts is randomHosts, but in a large fleet it prefers neighbours, which need no handshake. Overload causes many gaps.
-func (c *CatchUp) nearHosts(n int) []string {
-	members := &c.config.Membership.members
-	nodes := slices.DeleteFunc(slices.Clone(c.neighbours()), func(node string) bool { return !members.isAlive(node) })
-	if len(nodes) < n || members.aliveCount()-1 <= smallFleet {
-		return c.randomHosts(n)
-	}
-	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	return nodes[:n]
 }
 
 // randomHosts returns at most n other live hosts. After a long partition all hosts count as failed; then it chooses among the failed hosts.
@@ -281,9 +270,9 @@ func (c *CatchUp) runRosterCheck() {
 	ctx, cancel := context.WithTimeout(c.ctx, c.timeout())
 	defer cancel()
 	gaps, known := c.contact.gapCount(time.Now()), !c.config.Membership.hasOthers()
-	for choose := c.nearHosts; !known && ctx.Err() == nil; choose = c.randomHosts {
+	for !known && ctx.Err() == nil {
 		gaps = c.contact.gapCount(time.Now())
-		nodes := choose(1)
+		nodes := c.randomHosts(1)
 		if known = len(nodes) > 0 && c.fetchRoster(ctx, nodes[0]) == nil; !known {
 			sleep(ctx, catchUpRetryDelay)
 		}

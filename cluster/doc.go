@@ -59,9 +59,11 @@
 // until it has the roster; then the host whose name was taken counts as failed while the impostor answers. Neither attack allows a status,
 // an object or a connection.
 //
+// With the gossip key an attacker can also fake overload or a mass join. That delays verdicts and changes of neighbours for a bounded time.
+//
 // Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, stateFile.writing, Roster.writing,
 // memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu,
-// objectIndex.mu, Roster.mu. No lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks
+// objectIndex.mu, Roster.mu; overloadTracker.mu and connectionPools.mu come last. No lock is held while another package is called, but memberlist calls with its own lock held. Its callbacks
 // (delegate, in gossip.go) never block, write or call back; one loop does the work. Counter returns numbers that must survive a restart, such as
 // incarnations and sequences.
 //

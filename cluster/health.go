@@ -82,7 +82,7 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 			o.health.Store(&h)
 			wake(m.changes)
 		}
-		sleep(ctx, reviewEvery+m.overload.patience())
+		sleep(ctx, reviewEvery+m.overload.largeFleetPatience())
 		if timer.Reset(time.Until(o.links.nextCheck)); open {
 			timer.Reset(0)
 		}

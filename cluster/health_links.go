@@ -20,7 +20,7 @@ import (
 
 const (
 	// linkCheckInterval is how often a host checks its successor on the ring, so the cost per host is independent of the fleet's size.
-	// Together with confirmAfter it stays below a minute.
+	// Together with confirmAfter it stays below a minute, except in a large fleet under overload.
 	linkCheckInterval = 40 * time.Second
 	linkCheckTimeout  = 4 * time.Second
 	// linkRecheckInterval is the delay between checks of hosts that were reported as failing.
@@ -117,7 +117,7 @@ func (c *linkChecker) isFailing(node string) bool {
 
 // checkAll checks hosts concurrently. representative is true if their result applies to the whole fleet.
 func (c *linkChecker) checkAll(ctx context.Context, nodes []string, representative bool) {
-	ctx, cancel := context.WithTimeout(ctx, c.r.extend(linkCheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, linkCheckTimeout+c.r.config.Membership.overload.largeFleetPatience())
 	defer cancel()
 	var checks sync.WaitGroup
 	var passed [linkCount]atomic.Int32
@@ -209,7 +209,7 @@ func (c *linkChecker) describeFailures() string {
 	var parts []string
 	var lasting [linkCount][]streak.Streak
 	for link := range lasting {
-		lasting[link] = streak.Lasting(c.failures[link].All(), c.r.extend(confirmAfter))
+		lasting[link] = streak.Lasting(c.failures[link].All(), confirmAfter)
 	}
 	if len(lasting[linkConnect]) > 0 { // calls need a connection
 		lasting[linkCall] = nil

@@ -127,7 +127,9 @@ func (j *rejoiner) rejoinRound() {
 	j.dialMissing(missing)
 	j.syncWithUnawarePeer()
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() {
-		j.syncWithRandomPeer()
+		if !j.syncWithRandomPeer() && refused {
+			j.m.refusedUnlisted.Store(true)
+		}
 	} else if j.m.members.hasOverdueNotice() {
 		for node, addr := range j.m.members.aliveHosts() {
 			j.m.requestNotices(node, addr)
@@ -149,8 +151,9 @@ func (j *rejoiner) dialMissing(targets []netip.AddrPort) {
 	}
 	slices.SortStableFunc(targets, func(a, b netip.AddrPort) int { return called[a].Compare(called[b]) })
 	for _, addr := range targets[:dialQuota(len(targets), j.m.members.aliveCount())] {
-		called[addr] = time.Now()
-		j.pushPull(addr)
+		if j.pacedPushPull(addr) {
+			called[addr] = time.Now()
+		}
 	}
 	j.lastTried = called
 }
@@ -164,12 +167,13 @@ func (j *rejoiner) syncWithUnawarePeer() {
 }
 
 // syncWithRandomPeer does a push/pull with a live host. Hosts that join at the same time may miss each other's gossip. Only a push/pull
-// repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted.
-func (j *rejoiner) syncWithRandomPeer() {
+// repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted. It returns false if
+// overload prevents that now.
+func (j *rejoiner) syncWithRandomPeer() bool {
 	for _, addr := range j.m.members.aliveHosts() {
-		j.pushPull(addr)
-		break
+		return j.pacedPushPull(addr)
 	}
+	return true
 }
 
 // dialQuota returns how many of the missing hosts this host dials per round. The live hosts share the work.
@@ -178,13 +182,23 @@ func dialQuota(missing, alive int) int {
 	return min(missing, joinsPerRound, (dialersPerMissingHost*missing+rand.N(alive))/alive)
 }
 
-// pushPull exchanges states with an address in the background. Under overload it does nothing if the last exchange was too recent: the
-// callers try again, or the rejoin loop does.
+// pacedPushPull is pushPull for repairs that are repeated. Under overload it returns false if the last exchange was too recent.
+func (j *rejoiner) pacedPushPull(addr netip.AddrPort) bool {
+	pause := j.m.overload.pause() / 2
+	j.mu.Lock()
+	due := time.Since(j.dialedAt) >= pause
+	j.mu.Unlock()
+	if due {
+		j.pushPull(addr)
+	}
+	return due
+}
+
+// pushPull exchanges states with an address in the background.
 func (j *rejoiner) pushPull(addr netip.AddrPort) {
 	m := j.m
-	pause := m.overload.pause()
 	j.mu.Lock()
-	busy := j.dialing[addr] || time.Since(j.dialedAt) < pause/2
+	busy := j.dialing[addr]
 	if !busy {
 		j.dialing[addr], j.dialedAt = true, time.Now()
 	}

@@ -189,6 +189,7 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
 	p := m.members.getOrAdd(n.Name, now)
+	m.overload.largeFleet.Store(len(m.members.hosts)-1 > smallFleet)
 	if !alive && p.alive && m.deaths.enqueue(n.Name, p, inFleet) {
 		return
 	}

@@ -22,7 +22,7 @@ const (
 	maxStall = 3 * time.Second
 	// stalledPatience times the patience extends maxStall under overload, so that a host is pinged in at least two more rounds.
 	stalledPatience = 3
-	// maxDeathChecks bounds the hosts that are pinged at once. It allows about 50 verdicts per second.
+	// maxDeathChecks bounds the hosts that are pinged at once. It allows about 20 verdicts per second in a large fleet.
 	maxDeathChecks = 16
 	// probesPerPushPull is the number of probe intervals between push/pulls with a host that answers but is dead in memberlist.
 	probesPerPushPull = 10
@@ -66,28 +66,35 @@ func (d *deathChecker) enqueue(node string, p *member, inFleet bool) bool {
 // confirmDeath pings a host until it has failed, left or moved, or memberlist considers it alive again.
 func (d *deathChecker) confirmDeath(dead deadReport) {
 	m := d.m
-	for lastAnswer, answers, stalled := time.Now(), 0, false; ; {
+	for lastAnswer, answers, accepted := time.Now(), 0, false; ; {
 		// In a large fleet the first rounds only ping, or a slow host would get a connection from every other host.
 		final := time.Since(lastAnswer) >= d.minSilence()
-		answered, slow := d.checkHost(dead, final && !stalled)
+		signs := d.checkHost(dead, final && !accepted)
 		if !d.isOpen(dead) {
 			return
 		}
-		if answered || slow {
+		if signs.answered || signs.accepted {
 			m.overload.recordSlowHost(dead.node)
 		}
-		if answered {
-			lastAnswer = time.Now()
+		if accepted = accepted || signs.accepted; signs.answered {
+			lastAnswer, accepted = time.Now(), false
 			answers++
 			d.refuteDeath(dead, answers)
 		}
-		stalled = !answered && (stalled || slow)
-		if final && !answered && time.Since(lastAnswer) >= d.allowedSilence(stalled) || !m.roster.inFleet(dead.node) {
+		silent := final && !signs.answered && time.Since(lastAnswer) >= d.allowedSilence(accepted || signs.doubtful)
+		if silent || !m.roster.inFleet(dead.node) {
 			d.markFailed(dead)
 			return
 		}
 		sleep(m.ctx, m.profile.newConfig().ProbeInterval)
 	}
+}
+
+// signsOfLife is the result of one round of a check. Only an answer is authenticated, so the other signs only delay the verdict.
+type signsOfLife struct {
+	answered bool // an ack has arrived in time
+	accepted bool // the host's machine has accepted a connection, so its agent may be CPU-starved
+	doubtful bool // this agent was stalled and may have unread acks, or some packet has arrived from the host's address
 }
 
 // allowedSilence returns how long a host may leave pings unanswered.
@@ -108,23 +115,22 @@ func (d *deathChecker) isOpen(dead deadReport) bool {
 	return d.m.ctx.Err() == nil && d.m.members.isCheckingDeath(dead)
 }
 
-// checkHost is pingRepeatedly. Under overload it first waits, because most hosts refute the report by gossip at no further cost. It then
-// also accepts any packet from the host's address as an answer, because acks arrive after their timeout.
-func (d *deathChecker) checkHost(dead deadReport, dial bool) (answered, stalled bool) {
+// checkHost is pingRepeatedly. Under overload it first waits, because most hosts refute the report by gossip at no further cost. It also
+// watches for packets from the host's address, because acks arrive after their timeout.
+func (d *deathChecker) checkHost(dead deadReport, dial bool) signsOfLife {
 	patience := d.m.overload.patience()
 	if patience == 0 {
 		return d.pingRepeatedly(dead, dial)
 	}
 	arrived, stop := d.m.guard.Expect(dead.addr)
 	defer stop()
-	if d.m.overload.sleep(d.m.ctx, patience); isClosed(arrived) {
-		return true, false
+	d.m.overload.sleep(d.m.ctx, patience)
+	signs := d.pingRepeatedly(dead, dial)
+	if !signs.answered && d.isOpen(dead) {
+		d.m.overload.sleep(d.m.ctx, patience/2)
 	}
-	if answered, stalled = d.pingRepeatedly(dead, dial); answered || !d.isOpen(dead) {
-		return answered, stalled
-	}
-	d.m.overload.sleep(d.m.ctx, patience/2)
-	return isClosed(arrived), stalled
+	signs.doubtful = signs.doubtful || isClosed(arrived)
+	return signs
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -146,17 +152,16 @@ func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	}
 	// Repeat the push/pull: it may be lost, or another dead message may arrive.
 	if answers%probesPerPushPull == 2 && dialQuota(1, d.m.members.aliveCount()) > 0 {
-		d.m.joins.pushPull(dead.addr)
+		d.m.joins.pacedPushPull(dead.addr)
 	}
 }
 
-// pingRepeatedly pings a host deathPings times. Without an answer, stalled reports whether either agent may have been CPU-starved. With dial
-// it also tries whether the host's machine accepts a connection.
-func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) (answered, stalled bool) {
+// pingRepeatedly pings a host deathPings times. With dial it also tries whether the host's machine accepts a connection.
+func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) signsOfLife {
 	d.slots <- struct{}{}
 	defer func() { <-d.slots }()
 	if !d.isOpen(dead) {
-		return false, false
+		return signsOfLife{}
 	}
 	begun := time.Now()
 	answer := make(chan bool, deathPings)
@@ -173,7 +178,7 @@ func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) (answered, sta
 		select {
 		case ok := <-answer:
 			if ok {
-				return true, false
+				return signsOfLife{answered: true}
 			}
 			left--
 		case <-late:
@@ -183,10 +188,11 @@ func (d *deathChecker) pingRepeatedly(dead deadReport, dial bool) (answered, sta
 		}
 	}
 	planned := d.m.profile.newConfig().ProbeTimeout + (deathPings-1)*deathPingInterval
-	if stalled = d.m.overload.recordDelay(time.Since(begun) - planned); dial && !stalled && !accepted.Load() {
+	stalled := d.m.overload.recordDelay(time.Since(begun) - planned)
+	if dial && !stalled && !accepted.Load() {
 		sleep(d.m.ctx, d.minSilence()/8) // the dial may be late
 	}
-	return false, stalled || accepted.Load()
+	return signsOfLife{accepted: accepted.Load(), doubtful: stalled}
 }
 
 // markFailed marks a host failed unless it has become alive again.
@@ -216,7 +222,7 @@ func (d *deathChecker) syncMissedFailures() {
 	d.m.members.mu.Unlock()
 	others := slices.Collect(maps.Values(d.m.members.aliveHosts())) // in random order
 	for _, addr := range others[:min(len(others), 2)] {
-		d.m.joins.pushPull(addr)
+		d.m.joins.pacedPushPull(addr)
 	}
 }
 

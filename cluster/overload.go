@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,6 +14,8 @@ const (
 	overloadWindow = 30 * time.Second
 	// maxPatience bounds the delay that overload causes. Anyone with the gossip key can fake signs of overload.
 	maxPatience = 20 * time.Second
+	// smallFleetPatience is the bound in a small fleet, whose failures cannot cause much work.
+	smallFleetPatience = 2 * time.Second
 	// toleratedSlowHosts is how many hosts may be slow by their own fault. Each further host adds patiencePerSlowHost.
 	toleratedSlowHosts  = 2
 	patiencePerSlowHost = time.Second
@@ -25,6 +28,8 @@ const (
 // causes pings, push/pulls and comparisons, which would cause more false failures. So under overload a host waits longer before it marks
 // another host failed, and starts less of that work.
 type overloadTracker struct {
+	largeFleet atomic.Bool // there are more than smallFleet other hosts
+
 	mu        sync.Mutex
 	slowHosts map[string]time.Time // members that gossip has reported as dead although they run, with the time of the last report
 	stall     time.Duration        // the longest delay of a timer since stalledAt
@@ -39,7 +44,22 @@ func (o *overloadTracker) patience() time.Duration {
 	if time.Since(o.stalledAt) <= overloadWindow {
 		patience = max(patience, patiencePerStall*o.stall)
 	}
+	return o.bounded(patience)
+}
+
+func (o *overloadTracker) bounded(patience time.Duration) time.Duration {
+	if !o.largeFleet.Load() {
+		return min(patience, smallFleetPatience)
+	}
 	return min(patience, maxPatience)
+}
+
+// largeFleetPatience is patience, but 0 in a small fleet.
+func (o *overloadTracker) largeFleetPatience() time.Duration {
+	if !o.largeFleet.Load() {
+		return 0
+	}
+	return o.patience()
 }
 
 // fleetPatience is patience without regard to this agent's own stalls.
@@ -47,7 +67,7 @@ func (o *overloadTracker) fleetPatience() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.slowHosts, func(_ string, at time.Time) bool { return time.Since(at) > overloadWindow })
-	return time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0)) * patiencePerSlowHost
+	return o.bounded(time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0)) * patiencePerSlowHost)
 }
 
 // pause returns the minimum time between two rounds of repair work, such as push/pulls. It is 0 in a quiet fleet.

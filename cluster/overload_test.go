@@ -28,6 +28,8 @@ func TestPatience(t *testing.T) {
 		o.recordSlowHost("c")
 		expect("a third slow host", time.Second)
 		o.recordDelay(time.Second)
+		expect("a stall in a small fleet", smallFleetPatience)
+		o.largeFleet.Store(true)
 		o.recordDelay(200 * time.Millisecond)
 		expect("two stalls", 8*time.Second)
 		for i := range 1000 {

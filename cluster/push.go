@@ -140,6 +140,29 @@ func (p *pusher) pauseAfterPush(node string, o *outbox) {
 	}
 }
 
+// flushTimeout bounds the wait for the last pushes when the agent stops.
+const flushTimeout = 200 * time.Millisecond
+
+// flush sends the statuses that wait for the end of a pause. The last statuses of a host report that it is shutting down.
+func (p *pusher) flush() {
+	if p.scheduler.paceFor("").statuses == 0 {
+		return
+	}
+	for began := time.Now(); time.Since(began) < flushTimeout && p.endPauses(); {
+		time.Sleep(flushTimeout / 20)
+	}
+}
+
+// endPauses ends the pauses of all outboxes, and reports whether there are any outboxes.
+func (p *pusher) endPauses() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range p.outboxes {
+		wake(o.urgent)
+	}
+	return len(p.outboxes) > 0
+}
+
 // pushBatch sends elements in as few messages as possible, then the large records that the neighbour asks for.
 func (p *pusher) pushBatch(node string, batch []element) error {
 	slices.SortFunc(batch, func(a, b element) int { // objects first: statuses refer to them; then the statuses of one host together

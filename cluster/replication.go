@@ -83,10 +83,7 @@ func StartReplication(config ReplicationConfig) *Replication {
 		replicationEnv: env, scheduler: r.scheduler, pusher: r.pusher, fetchElements: r.fetchElements,
 		wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{}),
 	}
-	r.catchUp = &CatchUp{
-		replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, neighbours: r.scheduler.neighbours, compare: r.compareWith,
-		synced: make(chan struct{}),
-	}
+	r.catchUp = &CatchUp{replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, compare: r.compareWith, synced: make(chan struct{})}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}
@@ -101,6 +98,7 @@ func StartReplication(config ReplicationConfig) *Replication {
 
 // Close stops replication and returns when all its goroutines have ended.
 func (r *Replication) Close() {
+	r.pusher.flush()
 	r.startMu.Lock()
 	r.stop()
 	r.startMu.Unlock()

@@ -51,8 +51,9 @@ func (e *replicationEnv) call(ctx context.Context, node, path string, body []byt
 func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.extend(callTimeout))
 	defer cancel()
-	if req.path != pathRoster { // the other request may be waiting for this one, see RosterKnown
-		req.wait = connectionWait + e.config.Membership.overload.patience()/2
+	// The request in flight may be waiting for a roster (see RosterKnown), and a user waits for a confirmation.
+	if req.path != pathRoster && req.path != pathConfirm {
+		req.wait = connectionWait + e.config.Membership.overload.patience()/3
 	}
 	e.stats.sent.Add(uint64(len(req.body)))
 	answer, header, err := e.config.Peers.doRequest(ctx, node, req)

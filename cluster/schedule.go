@@ -77,6 +77,7 @@ func (s *scheduler) neighbours() []string {
 func (s *scheduler) allowNewNeighbours(otherHosts int) bool {
 	since := time.Since(s.changedAt)
 	switch {
+	case len(s.neighbourNames) == 0 && s.roster.IsDoor(s.config.Node): // users' writes wait for its first comparison
 	case s.isUnsettled() && since < maxChangePause+settleTime+s.config.Membership.overload.patience():
 		return false
 	case otherHosts <= smallFleet || len(s.neighbourNames) == 0:
@@ -92,14 +93,14 @@ func (s *scheduler) allowNewNeighbours(otherHosts int) bool {
 	return true
 }
 
-// isUnsettled reports whether hosts have just joined or failed, and there is overload or the notices of many hosts are still missing. The
+// isUnsettled reports whether hosts of a large fleet have just joined or failed, and there is overload or the notices of many hosts are still missing. The
 // caller holds mu.
 func (s *scheduler) isUnsettled() bool {
 	wait := s.config.Membership.overload.pause()
 	if unlisted := s.size[0] - s.size[1]; unlisted > smallFleet/2 {
 		wait = settleTime
 	}
-	return time.Since(s.resizedAt) < wait
+	return s.size[0] > smallFleet && time.Since(s.resizedAt) < wait
 }
 
 // setNeighbours schedules a comparison with each new neighbour. The caller holds mu.

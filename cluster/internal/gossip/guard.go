@@ -20,7 +20,7 @@ import (
 // OldEncryption is memberlist's first encryption version, which no host uses. memberlist 0.7 panics when its padding is wrong.
 const OldEncryption = 0
 
-// MaxStreams bounds the streams opened by other hosts. memberlist closes them after seconds.
+// MaxStreams bounds the streams opened by other hosts. memberlist closes them after seconds, or after half a minute under overload.
 const MaxStreams = 16
 
 // Guard is a transport that refuses traffic that would crash or exhaust memberlist.
