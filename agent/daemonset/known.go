@@ -24,6 +24,8 @@ func (t Turn) updateAcks(own SelfState, acked AckedViews) AckedViews {
 	}
 	if len(t.Peers) > 0 {
 		acked.KnownBy = t.knowingDeadPeers(acked)
+	} else { // the statuses are not loaded while no update is pending
+		acked.KnownBy = t.withoutFormerMembers(acked.KnownBy)
 	}
 	return acked
 }
@@ -62,6 +64,17 @@ func (t Turn) knowingDeadPeers(acked AckedViews) []string {
 		}
 	}
 	return peers
+}
+
+// withoutFormerMembers returns the hosts that are still members in the roster.
+func (t Turn) withoutFormerMembers(nodes []string) []string {
+	var members []string
+	for _, node := range nodes {
+		if e, listed := t.View.Roster[node]; listed && !e.Out {
+			members = append(members, node)
+		}
+	}
+	return members
 }
 
 // isKnownBy reports whether a peer has acknowledged a view that contains this host (clause 7).

@@ -107,6 +107,9 @@ func (d *Entry) IsPending() bool {
 	return !d.IsSettled() || d.Classes.Count[daemonset.ClassPending] > 0
 }
 
+// followsRoster reports whether a change of the roster needs a plan although no update is pending: to forget a failed host that has left.
+func (d *Entry) followsRoster() bool { return len(d.Acknowledged.KnownBy) > 0 }
+
 // PlanSoon plans the DaemonSet because the status of another host has changed.
 func (d *Entry) PlanSoon(now time.Time) {
 	if soon := d.PlanPace.NextRun(now); soon.After(now) {

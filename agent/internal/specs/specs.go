@@ -59,11 +59,11 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 }
 
 // InvalidateViews marks every DaemonSet's view as stale, because the roster or the fleet level has changed. While no update is pending,
-// hosts repeat their last acknowledged view, so only a change of this host's own entry needs a plan.
+// hosts repeat their last acknowledged view, so only a change of this host's own entry needs a plan, apart from Entry.followsRoster.
 func (m *Manager) InvalidateViews(own bool) {
 	for _, d := range m.Entries {
 		d.ViewStale = true
-		if own || d.IsPending() {
+		if own || d.IsPending() || d.followsRoster() {
 			d.PlanSoon(m.Now())
 		}
 	}
