@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	goruntime "runtime"
 	"slices"
 	"strings"
@@ -13,12 +14,15 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/compactor"
+	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -57,9 +61,9 @@ func (h *testHost) helmRevisions(first, last int) {
 	h.after(10 * time.Second)
 }
 
-func (h *testHost) limitDeleted(tombstones, entries int) {
+func (h *testHost) limitDeleted(tombstones int) {
 	_ = h.do(func() error {
-		h.loop.compactor.Limits = compactor.Limits{Tombstones: tombstones, Entries: entries}
+		h.loop.compactor.Limits.Tombstones = tombstones
 		return nil
 	})
 }
@@ -112,7 +116,7 @@ func (h *testHost) lossOf(name string) string {
 // Tombstones are compacted only after the upgrade is finished. Files and backups behave as before.
 func TestCompactionOnOneHost(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		h.limitDeleted(2, 4)
+		h.limitDeleted(2)
 		h.apply(namedConfigMap("kept", "1"))
 		h.apply(namedConfigMap("restored", "1"))
 		h.file("/m/a.yaml", namedConfigMap("filed", "1"))
@@ -125,8 +129,8 @@ func TestCompactionOnOneHost(t *testing.T) {
 		h.loop.Fleet.RaiseLevel(fleetlevel.Known)
 		h.after(10 * time.Minute)
 		h.helmRevisions(6, 20)
-		if _, listed := h.loop.Store.Get("ConfigMap/default/restored"); listed || h.tombstones() > 3 || !h.hasConfigMap("kept") {
-			t.Errorf("listed %t, %d tombstones, kept %t", listed, h.tombstones(), h.hasConfigMap("kept"))
+		if stored := h.isStored("ConfigMap/default/restored"); stored || h.tombstones() > 3 || !h.hasConfigMap("kept") {
+			t.Errorf("stored %t, %d tombstones, kept %t", stored, h.tombstones(), h.hasConfigMap("kept"))
 		}
 		if h.file("/m/late.yaml", namedConfigMap("filed", "1")); h.hasConfigMap("filed") {
 			t.Error("a late file has restored a deleted object")
@@ -140,6 +144,13 @@ func TestCompactionOnOneHost(t *testing.T) {
 		if !h.hasConfigMap("restored") || !h.hasConfigMap("filed") || !h.hasConfigMap("kept") {
 			t.Error("objects are missing after a restart")
 		}
+		h.loop.Fleet.RaiseLevel(fleetlevel.Known)
+		h.limitDeleted(2)
+		_ = h.do(func() error { h.loop.compactor.Limits.ListSize = 100; return nil })
+		h.helmRevisions(31, 40)
+		if events := h.eventsOf("NotForgotten"); h.tombstones() < 10 || len(events) != 1 || !strings.Contains(events[0], "is full") {
+			t.Errorf("a full list: %d tombstones, events %q", h.tombstones(), events)
+		}
 	})
 }
 
@@ -149,7 +160,7 @@ func TestLateHostsAfterCompaction(t *testing.T) {
 		one, late, plain := f.hosts[0], f.hosts[1], f.add("host-03", false)
 		f.within(time.Minute, "all hosts are ready", f.allReady)
 		f.raise()
-		one.limitDeleted(2, 100)
+		one.limitDeleted(2)
 		for _, name := range []string{"deleted", "recreated", "edited", "rescued"} {
 			one.apply(namedConfigMap(name, "1"))
 		}
@@ -193,12 +204,12 @@ func TestLateHostsAfterCompaction(t *testing.T) {
 	})
 }
 
-// A door returns from a disk image that is older than the entries of the list.
-func TestRestoredDiskAfterExpiry(t *testing.T) {
+// A door returns from a disk image that has an object whose deletion is compacted.
+func TestRestoredDiskAfterCompaction(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		one, two := f.hosts[0], f.hosts[1]
 		f.raise()
-		one.limitDeleted(2, 2)
+		one.limitDeleted(2)
 		two.apply(namedConfigMap("deleted", "1"))
 		two.apply(namedConfigMap("kept", "1"))
 		f.within(time.Minute, "the hosts agree", func() bool { return f.sameStores() && one.hasConfigMap("deleted") })
@@ -212,23 +223,76 @@ func TestRestoredDiskAfterExpiry(t *testing.T) {
 		one.deleteConfigMaps("deleted")
 		f.within(time.Minute, "the deletion arrives", func() bool { return !two.hasConfigMap("deleted") })
 		two.kill()
-		one.helmRevisions(1, 12)
-		if _, listed := one.loop.Store.Get("ConfigMap/default/deleted"); !listed {
-			t.Error("the entry has expired early, although a door is unreachable")
+		if one.helmRevisions(1, 6); one.isStored("ConfigMap/default/deleted") {
+			t.Error("the tombstone was not compacted")
 		}
-		one.helmRevisions(13, 30)
 		if err := os.WriteFile(path, image, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		two.boot()
-		f.within(2*time.Minute, "the hosts agree, and the loss is reported", func() bool { return f.sameStores() && two.lossOf("deleted") != "" })
-		if !f.everywhere(func(h *fleetHost) bool { return h.hasConfigMap("kept") && !h.hasConfigMap("deleted") }) || two.lossOf("kept") != "" {
-			t.Errorf("the deleted object is back, or the other object is lost: %s", two.lossOf("kept"))
-		}
-		if report := two.lossOf("deleted"); !strings.Contains(report, "too many objects") {
-			t.Errorf("the report is %q", report)
+		f.within(2*time.Minute, "the hosts agree", func() bool { return f.sameStores() && !two.hasConfigMap("deleted") })
+		report := two.lossOf("kept") + two.lossOf("deleted")
+		if !f.everywhere(func(h *fleetHost) bool { return h.hasConfigMap("kept") && !h.hasConfigMap("deleted") }) || report != "" {
+			t.Errorf("the deleted object is back, or the other object is lost: %s", report)
 		}
 	})
+}
+
+// A door misses both the creation and the deletion of ConfigMaps, and learns of them only from the list. Its view of a DaemonSet that
+// references one of them follows, and it reports its manifest file that has the other one.
+func TestObjectsKnownOnlyFromTheList(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, late := f.hosts[0], f.hosts[1]
+		f.raise()
+		one.limitDeleted(2)
+		one.apply(webWithSettings("busybox:1", ""))
+		f.within(time.Minute, "the hosts agree", f.sameStores)
+		one.after(time.Minute)
+		f.net.Partition([]string{"host-01"}, []string{"host-02"})
+		path, text := filepath.Join(t.TempDir(), "a.yaml"), namedConfigMap("filed", "late")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		late.file(path, text)
+		one.apply(settings("1"))
+		one.apply(namedConfigMap("filed", "1"))
+		one.deleteConfigMaps("settings", "filed")
+		one.after(time.Second)
+		if one.helmRevisions(1, 6); one.isStored("ConfigMap/default/settings") {
+			t.Error("the tombstone was not compacted")
+		}
+		one.after(2 * time.Minute)
+		// The list arrives by itself: other changes would also refresh the view.
+		for _, o := range one.loop.Store.All() {
+			if cluster.IsDeletionList(o.Key) {
+				if _, err := late.loop.Store.Merge(o); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		changes := func(h *fleetHost) uint64 {
+			web := types.NamespacedName{Namespace: "default", Name: "web"}
+			return inLoop(h.testHost, func() uint64 { return h.loop.specs.Entries[web].Common.Changes })
+		}
+		f.within(20*time.Second, "the views agree", func() bool { return changes(late) == 2 && changes(one) == 2 })
+		f.net.Heal()
+		f.within(2*time.Minute, "the loss is reported", func() bool { return f.sameStores() && late.lossOf("filed") != "" })
+		filesync.NewConsumer(late.loop.fileSync).Keep([]string{path})
+		f.within(time.Minute, "the file is reported", func() bool {
+			message := inLoop(late.testHost, func() string { return late.loop.Node.Report.Problems[manifest.ConditionOutdated].Message })
+			return strings.Contains(message, "a.yaml: configmap/default/filed was deleted. ")
+		})
+	})
+}
+
+// Deletion lists apply only to the keys of users.
+func TestSystemKeysAreNotUserKeys(t *testing.T) {
+	web := types.NamespacedName{Namespace: "default", Name: "web"}
+	for _, key := range []string{objects.LevelKey, objects.HashKey, nodes.Key("host-01"), objects.ExclusionKey(web, "host-01"), "Revocation//a"} {
+		if objects.IsUserKey(key) {
+			t.Errorf("a deletion list can delete %s", key)
+		}
+	}
 }
 
 // TestCostOfDeletedObjects prints what remains of Helm revisions on a door, with and without compaction.
@@ -239,7 +303,7 @@ func TestCostOfDeletedObjects(t *testing.T) {
 	t.Run("compacted", func(t *testing.T) { withHost(t, measureRevisions) })
 	t.Run("kept", func(t *testing.T) {
 		withHost(t, func(t *testing.T, h *testHost) {
-			h.limitDeleted(math.MaxInt32, 1)
+			h.limitDeleted(math.MaxInt32)
 			measureRevisions(t, h)
 		})
 	})

@@ -13,7 +13,7 @@
 //	secrets      which Secrets and ConfigMaps this host keeps
 //	registry     writes, deletions, backups
 //	conflicts    concurrent writes
-//	compactor    the bound on what is kept of deleted objects
+//	compactor    the compaction of tombstones
 //	tags         digests of image tags
 //	signer       signatures that are about to be refused
 //	levels       the fleet's format level

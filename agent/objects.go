@@ -86,8 +86,12 @@ func (l *loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
-	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey || cluster.IsDeletionList(o.Key) {
+	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey {
 		return nil // their users read the store
+	}
+	if cluster.IsDeletionList(o.Key) { // views include the generations of deleted ConfigMaps and Secrets
+		l.specs.InvalidateViews(true)
+		return nil
 	}
 	if o.Key == objects.LevelKey {
 		l.applyLevel(o)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,7 +12,7 @@ import (
 	"time"
 )
 
-// compactingStore opens the store of a door. Entries of keys that start with "s" expire.
+// compactingStore opens the store of a door. Keys that start with "system" are not traced.
 func compactingStore(t *testing.T, node string, s *Store) *Store {
 	t.Helper()
 	if s == nil {
@@ -23,8 +24,7 @@ func compactingStore(t *testing.T, node string, s *Store) *Store {
 		t.Fatal(err)
 	}
 	s.SealWith(&Seal{Fleet: "fleet", Auth: newPlainKeys(node, true, "")})
-	s.Deletions().ExpireWhen(func(key string) bool { return strings.HasPrefix(key, "s") })
-	if err := s.Trace(func(key string) bool { return !IsDeletionList(key) }); err != nil {
+	if err := s.Trace(func(key string) bool { return !IsDeletionList(key) && !strings.HasPrefix(key, "system") }); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Deletions().Sweep(); err != nil {
@@ -33,9 +33,9 @@ func compactingStore(t *testing.T, node string, s *Store) *Store {
 	return s
 }
 
-func compactAll(t *testing.T, s *Store, keep int) []Object {
+func compactAll(t *testing.T, s *Store) []Object {
 	t.Helper()
-	lists, err := s.Deletions().Compact(s.All(), keep, "test")
+	lists, err := s.Deletions().Compact(s.All(), MaxBody, "test")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,6 @@ type compactionHistory struct {
 	written []Object
 	parents map[string]string // of each body
 	deleted map[string]bool   // bodies that the author of a deletion knew
-	lost    map[string]bool   // bodies that a store has reported as lost
 }
 
 func (h *compactionHistory) write(s *Store, key string) {
@@ -65,7 +64,7 @@ func (h *compactionHistory) write(s *Store, key string) {
 		}
 	}
 	o := put(h.t, s, w)[0]
-	if s.Deletions().Covers(o) {
+	if s.deletions.covers(o) {
 		h.t.Fatalf("%s is written in generation %d, which the list covers", key, o.Version.Generation)
 	}
 	h.written = append(h.written, o)
@@ -86,13 +85,13 @@ func (h *compactionHistory) deliver(s *Store, o Object) {
 			h.t.Fatalf("%s was removed, but TakeNews does not return a tombstone", old.Key)
 		}
 		reported := slices.Contains(s.lostVersions(old.Key), old.Version)
-		if h.lost[string(old.Body)] = h.lost[string(old.Body)] || reported; !reported && !h.deleted[string(old.Body)] {
+		if !reported && !h.deleted[string(old.Body)] {
 			h.t.Fatalf("%s of %s is lost without a report", old.Body, old.Key)
 		}
 	}
 }
 
-func (h *compactionHistory) step(keep int) {
+func (h *compactionHistory) step() {
 	i := h.random.IntN(len(h.stores))
 	s := h.stores[i]
 	switch n := h.random.IntN(20); {
@@ -105,7 +104,7 @@ func (h *compactionHistory) step(keep int) {
 		}
 		h.written = append(h.written, lists...)
 	case n < 15:
-		h.written = append(h.written, compactAll(h.t, s, keep)...)
+		h.written = append(h.written, compactAll(h.t, s)...)
 	case n < 16:
 		h.stores[i] = compactingStore(h.t, s.origin, s)
 	case n < 18 && len(h.written) > 0: // from a restored disk, or a hostile host
@@ -118,17 +117,16 @@ func (h *compactionHistory) step(keep int) {
 }
 
 // Doors write, delete and compact concurrently, and receive any earlier version at any time. They converge. Each object has its highest
-// version; only the floor may remove that version, and then it is reported.
+// version, as without compaction.
 func TestHistoriesWithCompaction(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := &compactionHistory{t: t, random: rand.New(rand.NewPCG(seed, 1)), parents: map[string]string{}, deleted: map[string]bool{}, lost: map[string]bool{}}
+			h := &compactionHistory{t: t, random: rand.New(rand.NewPCG(seed, 1)), parents: map[string]string{}, deleted: map[string]bool{}}
 			for i := range 3 {
 				h.stores = append(h.stores, compactingStore(t, fmt.Sprint("host-0", i), nil))
 			}
-			keep := []int{1, 1000}[seed%2]
 			for range 120 {
-				h.step(keep)
+				h.step()
 			}
 			highest := map[string]Object{}
 			for _, s := range h.stores {
@@ -143,9 +141,7 @@ func TestHistoriesWithCompaction(t *testing.T) {
 				}
 			}
 			for key, want := range highest {
-				got, ok := h.stores[0].Get(key)
-				expired := keep == 1 && key != "d1" && (!ok || got.Deleted) && (want.Deleted || h.lost[string(want.Body)])
-				if got.Version != want.Version && !expired {
+				if got, _ := h.stores[0].Get(key); got.Version != want.Version {
 					t.Errorf("%s has generation %d, but the highest version has generation %d", key, got.Version.Generation, want.Version.Generation)
 				}
 			}
@@ -153,54 +149,97 @@ func TestHistoriesWithCompaction(t *testing.T) {
 	}
 }
 
-// The list stays bounded, keeps the objects that exist, and refuses all deleted objects, also after their entries have expired.
-func TestDeletionListIsBounded(t *testing.T) {
-	s := compactingStore(t, "host-01", nil)
-	old := put(t, s, content("s-kept", "1"), content("d", "1"), deletion("d"))[1:]
-	for round := range 30 {
-		for i := range 10 {
-			key := fmt.Sprintf("s-%d-%d", round, i)
-			old = append(old, put(t, s, content(key, "1"), deletion(key))...)
+// A full list loses nothing: further tombstones stay, deleted objects are refused, and objects that the door never had are accepted.
+func TestFullDeletionList(t *testing.T) {
+	s, other := compactingStore(t, "host-01", nil), compactingStore(t, "host-02", nil)
+	unsent := put(t, other, content("unsent", "1"))[0]
+	var old []Object
+	var err error
+	for i := range 30 {
+		old = append(old, put(t, s, content(fmt.Sprint(i), "1"), deletion(fmt.Sprint(i)))[0])
+		_, err = s.Deletions().Compact(s.All(), 300, "test")
+	}
+	lists, listed := s.deletions.storedLists(), len(s.deletions.state.Load().union)
+	if !errors.Is(err, ErrDeletionListFull) || len(lists) != 1 || len(lists[0].Body) > 300 || len(s.All()) != 1+30-listed {
+		t.Fatalf("%d lists with %d entries, %d objects: %v", len(lists), listed, len(s.All()), err)
+	}
+	for _, o := range s.All() {
+		take(other, o)
+	}
+	for _, o := range old {
+		if changed, _ := take(other, o); changed > 0 || s.Birth(o.Key) != 3 {
+			t.Errorf("%s is back, or its next generation is %d", o.Key, s.Birth(o.Key))
 		}
-		compactAll(t, s, 25)
 	}
-	joined := compactingStore(t, "host-02", nil)
-	for _, o := range slices.Concat(s.All(), old) {
-		take(joined, o)
-	}
-	if all := joined.All(); len(all) != 2 || all[1].Key != "s-kept" || len(joined.Lost()) > 0 {
-		t.Errorf("a new host has %d objects and the lost writes %v, instead of the list and s-kept", len(all), joined.Lost())
-	}
-	if n := len(s.deletions.state.Load().union.entries); n != 32 {
-		t.Errorf("the list has %d entries, instead of three rounds, s-kept and d", n)
-	}
-	if o, _ := joined.Get("d"); !o.Deleted || s.Birth("d") != 3 || s.Birth("d2") != 1 {
-		t.Errorf("a key that does not expire has the tombstone %+v, and the next births %d and %d", o, s.Birth("d"), s.Birth("d2"))
+	if take(s, unsent); !sameObjects(s.All(), other.All()) || !s.Believed("unsent") {
+		t.Errorf("the stores differ, or an object is lost: %+v", s.All())
 	}
 }
 
-// A host that crashed after it saved a list deletes the covered objects when it starts.
+// An entry has no effect on an object that is not traced.
+func TestDeletionListSparesSystemKeys(t *testing.T) {
+	here, there := compactingStore(t, "host-01", nil), compactingStore(t, "host-02", nil)
+	level := put(t, here, content("system-level", "7"))[0]
+	entry := newDeletionEntry(Object{Key: level.Key, Version: Version{Generation: 9}})
+	take(there, put(t, here, content(deletionListPrefix+"a", string(deletionList{entry}.encode())))[0])
+	if changed, _ := take(there, level); changed != 1 || len(here.All()) != 2 || len(there.All()) != 2 {
+		t.Errorf("the list has deleted or refused the object: %+v and %+v", here.All(), there.All())
+	}
+}
+
+// When the signer of a list is refused, a plain host accepts the objects of a new door that never had the list. A door keeps the list.
+func TestDeletionListOfRefusedSigner(t *testing.T) {
+	old, door, plain := compactingStore(t, "host-01", nil), compactingStore(t, "host-02", nil), compactingStore(t, "host-03", nil)
+	plain.seal.Auth = newPlainKeys("host-03", false, "")
+	put(t, old, content("s", "1"), deletion("s"))
+	list, again := compactAll(t, old)[0], put(t, compactingStore(t, "host-04", nil), content("s", "2"))[0]
+	for s, want := range map[*Store]int{door: 0, plain: 1} {
+		take(s, list)
+		s.TakeNews()
+		s.seal.Revoked = func(node string, _ int64) bool { return node == "host-01" }
+		if err := s.Forget(); err != nil {
+			t.Fatal(err)
+		}
+		news, _ := s.TakeNews()
+		if changed, _ := take(s, again); changed != want || len(news) != want {
+			t.Errorf("%s: %d objects changed, %d news, want %d", s.origin, changed, len(news), want)
+		}
+	}
+	resigned, err := door.Resign(list.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if take(plain, resigned[0]); !sameObjects(plain.All(), door.All()) {
+		t.Errorf("the re-signed list does not apply: %+v", plain.All())
+	}
+}
+
+// A host that crashed after it saved a list deletes the covered objects when it starts, and reports the deletions that have lost.
 func TestSweepAfterACrash(t *testing.T) {
 	here, there := compactingStore(t, "host-01", nil), compactingStore(t, "host-02", nil)
 	take(there, put(t, here, content("s", "1"), deletion("s"))[0])
-	if err := there.saveObjects(compactAll(t, here, 10), nil); err != nil {
+	put(t, here, content("rescued", "1"), deletion("rescued"))
+	put(t, there, content("rescued", "2"), content("rescued", "3"))
+	if err := there.saveObjects(compactAll(t, here), nil); err != nil {
 		t.Fatal(err)
 	}
 	there = compactingStore(t, "host-02", there)
-	if news, _ := there.TakeNews(); len(news) != 1 || !news[0].Deleted || !sameObjects(here.All(), there.All()) || len(there.Damaged()) > 0 {
+	if news, _ := there.TakeNews(); len(news) != 1 || !news[0].Deleted || len(there.All()) != 2 || len(there.Damaged()) > 0 {
 		t.Errorf("the news are %+v, the objects %+v", news, there.All())
+	}
+	if lost := there.LostOf("rescued"); len(lost) != 1 || !lost[0].Deleted {
+		t.Errorf("the lost writes are %+v, instead of the deletion", lost)
 	}
 }
 
 func TestInvalidDeletionLists(t *testing.T) {
-	valid := (&deletionList{round: 3, entries: []deletionEntry{{id: 1, generation: 2, round: 3}}}).encode()
+	valid := deletionList{{id: 1, generation: 2}}.encode()
 	for name, body := range map[string][]byte{
-		"empty":                nil,
-		"truncated":            valid[:len(valid)-1],
-		"unsorted":             (&deletionList{round: 3, entries: []deletionEntry{{id: 2}, {id: 1}}}).encode(),
-		"too many rounds":      (&deletionList{round: maxRound + 1}).encode(),
-		"floor above round":    (&deletionList{round: 1, floor: 2}).encode(),
-		"an entry above round": (&deletionList{round: 1, entries: []deletionEntry{{id: 1, generation: 2}}}).encode(),
+		"empty":               nil,
+		"truncated":           valid[:len(valid)-1],
+		"unsorted":            deletionList{{id: 2, generation: 1}, {id: 1, generation: 1}}.encode(),
+		"generation 0":        deletionList{{id: 1}}.encode(),
+		"generation too high": deletionList{{id: 1, generation: maxListedGeneration + 1}}.encode(),
 	} {
 		if changed, err := newStore(t).Merge(Object{Key: deletionListPrefix + "a", Version: Version{Generation: 1}, Birth: 1, Body: body}); changed || err == nil {
 			t.Errorf("%s: changed %t: %v", name, changed, err)

@@ -167,7 +167,7 @@ func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	if !behind {
 		newest = current
 	}
-	lacks := store.privacy.needsContent(newest) && !store.deletions.Covers(newest)
+	lacks := store.privacy.needsContent(newest) && !store.deletions.covers(newest)
 	if behind && !lacks { // it is not needed any more
 		if stored, _, err := store.MergeAll([]Object{newest}); err == nil && len(stored) > 0 {
 			c.pusher.publish(setObjects, []string{newest.Key})

@@ -37,7 +37,7 @@
 // The agent calls, in this order:
 //
 //	OpenDB, OpenRoster, OpenStore, SealWith, KeepPrivate, Trace, Decrypt, OpenStatuses    the file must stay open longer than the rest
-//	ExpireWhen, Sweep                      of Store.Deletions
+//	Sweep                                  of Store.Deletions
 //	StartMembership, NewPeers, StartReplication
 //	Joined                                 closed when another host has answered; never in a fleet of one
 //	CatchUp                                whether this host has the fleet's data (catchup.go)

@@ -33,8 +33,8 @@ func formats() []struct {
 	}
 	gone := web
 	gone.Deleted, gone.Version.Hash, gone.Content, gone.Body = true, [32]byte{}, [32]byte{}, nil
-	traced := Object{Version: gone.Version, Past: ancestryEntries(ancestry{list: []ancestor{{2, [shortHash]byte{7}}}, completeAbove: 1}.encode(3))}
-	deletions := &deletionList{round: 9, floor: 4, entries: []deletionEntry{newDeletionEntry(newKeyID("Secret/default/a", true), traced, 9)}}
+	traced := Object{Key: "Secret/default/a", Version: gone.Version, Past: ancestryEntries(ancestry{list: []ancestor{{2, [shortHash]byte{7}}}, completeAbove: 1}.encode(3))}
+	deletions := deletionList{newDeletionEntry(traced)}
 	later := web
 	later.extension = anyBytes("later")
 	private := web

@@ -48,7 +48,7 @@ func (x *objectIndex) removeObject(key string) {
 	delete(x.notReplicated, key)
 	delete(x.damaged, key)
 	delete(x.unsaved, key)
-	if x.awaitedGenerations[key] <= x.deletions.Generation(key) {
+	if x.awaitedGenerations[key] <= x.deletions.entryOf(key).generation {
 		delete(x.awaitedGenerations, key)
 	}
 }
@@ -73,7 +73,7 @@ func (x *objectIndex) Get(key string) (Object, bool) {
 	if _, damaged := x.damaged[key]; ok || damaged {
 		return o, ok
 	}
-	if e := x.deletions.entryOf(key); e.round > 0 {
+	if e := x.deletions.entryOf(key); e.generation > 0 {
 		return e.tombstone(key), true
 	}
 	return Object{}, false

@@ -63,7 +63,7 @@ func (s *Store) MergeAll(objects []Object) (stored []Object, refused []error, er
 
 // shouldReplace reports whether o replaces the current object. The caller holds the writing lock.
 func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
-	if err := checkMerged(o); err != nil || s.deletions.Covers(o) {
+	if err := checkMerged(o); err != nil || s.deletions.covers(o) {
 		return false, err
 	}
 	known := s.highestVersion(o.Key).Version
@@ -193,8 +193,6 @@ func (s *Store) TakeNews() (changed []Object, overwrites []Overwrite) {
 	for _, key := range keys {
 		if o, ok := s.Get(key); ok {
 			changed = append(changed, o)
-		} else if e := s.deletions.entryOf(key); e.generation > 0 { // the floor of a deletion list has deleted it
-			changed = append(changed, e.tombstone(key))
 		}
 	}
 	return changed, overwrites

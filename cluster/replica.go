@@ -199,7 +199,7 @@ var errTooManyForged = errors.New("not verified, because the sender sent too man
 
 // isRelevant reports whether a received object would change something: it wins, adds a content, or is a lost write.
 func (s *Store) isRelevant(o Object) bool {
-	if s.isObsolete(o) || s.deletions.Covers(o) {
+	if s.isObsolete(o) || s.deletions.covers(o) {
 		return false
 	}
 	current, ok := s.getStored(o.Key)

@@ -139,7 +139,7 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 		if !again {
 			previous = s.highestVersion(w.Key)
 		}
-		o := s.deletions.nextVersion(previous, w)
+		o := nextVersion(previous, w)
 		o.Version.Generation = max(o.Version.Generation, s.awaitedGeneration(w.Key)+1)
 		if w.Version != nil {
 			o.Version = *w.Version
@@ -169,7 +169,7 @@ func (s *Store) PutAll(writes []Write) ([]Object, error) {
 
 // Birth returns the Birth that the object would get if it were written now.
 func (s *Store) Birth(key string) uint64 {
-	return s.deletions.nextVersion(s.highestVersion(key), Write{Key: key}).Birth
+	return nextVersion(s.highestVersion(key), Write{Key: key}).Birth
 }
 
 // recordTime rounds a time to what records store.
@@ -207,7 +207,7 @@ func (s *Store) commit(objects []Object, overwrites ...Overwrite) error {
 
 // saveObjects writes objects to disk, then makes them visible. It also saves the versions that they replace, and the losers of overwrites.
 func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
-	replaced := s.replacedVersions(objects, overwrites)
+	replaced := s.replacedVersions(objects, slices.Concat(overwrites, s.deletions.lostDeletions(objects)))
 	if len(objects)+len(replaced) == 0 {
 		return nil
 	}
@@ -265,7 +265,7 @@ func (s *Store) Forget() error {
 	if err := s.removeObjects(keys, nil, nil); err != nil {
 		return err
 	}
-	return s.deletions.sweep()
+	return s.deletions.refresh()
 }
 
 // removeObjects deletes objects and saves lost versions, in one transaction. It also deletes the replaced versions of the objects, except

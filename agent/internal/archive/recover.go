@@ -155,7 +155,7 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 		}
 		store, err := m.openArchivedStore(db)
 		if err == nil {
-			writes, err = m.writesForUnknown(m.withoutDeleted(a, store.All()))
+			writes, err = m.writesForUnknown(store.All())
 			locked, with = store.Locked()
 		}
 		if err == nil && a.renamed {
@@ -202,26 +202,6 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "TakenAlong",
 		fmt.Sprintf("imported %d objects that %s into the fleet; where the fleet has an object of the same name, the fleet's object is kept", len(writes), what))
 	return true
-}
-
-// withoutDeleted removes the objects that a deletion list of the same fleet covers, and reports those that may never have been deleted.
-func (m *Manager) withoutDeleted(a *archivedState, list []cluster.Object) []cluster.Object {
-	if len(a.owner.Authorities) == 0 || a.renamed {
-		return list
-	}
-	var doubtful []string
-	list = slices.DeleteFunc(list, func(o cluster.Object) bool {
-		covered := m.Store.Deletions().Covers(o)
-		if _, known := m.Store.Get(o.Key); covered && !known && objects.IsUserObject(o) {
-			doubtful = append(doubtful, o.Key)
-		}
-		return covered
-	})
-	if len(doubtful) > 0 && a.err == nil {
-		m.Warn("NotTakenAlong", fmt.Errorf("%s: not imported from %s, because the fleet may have deleted these objects; if you need them, apply them again",
-			objects.ListKeys(doubtful), a.path))
-	}
-	return list
 }
 
 // writesForUnknown returns writes for the objects of an archived state that have never existed in the current state.

@@ -2,6 +2,7 @@
 package compactor
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,15 +20,15 @@ import (
 type Limits struct {
 	// Tombstones is the number of tombstones above which all but the newest half are compacted.
 	Tombstones int
-	// Entries is how many deleted Secrets and ConfigMaps the list keeps. It keeps partitionFactor times as many while a door may have
-	// objects that this door lacks.
-	Entries int
+	// ListSize is the maximum size of the list, in bytes. Tombstones that do not fit stay.
+	ListSize int
 }
 
 const (
-	partitionFactor = 10
-	// settledAfter is how long a door must have been reachable before this door relies on having its objects.
-	settledAfter = 5 * time.Minute
+	// maxBatch bounds the tombstones of one compaction.
+	maxBatch = 2000
+	// fullRetryAfter limits the attempts and warnings while the list is full.
+	fullRetryAfter = time.Hour
 	// checkAfter batches the checks during a burst of deletions.
 	checkAfter = time.Second
 	retryAfter = time.Minute
@@ -40,11 +41,12 @@ type Manager struct {
 
 	Limits    Limits
 	nextCheck time.Time // zero is never
+	fullUntil time.Time
 }
 
 // New returns a Manager.
 func New(env *core.Env, hosts *hosts.Manager) *Manager {
-	return &Manager{Env: env, hosts: hosts, Limits: Limits{Tombstones: 200, Entries: 5000}}
+	return &Manager{Env: env, hosts: hosts, Limits: Limits{Tombstones: 200, ListSize: 1 << 20}}
 }
 
 // CheckSoon schedules a check after a deletion.
@@ -59,7 +61,7 @@ func (m *Manager) CompactTask() core.Task { return core.Task{Due: m.nextCheck, R
 
 func (m *Manager) compact() {
 	m.nextCheck = time.Time{}
-	if m.CheckWritable(core.AnyKey) != nil {
+	if m.CheckWritable(core.AnyKey) != nil || m.Now().Before(m.fullUntil) {
 		return
 	}
 	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
@@ -70,22 +72,22 @@ func (m *Manager) compact() {
 	if len(tombstones) <= m.Limits.Tombstones {
 		return
 	}
-	first, settled := m.surveyDoors()
-	if !first && len(tombstones) <= 2*m.Limits.Tombstones { // the other doors act only if the first door does not
+	if !m.isFirstDoor() && len(tombstones) <= 2*m.Limits.Tombstones { // the other doors act only if the first door does not
 		return
 	}
-	keep := m.Limits.Entries
-	if !settled || len(m.Store.Damaged()) > 0 || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
-		keep *= partitionFactor
-	}
 	slices.SortStableFunc(tombstones, func(a, b cluster.Object) int { return a.Time.Compare(b.Time) })
-	oldest := tombstones[:min(len(tombstones)-m.Limits.Tombstones/2, m.Limits.Entries)]
-	stored, err := m.Store.Deletions().Compact(oldest, keep, "picketd")
-	if err != nil {
+	oldest := tombstones[:min(len(tombstones)-m.Limits.Tombstones/2, maxBatch)]
+	stored, err := m.Store.Deletions().Compact(oldest, m.Limits.ListSize, "picketd")
+	switch {
+	case errors.Is(err, cluster.ErrDeletionListFull):
+		m.fullUntil = m.Now().Add(fullRetryAfter)
+		m.Warn("NotForgotten", fmt.Errorf("%w, so every host keeps the full records of %d deleted objects; see docs/reference/limits.md",
+			err, len(tombstones)))
+	case err != nil:
 		m.nextCheck = m.Now().Add(retryAfter)
 		m.ReportFailure("NotForgotten", fmt.Errorf("cannot compact the records of deleted objects: %w", err))
-	}
-	if len(stored) > 0 {
+	case len(stored) > 0:
+		m.Objects.ApplyAll(stored) // it may replace another door's list that the loop has not seen
 		m.Fleet.Send(stored)
 		m.CheckSoon() // there may be more
 	}
@@ -98,15 +100,12 @@ func isCompactable(o cluster.Object) bool {
 		!objects.HistoryOf(o).HasFileContent()
 }
 
-// surveyDoors reports whether this is the first reachable door by name, and whether all doors have been reachable for settledAfter.
-func (m *Manager) surveyDoors() (first, settled bool) {
-	first, settled = true, m.Now().Sub(m.StartedAt) >= settledAfter
+// isFirstDoor reports whether this is the first reachable door by name.
+func (m *Manager) isFirstDoor() bool {
 	for name, member := range m.hosts.Members {
-		if name == m.Node.Name || !member.Listed || member.State != cluster.RosterMember || !m.Fleet.IsDoor(name) {
-			continue
+		if name < m.Node.Name && member.Alive && member.Listed && member.State == cluster.RosterMember && m.Fleet.IsDoor(name) {
+			return false
 		}
-		first = first && (!member.Alive || name > m.Node.Name)
-		settled = settled && member.Alive && m.Now().Sub(member.Since) >= settledAfter
 	}
-	return first, settled
+	return true
 }

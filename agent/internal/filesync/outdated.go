@@ -130,6 +130,8 @@ func isApplied(now cluster.Object, object manifest.Object) bool {
 func describeChange(now cluster.Object, object manifest.Object) string {
 	what := "replaced"
 	switch {
+	case now.Deleted && now.Origin == "": // a deletion list has no author and time
+		return "deleted"
 	case now.Deleted:
 		what = "deleted"
 	case now.Content == manifest.AppliedHash(object):

@@ -105,7 +105,6 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if err := f.Store.Trace(objects.IsUserKey); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}
-	f.Store.Deletions().ExpireWhen(objects.IsConfigKey)
 	if err := f.Store.Deletions().Sweep(); err != nil {
 		log.Error("cannot remove deleted objects", "error", err) // hosts.Manager.ForgetObsolete tries again
 	}

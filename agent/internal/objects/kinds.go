@@ -26,12 +26,6 @@ var (
 // ConfigKinds are the kinds whose version hash depends only on their content, because it decides whether pods restart.
 var ConfigKinds = map[string]bool{manifest.KindConfigMap: true, manifest.KindSecret: true}
 
-// IsConfigKey reports whether a key is that of a ConfigMap or Secret. The entries of these keys in a deletion list expire.
-func IsConfigKey(key string) bool {
-	kind, _, _ := strings.Cut(key, "/")
-	return ConfigKinds[kind]
-}
-
 // ListKeys lists the first keys, and counts the others.
 func ListKeys(keys []string) string {
 	const most = 3

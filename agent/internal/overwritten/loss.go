@@ -29,8 +29,10 @@ func FieldLoss(winner, lost, writer cluster.Object, clash api.Clash) Loss {
 // WholeVersion is the loss of a version that cannot be merged. writer is that version, or an ancestor that the winner does not know either.
 func WholeVersion(winner, lost, writer cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
-	if winner.Origin == "" {
-		return compactedLoss(winner, lost, writer)
+	if winner.Origin == "" { // rebuilt from a deletion list
+		return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
+			"%s was %s, and was deleted on another host, possibly without knowledge of that version. If you need the object, apply it again",
+			ref, writtenBy(writer))}
 	}
 	fix := "To restore it, apply it again"
 	if lost.Deleted {
@@ -39,16 +41,6 @@ func WholeVersion(winner, lost, writer cluster.Object) Loss {
 	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
 		"%s was %s and concurrently %s. The second version was kept; the first version is lost, with the changes that led to it. %s",
 		ref, writtenBy(writer), writtenBy(winner), fix)}
-}
-
-// compactedLoss is the loss of a version to a deletion list. winner is empty if the list no longer has an entry for the object.
-func compactedLoss(winner, lost, writer cluster.Object) Loss {
-	ref, _ := objects.RefOf(lost.Key)
-	why := "was deleted on another host, possibly without knowledge of that version"
-	if !winner.Deleted {
-		why = "was removed: the other hosts have deleted too many objects since then to determine whether they deleted it or never received it"
-	}
-	return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf("%s was %s, and %s. If you need the object, apply it again", ref, writtenBy(writer), why)}
 }
 
 // PossibleLoss is the loss of a version that may also be an ancestor of the winner.

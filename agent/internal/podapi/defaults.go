@@ -40,12 +40,8 @@ func (d Defaults) Publish(namespace string) {
 		return
 	}
 	meta := func(kind, name string) metav1.ObjectMeta {
-		// The uid changes with each deletion, because kubectl delete waits for that. Store.Birth would also change it with other deletions.
-		stored, _ := d.Store.Get(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name}))
-		if stored.Deleted || stored.Birth == 0 {
-			stored.Birth = stored.Version.Generation + 1
-		}
-		uid := daemonset.UID(kind, namespace, name, stored.Birth)
+		// The uid changes with each deletion: kubectl delete waits for that.
+		uid := daemonset.UID(kind, namespace, name, d.Store.Birth(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name})))
 		return metav1.ObjectMeta{Namespace: namespace, Name: name, UID: uid, CreationTimestamp: ns.GetCreationTimestamp()}
 	}
 	if _, exists := cache.Get(accounts, namespace, defaultAccount); !exists {

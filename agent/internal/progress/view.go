@@ -83,9 +83,6 @@ func (m *Manager) configsOf(ds *appsv1.DaemonSet) (versions []byte, changes uint
 	for _, ref := range manifest.ConfigRefs(ds) {
 		o, ok := m.Store.Get(objects.Key(ref))
 		if !ok {
-			o.Key, o.Version.Generation, o.Deleted = objects.Key(ref), m.Store.Deletions().Generation(objects.Key(ref)), true
-		}
-		if o.Version.Generation == 0 {
 			continue
 		}
 		changes += o.Version.Generation
