@@ -187,6 +187,50 @@ func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
 	})
 }
 
+// Hosts join while no update is pending, and one of them dies. With Count it is not excluded, so all hosts must recognize its last view.
+func TestAnUpdateEndsBesideACountedHost(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		const count = "picket.io/unreachable: Count"
+		f.raise()
+		f.hosts[0].apply(webUpdating("busybox:1", "3", count))
+		f.rollsOut(time.Minute, "busybox:1", 2)
+		for _, name := range []string{"host-03", "host-04"} {
+			joined := f.prepare(name, true)
+			f.hosts = append(f.hosts, joined)
+			joined.boot()
+			time.Sleep(time.Minute)
+		}
+		f.hosts[2].kill()
+		time.Sleep(time.Minute)
+		f.hosts[0].apply(webUpdating("busybox:2", "3", count))
+		f.within(5*time.Minute, "the live hosts are updated", func() bool {
+			return f.everywhere(func(h *fleetHost) bool { return h.runs("busybox:2") })
+		})
+	})
+}
+
+// A host that first receives a DaemonSet with a raised entry cannot rule out a lost disk. The acknowledgments of its peers settle that
+// without an update.
+func TestAnIdleHostIsConfirmed(t *testing.T) {
+	withFleet(t, 3, func(t *testing.T, f *testFleet) {
+		f.raise()
+		h := f.hosts[1]
+		if err := h.do(h.loop.Fleet.BumpEntry); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		f.runWeb(3)
+		f.within(time.Minute, "host-02 is confirmed", func() (confirmed bool) {
+			_ = h.do(func() error {
+				acked := h.loop.specs.Entries[web].Acknowledged
+				confirmed = acked.Entry > 1 && !acked.Unconfirmed
+				return nil
+			})
+			return confirmed
+		})
+	})
+}
+
 // knowsUpdating reports whether the last status that this host has of another host says that it is in its turn.
 func (h *fleetHost) knowsUpdating(node string) bool {
 	sent, _ := h.loop.Fleet.Statuses.Get(node, web.String())

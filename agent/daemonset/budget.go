@@ -44,7 +44,8 @@ func rollsBack(ds *appsv1.DaemonSet) bool {
 	return strings.EqualFold(ds.Annotations[AnnotationOnFailure], "Rollback")
 }
 
-func countsLost(ds *appsv1.DaemonSet) bool {
+// CountsUnreachable reports whether unreachable hosts are never excluded from an update of the DaemonSet.
+func CountsUnreachable(ds *appsv1.DaemonSet) bool {
 	return strings.EqualFold(ds.Annotations[AnnotationUnreachable], "Count")
 }
 

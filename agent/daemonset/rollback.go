@@ -28,7 +28,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
 		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
-			everywhere, able, unable = false, able || !s.Aside, unable || s.Aside && !s.isHeldByWave()
+			everywhere, able, unable = false, able || !s.Aside || s.hasSteppedAside(), unable || s.Aside && !s.isHeldByWave()
 		case s.Placed:
 			available++
 		}

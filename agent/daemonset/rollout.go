@@ -38,7 +38,7 @@ func (p *planner) applyRule() {
 	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
 	p.Memory, p.Said, p.Raise, p.Blockers, p.Returned = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers, p.ruling.Returned
-	if p.ruling.Pending && !countsLost(p.view.DaemonSet) {
+	if p.ruling.Pending && !CountsUnreachable(p.view.DaemonSet) {
 		p.Exclude = map[string]uint64{}
 		for _, node := range p.ruling.Lost {
 			p.Exclude[node] = t.View.Roster[node].Number
@@ -173,6 +173,7 @@ func (p *planner) newTurn() Turn {
 	ds := p.view.DaemonSet
 	t := Turn{
 		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: orderByName,
+		AcksJoins: CountsUnreachable(ds),
 		Budget: func(placed int) int {
 			maxUnavailable, maxSurge := updateBudget(ds, placed)
 			return max(maxUnavailable, maxSurge)
@@ -200,7 +201,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
-		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet,
+		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet, SteppedAside: s.hasSteppedAside(),
 	}
 }
 
@@ -330,7 +331,7 @@ func (p *planner) isUncreatable() bool {
 		case w.Reaped:
 		case w.Failed || !p.view.Common.isCounted(node):
 			unreachable++
-		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside:
+		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside || s.hasSteppedAside():
 			return false // it may be able to create the pod, or has done so
 		case s.Code == CodeWave: // it does not try yet
 		case s.Aside && (p.heldByWave || orderByName(node, p.self.Node.Name)):

@@ -9,7 +9,7 @@ func (s *simulation) say(i int) {
 	h := s.hosts[i]
 	s.record(i)
 	h.ruling = s.ask(i)
-	h.said, h.memory.Away = h.ruling.Said, h.ruling.Memory.Away
+	h.said, h.memory.Away, h.outbid = h.ruling.Said, h.ruling.Memory.Away, false
 	s.recordKnowledge(i)
 	if s.without != noPersist || s.chance(8) {
 		h.disk = h.common
@@ -42,7 +42,7 @@ func (s *simulation) word(i int) Peer {
 		Told: true, View: h.ruling.Acknowledge, Version: s.view(h.common).common.Version(), Placed: s.places(i),
 		Aside:     h.aside || h.ruling.Abstain || s.isEarly(i) && s.without != noGate,
 		Available: h.available && (!updating || h.second), Updating: updating, Stuck: h.stuck,
-		Done: h.available && !updating && h.runs == s.current(h.common),
+		Done: h.available && !updating && h.runs == s.current(h.common), SteppedAside: h.ruling.Abstain,
 	}
 	if s.without == noUpdating && !word.Placed {
 		word.Updating = false
@@ -126,6 +126,7 @@ func (s *simulation) merge(i, from int, state *simState) (changed bool) {
 	// two that know nothing would agree with each other.
 	if now := h.common.roster[i]; (now > was || was == 0 && state.common.roster[from] > 0) && s.without != noWipe {
 		s.raise(i)
+		h.outbid = true
 	}
 	for j := range s.hosts {
 		if w := &state.words[j]; j != i && w.sequence > h.words[j].sequence {

@@ -161,6 +161,7 @@ type simHost struct {
 	started   simCommon // the view it took its pod down under
 	// In memory.
 	lostDisk      bool
+	outbid        bool // it has raised its entry above one that it received, and has not applied the rule since
 	found         StartupState
 	failed, quiet [maxSimHosts]bool // what it thinks of the others
 	ruling        Ruling            // on how it stands now
@@ -389,7 +390,7 @@ func (s *simulation) ask(i int) Ruling {
 	old := h.runs != s.current(h.common) && h.runs != noPod
 	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot), Stuck: h.stuck}
 	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
-	own.LostDisk = h.lostDisk
+	own.LostDisk = h.lostDisk && h.outbid
 	memory, said := h.memory, s.mutateAcks(t, h.said)
 	switch s.without {
 	case noEntry:

@@ -101,7 +101,7 @@ func (t Turn) isUntried(self Peer, waves []Wave) bool {
 		case p.Home != wave:
 		case t.View.isCounted(node) && t.hasSoaked(p):
 			return false
-		case !p.Reaped && t.isMissing(node):
+		case !p.Reaped && t.isMissing(node), t.View.isCounted(node) && p.SteppedAside:
 			needed = needed || waves[wave-1].isGate()
 		}
 	}

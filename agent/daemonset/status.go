@@ -138,5 +138,8 @@ func (s Status) WaitsForTurn() bool {
 	return s.HasPod && !s.Updated && s.Code >= CodeUnheard && s.Code <= CodeRaising
 }
 
+// hasSteppedAside reports whether the host abstains although it has prepared its next pod: clause 13 of docs/design/rollouts.md.
+func (s Status) hasSteppedAside() bool { return s.Aside && s.WaitsForTurn() }
+
 // formatTime formats a time for reasons.
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -27,6 +27,8 @@ type Peer struct {
 	Wave      uint // the closed wave that it last reported waiting for; 0 if none
 	Home      uint // its wave according to its labels; 0 if that is not known
 	Reaped    bool // it is out of the roster because it was unreachable for long, and can return by itself
+	// SteppedAside is set if it abstains only because a failed peer does not know it (clause 13).
+	SteppedAside bool
 	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for a while, directly or through other hosts.
 	Failed, Quiet bool
 }
@@ -52,7 +54,7 @@ type SelfState struct {
 	Stuck bool
 	// Unsure is set if the agent may have abstained under this version before a restart, without saving that.
 	Unsure bool
-	// LostDisk is set if the host may have its roster entry because it lost its disk.
+	// LostDisk is set if the host may have its roster entry because it lost its disk. It is needed only once for each such entry.
 	LostDisk bool
 }
 
@@ -126,6 +128,8 @@ type Turn struct {
 	Budget func(placed int) int
 	// Overdue reports whether a host's pod has been unavailable for the progress deadline. It may be nil.
 	Overdue func(node string) bool
+	// AcksJoins is set if failed hosts are never excluded. Clause 7 then reads a status that a host sent long before the update.
+	AcksJoins bool
 }
 
 // Ruling is the result of the rule.
@@ -180,10 +184,12 @@ func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
 }
 
 // ackView sets the view that the host acknowledges. While no pod is of an older revision, the host repeats the last view of this
-// version. So a change of the roster does not make all hosts send a status for all DaemonSets.
+// version. So a change of the roster does not make all hosts send a status for all DaemonSets. With AcksJoins, new names do.
 func (r *Ruling) ackView(t Turn, own SelfState) {
 	r.Acknowledge = t.Digest
-	if last := r.Said.lastView(); !r.Pending && r.Said.Version == t.View.Version() && last != (Digest{}) {
+	last := r.Said.lastView()
+	joined := t.AcksJoins && t.View.hasRosterTag() && last.rosterTag() != t.Digest.rosterTag()
+	if !r.Pending && !joined && r.Said.Version == t.View.Version() && last != (Digest{}) {
 		r.Acknowledge = last
 	}
 	if !slices.Contains(r.Said.Views, r.Acknowledge) {

@@ -9,12 +9,12 @@ import (
 // instead, and each receiver derives these hosts from the statuses that it has anyway.
 
 // derivedCodes are the reasons that a receiver can derive, in the order of planner.blockedBy. CodeFailed is not among them, because only the
-// waiting host knows which hosts it cannot reach.
-var derivedCodes = []Code{CodeUnavailable, CodeUpdating, CodeQuiet, CodeUnheard, CodeUnacknowledged, CodeBefore}
+// waiting host knows which hosts it cannot reach. CodeQuiet is neither derived nor sent: within seconds, the host responds or fails.
+var derivedCodes = []Code{CodeUnavailable, CodeUpdating, CodeUnheard, CodeUnacknowledged, CodeBefore}
 
 // WithoutBlockers returns the status without the hosts that it waits for, if View.AddBlockers can derive them.
 func (s Status) WithoutBlockers() Status {
-	if slices.Contains(derivedCodes, s.Code) {
+	if s.Code == CodeQuiet || slices.Contains(derivedCodes, s.Code) {
 		s.Code, s.Detail, s.Reason = CodeAwaitingTurn, "", ""
 	}
 	return s
@@ -62,9 +62,12 @@ func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 	for _, node := range v.Common.sortedNames() {
 		p := v.Peers[node]
 		if node == own.Node {
-			p = PeerStatus{Status: own, Told: own.Generation > 0}.Peer(v.Revision)
+			if own.Unheard || own.Generation == 0 {
+				continue // this host has not planned since it started, so it does not know its last status
+			}
+			p = PeerStatus{Status: own, Told: true}.Peer(v.Revision)
 		}
-		p.Quiet, p.Failed = p.Quiet && !p.Failed, false // the waiting hosts reach it, or they would send CodeFailed
+		p.Quiet, p.Failed = false, false // the waiting hosts may reach a host that this host does not reach
 		if code := t.blockingCode(node, p); code != CodeNone && v.Common.isCounted(node) {
 			blockers[code] = append(blockers[code], node)
 		}
@@ -86,12 +89,15 @@ func (s Status) IsUrgentAfter(earlier Status) bool {
 // of that is a new version, a new stage or a status, and makes this host plan again.
 func (p *planner) isAckUnused() bool {
 	ds, stage := p.view.DaemonSet, p.view.Common.Stage
+	if CountsUnreachable(ds) {
+		return false // if this host fails, it is not excluded, and clause 7 reads its last acknowledgment
+	}
 	if Paused(ds) || isOnDelete(ds) && stage.Waves == 0 {
 		return !p.Status.Stuck
 	}
 	// If this host fails, the hosts that it has not acknowledged must not wait for it. So clause i must be able to exclude it.
 	wave, open := stage.currentWave()
-	if !open || p.Status.Code != CodeWave || !stage.isAhead(p.ownWave()) || countsLost(ds) {
+	if !open || p.Status.Code != CodeWave || !stage.isAhead(p.ownWave()) {
 		return false
 	}
 	held := p.view.Waves[wave-1].Hold

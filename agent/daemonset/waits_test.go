@@ -13,7 +13,6 @@ func TestAddBlockersRestoresTheReason(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	changes := []func(*PeerStatus){
 		done, done, done, unavailable, lost, func(*PeerStatus) {},
-		func(w *PeerStatus) { w.Quiet = true },
 		func(w *PeerStatus) { *w = PeerStatus{} },
 		tells(func(s *Status) { s.Updating = true }),
 		tells(func(s *Status) { s.Aside = true }),
@@ -35,7 +34,7 @@ func TestAddBlockersRestoresTheReason(t *testing.T) {
 			u.view.Peers[node] = w.Peer(revB)
 		}
 		var own Status
-		if w := u.view.Others["y"]; w.Told && !w.Quiet && !w.Failed { // y is the receiver
+		if w := u.view.Others["y"]; w.Told && !w.Failed { // y is the receiver
 			own = w.Status
 			delete(u.view.Peers, "y")
 		}
@@ -47,6 +46,28 @@ func TestAddBlockersRestoresTheReason(t *testing.T) {
 	for _, code := range derivedCodes {
 		if !derived[code] {
 			t.Errorf("no case has derived %v", code)
+		}
+	}
+}
+
+func TestAddBlockersIgnoresTheProblemsOfTheReceiver(t *testing.T) {
+	u := newUpdater(t, makeDS(), "a", "b", "receiver")
+	u.hear("a", done)
+	u.hear("a", func(w *PeerStatus) { w.Quiet = true })
+	u.view.Peers = map[string]Peer{"a": u.view.Others["a"].Peer(revB), "b": u.view.Others["b"].Peer(revB)}
+	got := []Status{{Node: "host-01", Code: CodeAwaitingTurn}}
+	u.view.AddBlockers(got, Status{Node: "receiver", Unheard: true}, t0)
+	if got[0].Code != CodeBefore || got[0].Detail != "b" {
+		t.Errorf("got %v %q, want Before b", got[0].Code, got[0].Detail)
+	}
+}
+
+func TestAPausedUpdateAcknowledgesIfUnreachableHostsCount(t *testing.T) {
+	for policy, unused := range map[string]bool{"Exclude": true, "Count": false} {
+		u := newUpdater(t, makeDS(), "a")
+		u.view.DaemonSet.Annotations = map[string]string{AnnotationPaused: "true", AnnotationUnreachable: policy}
+		if got := u.plan().AckUnused; got != unused {
+			t.Errorf("%s: AckUnused is %t", policy, got)
 		}
 	}
 }

@@ -69,6 +69,9 @@ func (m *Manager) applyStatus(st cluster.Status) error {
 	s.Node = st.Node
 	d = m.specs.EntryOf(unit)
 	m.classifyAs(d, st.Node, s, true)
+	if s.View == d.OwnStatus.View {
+		d.ScheduleConfirmation(m.Now())
+	}
 	m.OtherPods.StatusChanged(unit, st.Node)
 	return nil
 }

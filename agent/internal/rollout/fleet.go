@@ -53,9 +53,13 @@ func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
 	d.WakeUpBy(now.Add(bumpInterval))
 }
 
-// mayHaveLostDisk reports whether the agent started with an empty disk, and this host's entry is too high for a new host.
-func (m *Manager) mayHaveLostDisk() bool {
-	return m.initialEntry == 0 && m.hosts.Roster[m.Node.Name].Number > 1+m.bumps
+// mayHaveLostDisk reports whether the agent started with an empty disk, and this host's entry has risen since the DaemonSet's last plan
+// for another reason than a rolling update. That includes a new certificate and a return after a reap, which can hide a lost disk.
+func (m *Manager) mayHaveLostDisk(d *specs.Entry) bool {
+	if entry := m.hosts.Roster[m.Node.Name].Number; m.initialEntry == 0 && entry > 1+m.bumps+m.otherBumps {
+		m.otherBumps = entry - 1 - m.bumps
+	}
+	return d.OtherBumps < m.otherBumps
 }
 
 // pingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.

@@ -91,8 +91,8 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	d.Failed.MarkWarm(observed.Warm)
 	d.Probe.MarkWarm(observed.Warm)
 	observed.Found = daemonset.StartupState{Version: d.LoadedVersion, Entry: m.initialEntry}
-	observed.LostDisk = m.mayHaveLostDisk()
-	if d.Object != nil && (d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
+	observed.LostDisk = m.mayHaveLostDisk(d)
+	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
@@ -122,7 +122,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		}
 		d.Memory, d.MemoryUnsaved = memory, true
 	}
-	d.Acknowledged = decision.Said
+	m.setAcknowledged(d, decision, now)
 	for _, action := range decision.Actions {
 		if err := m.ExecuteAction(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
 			d.StartFailed(err, now)
@@ -221,6 +221,17 @@ func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory s
 	}
 	d.Memory, d.MemoryUnsaved = memory, false
 	return nil
+}
+
+// setAcknowledged keeps the decision's memory for clause 7 of docs/design/rollouts.md.
+func (m *Manager) setAcknowledged(d *specs.Entry, decision daemonset.Decision, now time.Time) {
+	d.Acknowledged = decision.Said
+	if decision.Said.Entry == m.hosts.Roster[m.Node.Name].Number { // otherwise the rule was not applied
+		d.OtherBumps = m.otherBumps
+	}
+	if decision.Status.View != d.OwnStatus.View {
+		d.ScheduleConfirmation(now)
+	}
 }
 
 // saveAcknowledged saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,

@@ -30,6 +30,7 @@ type Manager struct {
 	ObservePlan  func(took time.Duration) // called after each plan of a DaemonSet, for metrics
 	initialEntry uint64                   // this host's entry in the roster when the agent started; 0 is none
 	bumps        uint64                   // how often rolling updates have bumped that entry since then
+	otherBumps   uint64                   // by how much it has risen for other reasons, if initialEntry is 0
 	LastBump     time.Time                // when a rolling update last bumped that entry
 }
 

@@ -14,6 +14,9 @@ import (
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
 const RetryStartAfter = time.Minute
 
+// confirmDelay is the minimum time between two plans that read all statuses only for ScheduleConfirmation.
+const confirmDelay = 10 * time.Second
+
 // Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
 //
@@ -28,12 +31,14 @@ type Entry struct {
 	Known           bool
 	dirty           bool      // the next round plans it
 	wakeUp          time.Time // when it is planned at the latest; zero is never
+	confirmAt       time.Time // see ScheduleConfirmation; zero if none is scheduled
 	sender          statusSender
 
 	// Written by package rollout:
 	Memory         state.Memory
 	MemoryUnsaved  bool // Memory has unsaved changes
 	Acknowledged   daemonset.AckedViews
+	OtherBumps     uint64           // the rises of the roster entry that Acknowledged reflects, see rollout.Manager.mayHaveLostDisk
 	OwnStatus      daemonset.Status // this host's status, as last decided
 	Failed         FailedStart
 	Probe          runtimeProbe
@@ -107,8 +112,11 @@ func (d *Entry) IsPending() bool {
 	return !d.IsSettled() || d.Classes.Count[daemonset.ClassPending] > 0
 }
 
-// followsRoster reports whether a change of the roster needs a plan although no update is pending: to forget a failed host that has left.
-func (d *Entry) followsRoster() bool { return len(d.Acknowledged.KnownBy) > 0 }
+// followsRoster reports whether a change of the roster needs a plan although no update is pending: to forget a failed host that has left,
+// or to acknowledge a host that has joined (daemonset.Turn.AcksJoins).
+func (d *Entry) followsRoster() bool {
+	return len(d.Acknowledged.KnownBy) > 0 || d.Object != nil && daemonset.CountsUnreachable(d.Object)
+}
 
 // PlanSoon plans the DaemonSet because the status of another host has changed.
 func (d *Entry) PlanSoon(now time.Time) {
@@ -117,6 +125,26 @@ func (d *Entry) PlanSoon(now time.Time) {
 		return
 	}
 	d.dirty = true
+}
+
+// ScheduleConfirmation schedules a plan with the statuses of all hosts, if they may clear Acknowledged.Unconfirmed. Plans do not read
+// them otherwise while no update is pending.
+func (d *Entry) ScheduleConfirmation(now time.Time) {
+	if d.Acknowledged.Unconfirmed && d.confirmAt.IsZero() {
+		d.confirmAt = now.Add(confirmDelay)
+		d.WakeUpBy(d.confirmAt)
+	}
+}
+
+// TakeConfirmation reports whether this is the plan that ScheduleConfirmation has scheduled.
+func (d *Entry) TakeConfirmation(now time.Time) bool {
+	if now.Before(d.confirmAt) {
+		d.WakeUpBy(d.confirmAt)
+		return false
+	}
+	due := !d.confirmAt.IsZero() && d.Acknowledged.Unconfirmed
+	d.confirmAt = time.Time{}
+	return due
 }
 
 // RestartConfig returns the current value of daemonset.View.Config.
