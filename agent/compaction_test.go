@@ -249,14 +249,18 @@ func TestObjectsKnownOnlyFromTheList(t *testing.T) {
 		f.within(time.Minute, "the hosts agree", f.sameStores)
 		one.after(time.Minute)
 		f.net.Partition([]string{"host-01"}, []string{"host-02"})
-		path, text := filepath.Join(t.TempDir(), "a.yaml"), namedConfigMap("filed", "late")
+		const filed = "filed, namespace: kube-system" // its removal would refresh the views of its namespace
+		path, text := filepath.Join(t.TempDir(), "a.yaml"), namedConfigMap(filed, "late")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		late.file(path, text)
 		one.apply(settings("1"))
-		one.apply(namedConfigMap("filed", "1"))
-		one.deleteConfigMaps("settings", "filed")
+		one.apply(namedConfigMap(filed, "1"))
+		one.deleteConfigMaps("settings")
+		if err := one.delete(objects.ResourceConfigMaps, "kube-system", "filed"); err != nil {
+			t.Fatal(err)
+		}
 		one.after(time.Second)
 		if one.helmRevisions(1, 6); one.isStored("ConfigMap/default/settings") {
 			t.Error("the tombstone was not compacted")
@@ -280,7 +284,7 @@ func TestObjectsKnownOnlyFromTheList(t *testing.T) {
 		filesync.NewConsumer(late.loop.fileSync).Keep([]string{path})
 		f.within(time.Minute, "the file is reported", func() bool {
 			message := inLoop(late.testHost, func() string { return late.loop.Node.Report.Problems[manifest.ConditionOutdated].Message })
-			return strings.Contains(message, "a.yaml: configmap/default/filed was deleted. ")
+			return strings.Contains(message, "a.yaml: configmap/kube-system/filed was deleted. ")
 		})
 	})
 }
