@@ -39,7 +39,7 @@ func paceOf(otherHosts int) pace {
 	return pace{
 		push:       min(time.Duration(otherHosts)*50*time.Microsecond, 20*time.Millisecond),
 		statuses:   min(beyond*7*time.Millisecond, 600*time.Millisecond),
-		hints:      min(beyond*200*time.Millisecond, compareEvery),
+		hints:      min(beyond*200*time.Millisecond, 2*compareEvery),
 		silence:    min(beyond*20*time.Millisecond, 2*time.Second),
 		neighbours: min(refreshEvery+beyond*10*time.Millisecond, time.Second),
 	}
