@@ -46,7 +46,7 @@ func parseOptions(args []string) (o options, err error) {
 	flags.DurationVar(&o.starve, "starve", time.Minute, "duration of the starvation")
 	flags.DurationVar(&o.timeout, "timeout", 3*time.Minute, "limit of each wait")
 	flags.BoolVar(&o.freeze, "freeze", false, "starve with SIGSTOP instead of a CPU quota")
-	flags.BoolVar(&o.hostNetwork, "host-network", false, "run the pods without a pod network")
+	flags.BoolVar(&o.hostNetwork, "host-network", true, "run the pods in the hosts' networks; with false, each gets a pod network")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
