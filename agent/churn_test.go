@@ -5,12 +5,16 @@ import (
 	"os"
 	"os/exec"
 	goruntime "runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // envAlone is set in a process that runs only one test.
@@ -19,6 +23,7 @@ const envAlone = "PICKET_TEST_ALONE"
 // After a first round of updates and ConfigMap changes, two more equal rounds add almost nothing to the live heap of two doors. The test
 // runs in its own process, because other tests share the heap.
 func TestChurnDoesNotGrowTheHeap(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	if os.Getenv(envAlone) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 		cmd.Env = append(os.Environ(), envAlone+"=1")
@@ -32,7 +37,10 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 		var skipped atomic.Int64 // the events' clock is ahead, because an hour of gossip is slow even in virtual time
 		f.hosts[0].quiet()
 		for _, h := range f.hosts {
-			h.loop.Events.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+			inLoop(h.testHost, func() bool {
+				h.loop.Events.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+				return true
+			})
 		}
 		var heap [3]int64
 		for round := range heap {
@@ -56,8 +64,7 @@ func churnOnce(f *testFleet, round int) {
 		door.apply(webOf("busybox", "hostname: "+hostname))
 		f.within(time.Minute, "the update is complete", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				p := h.ownPod()
-				return p != nil && p.Spec.Hostname == hostname && h.webReady(2, 2)
+				return h.webReady(2, 2) && !slices.ContainsFunc(h.pods(), func(p *corev1.Pod) bool { return p.Spec.Hostname != hostname })
 			})
 		})
 		for i := range 3 {

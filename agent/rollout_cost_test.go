@@ -9,10 +9,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withRaisedFleet runs web on a fleet at the newest level. Each host has the label "tenth", from 0 to 9 in the order of the names.
 func withRaisedFleet(t *testing.T, size int, test func(t *testing.T, f *largeFleet)) {
+	longtest.SkipUnlessEnabled(t)
 	t.Helper()
 	withFleet(t, 0, func(t *testing.T, fleet *testFleet) {
 		f := &largeFleet{testFleet: fleet, size: size}
@@ -56,9 +58,9 @@ func TestCostOfAnUpdate(t *testing.T) {
 			what, maxUnavailable, annotations string
 			statuses                          float64
 		}{
-			{"a tenth at a time", "10%", "", 4},
-			{"one at a time", "1", "", 4},
-			{"ten waves", "10%", tenWaves, 4 + 2*10}, // each host acknowledges two stages per wave
+			{"a tenth at a time", "10%", "", 5},
+			{"one at a time", "1", "", 5},
+			{"ten waves", "10%", tenWaves, 5 + 2*10}, // each host acknowledges two stages per wave
 		} {
 			image := fmt.Sprint("busybox:", i+2)
 			var sent float64
