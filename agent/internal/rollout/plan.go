@@ -92,7 +92,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	d.Probe.MarkWarm(observed.Warm)
 	observed.Found = daemonset.StartupState{Version: d.LoadedVersion, Entry: m.initialEntry}
 	observed.LostDisk = m.mayHaveLostDisk(d)
-	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
+	// With Count, an idle host records that a failed peer knew it, before joins push that peer's roster out of its memory.
+	counted := d.Object != nil && daemonset.CountsUnreachable(d.Object) && d.Classes.Count[daemonset.ClassTroubled] > 0
+	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
