@@ -117,6 +117,7 @@ func (j *rejoiner) rejoinRound() {
 	j.forgetExpired()
 	j.saveAddresses()
 	absent := j.m.members.findHosts(func(p *member) bool { return !p.alive || p.checkingDeath })
+	j.recordFleetSize(absent)
 	j.reapFailed(absent)
 	j.resignNotices()
 	if err := j.m.announcer.updateOwnNotice(); err != nil {
@@ -136,6 +137,17 @@ func (j *rejoiner) rejoinRound() {
 			break
 		}
 	}
+}
+
+// recordFleetSize counts failed members too: overload may have caused their failure.
+func (j *rejoiner) recordFleetSize(absent []hostState) {
+	size := j.m.members.aliveCount()
+	for _, f := range absent {
+		if s, listed := j.m.roster.Standing(f.node); listed && s.State == RosterMember && !j.m.members.isAlive(f.node) {
+			size++
+		}
+	}
+	j.m.overload.largeFleet.Store(size-1 > smallFleet)
 }
 
 // dialMissing dials this host's quota of the missing hosts, the least recently tried first.

@@ -189,7 +189,6 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 	m.members.mu.Lock()
 	defer m.members.mu.Unlock()
 	p := m.members.getOrAdd(n.Name, now)
-	m.overload.largeFleet.Store(len(m.members.hosts)-1 > smallFleet)
 	if !alive && p.alive && m.deaths.enqueue(n.Name, p, inFleet) {
 		return
 	}
@@ -213,6 +212,9 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 		p.lastContact = now
 	case !listed:
 		delete(m.members.hosts, n.Name) // anyone with the gossip key can invent names
+	}
+	if !m.overload.largeFleet.Load() && m.members.aliveCountLocked()-1 > smallFleet { // the rejoin loop resets it
+		m.overload.largeFleet.Store(true)
 	}
 	m.notifyChanged()
 }

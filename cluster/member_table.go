@@ -51,6 +51,10 @@ func (t *memberTable) getOrAdd(node string, now time.Time) *member {
 func (t *memberTable) aliveCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.aliveCountLocked()
+}
+
+func (t *memberTable) aliveCountLocked() int {
 	n := 0
 	for _, p := range t.hosts {
 		if p.alive {
