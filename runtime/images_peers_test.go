@@ -364,7 +364,9 @@ func TestImageOfAnArchive(t *testing.T) {
 	found := 0
 	if err := h.client().ContentStore().Walk(t.Context(), func(i content.Info) error {
 		b, err := h.OpenImageBlob(t.Context(), i.Digest.String())
-		if err != nil {
+		if errors.Is(err, runtime.ErrNotFound) {
+			return nil // the archive's index, which containerd has just collected as garbage
+		} else if err != nil {
 			return err
 		}
 		if slices.Equal(b.Repositories, []string{runtime.ImageRepository("private.lan:5000/team/app")}) {
