@@ -49,7 +49,7 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 			heap[round] = settledHeap(f)
 		}
 		t.Logf("live heap after each round, in bytes: %d", heap)
-		if growth := heap[2] - heap[0]; growth > 1<<20 { // connections and the log of the fake runtime take up to 0.4 MB
+		if growth := heap[2] - heap[0]; growth > 1<<20 { // connections and the log of the fake runtime use at most 0.4 MB
 			t.Errorf("two rounds added %d KiB to the live heap", growth>>10)
 		}
 	})

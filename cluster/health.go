@@ -166,3 +166,12 @@ func andMore(streaks []streak.Streak, what string) string {
 	}
 	return " and other " + what
 }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

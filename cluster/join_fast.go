@@ -123,7 +123,7 @@ func (j *rejoiner) isDialingLiveHost() bool {
 	j.mu.Lock()
 	dialing := slices.SortedFunc(maps.Keys(j.dialing), netip.AddrPort.Compare)
 	j.mu.Unlock()
-	return len(dialing) > len(j.m.members.unusedAddresses(slices.Clone(dialing)))
+	return len(j.m.members.unusedAddresses(dialing)) < len(dialing)
 }
 
 // pingBusySeed pings a seed that was too busy for a push/pull. memberlist piggybacks gossip on ping and ack: the seed learns of this host,

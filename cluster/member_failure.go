@@ -133,15 +133,6 @@ func (d *deathChecker) checkHost(dead deadReport, dial bool) signsOfLife {
 	return signs
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // refuteDeath makes memberlist accept a host that answers pings. After the first answer it waits for the host to refute by itself.
 func (d *deathChecker) refuteDeath(dead deadReport, answers int) {
 	switch answers {
