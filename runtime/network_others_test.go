@@ -89,8 +89,4 @@ func TestPodNetworkThatAnotherInterfaceHas(t *testing.T) {
 	serve(t, h.path(p.UID, "net"), ":80", "pod")
 	in(t, ownNetwork, func() error { return expect(address+":80", "pod") })
 	h.tearDown(p.UID)
-	h.config.PodCIDR = "10.91.8.0/24"
-	h.reopen()
-	refused("a previous runtime.podCIDR")
-	h.tearDown(p.UID)
 }

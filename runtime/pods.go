@@ -133,10 +133,19 @@ func (r *Runtime) Traffic(podUIDs []string) map[string][]Interface { return r.ne
 // allows them. It returns "" if there are none. The result may be some seconds old.
 func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
+// PodRanges are the address ranges of the built-in network in a fleet.
+type PodRanges = network.Ranges
+
+// PodRangeStatus lists what keeps pods from using the host's range.
+type PodRangeStatus = network.RangeStatus
+
+// PodRangeStatus returns the state of the host's range. The result may be some seconds old.
+func (r *Runtime) PodRangeStatus() PodRangeStatus { return r.network.RangeStatus() }
+
 func (c Config) networkConfig() network.Config {
 	return network.Config{
 		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
-		Dir: filepath.Join(c.DataDir, "cni"), SyncInterval: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log,
+		Dir: filepath.Join(c.DataDir, "cni"), SyncInterval: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log, Ranges: c.PodRanges,
 	}
 }
 

@@ -49,6 +49,8 @@ type Config struct {
 	CNIConf string // a CNI configuration file or a directory of them; "": the built-in bridge network on PodCIDR
 	PodCIDR string // one subnet, or two separated by a comma: then each pod gets an address from both
 	PodMTU  int    // of the built-in bridge network; 0: the MTU of the host's uplink
+	// PodRanges returns the current ranges, which replace PodCIDR for new pods. It must be cheap and safe for concurrent use. It may be nil.
+	PodRanges func() PodRanges
 	// SkipFirewallCheck limits CheckForwarding and NetworkRefused to sysctls: no test packet is injected. A Redirect does not
 	// connect from pods.
 	SkipFirewallCheck bool

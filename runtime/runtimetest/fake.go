@@ -381,6 +381,9 @@ func (f *Fake) NetworkRefused() string {
 	return f.refused
 }
 
+// PodRangeStatus returns the zero value: the fake has no bridge.
+func (f *Fake) PodRangeStatus() runtime.PodRangeStatus { return runtime.PodRangeStatus{} }
+
 // BasicUsage is AllUsage.
 func (f *Fake) BasicUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error) {
 	return f.AllUsage(ctx, ids)

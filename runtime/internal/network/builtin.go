@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -135,6 +134,8 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 
 // createInterface reserves addresses, and gives the pod a new interface with them.
 func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
+	c.gateways.attaching.RLock()
+	defer c.gateways.attaching.RUnlock()
 	if result.IPs, err = c.addresses.reserve(c.podUID); err != nil {
 		return err
 	}
@@ -264,33 +265,9 @@ func ensureBridge(name string, addresses []*cni.IPConfig) (netlink.Link, error) 
 		}
 	}
 	for _, a := range addresses {
-		if err := ensureGateway(bridge, &net.IPNet{IP: a.Gateway, Mask: a.Address.Mask}); err != nil {
+		if err := addGateway(bridge, &net.IPNet{IP: a.Gateway, Mask: a.Address.Mask}); err != nil {
 			return nil, err
 		}
 	}
 	return bridge, nil
-}
-
-func ensureGateway(bridge netlink.Link, gateway *net.IPNet) error {
-	name, want := bridge.Attrs().Name, prefixOf(gateway)
-	present, err := (&net.Interface{Index: bridge.Attrs().Index}).Addrs()
-	if err != nil {
-		return fmt.Errorf("cannot list the addresses of bridge %s: %w", name, err)
-	}
-	if slices.ContainsFunc(present, func(a net.Addr) bool { return addrOf(a.(*net.IPNet).IP) == want.Addr() }) {
-		return nil
-	}
-	for _, a := range present {
-		if other := prefixOf(a.(*net.IPNet)); other.Addr().Is4() && want.Addr().Is4() || other.Overlaps(want) {
-			return fmt.Errorf("bridge %s still has the address %s from a previous runtime.podCIDR, and keeps it until the host reboots", name, other)
-		}
-	}
-	address := &netlink.Addr{IPNet: gateway}
-	if want.Addr().Is6() {
-		address.Flags = unix.IFA_F_NODAD // pods can use it at once
-	}
-	if err := netlink.AddrAdd(bridge, address); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("cannot configure bridge %s with the address %s: %w", name, want, err)
-	}
-	return nil
 }

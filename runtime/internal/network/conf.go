@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,7 +34,6 @@ const (
 // on the host, which can wait until another pod has released them. ports is nil when attach publishes the ports too.
 type cniLists struct {
 	attach, ports *libcni.NetworkConfigList
-	builtin       bool
 }
 
 // cniLists reads the network's configuration, or makes the built-in one.
@@ -42,15 +41,34 @@ func (n *Network) cniLists(ctx context.Context) (cniLists, error) {
 	if n.cfg.CNIConf != "" {
 		return confLists(n.cfg.CNIConf)
 	}
+	subnets, err := n.cfg.subnetsFor(n.cfg.ranges())
+	if err != nil {
+		return cniLists{}, err
+	}
+	return n.builtinLists(ctx, subnets)
+}
+
+// listsToAttach returns the configuration with which a pod is attached. link is its interface, if it is on the bridge already.
+func (n *Network) listsToAttach(ctx context.Context, link *podLink) (cniLists, error) {
+	if n.cfg.CNIConf != "" {
+		return n.cniLists(ctx)
+	}
+	subnets, err := n.cfg.subnetsToAttach(link)
+	if err == nil {
+		err = n.firewall.keepRouterAdvertisements(subnets)
+	}
+	if err != nil {
+		return cniLists{}, err
+	}
+	return n.builtinLists(ctx, subnets)
+}
+
+func (n *Network) builtinLists(ctx context.Context, subnets []netip.Prefix) (cniLists, error) {
 	var ranges [][]map[string]string // a pod gets an address from each
 	var routes []map[string]string
-	for _, cidr := range strings.Split(n.cfg.PodCIDR, ",") {
-		_, subnet, err := net.ParseCIDR(cidr)
-		if err != nil {
-			return cniLists{}, fmt.Errorf("runtime.podCIDR: %w", err)
-		}
+	for _, subnet := range subnets {
 		everywhere := "0.0.0.0/0"
-		if subnet.IP.To4() == nil {
+		if subnet.Addr().Is6() {
 			everywhere = "::/0"
 		}
 		ranges = append(ranges, []map[string]string{{"subnet": subnet.String()}})
@@ -60,7 +78,7 @@ func (n *Network) cniLists(ctx context.Context) (cniLists, error) {
 		"type": "bridge", "bridge": n.cfg.Bridge, "isGateway": true, "ipMasq": true, "hairpinMode": true,
 		"ipam": map[string]any{"type": "host-local", "dataDir": n.cfg.Dir, "ranges": ranges, "routes": routes},
 	}
-	lists, version, err := cniLists{builtin: true}, n.commonVersion(ctx, "bridge", "host-local", pluginPortmap), error(nil)
+	lists, version, err := cniLists{}, n.commonVersion(ctx, "bridge", "host-local", pluginPortmap), error(nil)
 	if lists.attach, err = newList(n.cfg.Bridge, version, bridge); err != nil {
 		return cniLists{}, err
 	}
@@ -223,7 +241,7 @@ func (c Config) missingPlugin(plugin string) error {
 func (c Config) cniError(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no IP addresses available"):
-		return fmt.Errorf("the pod network has no free addresses (runtime.podCIDR %s): %w", c.PodCIDR, err)
+		return fmt.Errorf("the pod network has no free addresses (%s %s): %w", c.subnetSource(), strings.Trim(fmt.Sprint(c.podSubnets()), "[]"), err)
 	case strings.Contains(text, "already has an IP address different from"):
 		return fmt.Errorf("the pod network's bridge keeps the address of an earlier configuration until the host reboots: %w", err)
 	case strings.Contains(text, "failed to locate iptables"), strings.Contains(text, `"iptables": executable file not found`):

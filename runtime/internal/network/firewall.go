@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -61,11 +63,9 @@ func (f *firewall) allowForwarding(ctx context.Context) error {
 
 // iptablesCommands returns the commands for the address families (IPv4, IPv6) that pods have.
 func (c Config) iptablesCommands() (commands []string) {
-	for _, cidr := range strings.Split(c.PodCIDR, ",") {
-		if strings.Contains(cidr, ":") {
-			commands = append(commands, "ip6tables")
-		} else {
-			commands = append(commands, "iptables")
+	for _, subnet := range c.activeSubnets() {
+		if command := iptablesFor(subnet.Addr().AsSlice()); !slices.Contains(commands, command) {
+			commands = append(commands, command)
 		}
 	}
 	return commands
@@ -73,9 +73,9 @@ func (c Config) iptablesCommands() (commands []string) {
 
 // keepRouterAdvertisements keeps accept_ra effective once IPv6 forwarding is on for pods. A forwarding host ignores advertisements by
 // default, and would lose the address and default route that it got from them when the last advertisement expires.
-func (f *firewall) keepRouterAdvertisements() error {
+func (f *firewall) keepRouterAdvertisements(subnets []netip.Prefix) error {
 	const conf = "/proc/sys/net/ipv6/conf/"
-	if forwards, err := os.ReadFile(conf + "all/forwarding"); !strings.Contains(f.cfg.PodCIDR, ":") || err != nil || strings.TrimSpace(string(forwards)) != "0" {
+	if forwards, err := os.ReadFile(conf + "all/forwarding"); len(inFamily("ip6tables", subnets)) == 0 || err != nil || strings.TrimSpace(string(forwards)) != "0" {
 		return nil // pods have no IPv6 addresses, or the host forwarded before
 	}
 	files, _ := filepath.Glob(conf + "*/accept_ra") // the pattern is well-formed
@@ -147,6 +147,9 @@ func (n *Network) Uninstall(ctx context.Context) error {
 	}
 	if err := os.RemoveAll(string(n.backup.copies)); err != nil || n.cfg.CNIConf != "" {
 		return err
+	}
+	if n.mayHaveRules() {
+		_ = n.rangeRules.sync(ctx, Ranges{}) // a rule that remains has no effect without the bridge
 	}
 	for _, iptables := range n.cfg.iptablesCommands() {
 		for _, rule := range n.cfg.forwardRules() {

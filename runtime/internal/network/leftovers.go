@@ -18,7 +18,8 @@ func (n *Network) mayHaveRules() bool {
 	return noBridge == nil || noDir == nil
 }
 
-// bridgeLink returns a pod's interface if it is on the built-in network's bridge and has an address of each subnet, and otherwise nil.
+// bridgeLink returns a pod's interface if it is on the built-in network's bridge and has its addresses, and otherwise nil. A pod with only
+// some of the subnets for new pods, and no earlier one, was not set up completely.
 func (n *Network) bridgeLink(podUID string) (*podLink, error) {
 	bridge, err := net.InterfaceByName(n.cfg.Bridge)
 	if err != nil || n.cfg.CNIConf != "" {
@@ -29,10 +30,9 @@ func (n *Network) bridgeLink(podUID string) (*podLink, error) {
 	if err != nil || !ok || link.port.Attrs().MasterIndex != bridge.Index {
 		return nil, err
 	}
-	for _, subnet := range n.cfg.podSubnets() {
-		if !slices.ContainsFunc(link.addresses, subnet.Contains) {
-			return nil, nil
-		}
+	current := n.cfg.podSubnets()
+	if !link.hasAll(current) && !slices.ContainsFunc(link.subnets, func(s netip.Prefix) bool { return !slices.Contains(current, s) }) {
+		return nil, nil
 	}
 	return &link, nil
 }

@@ -29,7 +29,7 @@ func (k *mtuSyncer) desiredMTU() (int, error) {
 	if k.cfg.MTU != 0 {
 		return k.cfg.MTU, nil
 	}
-	subnets := k.cfg.podSubnets()
+	subnets := k.cfg.activeSubnets()
 	var uplinks []uplink
 	for _, subnet := range subnets {
 		if u, ok := defaultUplink(subnet); ok {

@@ -47,6 +47,9 @@ type Config struct {
 	Log          *slog.Logger
 
 	NoTestPackets bool // CheckForwarding reads sysctls only, and a Redirect does not connect from pods
+
+	// Ranges returns the current ranges, which replace PodCIDR. It must be cheap and safe for concurrent use. nil: there are none.
+	Ranges func() Ranges
 }
 
 // Pod is a pod with a network of its own.
@@ -78,9 +81,14 @@ type Network struct {
 	nat        *natTable
 	firewall   *firewall
 	mtu        *mtuSyncer
+	gateways   *gateways
+	rangeRules *rangeRules
 	// portsMu is held while host ports are checked and taken.
 	portsMu sync.Mutex
-	refusal atomic.Value // the string that Refused returns
+	refusal atomic.Value // the string of the last probe
+	proxied atomic.Value // the last result of proxiedFamilies
+
+	rangeStatus atomic.Value // what RangeStatus returns
 
 	versionMu sync.Mutex
 	version   string // the CNI version that all plugins of the built-in network support; "" until they were asked
@@ -97,6 +105,7 @@ func New(cfg Config, namespaces *namespace.Dir) *Network {
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
 	n.backup = recordBackup{originals: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
 	n.mtu = &mtuSyncer{cfg: cfg, pods: n.links}
+	n.gateways, n.rangeRules = &gateways{cfg: cfg, pods: n.links}, &rangeRules{cfg: cfg, exec: run}
 	n.cni = libcni.NewCNIConfigWithCacheDir(cfg.CNIBin, filepath.Join(cfg.Dir, "cache"), plugins{run, n})
 	return n
 }
@@ -136,6 +145,9 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 	}
 	if err == nil {
 		err = n.firewall.allowForwarding(ctx)
+	}
+	if ranges := n.cfg.ranges(); err == nil && len(ranges.routed()) > 0 {
+		_ = n.rangeRules.sync(ctx, ranges) // the pod works on its own host without these rules; Run retries and reports a failure
 	}
 	if err == nil {
 		err = n.publishPorts(ctx, p, result)
@@ -180,17 +192,11 @@ func (n *Network) ensureAttached(ctx context.Context, p Pod) (types.Result, erro
 	if result, err := n.cachedResult(p.UID); result != nil || err != nil {
 		return result, err
 	}
-	lists, err := n.cniLists(ctx)
-	if err == nil {
-		err = n.cfg.CheckPodCIDR()
-	}
-	if err == nil && lists.builtin {
-		err = n.firewall.keepRouterAdvertisements()
-	}
+	link, err := n.bridgeLink(p.UID)
 	if err != nil {
 		return nil, err
 	}
-	link, err := n.bridgeLink(p.UID)
+	lists, err := n.listsToAttach(ctx, link)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,12 @@ type podLinks struct{ namespaces *namespace.Dir }
 type podLink struct {
 	mtu       int
 	addresses []netip.Addr
-	port      netlink.Link // the other end, on the host
+	subnets   []netip.Prefix // of the addresses, except link-local ones
+	port      netlink.Link   // the other end, on the host
+}
+
+func (l podLink) hasAll(subnets []netip.Prefix) bool {
+	return !slices.ContainsFunc(subnets, func(subnet netip.Prefix) bool { return !slices.Contains(l.subnets, subnet) })
 }
 
 func (p podLinks) hasNetNS(podUID string) bool {
@@ -83,7 +88,11 @@ func readLink(netns string) (link podLink, port int, err error) {
 	}
 	addresses, err := (&net.Interface{Index: eth.Attrs().Index}).Addrs()
 	for _, a := range addresses {
-		link.addresses = append(link.addresses, addrOf(a.(*net.IPNet).IP))
+		address := prefixOf(a.(*net.IPNet))
+		link.addresses = append(link.addresses, address.Addr())
+		if address.Addr().IsGlobalUnicast() && !address.IsSingleIP() && !slices.Contains(link.subnets, address.Masked()) {
+			link.subnets = append(link.subnets, address.Masked())
+		}
 	}
 	link.mtu = eth.Attrs().MTU
 	return link, eth.Attrs().ParentIndex, err

@@ -26,6 +26,8 @@ const (
 	// probedUplinks bounds the routes that are tried for an address family.
 	probedUplinks = 4
 
+	firewalldTable = "inet firewalld"
+
 	portDNS   = 53
 	portHTTPS = 443
 )
@@ -62,8 +64,11 @@ func (p *probe) run(ctx context.Context) error {
 			p.tap.close()
 		}
 	}()
-	for _, subnet := range p.cfg.podSubnets() {
+	for _, subnet := range bridgeSubnets(p.cfg.Bridge) {
 		err := p.checkSubnet(ctx, subnet)
+		if err == nil {
+			err = p.checkIncoming(subnet)
+		}
 		if errors.As(err, &refusal{}) {
 			return err
 		}
@@ -119,15 +124,20 @@ func (p *probe) candidateUplinks(pods netip.Prefix) ([]uplink, error) {
 	return list[:min(len(list), probedUplinks)], err
 }
 
-// hasGateway reports whether the host routes a subnet to the bridge. It does not yet when podCIDR has changed since the boot.
+// hasGateway reports whether the host routes a subnet to the bridge. A route of another program may take precedence.
 func hasGateway(bridge int, pods netip.Prefix) bool {
 	u, ok := routeTo(lastAddress(pods).Prev())
 	return ok && u.index == bridge
 }
 
-func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
+// probeSource returns the address and port of the pod in a test packet.
+func probeSource(pods netip.Prefix) netip.AddrPort {
 	const ephemeral, ports = 32768, 28000
-	pod := netip.AddrPortFrom(lastAddress(pods).Prev(), uint16(ephemeral+rand.IntN(ports)))
+	return netip.AddrPortFrom(lastAddress(pods).Prev(), uint16(ephemeral+rand.IntN(ports)))
+}
+
+func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
+	pod := probeSource(pods)
 	flow := tuple{pod, netip.AddrPortFrom(u.remote, portDNS)}
 	t, err := openTrap(flow)
 	if err != nil {
@@ -204,7 +214,7 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 		legacy := iptablesFor(pods.Addr().AsSlice()) + "-legacy"
 		return refusal{fmt.Errorf("the host drops %s, but not in nftables: find the rule with %s -v -L FORWARD, and insert rules before it that "+
 			"accept packets from %s and their replies; if there is no such rule, check ip rule and rp_filter", packets, legacy, c.Bridge)}
-	case "inet firewalld":
+	case firewalldTable:
 		return refusal{fmt.Errorf("firewalld blocks %s (chain %s): allow forwarding in the zone of the pod bridge, or run firewall-cmd --zone=trusted "+
 			"--change-interface=%s",
 			packets, v.chain, c.Bridge)}
@@ -212,6 +222,10 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 	var rules []string
 	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
 		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
+	}
+	for _, subnet := range inFamily(iptablesFor(pods.Addr().AsSlice()), c.ranges().routed()) {
+		family := strings.TrimSuffix(iptablesFor(subnet.Addr().AsSlice()), "tables")
+		rules = append(rules, fmt.Sprintf("insert rule %s %s oifname %s %s daddr %s accept", v.table, v.chain, c.Bridge, family, subnet))
 	}
 	return refusal{fmt.Errorf("nftables: chain %s of table %s blocks %s: run nft '%s', and add these rules to the file that the table is loaded from",
 		v.chain, v.table, packets, strings.Join(rules, "; "))}

@@ -253,15 +253,14 @@ func (r *Redirect) checkPodNetwork(address netip.Addr) error {
 		return nil
 	}
 	hasIPv4 := false
-	for cidr := range strings.SplitSeq(r.cfg.PodCIDR, ",") {
-		subnet, _ := netip.ParsePrefix(cidr) // the zero value contains nothing
+	for _, subnet := range r.cfg.activeSubnets() {
 		if subnet.Contains(address) {
-			return fmt.Errorf("%s is in runtime.podCIDR %s: choose an unused address outside it", address, cidr)
+			return fmt.Errorf("%s is in %s %s: choose an unused address outside it", address, r.cfg.subnetSource(), subnet)
 		}
 		hasIPv4 = hasIPv4 || subnet.Addr().Is4()
 	}
 	if !hasIPv4 {
-		return fmt.Errorf("pods have no IPv4 address to reach %s from: add an IPv4 subnet to runtime.podCIDR", address)
+		return fmt.Errorf("pods have no IPv4 address to reach %s from: add an IPv4 subnet to runtime.podCIDR, or to the ClusterCIDR if the fleet has one", address)
 	}
 	return nil
 }

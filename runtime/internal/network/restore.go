@@ -40,6 +40,7 @@ func (n *Network) restoreRules(ctx context.Context) (missing bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	n.proxied.Store(n.cfg.proxiedFamilies(v4 + v6))
 	errs = append(errs, n.removeStaleRules(ctx, v4+v6, n.Lock))
 	for _, a := range attachments {
 		complete, err := n.hasRules(a, v4, v6)

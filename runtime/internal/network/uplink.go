@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -25,16 +24,6 @@ type uplink struct {
 	mtu    int
 	source netip.Addr // the host's address on this route
 	remote netip.Addr // an address on this route that no host has
-}
-
-// podSubnets returns the subnets of PodCIDR. cniLists reports those that are invalid.
-func (c Config) podSubnets() (list []netip.Prefix) {
-	for cidr := range strings.SplitSeq(c.PodCIDR, ",") {
-		if subnet, err := netip.ParsePrefix(cidr); err == nil {
-			list = append(list, subnet.Masked())
-		}
-	}
-	return list
 }
 
 // defaultUplink returns the default route for the address family of a subnet, and false if there is none.

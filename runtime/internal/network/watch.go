@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -38,7 +39,8 @@ func (n *Network) Run(ctx context.Context) {
 // Refused returns why the host does not forward pod traffic, as of Run's last probe, or "" if it does or the state is unknown.
 func (n *Network) Refused() string {
 	text, _ := n.refusal.Load().(string)
-	return text
+	proxied, _ := n.proxied.Load().([]string)
+	return cmp.Or(text, n.cfg.checkBridgeNetfilter(proxied))
 }
 
 // watcher is the state of Run.
@@ -49,12 +51,14 @@ type watcher struct {
 	lastCheck, lastFlush time.Time
 	needsReprobe         bool   // the last probe failed, found a refusal or skipped an address family
 	failure              string // of the last probe
+	rangeRulesErr        error  // of the last check
 }
 
 func (w *watcher) reconcile(ctx context.Context) {
-	if w.cfg.CNIConf != "" {
+	if w.cfg.CNIConf != "" || w.cfg.ranges().Loading {
 		return
 	}
+	defer w.reconcileRange()
 	if err := w.mtu.sync(nil); err != nil {
 		w.log.Error("cannot find the MTU of the host's uplink", "error", err)
 	}
@@ -68,13 +72,33 @@ func (w *watcher) reconcile(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		w.log.Error("cannot restore the firewall rules for pods; pods may have no network access", "error", err)
 	}
-	if missing || err != nil { // the next pass retries
+	if w.rangeRulesErr = nil; w.mayHaveRules() {
+		w.rangeRulesErr = w.rangeRules.sync(ctx, w.cfg.ranges())
+	}
+	if missing || err != nil || w.rangeRulesErr != nil { // the next pass retries
 		w.lastFlush = time.Now()
 	}
 	if changed || slow && (w.needsReprobe || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager
 		rules.generation += w.probeForwarding(ctx)
 	}
 	w.rules, w.routing, w.lastCheck = rules, routing, time.Now()
+}
+
+// reconcileRange removes unused subnets from the bridge, and updates the result of RangeStatus.
+func (w *watcher) reconcileRange() {
+	outdated, err := w.gateways.prune()
+	if err != nil {
+		w.log.Error("cannot remove an unused subnet from the pod bridge", "error", err)
+	}
+	var status RangeStatus
+	if host := w.cfg.ranges().Host; len(host) > 0 {
+		status = RangeStatus{Outdated: outdated, Err: w.rangeRulesErr}
+		if isIptablesUnusable(status.Err) {
+			status.Err = fmt.Errorf("traffic between the pods of different hosts needs iptables: install the package iptables (%w)", status.Err)
+		}
+		status.Err = cmp.Or(w.cfg.checkCollision(host), status.Err)
+	}
+	w.rangeStatus.Store(status)
 }
 
 // probeForwarding updates the result of Refused, and returns by how much it has raised the generation of the rules.
@@ -94,16 +118,17 @@ func (w *watcher) probeForwarding(ctx context.Context) uint32 {
 	return p.commits
 }
 
-// readRouting returns a value that changes with the bridge, the default routes and the sysctls for forwarding.
+// readRouting returns a value that changes with the bridge, the ranges, the routes that are probed and the sysctls for forwarding.
 func (w *watcher) readRouting() string {
 	bridge, err := netlink.LinkByName(w.cfg.Bridge)
 	if err != nil {
 		return ""
 	}
-	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge))
-	for _, subnet := range w.cfg.podSubnets() {
+	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge), w.cfg.ranges())
+	for _, subnet := range bridgeSubnets(w.cfg.Bridge) {
 		u, _ := defaultUplink(subnet)
-		state += fmt.Sprintln(u, w.cfg.checkSysctls(subnet))
+		peer, _ := w.cfg.peerUplink(subnet)
+		state += fmt.Sprintln(subnet, u, peer, w.cfg.checkSysctls(subnet))
 	}
 	return state
 }
