@@ -140,6 +140,9 @@ type RuntimeConfig struct {
 	PodMTU            int  `yaml:"podMTU" help:"MTU of the pods on the built-in bridge; 0: the MTU of the host's uplink"`
 	SkipFirewallCheck bool `yaml:"skipFirewallCheck" help:"do not test whether the firewall forwards the pods' traffic and lets them reach the API"`
 
+	ClusterDNS    []string `yaml:"clusterDNS" help:"IP addresses of the DNS servers for pods with dnsPolicy ClusterFirst; empty: pods use the host's DNS servers"`
+	ClusterDomain string   `yaml:"clusterDomain" help:"DNS domain of Services and pods"`
+
 	ContainerLogMaxSize  string `yaml:"containerLogMaxSize" help:"size at which a container's log file is rotated"`
 	ContainerLogMaxFiles int    `yaml:"containerLogMaxFiles" help:"number of log files kept for a container, including the current one"`
 
@@ -174,7 +177,7 @@ func DefaultConfig() Config {
 		Runtime: RuntimeConfig{
 			Address: "/run/containerd/containerd.sock", Namespace: "picket", HostsDir: "/etc/containerd/certs.d",
 			CNIBin: []string{"/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"}, PodCIDR: "10.88.0.0/16", ContainerLogs: "/var/log/containers",
-			ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5,
+			ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5, ClusterDomain: pod.DefaultClusterDomain,
 			ImageGCHighThresholdPercent: 85, ImageGCLowThresholdPercent: 80, ImageMinimumGCAge: 2 * time.Minute,
 		},
 		Manifests: "/etc/picket/manifests.d",
@@ -302,6 +305,7 @@ func (c Config) podIssuer(cache *api.Cache) (*podapi.Issuer, error) {
 // podConfig returns the configuration that all pod workers share.
 func (c Config) podConfig(env *core.Env) *pod.Config {
 	host := pod.Host{NodeName: env.Node.Name, Hostname: hostinfo.Hostname(), IPs: []string{c.hostIP()}, Allocatable: env.Node.Report.Capacity}
+	host.ClusterDNS, host.ClusterDomain = c.Runtime.ClusterDNS, c.Runtime.ClusterDomain
 	var podAPI pod.API
 	if issuer := env.Defaults.Issuer; issuer != nil {
 		podAPI = issuer

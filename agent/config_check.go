@@ -223,6 +223,7 @@ func (f *validator) checkRuntime(r RuntimeConfig) {
 		f.checkPath(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
 	}
 	f.checkPodCIDR(r.PodCIDR)
+	f.checkClusterDNS(r)
 	f.checkLimits(r)
 	f.checkOptionalPath("runtime.dockerConfig", r.DockerConfig)
 	f.checkOptionalPath("runtime.imageCredentialProviderConfig", r.ImageCredentialProviderConfig)
@@ -230,6 +231,21 @@ func (f *validator) checkRuntime(r RuntimeConfig) {
 	if r.ImageCredentialProviderConfig != "" && r.ImageCredentialProviderBinDir == "" {
 		f.add("runtime.imageCredentialProviderBinDir", "is required with runtime.imageCredentialProviderConfig: set it to the directory of the "+
 			"provider plugins")
+	}
+}
+
+func (f *validator) checkClusterDNS(r RuntimeConfig) {
+	const maxServers = 3 // of resolv.conf(5)
+	if len(r.ClusterDNS) > maxServers {
+		f.add("runtime.clusterDNS", "has %d addresses, but resolvers use at most %d: remove some", len(r.ClusterDNS), maxServers)
+	}
+	for i, server := range r.ClusterDNS {
+		if address, err := netip.ParseAddr(server); err != nil || address.Zone() != "" || address.IsLoopback() || address.IsUnspecified() {
+			f.add(fmt.Sprintf("runtime.clusterDNS[%d]", i), "%q is not an IP address that pods can reach: use an address without a port, such as 10.96.0.10", server)
+		}
+	}
+	if r.ClusterDomain != "" && len(validation.IsDNS1123Subdomain(r.ClusterDomain)) > 0 {
+		f.add("runtime.clusterDomain", "%q is not a lowercase DNS name without a final dot, such as cluster.local", r.ClusterDomain)
 	}
 }
 

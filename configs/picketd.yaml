@@ -108,6 +108,7 @@ runtime:
   #cniConf: ""
   # The addresses of the pods on the built-in bridge. They may be the same on every host. For IPv4 and IPv6, write two networks, such
   # as 10.88.0.0/16,fd00:88::/64. Podman also uses 10.88.0.0/16 by default, so choose another network on a host that runs Podman.
+  # If the host has a pod range (spec.podCIDR of its Node), that range is used instead. See docs/network-daemons.md.
   #podCIDR: 10.88.0.0/16
   # The directory of the containers' logs, where log shippers expect them.
   # Default: /var/log/pods, or /var/log/picket/pods on a host that runs a kubelet.
@@ -122,6 +123,11 @@ runtime:
   # Whether to skip two checks: that the firewall forwards the pods' traffic, and that pods can connect to the pod API. The test packet
   # does not leave the host. See docs/network.md.
   #skipFirewallCheck: false
+  # The IP addresses of the DNS servers for pods with dnsPolicy ClusterFirst, which is the default policy. Without any, pods use the
+  # host's DNS servers. A change applies to a pod when one of its containers starts. See docs/services.md.
+  #clusterDNS: []      # such as ["10.87.0.1"]
+  # The DNS domain of Services and pods.
+  #clusterDomain: cluster.local
   # The size at which a container's log file is rotated. A change applies to containers that start afterwards.
   #containerLogMaxSize: 10Mi
   # The number of log files to keep for a container, including the current file. A change applies to containers that start afterwards.

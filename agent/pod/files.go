@@ -31,8 +31,12 @@ fe00::0	ip6-mcastprefix
 fe00::1	ip6-allnodes
 fe00::2	ip6-allrouters
 `
-	clusterDomain = "cluster.local"
 )
+
+// DefaultClusterDomain is the domain of Services and pods unless another is configured.
+const DefaultClusterDomain = "cluster.local"
+
+func (r resolver) clusterDomain() string { return cmp.Or(r.host.ClusterDomain, DefaultClusterDomain) }
 
 // maxHostname is the longest hostname that the kernel accepts, in bytes.
 const maxHostname = 64
@@ -81,7 +85,7 @@ func (r resolver) hostname() string {
 		return r.host.Hostname
 	}
 	name := podHostname(r.pod)
-	if domain := podDomain(r.pod); domain != "" && isTrue(r.pod.Spec.SetHostnameAsFQDN) {
+	if domain := r.podDomain(); domain != "" && isTrue(r.pod.Spec.SetHostnameAsFQDN) {
 		name += "." + domain
 	}
 	return name
@@ -97,11 +101,11 @@ func (r resolver) checkHostname() error {
 }
 
 // podDomain returns the domain of the pod's FQDN, "" if it has no subdomain.
-func podDomain(pod *corev1.Pod) string {
-	if pod.Spec.Subdomain == "" || pod.Spec.HostnameOverride != nil {
+func (r resolver) podDomain() string {
+	if r.pod.Spec.Subdomain == "" || r.pod.Spec.HostnameOverride != nil {
 		return ""
 	}
-	return fmt.Sprintf("%s.%s.svc.%s", pod.Spec.Subdomain, pod.Namespace, clusterDomain)
+	return fmt.Sprintf("%s.%s.svc.%s", r.pod.Spec.Subdomain, r.pod.Namespace, r.clusterDomain())
 }
 
 // podHostname returns the pod's hostname without a domain. Except for hostnameOverride, it is cut to the 63 characters of a DNS label.
@@ -129,7 +133,7 @@ func (r resolver) hostsFile(from hostFiles) (string, error) {
 	} else {
 		out.WriteString(managedHosts + loopbackHosts)
 		names := podHostname(r.pod)
-		if domain := podDomain(r.pod); domain != "" {
+		if domain := r.podDomain(); domain != "" {
 			names = names + "." + domain + "\t" + names
 		}
 		for _, ip := range r.ips {
@@ -152,8 +156,7 @@ type dns struct{ nameservers, searches, options []string }
 // These are the limits of resolv.conf(5) and the kubelet. Some resolvers crash if a search path is longer than a domain name can be.
 const maxNameservers, maxSearches, maxSearchLine, maxSearchPath = 3, 32, 2048, 253
 
-// resolvConf returns the pod's resolv.conf, following dnsPolicy and dnsConfig. There is no cluster DNS, so ClusterFirst uses the
-// host's DNS, as a kubelet without cluster DNS does.
+// resolvConf returns the pod's resolv.conf, following dnsPolicy and dnsConfig.
 func (r resolver) resolvConf(from hostFiles) (string, error) {
 	d, err := r.dnsConfig(from)
 	d.applyLimits()
@@ -166,10 +169,21 @@ func (r resolver) dnsConfig(from hostFiles) (d dns, err error) {
 			return dns{}, err
 		}
 	}
+	if r.usesClusterDNS() {
+		domain, hostSearches := r.clusterDomain(), d.searches
+		d = dns{searches: []string{r.pod.Namespace + ".svc." + domain, "svc." + domain, domain}, options: []string{"ndots:5"}}
+		d.addConfig(&corev1.PodDNSConfig{Nameservers: r.host.ClusterDNS, Searches: hostSearches})
+	}
 	if extra := r.pod.Spec.DNSConfig; extra != nil {
 		d.addConfig(extra)
 	}
 	return d, nil
+}
+
+// usesClusterDNS follows the kubelet: ClusterFirst means Default for a pod on the host's network, and on a host without a cluster DNS.
+func (r resolver) usesClusterDNS() bool {
+	policy := r.pod.Spec.DNSPolicy
+	return len(r.host.ClusterDNS) > 0 && (policy == corev1.DNSClusterFirstWithHostNet || policy == corev1.DNSClusterFirst && !r.pod.Spec.HostNetwork)
 }
 
 // dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf.

@@ -48,6 +48,38 @@ func TestHostsFile(t *testing.T) {
 	check("host network", managedHostsHost+"127.0.0.1 localhost\n192.0.2.1 host-01\n"+alias)
 }
 
+func TestClusterDNS(t *testing.T) {
+	const (
+		host    = "search lan fleet.test\nnameserver 192.0.2.53\noptions rotate\n"
+		cluster = "search default.svc.fleet.test svc.fleet.test fleet.test lan\nnameserver 10.96.0.10\n"
+	)
+	two := "2"
+	config := &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.54"}, Options: []corev1.PodDNSConfigOption{{Name: "ndots", Value: &two}}}
+	for _, test := range []struct {
+		policy      corev1.DNSPolicy
+		hostNetwork bool
+		config      *corev1.PodDNSConfig
+		want        string
+	}{
+		{corev1.DNSClusterFirst, false, nil, cluster + "options ndots:5\n"},
+		{corev1.DNSClusterFirst, false, config, cluster + "nameserver 192.0.2.54\noptions ndots:2\n"},
+		{corev1.DNSClusterFirst, true, nil, host},
+		{corev1.DNSClusterFirstWithHostNet, true, nil, cluster + "options ndots:5\n"},
+		{corev1.DNSClusterFirstWithHostNet, false, nil, cluster + "options ndots:5\n"},
+		{corev1.DNSDefault, false, nil, host},
+		{corev1.DNSNone, false, config, "nameserver 192.0.2.54\noptions ndots:2\n"},
+	} {
+		f := testFacts()
+		f.host.ClusterDNS, f.host.ClusterDomain = []string{"10.96.0.10"}, "fleet.test"
+		f.pod.Spec.DNSPolicy, f.pod.Spec.HostNetwork, f.pod.Spec.DNSConfig = test.policy, test.hostNetwork, test.config
+		if got, err := f.resolvConf(testHostFiles(t, "", host, "")); err != nil || got != test.want {
+			t.Errorf("%s, hostNetwork %v: got:\n%s\nwant:\n%s\nerror: %v", test.policy, test.hostNetwork, got, test.want, err)
+		}
+		f.pod.Spec.Subdomain = "sub"
+		expect(t, "the pod's domain", f.podDomain(), "sub.default.svc.fleet.test")
+	}
+}
+
 func TestResolvConf(t *testing.T) {
 	two := "2"
 	config := &corev1.PodDNSConfig{

@@ -37,7 +37,7 @@ const APIPort = 443
 
 // APINames returns the DNS names of the API.
 func APINames() []string {
-	return []string{"kubernetes.default.svc." + clusterDomain, "kubernetes.default.svc", "kubernetes.default", "kubernetes"}
+	return []string{"kubernetes.default.svc." + DefaultClusterDomain, "kubernetes.default.svc", "kubernetes.default", "kubernetes"}
 }
 
 const (

@@ -62,6 +62,10 @@ type Host struct {
 	IPs      []string // status.hostIPs, first is status.hostIP
 	// Allocatable is the value of a resourceFieldRef to an unset limit, and the basis of oom_score_adj.
 	Allocatable corev1.ResourceList
+	// ClusterDNS has the name servers of pods whose dnsPolicy asks for the cluster's. Without any, these pods use the host's.
+	ClusterDNS []string
+	// ClusterDomain is the domain of Services and pods; "" is DefaultClusterDomain.
+	ClusterDomain string
 }
 
 // Config holds the settings that all workers of an agent share.
