@@ -53,6 +53,7 @@ linters:
           allow:
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/internal/decodelimit$
+            - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/typo$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
@@ -73,6 +74,7 @@ linters:
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/internal/decodelimit$
+            - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/prune$

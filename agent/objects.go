@@ -307,6 +307,9 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	if w.Object == nil {
 		return current, nil
 	}
+	if node, ok := w.Object.(*corev1.Node); ok && w.DryRun {
+		return l.registry.PreviewNode(node)
+	}
 	if w.DryRun {
 		return w.Object, nil
 	}

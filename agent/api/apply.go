@@ -9,7 +9,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/agent/internal/droppedfields"
 )
 
 // apply handles a server-side apply. It creates the object if it does not exist.
@@ -19,9 +22,8 @@ func (o *objectWriter) apply(w http.ResponseWriter, c *call, opts writeOptions, 
 		return err
 	}
 	for range writeAttempts {
-		err = o.updateWithRetry(w, c, func(current Object) (Object, []string, error) {
-			after, err := c.mergeApplied(opts, current, wanted)
-			return after, slices.Clone(warnings), err
+		err = o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
+			return c.appliedChange(opts, current, wanted, warnings)
 		})
 		if !apierrors.IsNotFound(err) || c.sub != nil || !slices.Contains(c.resource.Verbs, verbCreate) {
 			return err
@@ -66,6 +68,22 @@ func yamlProblems(err error) []string {
 	return lines
 }
 
+// appliedChange returns the change that a manifest makes to an object.
+func (c *call) appliedChange(opts writeOptions, current Object, wanted *unstructured.Unstructured, warnings []string) (objectChange, error) {
+	after, err := c.mergeApplied(opts, current, wanted)
+	if err != nil {
+		return objectChange{}, err
+	}
+	requested, err := codecs.newObject(c.resource)
+	if err != nil {
+		return objectChange{}, err
+	}
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(wanted.Object, requested); err != nil {
+		return objectChange{}, apierrors.NewBadRequest("error decoding patch: " + err.Error())
+	}
+	return objectChange{after, droppedfields.Requested(toStoredVersion(requested)), slices.Clone(warnings)}, nil
+}
+
 // mergeApplied merges a manifest into an object. It fails on conflicts with other managers and on invalid manifests.
 func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructured.Unstructured) (Object, error) {
 	fields, err := fieldManagerFor(c.resource.GroupVersionKind())
@@ -107,10 +125,10 @@ func (o *objectWriter) createApplied(w http.ResponseWriter, c *call, opts writeO
 	if err != nil {
 		return err
 	}
-	obj, err := c.mergeApplied(opts, empty, wanted)
+	change, err := c.appliedChange(opts, empty, wanted, warnings)
 	if err != nil {
 		return err
 	}
-	clearServerFields(obj)
-	return o.createObject(w, &creation, obj, warnings)
+	clearServerFields(change.object)
+	return o.createObject(w, &creation, change)
 }

@@ -190,6 +190,8 @@ type hostRequest struct {
 	version    string
 	timeout    time.Duration
 	closeAfter bool // close the connection afterwards
+	// warnTo gets the warnings of the response; nil discards them.
+	warnTo http.ResponseWriter
 }
 
 // do sends a request to another host on behalf of the caller and returns the response body. A failure Status is returned as a StatusError,
@@ -209,7 +211,7 @@ func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 	if q.version != "" {
 		r.Header.Set(headerVersion, q.version)
 	}
-	code, answer, err := roundTrip(transport, r)
+	code, answer, err := q.roundTrip(transport, r)
 	switch {
 	case ctx.Err() != nil:
 		return nil, &unreachableError{node: node, reason: fmt.Sprintf("cannot be reached: no response within %s", q.timeout), code: http.StatusServiceUnavailable}
@@ -253,12 +255,15 @@ func (q hostRequest) newHTTPRequest(ctx context.Context, node string) (*http.Req
 	return r, nil
 }
 
-func roundTrip(transport http.RoundTripper, r *http.Request) (code int, answer []byte, err error) {
+func (q hostRequest) roundTrip(transport http.RoundTripper, r *http.Request) (code int, answer []byte, err error) {
 	res, err := transport.RoundTrip(r)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer res.Body.Close()
+	if q.warnTo != nil {
+		response.Relay(q.warnTo, res.Header)
+	}
 	answer, err = io.ReadAll(io.LimitReader(res.Body, maxRemoteResponse+1))
 	return res.StatusCode, answer, err
 }

@@ -40,7 +40,7 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 	for _, node := range newer.Hosts {
 		answer, err := o.do(c, node, hostRequest{
 			method: c.Method, path: c.URL.Path, query: c.URL.Query(), body: json.RawMessage(body), contentType: c.Header.Get("Content-Type"),
-			version: known.GetResourceVersion(), timeout: remoteWriteTimeout,
+			version: known.GetResourceVersion(), timeout: remoteWriteTimeout, warnTo: w,
 		})
 		if _, unreachable := errors.AsType[*unreachableError](err); unreachable || apierrors.IsServiceUnavailable(err) {
 			continue

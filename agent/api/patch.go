@@ -57,13 +57,14 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	return o.updateWithRetry(w, c, func(current Object) (Object, []string, error) {
+	return o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
 		after, warnings, err := patchObject(c, opts, current, patchBody{body, slices.Clone(problems)}, patchers[kind])
 		if err != nil {
-			return nil, nil, err
+			return objectChange{}, err
 		}
+		change := objectChange{after, after.DeepCopyObject().(Object), warnings}
 		Manage(current, after, c.fieldManager(opts))
-		return after, warnings, nil
+		return change, nil
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/manifest"
 )
 
 // Requests for a remote pod go to the pod's host, which has its full status and controls its containers. Objects in the responses get this
@@ -110,7 +109,9 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 	if !json.Valid(body) {
 		return response.ErrUnsupportedMediaType(response.MediaJSON)
 	}
-	pod, err := h.writeRemote(c, node, known, hostRequest{method: c.Method, path: c.URL.Path, body: json.RawMessage(body), contentType: media, version: known.GetResourceVersion()})
+	pod, err := h.writeRemote(c, node, known, hostRequest{
+		method: c.Method, path: c.URL.Path, body: json.RawMessage(body), contentType: media, version: known.GetResourceVersion(), warnTo: w,
+	})
 	if err != nil {
 		return err
 	}
@@ -122,13 +123,6 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 	if err != nil {
 		return err
 	}
-	var warnings []string
-	if c.sub != nil {
-		for _, warning := range manifest.Warnings(pod) {
-			warnings = append(warnings, warning.String())
-		}
-	}
-	response.Warn(w, warnings)
 	return c.writeObject(w, http.StatusOK, pod)
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/agent/internal/droppedfields"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -34,6 +35,24 @@ type objectWriter struct {
 	backend Backend
 	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
+}
+
+// objectChange is a decoded write.
+type objectChange struct {
+	object    Object   // to be defaulted, validated and stored
+	requested Object   // as the client sent it, see droppedfields.Find
+	warnings  []string // about the request's body
+}
+
+// droppedWarnings returns a warning for each requested field that was not stored. before is nil on create.
+func (ch objectChange) droppedWarnings(c *call, before, stored Object) (warnings []string) {
+	if before != nil {
+		before = c.resource.toServedVersion(before)
+	}
+	for _, f := range droppedfields.Find(c.resource.toServedVersion(ch.requested), before, c.resource.toServedVersion(stored)) {
+		warnings = append(warnings, f.Path+": "+f.Text)
+	}
+	return warnings
 }
 
 func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
@@ -55,9 +74,10 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
+	change := objectChange{obj, droppedfields.Requested(obj), warnings}
 	clearServerFields(obj)
 	Manage(nil, obj, c.fieldManager(opts))
-	err = o.createObject(w, c, obj, warnings)
+	err = o.createObject(w, c, change)
 	if generated && apierrors.IsAlreadyExists(err) {
 		return apierrors.NewGenerateNameConflict(c.resource.GroupResource(), obj.GetName(), 1)
 	}
@@ -79,13 +99,14 @@ func clearServerFields(obj Object) {
 }
 
 // createObject defaults, validates and stores a new object.
-func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, warnings []string) error {
+func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objectChange) error {
+	obj := change.object
 	c.name = obj.GetName() // for the audit log
 	if version := obj.GetResourceVersion(); version != "" && version != "0" {
 		return apierrors.NewBadRequest("resourceVersion should not be set on objects to be created")
 	}
 	obj.SetResourceVersion("")
-	warnings, err := defaultAndValidate(c, obj, nil, warnings)
+	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
 	if err != nil {
 		response.Warn(w, warnings)
 		return err
@@ -103,7 +124,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, obj Object, 
 	if c.dryRun {
 		written = fillDryRun(written)
 	}
-	response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, written)...))
+	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings, o.unprotectedSecretWarnings(c, written)))
 	return c.writeObject(w, http.StatusCreated, written)
 }
 
@@ -132,16 +153,21 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	if _, err := c.cachedObject(o.cache); apierrors.IsNotFound(err) && c.resource.Kind == "Lease" {
+		response.Warn(w, warnings)
 		return o.renewLease(w, c, obj)
 	}
-	return o.updateWithRetry(w, c, func(current Object) (Object, []string, error) {
+	requested := obj
+	if obj.GetResourceVersion() == "" || c.user.forwardedBy != "" { // the status may be that of an earlier version
+		requested = droppedfields.Requested(obj)
+	}
+	return o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
 		if uid := obj.GetUID(); uid != "" && uid != current.GetUID() {
-			return nil, nil, apierrors.NewConflict(c.resource.GroupResource(), c.name,
+			return objectChange{}, apierrors.NewConflict(c.resource.GroupResource(), c.name,
 				fmt.Errorf("Precondition failed: UID in precondition: %v, UID in object meta: %v", uid, current.GetUID()))
 		}
 		after := obj.DeepCopyObject().(Object)
 		Manage(current, after, c.fieldManager(opts))
-		return after, warnings, nil
+		return objectChange{after, requested, warnings}, nil
 	})
 }
 
@@ -157,23 +183,24 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 	return c.writeObject(w, http.StatusOK, written)
 }
 
-// updateWithRetry stores the result of change for the current object. It retries on conflicts, unless the client specified a
-// resourceVersion. change must return a new object.
-func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change func(current Object) (Object, []string, error)) error {
+// updateWithRetry stores the result of edit for the current object. It retries on conflicts, unless the client specified a
+// resourceVersion. edit must return a new object.
+func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func(current Object) (objectChange, error)) error {
 	for attempt := 1; ; attempt++ {
 		before, err := c.cachedObject(o.cache)
 		if err != nil {
 			return err
 		}
-		after, warnings, err := change(before)
+		change, err := edit(before)
 		if err != nil {
 			return err
 		}
+		after := change.object
 		pinned, err := c.preserveServerFields(after, before)
 		if err != nil {
 			return err
 		}
-		warnings, err = defaultAndValidate(c, after, before, warnings)
+		warnings, err := defaultAndValidate(c, after, before, change.warnings)
 		if err != nil {
 			response.Warn(w, warnings)
 			return err
@@ -185,7 +212,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		}
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after))
 		if isNoOpUpdate(before, after) {
-			response.Warn(w, warnings)
+			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)
 		}
 		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), DryRun: c.dryRun})
@@ -195,7 +222,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, change fu
 		if err != nil {
 			return err
 		}
-		response.Warn(w, append(warnings, o.unprotectedSecretWarnings(c, written)...))
+		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings, o.unprotectedSecretWarnings(c, written)))
 		return c.writeObject(w, http.StatusOK, written)
 	}
 }

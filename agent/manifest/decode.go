@@ -336,7 +336,7 @@ func (p *parser) validate() {
 		for _, e := range Validate(defaulted, nil) {
 			p.addError(at.doc, at.tree().fieldLine(e.Field), ref, e.Field, e.ErrorBody())
 		}
-		for _, w := range append(Warnings(obj), Doubts(obj)...) {
+		for _, w := range addDroppedWarnings(append(Warnings(obj), Doubts(obj)...), obj) {
 			w.Line = at.tree().fieldLine(w.Field)
 			p.file.Warnings = append(p.file.Warnings, w)
 		}

@@ -23,6 +23,8 @@ func Default(obj Object) {
 		defaultPodSpec(&o.Spec)
 	case *corev1.Secret:
 		defaultSecret(o)
+	case *corev1.Node:
+		clearUnstoredNodeFields(o)
 	case *corev1.Namespace:
 		if o.Name != "" {
 			if o.Labels == nil {

@@ -20,8 +20,10 @@ func Warnings(obj Object) []Warning {
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
 		_, warnings = checkSupport(o)
+		return warnings
 	case *corev1.Pod:
 		_, warnings = checkPodSupport(o)
+		return warnings
 	case *nodev1.RuntimeClass:
 		warnings = runtimeClassWarnings(o)
 	case *corev1.ServiceAccount:
@@ -30,13 +32,14 @@ func Warnings(obj Object) []Warning {
 		warnings = subjectWarnings(o, o.Subjects)
 	case *rbacv1.ClusterRoleBinding:
 		warnings = subjectWarnings(o, o.Subjects)
-	case *corev1.Event, *coordinationv1.Lease:
+	case *corev1.Event, *coordinationv1.Lease, *corev1.Node: // programs write the first two every few seconds; a Node stores no owners
+		return nil
 	default:
 		if k := kindOf(obj); k.inert {
 			warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " has no effect in picket: " + hints[k.name]}}
 		}
 	}
-	return warnings
+	return append(warnings, metadataWarnings(obj)...)
 }
 
 // checkSupport checks every field that is set against the rules in support.go.

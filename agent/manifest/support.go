@@ -119,8 +119,8 @@ func (t ruleTable) addMetadataRules() {
 	t.honour("metadata", "name", "generateName", "namespace", "labels", "annotations",
 		"uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
 	t.honourSubtrees("metadata.managedFields")
-	t.warn("metadata.finalizers", "finalizers are ignored: no controller would remove them, so deletion does not wait for them")
-	t.warn("metadata.ownerReferences", "there is no garbage collector: deleting the owner does not delete this object")
+	t.warn("metadata.finalizers", noFinalizers)
+	t.warn("metadata.ownerReferences", noGarbageCollector)
 	// A template's other metadata is ignored by Kubernetes as well.
 	m := templatePath + ".metadata"
 	t.honour(m, "labels", "annotations", "name", "generateName", "namespace",

@@ -290,7 +290,7 @@ func (n *Node) Compose() *corev1.Node {
 			Name: n.Name, UID: daemonset.UID(manifest.KindNode, "", n.Name, 0), CreationTimestamp: n.Report.Created, Labels: labels, Annotations: n.allAnnotations(),
 			ManagedFields: written.ManagedFields,
 		},
-		Spec: corev1.NodeSpec{Taints: taints, Unschedulable: written.Spec.Unschedulable},
+		Spec: corev1.NodeSpec{Taints: taints, Unschedulable: written.Spec.Unschedulable, ProviderID: written.Spec.ProviderID},
 		Status: corev1.NodeStatus{
 			Capacity:    n.Report.Capacity,
 			Allocatable: n.Report.Capacity,
@@ -313,7 +313,7 @@ func (n *Node) UserSection(written, shown *corev1.Node) (corev1.Node, error) {
 	out := corev1.Node{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
 		ObjectMeta: metav1.ObjectMeta{Name: n.Name, Annotations: annotations, ManagedFields: written.ManagedFields},
-		Spec:       corev1.NodeSpec{Unschedulable: written.Spec.Unschedulable},
+		Spec:       corev1.NodeSpec{Unschedulable: written.Spec.Unschedulable, ProviderID: written.Spec.ProviderID},
 	}
 	owned := n.hostLabels()
 	for k, v := range owned {

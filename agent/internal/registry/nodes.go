@@ -35,6 +35,19 @@ func (m *Manager) WriteNode(w api.Write) error {
 	return m.PutObjects(w.Author, &section)
 }
 
+// PreviewNode returns the Node that a successful dry run would result in.
+func (m *Manager) PreviewNode(written *corev1.Node) (*corev1.Node, error) {
+	n := *m.hosts.FullNode(written.Name)
+	section, err := n.UserSection(written, m.NodeObject(written.Name))
+	if err != nil {
+		return nil, err
+	}
+	n.Written = &section
+	preview := n.Compose()
+	preview.ResourceVersion = written.ResourceVersion
+	return preview, nil
+}
+
 // deleteNode deletes another host from the fleet, even if it is down or has left. It also deletes what users have set on its Node.
 func (m *Manager) deleteNode(w api.Write) error {
 	if w.Name == m.Node.Name {

@@ -55,6 +55,16 @@ func Warn(w http.ResponseWriter, texts []string) {
 	}
 }
 
+// Relay adds the warnings of another host's response.
+func Relay(w http.ResponseWriter, from http.Header) {
+	warnings, _ := utilnet.ParseWarningHeaders(from.Values("Warning")) // malformed headers are skipped
+	texts := make([]string, len(warnings))
+	for i, warning := range warnings {
+		texts[i] = warning.Text
+	}
+	Warn(w, texts)
+}
+
 // controlToSpace keeps line breaks and control characters out of headers.
 func controlToSpace(r rune) rune {
 	if r < ' ' || r == 0x7f {

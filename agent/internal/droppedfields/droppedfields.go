@@ -1,0 +1,88 @@
+// Package droppedfields finds the fields that a write has lost, by comparing the requested object with the stored one. It works for any
+// kind, so a new kind or field is reported without a rule of its own.
+package droppedfields
+
+import (
+	"encoding/json"
+	"reflect"
+	"regexp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/picketd/picket/agent/internal/decodelimit"
+)
+
+// Object is a pointer to an API object.
+type Object interface {
+	runtime.Object
+	metav1.Object
+}
+
+// Field is a field that was not stored as requested.
+type Field struct {
+	Path string // "spec.taints[0].timeAdded"
+	Text string // why, and what to do; it never contains the value
+}
+
+// conventional matches the fields that Kubernetes also replaces without notice: those that the server sets, and stringData, which is moved
+// to data.
+var conventional = regexp.MustCompile(`^(apiVersion|kind|stringData|metadata\.(uid|resourceVersion|generation|selfLink|` +
+	`creationTimestamp|deletionTimestamp|deletionGracePeriodSeconds))\b`)
+
+// Find returns the fields that requested sets or changes, and that stored lacks. All objects have the same type. requested must not be
+// defaulted yet. before is the object that the write replaces, or nil.
+func Find(requested, before, stored Object) (fields []Field) {
+	paths := slices.DeleteFunc(missingIn(stored, requested), conventional.MatchString)
+	if len(paths) > 0 && before != nil {
+		changed := sets.New(missingIn(before, requested)...)
+		paths = slices.DeleteFunc(paths, func(path string) bool { return !changed.Has(path) })
+	}
+	if slices.ContainsFunc(paths, status.MatchString) {
+		if applied := lastApplied(requested); isExported(applied) { // kubectl apply sends the exported status as a patch
+			changed := sets.New(missingIn(applied, requested)...)
+			paths = slices.DeleteFunc(paths, func(path string) bool { return status.MatchString(path) && !changed.Has(path) })
+		}
+	}
+	kind, seen := reflect.TypeOf(requested).Elem().Name(), sets.New[string]()
+	for _, path := range paths {
+		if f := explain(kind, path); !seen.Has(f.Path) {
+			seen.Insert(f.Path)
+			fields = append(fields, f)
+		}
+	}
+	return fields
+}
+
+// Requested returns a copy of a complete object for Find. If the object was exported from a server, as by kubectl get -o yaml, the copy
+// has no status: the client did not write it.
+func Requested(obj Object) Object {
+	requested := obj.DeepCopyObject().(Object)
+	if isExported(requested) {
+		ClearStatus(requested)
+	}
+	return requested
+}
+
+// ClearStatus removes the status of an object, if its kind has one.
+func ClearStatus(obj Object) {
+	if v := reflect.ValueOf(obj).Elem().FieldByName("Status"); v.IsValid() {
+		v.SetZero()
+	}
+}
+
+func isExported(obj Object) bool {
+	return obj.GetUID() != "" || obj.GetResourceVersion() != "" || obj.GetGeneration() != 0 || !obj.GetCreationTimestamp().Time.IsZero()
+}
+
+// lastApplied returns the manifest that kubectl apply has saved in an object, or an empty object.
+func lastApplied(obj Object) Object {
+	applied := reflect.New(reflect.TypeOf(obj).Elem()).Interface().(Object)
+	if text := []byte(obj.GetAnnotations()[corev1.LastAppliedConfigAnnotation]); decodelimit.Object.JSON(text) == nil {
+		_ = json.Unmarshal(text, applied) // the annotation is free text; a part that cannot be read only leads to a warning
+	}
+	return applied
+}
