@@ -104,7 +104,7 @@ linters:
             - github.com/picketd/picket/runtime$
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax
-          files: ["**/agent/internal/{events,fleet,metrics,nodes,objects,others,overwritten,podapi,pods,quota,state}/*.go", "!$test"]
+          files: ["**/agent/internal/{endpoints,events,fleet,metrics,nodes,objects,others,overwritten,podapi,pods,quota,state}/*.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/core$, desc: only the loop and its managers use core.Env}]
         clients: # they use the API, not the agent
           list-mode: lax

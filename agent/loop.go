@@ -134,6 +134,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.ownNode = ownnode.New(env, l.hosts)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
+	supplyEndpoints(l)
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)
 	l.registry = registry.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets)
 	l.conflicts = conflicts.New(env, l.specs, l.hosts, l.registry)

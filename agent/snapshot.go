@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/endpoints"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -85,6 +86,37 @@ func annotatedPods(l *loop) metrics.AnnotatedPods {
 		}
 		return l.progress.OtherPods.Annotated(annotation, core.OwnPods(l.Env)), nil
 	}
+}
+
+// supplyEndpoints makes the API serve the endpoints of Services. After a start, requests wait until the other hosts are published.
+func supplyEndpoints(l *loop) {
+	awaitFleet := func() {
+		ctx, cancel := context.WithDeadline(context.Background(), l.StartedAt.Add(cluster.SyncTimeout))
+		defer cancel()
+		l.Fleet.CatchUp.Wait(ctx, cluster.InitialSync)
+		for ctx.Err() == nil {
+			if err := l.Do(ctx, func() error { return checkPublished(l) }); !errors.Is(err, errUnpublished) {
+				return
+			}
+		}
+	}
+	endpoints.Supply(endpoints.Config{
+		Cache: l.Cache, Others: l.progress.OtherPods, Node: l.Node.Name, PodAPI: l.Defaults.Issuer.ListenAddress(), AwaitFleet: awaitFleet,
+	})
+}
+
+var errUnpublished = errors.New("some hosts are not published yet")
+
+// checkPublished applies the received objects and members, and returns errUnpublished if the loop needs another round for them.
+func checkPublished(l *loop) error {
+	if !l.hosts.HasUnpublished() {
+		l.Refresh()
+		l.hosts.MembersTask().Run()
+	}
+	if l.hosts.HasUnpublished() {
+		return errUnpublished
+	}
+	return nil
 }
 
 // liveChecks returns the checks that fail when only a restart of the agent helps.

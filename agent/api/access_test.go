@@ -26,6 +26,8 @@ configmaps               get list watch                                  viewer
 configmaps               create delete deletecollection patch update     admin
 secrets                  get list watch                                  viewer
 secrets                  create delete deletecollection patch update     admin
+endpoints                get list watch                                  viewer
+endpointslices           get list watch                                  viewer
 events                   get list watch                                  viewer
 events                   create patch update                             operator
 leases                   get list watch                                  viewer

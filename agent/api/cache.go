@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -47,6 +48,8 @@ type resourceStore struct {
 	changed chan struct{}
 	// local receives every change; nil for other resources than pods.
 	local *localPods
+	// observer is called for every change; nil if there is none.
+	observer func(types.NamespacedName, Object)
 	supplyState
 }
 
@@ -134,6 +137,14 @@ func (c *Cache) List(gr schema.GroupResource, namespace string, label labels.Sel
 		return nil
 	}
 	return objectsOf(c.snapshot(c.sourceOf(sel)).selectEntries(sel))
+}
+
+// Observe sets the only observer of a resource; nil removes it. The observer gets the key of each changed entry with its object, which is
+// nil for a deletion or a Recipe. It is called with the cache locked, so it must not block or use the cache.
+func (c *Cache) Observe(gr schema.GroupResource, observer func(key types.NamespacedName, current Object)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.storeFor(gr).observer = observer
 }
 
 // Len returns how many objects of a resource the cache holds.

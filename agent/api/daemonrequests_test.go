@@ -75,13 +75,13 @@ var daemonRequests = []struct {
 		{"/apis/batch/v1/jobs", 200, "{.items}", "[]"},
 		{"/api/v1/namespaces/kube-system/configmaps/kubeadm-config", 403, "{.reason}", "Forbidden"}, // it continues without a cluster name
 	}},
-	{name: "Datadog", resources: "events nodes nodes/proxy pods services", api: []daemonRequest{
+	{name: "Datadog", resources: "endpointslices events nodes nodes/proxy pods services", api: []daemonRequest{
 		{"/api/v1/events?limit=1", 200, "{.kind}", "EventList"},
 		{"/api/v1/services?limit=1", 200, "{.kind}", "ServiceList"},
 		{"/api/v1/pods?limit=1", 200, "{.kind}", "PodList"},
 		{"/api/v1/nodes?limit=1", 200, "{.kind}", "NodeList"},
 		{"/api/v1/nodes/host-01", 200, "{.metadata.labels.disk}", "ssd"},
-		{"/apis/discovery.k8s.io/v1/endpointslices?resourceVersion=0", 404, "", ""}, // it continues without the tag kube_service
+		{"/apis/discovery.k8s.io/v1/endpointslices?resourceVersion=0", 200, "{.kind}", "EndpointSliceList"},
 	}, kubelet: []daemonRequest{
 		{"/healthz?verbose", 200, "", ""},
 		{"/pods", 200, inItems(podFields + " {.metadata.ownerReferences[0]['kind','name']}"), podValues + " DaemonSet web"},
@@ -104,7 +104,7 @@ func TestRequestsOfDaemons(t *testing.T) {
 	for _, daemon := range daemonRequests {
 		t.Run(daemon.name, func(t *testing.T) {
 			h.Cache.Set(rbacv1.Resource("clusterroles"), &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "daemon"}, Rules: []rbacv1.PolicyRule{
-				{Verbs: []string{"get", "list", "watch"}, APIGroups: []string{"", "apps", "batch"}, Resources: strings.Fields(daemon.resources)},
+				{Verbs: []string{"get", "list", "watch"}, APIGroups: []string{"", "apps", "batch", "discovery.k8s.io"}, Resources: strings.Fields(daemon.resources)},
 			}})
 			for url, requests := range map[string][]daemonRequest{apiURL: daemon.api, kubeletURL: daemon.kubelet} {
 				for _, r := range requests {

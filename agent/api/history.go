@@ -8,6 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 )
 
@@ -64,6 +65,13 @@ func (s *resourceStore) recordChange(ch change) {
 	}
 	if s.local != nil {
 		s.local.apply(ch)
+	}
+	if s.observer != nil {
+		current, _ := ch.current.named.(Object)
+		if ch.kind == watch.Deleted {
+			current = nil
+		}
+		s.observer(types.NamespacedName{Namespace: ch.current.GetNamespace(), Name: ch.current.GetName()}, current)
 	}
 }
 

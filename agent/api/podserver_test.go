@@ -212,7 +212,8 @@ func TestTokenRequests(t *testing.T) {
 		want                     string
 	}{
 		{"absent", "GET", "/apis", "", 200, "apps"},
-		{"absent", "GET", "/apis/discovery.k8s.io/v1/endpointslices", "", 404, ""},
+		{"absent", "GET", "/apis/storage.k8s.io/v1/csinodes", "", 404, ""},
+		{"view", "GET", "/apis/discovery.k8s.io/v1/endpointslices", "", 200, "EndpointSliceList"},
 		{"absent", "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", "{}", 201, `"groups":["system:serviceaccounts","system:serviceaccounts:default","system:authenticated"]`},
 		{"absent", "GET", "/api/v1/pods", "", 403, `the rule {apiGroups: [""], resources: ["pods"], verbs: ["list"]}; ClusterRoleBinding "shipper" refers to ClusterRole "absent"`},
 		{"view", "GET", "/api/v1/pods", "", 200, "web-1"},

@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
@@ -78,6 +79,10 @@ var resources = []*resource{
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "configmaps", Singular: "configmap", Kind: "ConfigMap", Short: []string{"cm"},
 		Namespaced: true, Verbs: allVerbs, Table: &table.ConfigMaps,
+	},
+	{ // derived from Services and pods, like EndpointSlices
+		GroupVersion: corev1.SchemeGroupVersion, Name: "endpoints", Singular: "endpoints", Kind: "Endpoints", Short: []string{"ep"},
+		Namespaced: true, Verbs: readVerbs, Table: &table.Endpoints,
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "events", Singular: "event", Kind: "Event", Short: []string{"ev"},
@@ -159,6 +164,10 @@ var resources = []*resource{
 	{ // for leader election among clients (keeper.go)
 		GroupVersion: coordinationv1.SchemeGroupVersion, Name: "leases", Singular: "lease", Kind: "Lease",
 		Namespaced: true, Verbs: allVerbs, Operator: allVerbs, Table: &table.Leases,
+	},
+	{
+		GroupVersion: discoveryv1.SchemeGroupVersion, Name: "endpointslices", Singular: "endpointslice", Kind: "EndpointSlice",
+		Namespaced: true, Verbs: readVerbs, Table: &table.EndpointSlices,
 	},
 	{ // the events of the core group (events.go)
 		GroupVersion: eventsv1.SchemeGroupVersion, Name: "events", Singular: "event", Kind: "Event", Short: []string{"ev"},

@@ -175,6 +175,9 @@ func (c *call) checkVerb() error {
 	if c.sub != nil && c.sub.Name == "status" {
 		err.ErrStatus.Message += ": the status is read-only, because the hosts report it"
 	}
+	if c.resource.isEndpoints() {
+		err.ErrStatus.Message += ": endpoints are read-only, because picket derives them from the selector of their Service"
+	}
 	return err
 }
 
@@ -198,6 +201,9 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 		if why := s.partial(c.resource.GroupResource()); why != "" {
 			response.Warn(w, []string{why})
 		}
+	}
+	if c.resource.isEndpoints() && c.user.account == nil {
+		response.Warn(w, c.endpointWarnings(s.cache))
 	}
 	if c.isNodeLease() {
 		return s.reader.serveNodeLeases(w, c)

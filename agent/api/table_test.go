@@ -144,8 +144,10 @@ func TestColumns(t *testing.T) {
 		"pods":            "Name Ready Status Restarts Age | IP Node Nominated_Node Readiness_Gates",
 		"nodes":           "Name Status Roles Age Version | Internal-IP External-IP OS-Image Kernel-Version Container-Runtime",
 		"configmaps":      "Name Data Age |", "secrets": "Name Type Data Age |", "namespaces": "Name Status Age |",
-		"controllerrevisions.apps": "Name Controller Revision Age |",
-		"pods.metrics.k8s.io":      "Name CPU Memory Window |", "nodes.metrics.k8s.io": "Name CPU Memory Window |",
+		"endpoints":                       "Name Endpoints Age |",
+		"endpointslices.discovery.k8s.io": "Name AddressType Ports Endpoints Age |",
+		"controllerrevisions.apps":        "Name Controller Revision Age |",
+		"pods.metrics.k8s.io":             "Name CPU Memory Window |", "nodes.metrics.k8s.io": "Name CPU Memory Window |",
 	}
 	for name, columns := range want {
 		for _, r := range resources {

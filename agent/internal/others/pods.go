@@ -33,6 +33,7 @@ type Pods struct {
 	mu         sync.Mutex // acquired before the cache's lock
 	daemonSets map[types.NamespacedName]*daemonSet
 	hosts      map[string]*host
+	observer   Observer
 	allCached  bool        // the pods of all hosts are in the cache, or are being added to it
 	idleTimer  *time.Timer // runs evictIdle; nil while no pods are in the cache
 }
@@ -71,6 +72,7 @@ type daemonSet struct {
 // New returns the Supply of pods for a cache.
 func New(cache *api.Cache, statuses Statuses, log *slog.Logger) *Pods {
 	p := &Pods{cache: cache, statuses: statuses, log: log, daemonSets: map[types.NamespacedName]*daemonSet{}, hosts: map[string]*host{}}
+	p.observer = noObserver{}
 	cache.Supply(pods.Resource, p)
 	return p
 }
@@ -85,6 +87,7 @@ func (p *Pods) SetHost(now *Host) {
 		p.hosts[now.Name] = h
 	}
 	h.Host = now
+	p.observer.HostChanged(now.Name)
 	if h.cached {
 		for _, d := range p.daemonSets {
 			p.updatePod(h, d)
@@ -101,6 +104,7 @@ func (p *Pods) RemoveHost(name string) {
 			p.cache.DeleteRecipe(pods.Resource, r)
 		}
 		delete(p.hosts, name)
+		p.observer.HostChanged(name)
 	}
 }
 
@@ -122,6 +126,7 @@ func (p *Pods) SetDaemonSet(object *appsv1.DaemonSet, revisions []*appsv1.Contro
 		}
 	}
 	d.former = nil
+	p.observer.NamespaceChanged(name.Namespace)
 }
 
 // Forget forgets a deleted DaemonSet that has no pods any more.
@@ -129,12 +134,14 @@ func (p *Pods) Forget(name types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.daemonSets, name)
+	p.observer.NamespaceChanged(name.Namespace)
 }
 
 // StatusChanged records that a host's status of a DaemonSet has changed or was withdrawn.
 func (p *Pods) StatusChanged(name types.NamespacedName, on string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.observer.HostChanged(on)
 	if h, known := p.hosts[on]; known && h.cached {
 		if d, known := p.daemonSets[name]; known {
 			p.updatePod(h, d)

@@ -73,6 +73,14 @@ func (i *Issuer) isNeeded() bool {
 // Address returns the IP address at which pods reach the API.
 func (i *Issuer) Address() string { return i.address.String() }
 
+// ListenAddress returns where the API listens. It is zero for a nil Issuer, which means that the API is disabled.
+func (i *Issuer) ListenAddress() netip.AddrPort {
+	if i == nil {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(i.address, ListenPort)
+}
+
 // CACertificate returns the certificate of the host's authority for pods, in PEM form.
 func (i *Issuer) CACertificate() ([]byte, error) {
 	k := i.keys.Load()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/endpoints"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/internal/state"
@@ -140,7 +141,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	d.SetOwnStatus(decision.Status)
 	d.Stage.Untried = decision.Untried
 	m.startProbe(ctx, name, d)
-	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision, m.hosts.Status.GoingDown, now).Encode(), waiting...); err != nil {
+	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode(), waiting...); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)
@@ -155,6 +156,11 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if decision.Rollback {
 		m.rollBack(name, d)
 	}
+}
+
+// mustFlush reports whether a status must not be held back: this host is shutting down, or proxies send traffic to a pod that is not ready.
+func (m *Manager) mustFlush(d *specs.Entry, s daemonset.Status) bool {
+	return m.hosts.Status.GoingDown || d.InvalidatesEndpoint(s) && endpoints.AnySelects(m.Cache, d.Object.Namespace, d.Object.Spec.Template.Labels)
 }
 
 // maxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a

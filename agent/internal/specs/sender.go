@@ -50,6 +50,12 @@ func (d *Entry) StatusToSend(decision daemonset.Decision, flush bool, now time.T
 	return s
 }
 
+// InvalidatesEndpoint reports whether the last sent status shows a pod as ready at an address at which it is no longer ready.
+func (d *Entry) InvalidatesEndpoint(s daemonset.Status) bool {
+	sent := d.sender.sent
+	return sent.Ready && (!s.Ready || s.PodUID != sent.PodUID || s.PodIPs != sent.PodIPs)
+}
+
 // holdsBack reports whether a status is not sent now. until is when it is due; zero if no host needs it.
 func (w *statusSender) holdsBack(s daemonset.Status, ackUnused bool, now time.Time) (hold bool, until time.Time) {
 	if ackUnused {

@@ -10,11 +10,12 @@ import (
 // ceiling lists all that a pod may ever do in the API, except for the ConfigMaps and Secrets in Reach. It has only what a plain host can
 // answer without another host. A resource that is added to the API is refused until it is added here and in SECURITY.md.
 var ceiling = append([]rbacv1.PolicyRule{
-	rule(read, "", "events namespaces nodes pods serviceaccounts services"),
+	rule(read, "", "endpoints events namespaces nodes pods serviceaccounts services"),
 	rule("get", "", "namespaces/status nodes/status pods/log pods/status"),
 	rule(read, "apps", "controllerrevisions daemonsets deployments replicasets statefulsets"),
 	rule("get", "apps", "daemonsets/status"),
 	rule(read, "batch", "cronjobs jobs"),
+	rule(read, "discovery.k8s.io", "endpointslices"),
 	rule(read, "events.k8s.io", "events"),
 	rule(read, "networking.k8s.io", "networkpolicies"),
 	rule(read, "policy", "poddisruptionbudgets"),
