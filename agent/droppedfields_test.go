@@ -10,8 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/manifest"
@@ -167,6 +169,35 @@ func TestConventionalDropsAreQuiet(t *testing.T) {
 				t.Errorf("%s\nhas the warnings %v, want %d; error: %v", text, file.Warnings, want, err)
 			}
 		}
+	})
+}
+
+// kubectl apply cannot add 53/UDP to 53/TCP, also in Kubernetes.
+func TestPortsThatApplyMergesAreReported(t *testing.T) {
+	withClients(t, 1, func(t *testing.T, f *testFleet) {
+		c := newRawClient(t, f)
+		const sets = "/apis/apps/v1/namespaces/default/daemonsets"
+		withPorts := func(ports string) []byte { // as kubectl apply sends it
+			text := strings.Replace(webOf("web:1", ""), "name: web, image", "ports: ["+ports+"], name: web, image", 1)
+			body, _ := json.Marshal(c.host.objects(text)[0])
+			return body
+		}
+		last := withPorts("{containerPort: 53, protocol: TCP}")
+		c.must(http.MethodPost, sets, last)
+		apply := func(ports string, fields ...string) {
+			t.Helper()
+			meta, _ := strategicpatch.NewPatchMetaFromStruct(appsv1.DaemonSet{})
+			next := withPorts(ports)
+			patch, err := strategicpatch.CreateThreeWayMergePatch(last, next, c.must(http.MethodGet, sets+"/web", nil).body, meta, true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.expectWarnings(byStrategic, sets+"/web", string(patch), fields...)
+			last = next
+		}
+		apply("{containerPort: 80}, {containerPort: 53, protocol: TCP}")
+		apply("{containerPort: 53, protocol: TCP}")
+		apply("{containerPort: 53, protocol: TCP}, {containerPort: 53, protocol: UDP}", "spec.template.spec.containers[0].ports[1]")
 	})
 }
 

@@ -81,7 +81,7 @@ func (c *call) appliedChange(opts writeOptions, current Object, wanted *unstruct
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(wanted.Object, requested); err != nil {
 		return objectChange{}, apierrors.NewBadRequest("error decoding patch: " + err.Error())
 	}
-	return objectChange{after, droppedfields.Requested(toStoredVersion(requested)), slices.Clone(warnings)}, nil
+	return objectChange{object: after, requested: droppedfields.Requested(toStoredVersion(requested)), warnings: slices.Clone(warnings)}, nil
 }
 
 // mergeApplied merges a manifest into an object. It fails on conflicts with other managers and on invalid manifests.

@@ -62,7 +62,7 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 		if err != nil {
 			return objectChange{}, err
 		}
-		change := objectChange{after, after.DeepCopyObject().(Object), warnings}
+		change := objectChange{object: after, requested: after.DeepCopyObject().(Object), warnings: warnings, strategic: kind == types.StrategicMergePatchType}
 		Manage(current, after, c.fieldManager(opts))
 		return change, nil
 	})

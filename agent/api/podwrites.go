@@ -142,7 +142,7 @@ func (p podWriter) decodeEdit(w http.ResponseWriter, c *call) (nodeEdit, error) 
 	}
 	var edit nodeEdit
 	if kind == types.ApplyYAMLPatchType { // Nodes have no managed fields for pods, so an apply is a strategic merge patch
-		if edit.applied, body, err = decodeAppliedNode(body, opts); err != nil {
+		if edit.applied, body, err = decodeAppliedNode(w, body, opts); err != nil {
 			return nodeEdit{}, err
 		}
 		kind, edit.manager = types.StrategicMergePatchType, opts.manager
@@ -155,11 +155,12 @@ func (p podWriter) decodeEdit(w http.ResponseWriter, c *call) (nodeEdit, error) 
 }
 
 // decodeAppliedNode returns the manifest of a server-side apply, as an object and as JSON.
-func decodeAppliedNode(body []byte, opts writeOptions) (*corev1.Node, []byte, error) {
-	wanted, _, err := decodeManifest(body, opts)
+func decodeAppliedNode(w http.ResponseWriter, body []byte, opts writeOptions) (*corev1.Node, []byte, error) {
+	wanted, warnings, err := decodeManifest(body, opts)
 	if err != nil {
 		return nil, nil, err
 	}
+	response.Warn(w, warnings)
 	node := &corev1.Node{}
 	if body, err = json.Marshal(wanted.Object); err == nil {
 		err = json.Unmarshal(body, node)

@@ -42,6 +42,7 @@ type objectChange struct {
 	object    Object   // to be defaulted, validated and stored
 	requested Object   // as the client sent it, see droppedfields.Find
 	warnings  []string // about the request's body
+	strategic bool     // requested is the result of a strategic merge patch
 }
 
 // droppedWarnings returns a warning for each requested field that was not stored. before is nil on create.
@@ -49,7 +50,12 @@ func (ch objectChange) droppedWarnings(c *call, before, stored Object) (warnings
 	if before != nil {
 		before = c.resource.toServedVersion(before)
 	}
-	for _, f := range droppedfields.Find(c.resource.toServedVersion(ch.requested), before, c.resource.toServedVersion(stored)) {
+	requested := c.resource.toServedVersion(ch.requested)
+	fields := droppedfields.Find(requested, before, c.resource.toServedVersion(stored))
+	if ch.strategic {
+		fields = append(fields, droppedfields.FindMerged(before, requested)...)
+	}
+	for _, f := range fields {
 		warnings = append(warnings, f.Path+": "+f.Text)
 	}
 	return warnings
@@ -74,7 +80,7 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	change := objectChange{obj, droppedfields.Requested(obj), warnings}
+	change := objectChange{object: obj, requested: droppedfields.Requested(obj), warnings: warnings}
 	clearServerFields(obj)
 	Manage(nil, obj, c.fieldManager(opts))
 	err = o.createObject(w, c, change)
@@ -167,7 +173,7 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 		}
 		after := obj.DeepCopyObject().(Object)
 		Manage(current, after, c.fieldManager(opts))
-		return objectChange{after, requested, warnings}, nil
+		return objectChange{object: after, requested: requested, warnings: warnings}, nil
 	})
 }
 

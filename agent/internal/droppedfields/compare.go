@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// maxSearched bounds the list in which an item is searched at other positions, because the search is quadratic.
-const maxSearched = 64
+// maxShift bounds how far from its position an item of a list is searched, so that the search is not quadratic.
+const maxShift = 32
 
 var (
 	marshaler     = reflect.TypeFor[json.Marshaler]()
@@ -116,7 +116,7 @@ func missingItems(have, want reflect.Value) (paths []string) {
 			same = have.Index(i)
 		}
 		fewest := missing(same, want.Index(i))
-		for j := 0; len(fewest) > 0 && j < min(have.Len(), maxSearched); j++ {
+		for j := max(0, i-maxShift); len(fewest) > 0 && j < min(have.Len(), i+maxShift); j++ {
 			if other := missing(have.Index(j), want.Index(i)); len(other) < len(fewest) {
 				fewest = other
 			}

@@ -57,6 +57,24 @@ func Find(requested, before, stored Object) (fields []Field) {
 	return fields
 }
 
+// listItem matches a path up to its last index.
+var listItem = regexp.MustCompile(`^spec\..*\[\d+\]`)
+
+// FindMerged returns the items of a manifest that kubectl apply has lost in a strategic merge patch. Such a patch identifies an item by a
+// single field, so it confuses 53/TCP with 53/UDP.
+func FindMerged(before, patched Object) (fields []Field) {
+	const key = corev1.LastAppliedConfigAnnotation
+	if before.GetAnnotations()[key] == patched.GetAnnotations()[key] {
+		return nil
+	}
+	for _, path := range missingIn(patched, lastApplied(patched)) {
+		if item := listItem.FindString(path); item != "" {
+			fields = append(fields, Field{item, "not stored, because the patch has merged items with the same port or name: use picket replace"})
+		}
+	}
+	return slices.Compact(fields)
+}
+
 // Requested returns a copy of a complete object for Find. If the object was exported from a server, as by kubectl get -o yaml, the copy
 // has no status: the client did not write it.
 func Requested(obj Object) Object {
