@@ -12,6 +12,7 @@
 //	progress     what other hosts report; the status of a DaemonSet
 //	secrets      which Secrets and ConfigMaps this host keeps
 //	registry     writes, deletions, backups
+//	services     the addresses of Services
 //	conflicts    concurrent writes
 //	compactor    the compaction of tombstones
 //	tags         digests of image tags

@@ -36,6 +36,7 @@ import (
 	"github.com/picketd/picket/agent/internal/revocations"
 	"github.com/picketd/picket/agent/internal/rollout"
 	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/services"
 	"github.com/picketd/picket/agent/internal/signer"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/internal/state"
@@ -55,6 +56,7 @@ type loop struct {
 	progress    *progress.Manager
 	secrets     *secrets.Manager
 	registry    *registry.Manager
+	services    *services.Manager
 	conflicts   *conflicts.Manager
 	compactor   *compactor.Manager
 	tags        *tags.Manager
@@ -137,6 +139,7 @@ func (l *loop) createManagers(cfg Config) error {
 	supplyEndpoints(l)
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)
 	l.registry = registry.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets)
+	l.services = services.New(env, l.hosts, l.registry)
 	l.conflicts = conflicts.New(env, l.specs, l.hosts, l.registry)
 	l.compactor = compactor.New(env, l.hosts)
 	l.tags = tags.New(env, l.specs, l.hosts, l.localPods, l.progress, l.registry)
@@ -147,7 +150,7 @@ func (l *loop) createManagers(cfg Config) error {
 	if l.archive, err = archive.New(env, l.hosts, l.secrets, l.levels); err != nil {
 		return err
 	}
-	l.fileSync = filesync.New(env, l.hosts, l.secrets, l.registry, l.conflicts, l.tags, l.levels)
+	l.fileSync = filesync.New(env, l.hosts, l.secrets, l.registry, l.services, l.conflicts, l.tags, l.levels)
 	l.revocations = revocations.New(env, l.levels)
 	l.admission = admission.New(env, l.hosts, l.levels)
 	set.Config.Tags = l.tags.Digests
@@ -242,7 +245,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
 		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
-		l.compactor.CompactTask(),
+		l.compactor.CompactTask(), l.services.CheckTask(),
 	} {
 		if !t.Due.IsZero() && !now.Before(t.Due) {
 			t.Run()

@@ -7,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -128,6 +129,9 @@ func (l *loop) Apply(o cluster.Object) error {
 		object.Status.Phase = corev1.NamespaceActive
 		l.Cache.Set(objects.Resources[ref.Kind], object)
 		l.Defaults.Publish(object.Name)
+	case *corev1.Service, *networkingv1.ServiceCIDR:
+		l.Cache.Set(objects.Resources[ref.Kind], object)
+		l.services.Changed()
 	case *nodev1.RuntimeClass:
 		l.Cache.Set(objects.Resources[ref.Kind], object)
 		l.localPods.Pods.ByUID.RuntimeClassChanged(ref.Name)
@@ -205,6 +209,8 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 		l.hosts.PublishNode(n)
 	case manifest.KindConfigMap, manifest.KindSecret:
 		l.applyConfigChange(ref.Namespace)
+	case manifest.KindService, manifest.KindServiceCIDR:
+		l.services.Changed()
 	case manifest.KindNamespace:
 		l.localPods.StopBarePods(ref.Name)
 	}
@@ -299,7 +305,9 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	case w.Object == nil:
 		err = l.registry.DeleteObject(w, current)
 	default:
-		err = l.registry.WriteObject(w)
+		if w.Object, err = l.services.AdmitOne(w.Object); err == nil {
+			err = l.registry.WriteObject(w)
+		}
 	}
 	if err != nil {
 		return nil, core.AsStatus(err)

@@ -48,6 +48,8 @@ jobs                     get list watch                                  viewer
 jobs                     create delete deletecollection patch update     admin
 networkpolicies          get list watch                                  viewer
 networkpolicies          create delete deletecollection patch update     admin
+servicecidrs             get list watch                                  viewer
+servicecidrs             create delete deletecollection patch update     admin
 runtimeclasses           get list watch                                  viewer
 runtimeclasses           create delete deletecollection patch update     admin
 poddisruptionbudgets     get list watch                                  viewer

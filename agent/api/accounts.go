@@ -219,6 +219,9 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	if c.isLongRunning() {
 		defer limits.open.cancelWhen(c, func() bool { return expired() || s.accounts.missingRule(user, request) != "" })()
 	}
+	if c.isProxyWatch() {
+		defer s.writer.proxy.connect()()
+	}
 	if c.resource.Kind == "Event" {
 		response.Warn(w, []string{"a pod can read only the events that are stored on its own host"})
 	}

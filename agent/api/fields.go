@@ -59,6 +59,14 @@ var secretFields = selectableFields{
 	valuesOf: func(obj Object) fields.Set { return fields.Set{"type": string(obj.(*corev1.Secret).Type)} },
 }
 
+var serviceFields = selectableFields{
+	names: []string{"spec.clusterIP", "spec.type"},
+	valuesOf: func(obj Object) fields.Set {
+		spec := &obj.(*corev1.Service).Spec
+		return fields.Set{"spec.clusterIP": spec.ClusterIP, "spec.type": string(spec.Type)}
+	},
+}
+
 var eventFields = selectableFields{
 	names: []string{
 		"involvedObject.kind", "involvedObject.namespace", "involvedObject.name", "involvedObject.uid", "involvedObject.apiVersion",

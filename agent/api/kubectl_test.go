@@ -362,7 +362,7 @@ func TestKubectlAppliesWhatIsServed(t *testing.T) {
 	file := "apiVersion: v1\nkind: Service\nmetadata: {name: web}\n---\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: web}\n" +
 		"---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n---\n" + settings + "---\n" + web
 	r := k.Try(file, "apply", "-f", "-")
-	for _, want := range []string{"Warning: kind: a Service has no effect in picket", `no matches for kind "Deployment" in version "apps/v1"`} {
+	for _, want := range []string{"Warning: spec.clusterIP: the Service is headless, because the fleet has no ServiceCIDR", `no matches for kind "Deployment" in version "apps/v1"`} {
 		if !strings.Contains(r.Err, want) {
 			t.Errorf("%q is not in\n%s", want, r.Err)
 		}

@@ -126,7 +126,7 @@ var resources = []*resource{
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "services", Singular: "service", Kind: "Service", Short: []string{"svc"},
-		Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
+		Namespaced: true, Verbs: allVerbs, Fields: serviceFields, Table: &table.Services,
 	},
 	{
 		GroupVersion: appsv1.SchemeGroupVersion, Name: "controllerrevisions", Singular: "controllerrevision", Kind: "ControllerRevision",
@@ -176,6 +176,10 @@ var resources = []*resource{
 	{
 		GroupVersion: networkingv1.SchemeGroupVersion, Name: "networkpolicies", Singular: "networkpolicy", Kind: "NetworkPolicy", Short: []string{"netpol"},
 		Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
+	},
+	{
+		GroupVersion: networkingv1.SchemeGroupVersion, Name: "servicecidrs", Singular: "servicecidr", Kind: "ServiceCIDR",
+		Verbs: allVerbs, Table: &table.ServiceCIDRs,
 	},
 	{
 		GroupVersion: nodev1.SchemeGroupVersion, Name: "runtimeclasses", Singular: "runtimeclass", Kind: "RuntimeClass",

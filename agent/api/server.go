@@ -102,6 +102,8 @@ type Options struct {
 	PodToken func(token string, audiences []string) (pod *corev1.Pod, matched []string, err error)
 	// ObservePod is called after every request on a port for pods, and must not block. It may be nil.
 	ObservePod func(PodRequest)
+	// ServiceProxy records the watches of this host's Service proxy. It may be nil.
+	ServiceProxy *ServiceProxy
 }
 
 // Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
@@ -169,7 +171,7 @@ func New(o Options) (*Server, error) {
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
-		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
+		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		prune: pruneHandler{pruner: o.Pruner, slots: slots},

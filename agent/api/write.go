@@ -33,6 +33,7 @@ const writeAttempts = 5
 type objectWriter struct {
 	*hostClient
 	backend Backend
+	proxy   *ServiceProxy
 	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
 }
@@ -130,6 +131,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	if c.dryRun {
 		written = fillDryRun(written)
 	}
+	warnings = append(warnings, o.proxy.warnings(o.node, obj, written)...)
 	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings, o.unprotectedSecretWarnings(c, written)))
 	return c.writeObject(w, http.StatusCreated, written)
 }
@@ -228,6 +230,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		if err != nil {
 			return err
 		}
+		warnings = append(warnings, o.proxy.warnings(o.node, after, written)...)
 		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings, o.unprotectedSecretWarnings(c, written)))
 		return c.writeObject(w, http.StatusOK, written)
 	}
@@ -288,6 +291,7 @@ func copyStatus(to, from Object) {
 // defaultAndValidate prepares an object for the Backend and adds warnings about fields that picket does not support.
 func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
 	manifest.Default(obj)
+	manifest.KeepAddresses(obj, before)
 	specUnchanged := false // if true, the warnings about the spec were already sent
 	if ds, ok := obj.(*appsv1.DaemonSet); ok {
 		if was, ok := before.(*appsv1.DaemonSet); ok && apiequality.Semantic.DeepEqual(was.Spec, ds.Spec) {

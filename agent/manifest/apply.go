@@ -31,6 +31,7 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 		merged = modified.DeepCopyObject().(Object)
 		copyServerFields(merged, kindOf(merged).new())
 		Default(merged)
+		KeepAddresses(merged, nil)
 		return merged, true, validateMerged(merged, nil)
 	}
 	if RefOf(current) != RefOf(modified) {
@@ -43,6 +44,7 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	}
 	copyServerFields(merged, current)
 	Default(merged)
+	KeepAddresses(merged, current)
 	before := current.DeepCopyObject().(Object)
 	Default(before)
 	before.GetObjectKind().SetGroupVersionKind(merged.GetObjectKind().GroupVersionKind())

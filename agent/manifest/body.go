@@ -58,7 +58,7 @@ func UnknownFields(body []byte) []string {
 // resourceVersion, generation, last-applied or status. The order of keys and whether defaults are written out make no difference.
 func Hash(obj Object) [32]byte {
 	defaulted := obj.DeepCopyObject().(Object)
-	Default(defaulted)
+	DefaultStored(defaulted)
 	content, err := toBodyMap(defaulted)
 	if err != nil {
 		panic(fmt.Sprintf("manifest: cannot encode %s: %v", RefOf(obj), err)) // typed API objects always encode

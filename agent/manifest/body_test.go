@@ -10,6 +10,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -46,6 +47,8 @@ func objects() *rapid.Generator[Object] {
 			o.Data = rapid.MapOfN(word, rapid.SliceOf(rapid.Byte()), 1, 4).Draw(t, "data")
 		case *nodev1.RuntimeClass:
 			o.Handler = word.Draw(t, "handler")
+		case *networkingv1.ServiceCIDR:
+			o.Spec.CIDRs = []string{"10.96.0.0/16"}
 		case *rbacv1.RoleBinding:
 			o.RoleRef = rbacv1.RoleRef{Kind: "Role", Name: word.Draw(t, "role")}
 		case *rbacv1.ClusterRoleBinding:

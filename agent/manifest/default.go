@@ -7,6 +7,8 @@ import (
 	"github.com/distribution/reference"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/utils/ptr"
@@ -25,6 +27,12 @@ func Default(obj Object) {
 		defaultSecret(o)
 	case *corev1.Node:
 		clearUnstoredNodeFields(o)
+	case *corev1.Service:
+		defaultService(o)
+	case *networkingv1.ServiceCIDR:
+		o.Status.Conditions = []metav1.Condition{{
+			Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Reason: "Stored", LastTransitionTime: metav1.Unix(0, 0),
+		}}
 	case *corev1.Namespace:
 		if o.Name != "" {
 			if o.Labels == nil {
@@ -34,6 +42,14 @@ func Default(obj Object) {
 		}
 	default:
 		defaultInert(obj)
+	}
+}
+
+// DefaultStored is Default for an object that the fleet has stored. A stored Service without an address is headless.
+func DefaultStored(obj Object) {
+	Default(obj)
+	if s, ok := obj.(*corev1.Service); ok && s.Spec.Type != corev1.ServiceTypeExternalName {
+		setIfZero(&s.Spec.ClusterIP, corev1.ClusterIPNone)
 	}
 }
 

@@ -145,7 +145,7 @@ func TestDirectoryDoesNotRememberEmptyFiles(t *testing.T) {
 	d, c, dir := newDirectory(t)
 	write(t, dir, "a.yaml", "")
 	expect(t, d, c)
-	write(t, dir, "b.yaml", "apiVersion: v1\nkind: Service\n") // of this one the consumer tells that it is left out
+	write(t, dir, "b.yaml", "apiVersion: v1\nkind: LimitRange\n") // of this one the consumer tells that it is left out
 	expect(t, d, c, "apply b.yaml []")
 	expect(t, d, c)
 	write(t, dir, "a.yaml", cmYAML("a"))
@@ -397,7 +397,7 @@ func TestTwoHundredManifestsAtOnce(t *testing.T) {
 
 func TestCheckDirectory(t *testing.T) {
 	_, _, dir := newDirectory(t)
-	write(t, dir, "a.yaml", webYAML+"        stdin: true\n---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\n")
+	write(t, dir, "a.yaml", webYAML+"        stdin: true\n---\napiVersion: v1\nkind: LimitRange\nmetadata: {name: web}\n")
 	write(t, dir, "b.yaml", cmYAML("b")+"dada: {}\n")
 	write(t, dir, "c.yaml", webYAML)
 	checked, err := CheckDirectory(dir)

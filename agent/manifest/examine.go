@@ -26,6 +26,8 @@ func Warnings(obj Object) []Warning {
 		return warnings
 	case *nodev1.RuntimeClass:
 		warnings = runtimeClassWarnings(o)
+	case *corev1.Service:
+		warnings = serviceWarnings(o)
 	case *corev1.ServiceAccount:
 		warnings = accountWarnings(o)
 	case *rbacv1.RoleBinding:

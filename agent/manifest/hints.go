@@ -10,8 +10,8 @@ func buildHints() map[string]string {
 	for _, hint := range []struct{ kinds, text string }{
 		{"Role RoleBinding ClusterRole ClusterRoleBinding", "only apiVersion rbac.authorization.k8s.io/v1 is served"},
 		{"Endpoints EndpointSlice", "endpoints cannot be written: give the Service a selector, and picket derives them from the selected pods"},
-		{"Service Ingress IngressClass", "there is no service network: use hostNetwork or hostPort, and connect to the pods " +
-			"at their hosts' addresses"},
+		{"Ingress IngressClass", "picket has no Ingress API: use hostNetwork, hostPort or a Service"},
+		{"ServiceCIDR", "only apiVersion networking.k8s.io/v1 is served"},
 		{"NetworkPolicy", "network policies are not enforced: use the hosts' firewall"},
 		{"Deployment StatefulSet ReplicaSet ReplicationController Pod", "picket runs only DaemonSets: convert it to a DaemonSet, and select its hosts " +
 			"with a nodeSelector"},

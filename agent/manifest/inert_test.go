@@ -38,7 +38,7 @@ func TestDefaultsOfInertKinds(t *testing.T) {
 	for _, c := range []struct{ apiVersion, kind, given, want string }{
 		{
 			"v1", "Service", "spec: {ports: [{port: 80}]}",
-			"spec: {type: ClusterIP, clusterIP: None, internalTrafficPolicy: Cluster, sessionAffinity: None, ports: [{port: 80, protocol: TCP, targetPort: 80}]}",
+			"spec: {type: ClusterIP, internalTrafficPolicy: Cluster, sessionAffinity: None, ports: [{port: 80, protocol: TCP, targetPort: 80}]}",
 		},
 		{
 			"v1", "Service", "spec: {clusterIP: 10.0.0.9, type: NodePort, sessionAffinity: ClientIP}",
@@ -96,6 +96,15 @@ var invalidInert = []struct {
 		"spec.ports[1].name: Required value", "spec.ports[1]: Duplicate value", "spec.ports[1].targetPort: Invalid value",
 		"spec.ports[2].name: Duplicate value", "spec.ports[2].port: Invalid value", "spec.ports[2].protocol: Unsupported value", "spec.ports[2].targetPort: Invalid value",
 	}},
+	{"v1", "Service", "spec: {clusterIP: 10.0.0.300, internalTrafficPolicy: X, externalIPs: [127.0.0.1], ports: [{port: 80, nodePort: 30080}]}", []string{
+		"spec.internalTrafficPolicy: Unsupported value", "spec.externalIPs[0]: Invalid value", "spec.ports[0].nodePort: Forbidden", "spec.clusterIP: Invalid value",
+	}},
+	{"v1", "Service", "spec: {clusterIP: 10.0.0.1, clusterIPs: [10.0.0.1, 10.0.0.2], ipFamilies: [IPv4, IPv4], ipFamilyPolicy: SingleStack}", []string{
+		"spec.clusterIPs[1]: Invalid value", "spec.ipFamilies[1]: Duplicate value", "spec.ipFamilyPolicy: Invalid value",
+	}},
+	{"v1", "Service", "spec: {clusterIP: 10.0.0.1, ipFamilies: [IPv6], sessionAffinity: ClientIP, sessionAffinityConfig: {clientIP: {timeoutSeconds: 0}}}", []string{
+		"spec.sessionAffinityConfig.clientIP.timeoutSeconds: Invalid value", "spec.clusterIP: Invalid value",
+	}},
 	{"batch/v1", "Job", "spec: {template: {}}", []string{"kind: Forbidden: picket does not run jobs"}},
 	{"v1", "Service", "spec: {type: ExternalName}", []string{"spec.externalName: Invalid value"}},
 	{"policy/v1", "PodDisruptionBudget", "spec: {minAvailable: 1, maxUnavailable: x}", []string{"spec: Invalid value", "spec.maxUnavailable: Invalid value"}},
@@ -147,5 +156,46 @@ func TestNamespaceOfAClusterRoleIsDropped(t *testing.T) {
 	}
 	if again, changed, err := Apply(created, role); changed || err != nil || again.GetNamespace() != "" {
 		t.Errorf("applied again: %v, changed: %t, error: %v", again, changed, err)
+	}
+}
+
+func TestServiceCIDRIsValidated(t *testing.T) {
+	old := inert(t, networking, KindServiceCIDR, "spec: {cidrs: [10.96.0.0/16]}")
+	for cidrs, want := range map[string]string{
+		`10.96.0.0/16, "fd00:96::/108"`: "",
+		"":                              "spec.cidrs: Required value",
+		"10.96.0.1/16":                  "spec.cidrs[0]: Invalid value",
+		"127.0.0.0/8":                   "not loopback",
+		"10.96.0.0/16, 10.97.0.0/16":    "one subnet for each IP family",
+		"10.97.0.0/16":                  "immutable",
+	} {
+		got := strings.Join(refusals(inert(t, networking, KindServiceCIDR, "spec: {cidrs: ["+cidrs+"]}"), old), "\n")
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", cidrs, got, want)
+		}
+	}
+}
+
+// Earlier releases set clusterIP to None as a default, and hashes of all releases must agree.
+func TestHashOfAServiceWithoutAnAddress(t *testing.T) {
+	if Hash(inert(t, "v1", KindService, "spec: {}")) != Hash(inert(t, "v1", KindService, "spec: {clusterIP: None}")) {
+		t.Error("it differs from that of a headless Service")
+	}
+}
+
+func TestWarningsAboutExternalServices(t *testing.T) {
+	for spec, want := range map[string]string{
+		"type: ClusterIP, ports: [{port: 80}]":                 "",
+		"type: NodePort, ports: [{port: 80, nodePort: 30080}]": "",
+		"type: NodePort, ports: [{port: 80}]":                  "spec.ports[0].nodePort",
+		"type: LoadBalancer, ports: [{port: 80}]":              "spec.type",
+	} {
+		got := ""
+		for _, w := range Warnings(inert(t, "v1", KindService, "spec: {"+spec+"}")) {
+			got += w.Field
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", spec, got, want)
+		}
 	}
 }

@@ -38,7 +38,8 @@ var kinds = []kind{
 	{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false},
 	{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false},
 	{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false},
-	{"Service", corev1.SchemeGroupVersion, true, &corev1.Service{}, true},
+	{KindService, corev1.SchemeGroupVersion, true, &corev1.Service{}, false},
+	{KindServiceCIDR, networkingv1.SchemeGroupVersion, false, &networkingv1.ServiceCIDR{}, false},
 	{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false},
 	{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, false},
 	{"RoleBinding", rbacv1.SchemeGroupVersion, true, &rbacv1.RoleBinding{}, false},
@@ -112,7 +113,7 @@ func notServed(kind, meant string) string {
 }
 
 // isThirdPartyAPI reports whether an apiVersion belongs to another project's API, which may use any name for its kinds. The groups of such
-// APIs contain a dot; of the kinds that picket acts on, only the groups of RuntimeClass and RBAC do.
+// APIs contain a dot; of the kinds that picket acts on, only the groups of RuntimeClass, RBAC and the address ranges do.
 func isThirdPartyAPI(apiVersion string) bool {
 	group, _, found := strings.Cut(apiVersion, "/")
 	return found && strings.Contains(group, ".")

@@ -135,9 +135,7 @@ func checkPodSupport(pod *corev1.Pod) (field.ErrorList, []Warning) {
 	}
 	if len(pod.Spec.EphemeralContainers) == 0 {
 		e.checkStruct(reflect.ValueOf(pod.ObjectMeta), templatePath+".metadata", field.NewPath("metadata"))
-		spec := pod.Spec
-		spec.EnableServiceLinks = nil // defaulted in every pod, so the user may not have set it
-		e.checkStruct(reflect.ValueOf(spec), podPath, path)
+		e.checkStruct(reflect.ValueOf(pod.Spec), podPath, path)
 	}
 	return e.refused, e.warnings
 }

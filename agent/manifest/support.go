@@ -181,13 +181,11 @@ func (t ruleTable) addSchedulingRules() {
 
 // addServiceAccountRules covers service accounts.
 func (t ruleTable) addServiceAccountRules() {
-	t.honour(podPath, "serviceAccountName", "automountServiceAccountToken")
+	t.honour(podPath, "serviceAccountName", "automountServiceAccountToken", "enableServiceLinks")
 	t.add(podPath+".serviceAccount", rule{
 		verdict: warned, text: "this deprecated field is ignored, because serviceAccountName is set",
 		when: func(f fieldValue) bool { return f.pod.ServiceAccountName != "" && f.value != f.pod.ServiceAccountName },
 	})
-	t.add(podPath+".enableServiceLinks", rule{verdict: warned, when: valueIs(true), text: "there is no service network, so no environment variables " +
-		"are set for Services"})
 }
 
 func valueIs(value any) func(fieldValue) bool {

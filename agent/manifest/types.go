@@ -21,7 +21,9 @@ const (
 	KindNode      = "Node"
 
 	KindRuntimeClass   = "RuntimeClass"
+	KindService        = "Service"
 	KindServiceAccount = "ServiceAccount"
+	KindServiceCIDR    = "ServiceCIDR"
 )
 
 // Ref identifies one object.
@@ -47,7 +49,7 @@ type File struct {
 	// Objects are as the user wrote them, with their namespace filled in. Apply merges them with the stored objects and sets the
 	// defaults. Each has its own text in the last-applied annotation, as kubectl apply would send it.
 	Objects []Object
-	// Skipped are documents of kinds that have no effect here (Service, Deployment, ...).
+	// Skipped are documents of kinds that have no effect here (Ingress, Deployment, ...).
 	Skipped []Skipped
 	// Warnings are about fields that will not be honoured.
 	Warnings []Warning

@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
@@ -60,6 +61,9 @@ func Validate(obj, old Object) field.ErrorList {
 	case *nodev1.RuntimeClass:
 		was, _ := old.(*nodev1.RuntimeClass)
 		errs = append(errs, validateRuntimeClass(o, was)...)
+	case *networkingv1.ServiceCIDR:
+		was, _ := old.(*networkingv1.ServiceCIDR)
+		errs = append(errs, validateServiceCIDR(o, was)...)
 	case *corev1.Node:
 		errs = append(errs, validateNode(o)...)
 	default:

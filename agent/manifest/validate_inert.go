@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// validateInert validates RBAC objects and the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier
+// validateInert validates Services, RBAC objects and the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier
 // releases stored them unvalidated, so an update that changes only metadata is always accepted.
 func validateInert(obj, old Object) field.ErrorList {
 	if old != nil && equalIgnoringMetadata(obj, old) {
@@ -29,7 +29,7 @@ func validateInert(obj, old Object) field.ErrorList {
 	case *batchv1.Job:
 		return field.ErrorList{field.Forbidden(field.NewPath("kind"), hints["Job"]+" (to install a chart without its hook Jobs, use helm --no-hooks)")}
 	case *corev1.Service:
-		return validateService(&o.Spec, spec)
+		return validateService(o, old == nil)
 	case *policyv1.PodDisruptionBudget:
 		return validateBudget(&o.Spec, spec)
 	case *networkingv1.NetworkPolicy:
@@ -66,37 +66,6 @@ func equalIgnoringMetadata(a, b Object) bool {
 	delete(is, "metadata")
 	delete(was, "metadata")
 	return reflect.DeepEqual(is, was)
-}
-
-func validateService(spec *corev1.ServiceSpec, path *field.Path) field.ErrorList {
-	errs := metavalidation.ValidateLabels(spec.Selector, path.Child("selector"))
-	errs = append(errs, oneOf(spec.Type, path.Child("type"),
-		corev1.ServiceTypeClusterIP, corev1.ServiceTypeExternalName, corev1.ServiceTypeLoadBalancer, corev1.ServiceTypeNodePort)...)
-	errs = append(errs, oneOf(spec.SessionAffinity, path.Child("sessionAffinity"), corev1.ServiceAffinityClientIP, corev1.ServiceAffinityNone)...)
-	if spec.Type == corev1.ServiceTypeExternalName {
-		errs = append(errs, invalidErrors(path.Child("externalName"), spec.ExternalName, validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))...)
-	}
-	names, numbers := map[string]bool{}, map[corev1.ServicePort]bool{}
-	for i, port := range spec.Ports {
-		at := path.Child("ports").Index(i)
-		switch {
-		case port.Name == "" && len(spec.Ports) > 1:
-			errs = append(errs, field.Required(at.Child("name"), ""))
-		case names[port.Name]:
-			errs = append(errs, field.Duplicate(at.Child("name"), port.Name))
-		case port.Name != "":
-			errs = append(errs, invalidErrors(at.Child("name"), port.Name, validation.IsDNS1123Label(port.Name))...)
-		}
-		number := corev1.ServicePort{Port: port.Port, Protocol: port.Protocol}
-		if numbers[number] {
-			errs = append(errs, field.Duplicate(at, number))
-		}
-		names[port.Name], numbers[number] = true, true
-		errs = append(errs, invalidErrors(at.Child("port"), port.Port, validation.IsValidPortNum(int(port.Port)))...)
-		errs = append(errs, oneOf(port.Protocol, at.Child("protocol"), corev1.ProtocolSCTP, corev1.ProtocolTCP, corev1.ProtocolUDP)...)
-		errs = append(errs, validatePort(port.TargetPort, at.Child("targetPort"))...)
-	}
-	return errs
 }
 
 func validateBudget(spec *policyv1.PodDisruptionBudgetSpec, path *field.Path) field.ErrorList {

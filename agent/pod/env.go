@@ -67,11 +67,11 @@ func (e *environment) list() []string {
 	return list
 }
 
-// resolveEnv sets the API's variables, then resolves envFrom and env. $(NAME) can refer only to variables that are defined earlier. It
-// returns an error if the container's process cannot receive a variable or an argument unchanged.
+// resolveEnv sets the variables of Services, then resolves envFrom and env. $(NAME) can refer only to variables that are defined earlier.
+// It returns an error if the container's process cannot receive a variable or an argument unchanged.
 func (r resolver) resolveEnv(c *corev1.Container) (*environment, error) {
 	env := newEnvironment()
-	r.setAPIVariables(env)
+	r.setServiceVariables(env)
 	for _, from := range c.EnvFrom {
 		if err := r.envFrom(env, from); err != nil {
 			return nil, err

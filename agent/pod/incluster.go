@@ -3,10 +3,8 @@ package pod
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -54,27 +52,6 @@ func NeedsToken(pod *corev1.Pod, api API) bool {
 	}
 	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || cmp.Or(pod.Spec.ServiceAccountName, "default") != "default"
 	return asks && resolver{pod: pod, api: api}.automountsToken() || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
-}
-
-// setAPIVariables sets the variables that a kubelet derives from the Service kubernetes.
-func (r resolver) setAPIVariables(env *environment) {
-	if r.api == nil {
-		return
-	}
-	host, port := r.api.Address(), strconv.Itoa(APIPort)
-	url, link := "tcp://"+net.JoinHostPort(host, port), "PORT_"+port+"_TCP"
-	for _, v := range [][2]string{
-		{"SERVICE_HOST", host},
-		{"SERVICE_PORT", port},
-		{"SERVICE_PORT_HTTPS", port},
-		{"PORT", url},
-		{link, url},
-		{link + "_PROTO", "tcp"},
-		{link + "_PORT", port},
-		{link + "_ADDR", host},
-	} {
-		env.set("KUBERNETES_"+v[0], v[1])
-	}
 }
 
 // apiHostsEntry returns the lines of /etc/hosts for the API. It omits the names that the pod's hostAliases define.

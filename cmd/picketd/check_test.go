@@ -88,10 +88,10 @@ func TestCheck(t *testing.T) {
 		},
 		{
 			name: "warnings are no errors", config: "manifests: DIR/manifests.d\n",
-			manifests: map[string]string{"a.yaml": goodManifest + "      priorityClassName: high\n---\napiVersion: v1\nkind: Service\nmetadata: {name: s}\n"},
+			manifests: map[string]string{"a.yaml": goodManifest + "      priorityClassName: high\n---\napiVersion: v1\nkind: LimitRange\nmetadata: {name: s}\n"},
 			stdout:    "ok: DIR/picketd.yaml, node host-01; 1 manifest with 1 object in DIR/manifests.d; 2 warnings\n",
 			stderr: "DIR/manifests.d/a.yaml:11: daemonset/default/hello: spec.template.spec.priorityClassName: warning: TEXT\n" +
-				"DIR/manifests.d/a.yaml:13: warning: Service s is ignored: there is no service network: use hostNetwork or hostPort, and connect to the pods at their hosts' addresses\n",
+				"DIR/manifests.d/a.yaml:13: warning: LimitRange s is ignored: namespace limits are not enforced: set resource limits in the pod template\n",
 		},
 		{
 			name: "addresses that the host has", config: "manifests: DIR/none\n", args: []string{"--runtime.podCIDR", "127.0.0.0/8"},

@@ -131,6 +131,8 @@ var conditionCommands = map[corev1.NodeConditionType]string{
 	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
 	"PeerCannotJoin":         "picket status  # on HOST",
 	"RestartNeeded":          "systemctl restart picketd  # on HOST; its containers keep running",
+	"ServiceConflict":        "picket get services -A",
+	"ServiceProxyMissing":    "picket get pods -A --field-selector spec.nodeName=HOST",
 	"StorageFailed":          "df -h; df -i; dmesg | tail  # on HOST",
 	"WriteOverwritten":       "picket get events -A --field-selector reason=Overwritten",
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/services"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -36,6 +37,7 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 	if p, err = mergeInto(into, base, loser); err != nil {
 		return p, true, err
 	}
+	p.Clashes = slices.DeleteFunc(p.Clashes, func(c api.Clash) bool { return services.WasReassigned(p.Object, c.Field) })
 	if errs := manifest.Validate(p.Object, into); len(errs) > 0 {
 		return p, false, errs.ToAggregate()
 	}
@@ -43,12 +45,15 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 }
 
 // sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ
-// because the doors of a new fleet have not agreed on objects.HashKey yet.
+// because the doors of a new fleet have not agreed on objects.HashKey yet. Those of a Service may have different assigned addresses.
 func sameContent(a, b cluster.Object) manifest.Object {
 	x, errA := readStrict(a)
 	y, errB := readStrict(b)
-	if errA != nil || errB != nil || manifest.Hash(x) != manifest.Hash(y) {
+	if errA != nil || errB != nil {
 		return nil
+	}
+	if manifest.Hash(x) != manifest.Hash(y) {
+		return services.ChooseAssignment(x, y)
 	}
 	return x
 }

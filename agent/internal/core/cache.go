@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
-// ConfigReader returns ConfigMaps, Secrets and RuntimeClasses to the pods' workers. It reads the cache, never the loop.
+// ConfigReader returns ConfigMaps, Secrets, RuntimeClasses and Services to the pods' workers. It reads the cache, never the loop.
 type ConfigReader struct{ Cache *api.Cache }
 
 // ConfigMap returns a ConfigMap. The caller must not change it.
@@ -30,6 +30,17 @@ func (c ConfigReader) RuntimeHandler(class string) (string, bool) {
 		return found.Handler, true
 	}
 	return "", false
+}
+
+// LinkedServices implements pod.Services. Containers get no variables for Services while the fleet has no ServiceCIDR.
+func (c ConfigReader) LinkedServices(namespace string) (list []*corev1.Service) {
+	if c.Cache.Len(objects.ResourceServiceCIDRs) == 0 {
+		return nil
+	}
+	for _, obj := range c.Cache.List(objects.ResourceServices, namespace, nil, nil) {
+		list = append(list, obj.(*corev1.Service))
+	}
+	return list
 }
 
 // Secret returns a Secret. The caller must not change it.

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/overwritten"
 	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/internal/secrets"
+	"github.com/picketd/picket/agent/internal/services"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/manifest"
@@ -27,6 +28,7 @@ type Manager struct {
 	hosts     *hosts.Manager
 	secrets   *secrets.Manager
 	registry  *registry.Manager
+	services  *services.Manager
 	conflicts *conflicts.Manager
 	tags      *tags.Manager
 	levels    *levels.Manager
@@ -34,10 +36,10 @@ type Manager struct {
 
 // New returns a Manager.
 func New(
-	env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager, registry *registry.Manager, conflicts *conflicts.Manager,
-	tags *tags.Manager, levels *levels.Manager,
+	env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager, registry *registry.Manager, services *services.Manager,
+	conflicts *conflicts.Manager, tags *tags.Manager, levels *levels.Manager,
 ) *Manager {
-	return &Manager{Env: env, hosts: hosts, secrets: secrets, registry: registry, conflicts: conflicts, tags: tags, levels: levels}
+	return &Manager{Env: env, hosts: hosts, secrets: secrets, registry: registry, services: services, conflicts: conflicts, tags: tags, levels: levels}
 }
 
 // WriteFile applies one manifest file: all of its objects or none. All hosts get the same file, some of them late. A late file must not
@@ -82,7 +84,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			}
 		}
 	}
-	if err := m.registry.PutObjects(author, changed...); err != nil {
+	if err := m.services.AdmitAndPut(author, changed); err != nil {
 		return nil, err
 	}
 	for _, previous := range doubtful {

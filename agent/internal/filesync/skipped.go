@@ -14,7 +14,10 @@ import (
 )
 
 // skippedKinds are the kinds that the releases up to f29c854 skip in a manifest file.
-var skippedKinds = []string{manifest.KindServiceAccount, "Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", manifest.KindRuntimeClass}
+var skippedKinds = []string{
+	manifest.KindServiceAccount, "Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", manifest.KindRuntimeClass,
+	manifest.KindService, manifest.KindServiceCIDR,
+}
 
 // addSkipped creates the objects that an earlier release skipped when it applied a file. It does not apply the whole file again, because
 // that could undo later changes and restart pods. The next scan of the directory retries after a failure.

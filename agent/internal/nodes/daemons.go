@@ -42,7 +42,7 @@ var reservedConditions = strings.Fields(`Ready MemoryPressure DiskPressure PIDPr
 	FleetNameChanged FleetNameMismatch GossipKeysInvalid ImageGCFailed ImageImportFailed JoinTokenPending KeysOutdated LabelsIgnored ListenAddressMissing
 	ManifestsInvalid ManifestsOutdated NameTakenTwice NotJoined ObjectsOutdated OperationFailing PeerCannotJoin PeerUnreachable
 	PodAPIUnavailable PodNetworkRefused PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
-	StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
+	ServiceConflict ServiceProxyMissing StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
 
 // IsReservedCondition reports whether daemons may not write a type of condition.
 func IsReservedCondition(kind string) bool {

@@ -21,6 +21,8 @@ var (
 	ResourceSecrets    = Resources[manifest.KindSecret]
 
 	ResourceRuntimeClasses = Resources[manifest.KindRuntimeClass]
+	ResourceServices       = Resources[manifest.KindService]
+	ResourceServiceCIDRs   = Resources[manifest.KindServiceCIDR]
 )
 
 // ConfigKinds are the kinds whose version hash depends only on their content, because it decides whether pods restart.

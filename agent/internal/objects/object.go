@@ -53,7 +53,7 @@ func Read(o cluster.Object) (manifest.Object, Body, error) {
 	if err != nil {
 		return nil, Body{}, fmt.Errorf("cannot read %s: %w", ref, err)
 	}
-	manifest.Default(object) // the release that wrote it may have had fewer defaults
+	manifest.DefaultStored(object) // the release that wrote it may have had fewer defaults
 	object.SetUID(daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth))
 	object.SetCreationTimestamp(b.Created)
 	if ref.Kind == manifest.KindDaemonSet {

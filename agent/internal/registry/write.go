@@ -117,6 +117,9 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 // backup are added.
 func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
 	ref := manifest.RefOf(object)
+	if err := m.checkLevel(ref); err != nil {
+		return cluster.Write{}, err
+	}
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.Now())}, error(nil)
 	if exists && !previous.Deleted {
@@ -146,6 +149,15 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 		Key: objects.Key(ref), Body: bytes, Hash: m.versionHash(ref, previous, manifest.Hash(object)), Author: author,
 		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
 	}, nil
+}
+
+// checkLevel rejects a ServiceCIDR while the fleet may have doors that would not assign addresses from it.
+func (m *Manager) checkLevel(ref manifest.Ref) error {
+	if ref.Kind != manifest.KindServiceCIDR || fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+		return nil
+	}
+	return apierrors.NewForbidden(objects.ResourceServiceCIDRs, ref.Name,
+		errors.New("the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"))
 }
 
 // addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's

@@ -17,7 +17,7 @@ var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "batch", "cronjobs jobs"),
 	rule(read, "discovery.k8s.io", "endpointslices"),
 	rule(read, "events.k8s.io", "events"),
-	rule(read, "networking.k8s.io", "networkpolicies"),
+	rule(read, "networking.k8s.io", "networkpolicies servicecidrs"),
 	rule(read, "policy", "poddisruptionbudgets"),
 	rule(read, "rbac.authorization.k8s.io", "clusterrolebindings clusterroles rolebindings roles"),
 	rule(read, "scheduling.k8s.io", "priorityclasses"),

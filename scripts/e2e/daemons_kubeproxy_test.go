@@ -1,0 +1,186 @@
+//go:build realhost
+
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"text/template"
+	"time"
+
+	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// kubeadmModule has the manifest that kubeadm applies. Its version is that of scripts/kube-proxy.
+const kubeadmModule = "k8s.io/kubernetes@v1.34.3"
+
+// proxyConfig changes no setting of the kernel that network namespaces share.
+const proxyConfig = `    apiVersion: kubeproxy.config.k8s.io/v1alpha1
+    kind: KubeProxyConfiguration
+    clientConnection: {kubeconfig: /var/lib/kube-proxy/kubeconfig.conf}
+    conntrack: {maxPerCore: 0}`
+
+// kubeadmAccount has the objects that kubeadm creates without a manifest.
+const kubeadmAccount = `
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: kube-proxy, namespace: kube-system}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "kubeadm:node-proxier"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:node-proxier"}
+subjects: [{kind: ServiceAccount, name: kube-proxy, namespace: kube-system}]
+`
+
+// servedDaemon is a Service and a daemon that answers with the name of its host. The arguments are the name, more fields of the
+// Service, more fields of its port, and hostNetwork.
+const servedDaemon = `
+---
+{apiVersion: v1, kind: Service, metadata: {name: %[1]s}, spec: {selector: {app: %[1]s}, %[2]s, ports: [{targetPort: http, %[3]s}]}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: %[1]s}
+spec:
+  selector: {matchLabels: {app: %[1]s}}
+  template:
+    metadata: {labels: {app: %[1]s}}
+    spec:
+      hostNetwork: %[4]t
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: web
+        image: busybox:latest
+        imagePullPolicy: IfNotPresent
+        command: [sh, -c, "mkdir /www; echo $HOST >/www/index.html; exec httpd -f -p 8080 -h /www"]
+        env: [{name: HOST, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+        ports: [{name: http, containerPort: 8080}]
+        readinessProbe: {httpGet: {port: http}, periodSeconds: 1, failureThreshold: 1}
+`
+
+// kube-proxy implements Services, first from kubeadm's manifest and then from the manual's example.
+func TestRealDaemonsKubeProxy(t *testing.T) {
+	image := kubeProxyImage(t)
+	f, door, plain := newDaemonFleet(t)
+	example := readFile(t, "../../configs/examples/network/kube-proxy.yaml")
+	f.pushImage("kube-proxy:v1.34.3", image)
+	// The lab's hosts share this machine's file system.
+	ownPaths := strings.NewReplacer(" path: /run/xtables.lock", " path: "+filepath.Join(f.Dir, "xtables.lock"), " path: /lib/modules", " path: "+t.TempDir())
+
+	f.run(door, "{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}", "apply", "-f", "-")
+	f.run(door, fmt.Sprintf(servedDaemon, "everywhere", "type: NodePort", "port: 80, nodePort: 30080", true)+
+		fmt.Sprintf(servedDaemon, "local", "internalTrafficPolicy: Local", "port: 80", false), "apply", "-f", "-")
+	kubeadm := ownPaths.Replace(kubeadmProxyManifest(t))
+	f.run(door, kubeadm, "apply", "-f", "-")
+	for _, h := range f.Hosts {
+		f.awaitAnswers(h, "k8s-app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door, plain)
+		f.awaitAnswers(h, "k8s-app=kube-proxy", "$LOCAL_SERVICE_HOST", h)
+	}
+	f.awaitAnswers(plain, "k8s-app=kube-proxy", door.Address.String()+":30080", door, plain)
+	proxy := f.awaitSelectedPod(plain, "k8s-app=kube-proxy")
+	f.awaitDaemon(plain, proxy, func() error {
+		if out, err := f.picket(door, "", "get", "events", "--field-selector", "reportingComponent=kube-proxy"); !strings.Contains(out, "node/"+plain.Name) {
+			return fmt.Errorf("no event of kube-proxy: %v %s", err, out)
+		}
+		return nil
+	})
+	if problems := regexp.MustCompile(`(?m)^E\d{4} .*(reflector|event|Failed|failed).*`).FindAllString(f.run(plain, "", "logs", "-n", "kube-system", proxy.Name), 5); problems != nil {
+		t.Errorf("kube-proxy logs errors:\n%s", strings.Join(problems, "\n"))
+	}
+	if rule := "-d 10.87.0.1/32 .*KUBE\\|KUBE.* -d 10.87.0.1/32"; plain.Run("sh", "-c", "iptables-save | grep -q -e '"+rule+"'") == nil {
+		t.Error("kube-proxy has rules for the pod API")
+	}
+
+	f.makeUnready(plain)
+	f.awaitAnswers(plain, "k8s-app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door)
+
+	f.run(door, kubeadm, "delete", "--cascade=foreground", "-f", "-")
+	f.run(door, ownPaths.Replace(example), "apply", "-f", "-")
+	f.replacePods(plain, "everywhere")
+	f.awaitAnswers(plain, "app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door, plain)
+	f.awaitHealthy(door, f.awaitRunningPod(door, "kube-proxy"))
+}
+
+// awaitAnswers waits until the requests from a pod on the host to an address are answered by exactly the wanted hosts.
+func (f *realFleet) awaitAnswers(h *lab.Host, proxySelector, address string, want ...*lab.Host) {
+	f.t.Helper()
+	var names []string
+	for _, host := range want {
+		names = append(names, host.Name)
+	}
+	client := f.awaitRunningPod(h, "local")
+	f.awaitDaemon(h, f.awaitSelectedPod(h, proxySelector), func() error {
+		out, err := f.picket(h, "", "exec", client.Name, "--", "sh", "-ec", "for i in $(seq 20); do timeout 5 wget -qO- http://"+address+"; done")
+		if got := slices.Compact(slices.Sorted(strings.FieldsSeq(out))); err != nil || !slices.Equal(got, names) {
+			return fmt.Errorf("%s is answered by %v, not by %v: %v", address, got, names, err)
+		}
+		return nil
+	})
+}
+
+// makeUnready fails the probe of the host's pod behind the Service everywhere, and logs when it is out of the rules of all hosts.
+func (f *realFleet) makeUnready(h *lab.Host) {
+	f.t.Helper()
+	pod := f.awaitRunningPod(h, "everywhere")
+	inRules := func(on *lab.Host) bool {
+		return on.Run("sh", "-c", "iptables-save -t nat | grep -qF 'destination "+pod.Status.PodIP+":8080'") == nil
+	}
+	if !inRules(f.Hosts[0]) {
+		f.t.Fatal("the pod is not in the rules while it is ready")
+	}
+	f.run(h, "", "exec", pod.Name, "--", "rm", "/www/index.html")
+	broken := time.Now()
+	f.run(h, "", "wait", "--for=condition=Ready=false", "--timeout=2m", "pod", pod.Name)
+	unready := time.Now()
+	f.eventually("the pod is out of the rules", func() bool { return !slices.ContainsFunc(f.Hosts, inRules) })
+	f.t.Logf("out of the rules of all hosts %v after the pod turned unready, and %v after its daemon broke (the probe runs every second)",
+		time.Since(unready).Round(time.Millisecond), time.Since(broken).Round(time.Millisecond))
+}
+
+// kubeProxyImage returns an image with kube-proxy and this machine's iptables.
+func kubeProxyImage(t *testing.T) runtimetest.Image {
+	t.Helper()
+	const iptables = "/usr/sbin/xtables-nft-multi"
+	image := daemonImage(t, "kube-proxy", "PICKET_KUBE_PROXY", "run make daemons-test")
+	files, err := runtimetest.Programs("/", iptables, "/usr/lib/*/xtables/lib*.so")
+	if err != nil {
+		t.Fatal(err)
+	}
+	maps.Copy(image.Files, files)
+	image.Files["/usr/local/bin/kube-proxy"] = runtimetest.File{Link: "/bin/kube-proxy"}
+	for name := range strings.FieldsSeq("iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore") {
+		image.Files["/usr/sbin/"+name] = runtimetest.File{Link: iptables}
+	}
+	return image
+}
+
+// kubeadmProxyManifest fills in the templates in kubeadm's source, as kubeadm does.
+func kubeadmProxyManifest(t *testing.T) string {
+	t.Helper()
+	download := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", kubeadmModule)
+	download.Dir = t.TempDir() // picket's module must not depend on it
+	var module struct{ Dir string }
+	if out, err := download.Output(); err != nil || json.Unmarshal(out, &module) != nil {
+		t.Fatalf("cannot download %s: %v: %s", kubeadmModule, err, out)
+	}
+	values := map[string]string{
+		"ProxyConfigMap": "kube-proxy", "ProxyConfigMapKey": "config.conf", "ProxyConfig": proxyConfig,
+		"ControlPlaneEndpoint": "https://10.87.0.1", "Image": "kube-proxy:v1.34.3",
+	}
+	manifest := bytes.NewBufferString(kubeadmAccount)
+	source := readFile(t, filepath.Join(module.Dir, "cmd/kubeadm/app/phases/addons/proxy/manifests.go"))
+	for _, match := range regexp.MustCompile("(?s) = `(.*?)`").FindAllStringSubmatch(source, -1) {
+		if err := template.Must(template.New("").Option("missingkey=error").Parse("\n---"+match[1])).Execute(manifest, values); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return manifest.String()
+}
