@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
@@ -51,6 +51,7 @@ linters:
           files: ["**/agent/{backup,manifest}/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
@@ -71,6 +72,7 @@ linters:
           allow:
             - github.com/picketd/picket/agent/api/internal/
             - github.com/picketd/picket/agent/backup$
+            - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/internal/decodelimit$
@@ -112,6 +114,7 @@ linters:
           deny: *picket
           allow:
             - github.com/picketd/picket/agent/backup$
+            - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/manifest$

@@ -8,6 +8,7 @@
 //	specs        one Entry for each DaemonSet
 //	hosts        members, Nodes, this host's status and conditions
 //	ownnode      conditions and annotations that pods write on this host's Node
+//	podranges    the pod range of each host
 //	localpods    this host's pods and host ports
 //	progress     what other hosts report; the status of a DaemonSet
 //	secrets      which Secrets and ConfigMaps this host keeps

@@ -30,6 +30,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/ownnode"
 	"github.com/picketd/picket/agent/internal/podapi"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/agent/internal/registry"
@@ -52,6 +53,7 @@ type loop struct {
 	specs       *specs.Manager
 	hosts       *hosts.Manager
 	ownNode     *ownnode.Manager
+	podRanges   *podranges.Manager
 	localPods   *localpods.Manager
 	progress    *progress.Manager
 	secrets     *secrets.Manager
@@ -134,6 +136,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.tags.AddCondition(ds, revision) })
 	l.hosts = hosts.New(env, l.specs, l, set.ExtraPods, thresholds)
 	l.ownNode = ownnode.New(env, l.hosts)
+	l.podRanges = podranges.New(env, l.hosts)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
 	supplyEndpoints(l)
@@ -255,6 +258,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 		sleep = min(sleep, max(due.Sub(now), 0))
 	}
 	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
+	sleep = min(sleep, l.podRanges.RunDue(now))
 	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.progress.AggregateStale(now))
 	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
 		return 0
@@ -272,6 +276,7 @@ func (l *loop) PlacementChanged() {
 func (l *loop) MembersChanged() {
 	l.leases.ElectKeeper()
 	l.signer.ResignSoon()
+	l.podRanges.MembersChanged()
 }
 
 // HostChanged implements hosts.Listener.

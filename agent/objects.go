@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
@@ -76,6 +77,9 @@ func (l *loop) Apply(o cluster.Object) error {
 		l.hosts.ApplyReport(name)
 		return nil
 	}
+	if name, ok := nodes.OfRangeKey(o.Key); ok {
+		return l.podRanges.Apply(name, o)
+	}
 	if name, node, ok := objects.ParseExclusionKey(o.Key); ok {
 		l.progress.ApplyExclusion(name, node)
 		return nil
@@ -132,6 +136,9 @@ func (l *loop) Apply(o cluster.Object) error {
 	case *corev1.Service, *networkingv1.ServiceCIDR:
 		l.Cache.Set(objects.Resources[ref.Kind], object)
 		l.services.Changed()
+	case *clustercidr.ClusterCIDR:
+		l.Cache.Set(clustercidr.Resource, object)
+		l.podRanges.RangesChanged()
 	case *nodev1.RuntimeClass:
 		l.Cache.Set(objects.Resources[ref.Kind], object)
 		l.localPods.Pods.ByUID.RuntimeClassChanged(ref.Name)

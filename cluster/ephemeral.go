@@ -125,6 +125,13 @@ func (r *Roster) IsEphemeral(node string) bool {
 	return h != nil && h.ephemeral && r.supportsEphemeral()
 }
 
+// HasAnnouncedLeave reports whether a host has left by its own notice, so that its pods have stopped. An ephemeral host that a door has
+// reaped also has the state RosterLeft, but may still be running.
+func (r *Roster) HasAnnouncedLeave(node string) bool {
+	h := r.hostByName(node)
+	return h != nil && h.standing.State == RosterLeft && h.notices[sourceSelf].State == RosterLeft
+}
+
 // IsRetired reports whether an ephemeral host's certificate is forgotten or replaced, so that the objects that it signed are obsolete.
 func (r *Roster) IsRetired(node string, credential []byte) bool {
 	if own, _ := r.credentialOf(node); !r.supportsEphemeral() || bytes.Equal(own, credential) {

@@ -50,6 +50,8 @@ networkpolicies          get list watch                                  viewer
 networkpolicies          create delete deletecollection patch update     admin
 servicecidrs             get list watch                                  viewer
 servicecidrs             create delete deletecollection patch update     admin
+clustercidrs             get list watch                                  viewer
+clustercidrs             create delete deletecollection patch update     admin
 runtimeclasses           get list watch                                  viewer
 runtimeclasses           create delete deletecollection patch update     admin
 poddisruptionbudgets     get list watch                                  viewer

@@ -20,6 +20,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/table"
+	"github.com/picketd/picket/agent/clustercidr"
 )
 
 // Verbs as discovery, authorization and errors spell them.
@@ -180,6 +181,10 @@ var resources = []*resource{
 	{
 		GroupVersion: networkingv1.SchemeGroupVersion, Name: "servicecidrs", Singular: "servicecidr", Kind: "ServiceCIDR",
 		Verbs: allVerbs, Table: &table.ServiceCIDRs,
+	},
+	{
+		GroupVersion: clustercidr.GroupVersion, Name: "clustercidrs", Singular: "clustercidr", Kind: clustercidr.Kind, Short: []string{"cc"},
+		Verbs: allVerbs, Table: &table.ClusterCIDRs,
 	},
 	{
 		GroupVersion: nodev1.SchemeGroupVersion, Name: "runtimeclasses", Singular: "runtimeclass", Kind: "RuntimeClass",

@@ -27,6 +27,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/decodelimit"
 )
 
@@ -73,6 +74,7 @@ func newCodec() *codec {
 	scheme.AddKnownTypes(nodev1.SchemeGroupVersion, &nodev1.RuntimeClass{}, &nodev1.RuntimeClassList{})
 	scheme.AddKnownTypes(schedulingv1.SchemeGroupVersion, &schedulingv1.PriorityClass{}, &schedulingv1.PriorityClassList{})
 	scheme.AddKnownTypes(metricsv1beta1.SchemeGroupVersion, &metricsv1beta1.NodeMetrics{}, &metricsv1beta1.PodMetrics{})
+	clustercidr.AddToScheme(scheme)
 	metav1.AddToGroupVersion(scheme, metav1.SchemeGroupVersion)
 	for _, r := range resources {
 		metav1.AddToGroupVersion(scheme, r.GroupVersion)

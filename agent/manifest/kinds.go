@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/internal/typo"
 )
 
@@ -37,6 +38,7 @@ var kinds = []kind{
 	{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false},
 	{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false},
 	{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false},
+	{clustercidr.Kind, clustercidr.GroupVersion, false, &clustercidr.ClusterCIDR{}, false},
 	{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false},
 	{KindService, corev1.SchemeGroupVersion, true, &corev1.Service{}, false},
 	{KindServiceCIDR, networkingv1.SchemeGroupVersion, false, &networkingv1.ServiceCIDR{}, false},

@@ -18,6 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/agent/clustercidr"
 )
 
 // Validate checks a defaulted object with Kubernetes' rules, paths and texts. It also refuses fields that picket can neither honour
@@ -58,6 +60,9 @@ func Validate(obj, old Object) field.ErrorList {
 		if was, ok := old.(*corev1.Secret); ok && was != nil {
 			errs = append(errs, validateSecretUpdate(o, was)...)
 		}
+	case *clustercidr.ClusterCIDR:
+		was, _ := old.(*clustercidr.ClusterCIDR)
+		errs = append(errs, validateClusterCIDR(o, was)...)
 	case *nodev1.RuntimeClass:
 		was, _ := old.(*nodev1.RuntimeClass)
 		errs = append(errs, validateRuntimeClass(o, was)...)

@@ -19,6 +19,7 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -155,13 +156,16 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 // maxBatchBytes limits the objects in one request, so that the agent processes each request quickly.
 const maxBatchBytes = 1 << 20
 
-// splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects.
+// splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects. So do
+// ClusterCIDRs, or doors would assign new pod ranges before the former ones are restored.
 func splitBatches(objects []backup.Object) [][]backup.Object {
-	isDaemonSet := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") }
-	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isDaemonSet(o) })
+	isLast := func(o backup.Object) bool {
+		return strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") || strings.HasPrefix(o.Key, clustercidr.Kind+"/")
+	}
+	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) })
 	var all [][]backup.Object
 	size := maxBatchBytes
-	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isDaemonSet), last...) {
+	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isLast), last...) {
 		if size += len(o.Body); size > maxBatchBytes {
 			all, size = append(all, nil), len(o.Body)
 		}

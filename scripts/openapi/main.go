@@ -17,6 +17,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/clustercidr"
 )
 
 func main() {
@@ -33,6 +34,7 @@ func run() error {
 	if err := metricsv1beta1.AddToScheme(scheme.Scheme); err != nil { // where the builder looks for types
 		return err
 	}
+	clustercidr.AddToScheme(scheme.Scheme)
 	for _, group := range api.Discovery().Items {
 		for _, version := range group.Versions {
 			if err := writeDocument(os.Args[1], schema.GroupVersion{Group: group.Name, Version: version.Version}, version.Resources); err != nil {

@@ -208,7 +208,8 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, error) {
 	var writes []cluster.Write
 	for _, o := range list {
-		if _, known := m.Store.Get(o.Key); known || !objects.IsUserObject(o) || o.Withheld {
+		_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
+		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsUserObject(o) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage

@@ -16,8 +16,8 @@ import (
 // noticeDelay is how much later than an object about a host the host's notice may arrive.
 const noticeDelay = time.Hour
 
-// isOfForgottenHost reports whether an object is the Report, the Node or an exclusion of an ephemeral host that the roster has forgotten,
-// or whose name another host has taken.
+// isOfForgottenHost reports whether an object is the Report, the Node, the PodRange or an exclusion of an ephemeral host that the roster has
+// forgotten, or whose name another host has taken.
 // Doors store the Node of an ephemeral host with nodes.LabelEphemeral: any other Node may be meant for a host that has not joined yet.
 func isOfForgottenHost(f *Connection, o cluster.Object) bool {
 	if !fleetlevel.Level7.EnabledAt(f.Level()) {
@@ -32,6 +32,10 @@ func isOfForgottenHost(f *Connection, o cluster.Object) bool {
 	}
 	if _, name, ok := objects.ParseExclusionKey(o.Key); ok {
 		return isGone(name)
+	}
+	if name, ok := nodes.OfRangeKey(o.Key); ok && isGone(name) {
+		r, err := nodes.ReadPodRange(o.Body)
+		return err == nil && r.Ephemeral
 	}
 	node := readEphemeralNode(o)
 	return node != nil && (isGone(node.Name) || nodes.IsOfEarlierHost(node, f.Roster.Certificate))

@@ -18,9 +18,13 @@ func (m *Manager) ForgetObsolete() {
 			n.Written = nil
 			m.PublishNode(n)
 		}
+		if n.Range != nil && !m.isStored(nodes.RangeKey(name)) {
+			n.Range = nil
+			m.PublishNode(n)
+		}
 		_, member := m.Members[name]
 		_, listed := m.Roster[name]
-		if member || listed || n == m.Node || n.Written != nil || m.PendingChanges[name] != nil || m.isStored(nodes.Key(name)) {
+		if member || listed || n == m.Node || n.Written != nil || n.Range != nil || m.PendingChanges[name] != nil || m.isStored(nodes.Key(name)) {
 			continue
 		}
 		if _, joined := m.Fleet.Roster.Standing(name); !joined { // it may have joined since the roster was read

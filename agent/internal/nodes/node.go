@@ -32,6 +32,7 @@ type Node struct {
 	Name     string
 	Report   Report
 	Written  *corev1.Node                  // written through the API: labels, annotations, taints, unschedulable; nil if nothing was
+	Range    *PodRange                     // nil if the host has never had a pod range
 	Health   Health                        // nil until it is published
 	Conflict *corev1.NodeCondition         // nil unless two hosts have this name
 	ReadyAt  time.Time                     // when this host last saw Ready change
@@ -290,7 +291,10 @@ func (n *Node) Compose() *corev1.Node {
 			Name: n.Name, UID: daemonset.UID(manifest.KindNode, "", n.Name, 0), CreationTimestamp: n.Report.Created, Labels: labels, Annotations: n.allAnnotations(),
 			ManagedFields: written.ManagedFields,
 		},
-		Spec: corev1.NodeSpec{Taints: taints, Unschedulable: written.Spec.Unschedulable, ProviderID: written.Spec.ProviderID},
+		Spec: corev1.NodeSpec{
+			Taints: taints, Unschedulable: written.Spec.Unschedulable, ProviderID: written.Spec.ProviderID,
+			PodCIDR: n.Range.first(), PodCIDRs: n.Range.Strings(),
+		},
 		Status: corev1.NodeStatus{
 			Capacity:    n.Report.Capacity,
 			Allocatable: n.Report.Capacity,

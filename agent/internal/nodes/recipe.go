@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"bytes"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -17,6 +18,7 @@ type Recipe struct {
 	name      string
 	report    []byte
 	written   *corev1.Node
+	podRange  *PodRange
 	health    Health
 	conflict  *corev1.NodeCondition
 	guarded   bool
@@ -26,12 +28,15 @@ type Recipe struct {
 
 // Recipe returns the recipe for the present Node. report is the host's encoded Report; nil if it has sent none.
 func (n *Node) Recipe(report []byte) *Recipe {
-	return &Recipe{name: n.Name, report: report, written: n.Written, health: n.Health, conflict: n.Conflict, guarded: n.Guarded, door: n.Door, ephemeral: n.Ephemeral}
+	return &Recipe{
+		name: n.Name, report: report, written: n.Written, podRange: n.Range, health: n.Health, conflict: n.Conflict,
+		guarded: n.Guarded, door: n.Door, ephemeral: n.Ephemeral,
+	}
 }
 
 // Node returns the host's Node with its whole Report.
 func (r *Recipe) Node() *Node {
-	n := &Node{Name: r.name, Written: r.written, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door, Ephemeral: r.ephemeral}
+	n := &Node{Name: r.name, Written: r.written, Range: r.podRange, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door, Ephemeral: r.ephemeral}
 	if len(r.report) > 0 {
 		_ = decodelimit.Collection.Unmarshal(r.report, &n.Report) // the loop has reported the error
 	}
@@ -54,6 +59,7 @@ func (r *Recipe) Make() api.Object { return r.Node().Compose() }
 func (r *Recipe) Same(other api.Recipe) bool {
 	o, ok := other.(*Recipe)
 	if !ok || r.guarded != o.guarded || r.door != o.door || r.ephemeral != o.ephemeral || r.health != o.health ||
+		!slices.Equal(r.podRange.Prefixes(), o.podRange.Prefixes()) ||
 		!equality.Semantic.DeepEqual(r.conflict, o.conflict) || !equality.Semantic.DeepEqual(r.written, o.written) {
 		return false
 	}

@@ -17,7 +17,9 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
@@ -27,7 +29,7 @@ import (
 // maxGeneration limits the generation of an object in a backup. Other hosts refuse a higher generation for an object that is new to them.
 const maxGeneration = 1 << 32
 
-// CreateBackup returns all user objects on this host, and the reasons why any are missing.
+// CreateBackup returns all user objects and pod ranges on this host, and the reasons why any are missing.
 func (m *Manager) CreateBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
 	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
@@ -38,7 +40,7 @@ func (m *Manager) CreateBackup() backup.File {
 	}
 	withheld := 0
 	for _, o := range m.Store.All() {
-		if !objects.IsUserObject(o) {
+		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsUserObject(o) {
 			continue
 		}
 		if o.Withheld {
@@ -106,6 +108,9 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) (
 
 // restoreOne returns the write that restores an object; the write is empty if there is nothing to do.
 func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
+	if name, ok := nodes.OfRangeKey(o.Key); ok {
+		return podranges.Restore(m.hosts, name, o, options)
+	}
 	ref, _ := objects.RefOf(o.Key)
 	if _, kept := objects.Resources[ref.Kind]; !kept {
 		return w, "", fmt.Errorf("picketd %s does not support this kind: restore it on a host with a newer release", m.Fleet.Settings.Version)
@@ -123,7 +128,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 	if errs := manifest.Validate(object, object); len(errs) > 0 { // the rules for new objects may have become stricter since
 		return w, "", decodelimit.Errors(errs).ToAggregate()
 	}
-	if err := o.Verify(); err != nil { // picket restore of an earlier release has not done this
+	if err := cmp.Or(o.Verify(), podranges.CheckClusterCIDR(m.hosts, object, false)); err != nil { // an earlier picket has not verified it
 		return w, "", err
 	}
 	previous, known := m.Store.Get(o.Key)

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -28,11 +29,22 @@ func (m *Manager) WriteNode(w api.Write) error {
 		return apierrors.NewMethodNotSupported(nodes.Resource, "write")
 	}
 	section, err := m.hosts.FullNode(w.Name).UserSection(written, m.NodeObject(w.Name))
+	if err == nil && !w.DryRun {
+		err = m.Objects.BeforePut()
+	}
+	if err != nil {
+		return err
+	}
+	ranges, err := podranges.NodeWrites(m.hosts, w, written.Spec)
 	if err != nil || w.DryRun {
 		return err
 	}
 	nodes.TieToHost(&section, m.Fleet.Roster.Certificate(w.Name))
-	return m.PutObjects(w.Author, &section)
+	write, err := m.PrepareWrite(w.Author, &section)
+	if err != nil {
+		return err
+	}
+	return m.Commit(append([]cluster.Write{write}, ranges...))
 }
 
 // PreviewNode returns the Node that a successful dry run would result in.

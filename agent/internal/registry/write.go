@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -47,6 +48,9 @@ func (m *Manager) WriteObject(w api.Write) error {
 		return err
 	}
 	if w.DryRun {
+		if err := podranges.CheckClusterCIDR(m.hosts, object, true); err != nil {
+			return err
+		}
 		write, err := m.PrepareWrite(w.Author, object)
 		if err != nil {
 			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
@@ -101,6 +105,9 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 	}
 	writes, usage := make([]cluster.Write, 0, len(list)), quota.Of(m.Store)
 	for _, object := range list {
+		if err := podranges.CheckClusterCIDR(m.hosts, object, false); err != nil {
+			return err
+		}
 		w, err := m.PrepareWrite(author, object)
 		if err == nil {
 			err = usage.Add(w)

@@ -3,6 +3,7 @@ package table
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -80,6 +82,18 @@ var Plain = Printer{
 	Columns: []metav1.TableColumnDefinition{nameColumn, ageColumn},
 	Cells: func(obj manifest.Object, now time.Time) []any {
 		return []any{obj.GetName(), age(obj.GetCreationTimestamp(), now)}
+	},
+}
+
+// ClusterCIDRs prints ClusterCIDRs.
+var ClusterCIDRs = Printer{
+	Columns: []metav1.TableColumnDefinition{
+		nameColumn, stringColumn("PerNodeHostBits", "The host bits in the pod range of each host."),
+		stringColumn("IPv4", "The IPv4 range."), stringColumn("IPv6", "The IPv6 range."), ageColumn,
+	},
+	Cells: func(obj manifest.Object, now time.Time) []any {
+		c := obj.(*clustercidr.ClusterCIDR)
+		return []any{c.Name, fmt.Sprint(c.Spec.PerNodeHostBits), cmp.Or(c.Spec.IPv4, "<none>"), cmp.Or(c.Spec.IPv6, "<none>"), age(c.CreationTimestamp, now)}
 	},
 }
 
