@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"fmt"
 	"maps"
 	"net"
+	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -15,9 +18,11 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 // clusterCIDR returns a manifest that gives each host 16 addresses.
@@ -132,7 +137,7 @@ func TestAdminSetsPodRanges(t *testing.T) {
 		if got := f.expectRanges(3, time.Minute); !strings.HasPrefix(got["host-01"], "10.244.0.") || got["plain"] != "10.244.1.0/24" {
 			t.Errorf("got %v", got)
 		}
-		expectErrorText(t, one.setPodRange("plain", ""), "part of ClusterCIDR pods")
+		expectErrorText(t, one.changeNodeOf("plain", func(n *corev1.Node) { n.Spec = corev1.NodeSpec{} }), "part of ClusterCIDR pods")
 	})
 }
 
@@ -167,6 +172,12 @@ func TestDoorsAssignPodRanges(t *testing.T) {
 		if after := fifth.podRanges(); !maps.Equal(before, after) {
 			t.Errorf("the ranges changed from %v to %v", before, after)
 		}
+
+		// The advice of the condition works, here with the range of a deleted host.
+		expectErrorText(t, f.hosts[1].delete(nodes.Resource, "", "host-01"), "")
+		expectErrorText(t, f.hosts[1].changeNodeOf("fifth", func(n *corev1.Node) { n.Spec = corev1.NodeSpec{} }), "")
+		f.within(time.Minute, "fifth has a new range", func() bool { return fifth.podRanges()["fifth"] == before["host-01"] })
+		f.expectRangeProblem("fifth", "")
 	})
 }
 
@@ -198,8 +209,8 @@ func TestHostThatGivesWayReportsIt(t *testing.T) {
 		f.within(3*time.Minute, "a door without a peer assigns nothing", func() bool {
 			return conditionOf(two.ownNode(), podranges.Condition).Reason == "PodRangeNotAssigned"
 		})
-		f.net.Heal()
-		f.net.Partition([]string{"host-01"}, []string{"host-02", "plain"})
+		f.net.Mend("host-02", "plain")
+		f.net.Mend("plain", "host-02")
 		f.within(2*time.Minute, "host-02 has the same range", func() bool { return two.ownNode().Spec.PodCIDR == "10.244.0.0/28" })
 		f.net.Heal()
 		message := f.expectRangeProblem("host-02", "PodRangeChanged")
@@ -267,5 +278,61 @@ func TestPodRangesAreRestored(t *testing.T) {
 		if got := h.ownNode().Spec.PodCIDR; got != "10.244.7.0/24" || len(podranges.ClusterCIDRs(h.loop.Env)) != 1 {
 			t.Errorf("the range is %q, or the ClusterCIDR is missing", got)
 		}
+	})
+}
+
+func TestPodRangesThroughTheAPI(t *testing.T) {
+	withClients(t, 1, func(t *testing.T, f *testFleet) {
+		f.guard()
+		const node, pools = "/api/v1/nodes/host-01", "/apis/networking.x-k8s.io/v1/clustercidrs"
+		admin, patch := newRawClient(t, f), []byte(`{"spec":{"podCIDR":"10.244.7.0/24"}}`)
+		operator := rawClient{t, f.hosts[0], f.caller(pki.User{Name: "otto", Role: pki.Operator}).http}
+		if a := operator.send(byStrategic, node, patch); a.code != http.StatusForbidden {
+			t.Errorf("an operator sets a range: %s", a.body)
+		}
+		admin.expectWarnings(byStrategic, node+"?dryRun=All", string(patch))
+		f.expectRanges(0, time.Second)
+		admin.expectWarnings(byStrategic, node, string(patch))
+		admin.expectWarnings(byApply, pools+"/pods"+applyQuery, clusterCIDR("pods", "ipv4: 10.244.0.0/16"))
+		operator.must(byStrategic, node, []byte(`{"spec":{"unschedulable":true}}`))
+		admin.expectWarnings(byApply, node+applyQuery, "{apiVersion: v1, kind: Node, metadata: {name: host-01, labels: {zone: a}}}")
+		if got := f.expectRanges(1, time.Second)["host-01"]; got != "10.244.7.0/24" {
+			t.Errorf("the range is %s", got)
+		}
+		if list := string(admin.must(http.MethodGet, pools, nil).body); !strings.Contains(list, `"ClusterCIDRList"`) || !strings.Contains(list, "10.244.0.0/16") {
+			t.Errorf("the list: %s", list)
+		}
+	})
+}
+
+// The other hosts exist only in the door's list of members.
+func TestPodRangesOfALargeFleet(t *testing.T) {
+	size := 500
+	if os.Getenv("PICKET_SOAK") != "" {
+		size = 5000
+	}
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		f.guard()
+		h.after(time.Minute)
+		expectErrorText(t, h.do(func() error {
+			for i := range size - 1 {
+				h.loop.hosts.Members[h.loop.hosts.NodeEntry(fmt.Sprint("other-", i)).Name] = hosts.Member{Listed: true, Alive: true}
+			}
+			return nil
+		}), "")
+		h.apply(clusterCIDR("pods", "ipv4: 10.244.0.0/15"))
+		began, batches := time.Now(), map[int64]int{}
+		h.after(20 * time.Second)
+		for _, o := range h.loop.Store.All() {
+			if _, ok := nodes.OfRangeKey(o.Key); ok {
+				batches[o.Time.Sub(began).Milliseconds()] += int(o.Version.Generation)
+			}
+		}
+		if want := slices.Repeat([]int{100}, size/100); !slices.Equal(slices.Collect(maps.Values(batches)), want) {
+			t.Errorf("the writes by millisecond: %v", batches)
+		}
+		f.expectRanges(size, time.Second)
+		t.Logf("the last of %d hosts has its range after %d ms", size, slices.Max(slices.Collect(maps.Keys(batches))))
 	})
 }

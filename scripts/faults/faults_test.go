@@ -190,6 +190,10 @@ var faults = []fault{
 		want: alarm{cause: `bad\.yaml`, command: describeNode + `|^picketd check`},
 	},
 	{
+		name: "pod ranges exhausted", inject: clusterCIDR("small", "10.244.0.0/23"), repair: steps(clusterCIDR("more", "10.245.0.0/16"), moveWebToRanges),
+		want: alarm{cause: `no free range: create another ClusterCIDR`, command: describeNode},
+	},
+	{
 		name: "invalid image archive", inject: write("images/bad.tar", "half a file"), repair: revert,
 		want: alarm{cause: `bad\.tar`, command: describeNode},
 	},

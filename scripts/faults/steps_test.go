@@ -296,3 +296,18 @@ func emptySeeds(takeDown func(*lab.Host) error) step {
 
 // awaitOneFleet waits until the running hosts are a healthy fleet again.
 func awaitOneFleet(f *fleet) { f.awaitHealth("after the change", within) }
+
+// Pod ranges
+
+func clusterCIDR(name, ipv4 string) step {
+	return func(f *fleet) {
+		f.apply("{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: " + name + "}, spec: {perNodeHostBits: 8, ipv4: " + ipv4 + "}}")
+	}
+}
+
+// moveWebToRanges replaces the pods that started before their hosts had a range.
+func moveWebToRanges(f *fleet) {
+	f.awaitOutput(f.affected, `PodCIDR: +10\.245\.`, "describe", "node", f.affected.Name)
+	f.picket(f.Hosts[0], "rollout", "restart", "ds/web")
+	f.picket(f.Hosts[0], "rollout", "status", "ds/web")
+}

@@ -84,13 +84,19 @@ func NodeWrites(h *hosts.Manager, w api.Write, spec corev1.NodeSpec) ([]cluster.
 	return l.writesFor(h, w.Name, next, w.Author)
 }
 
-// requested returns the ranges that a Node's spec asks for, and the field that does so. A client may change either field alone.
+// Preview returns the PodRange that a successful dry run of a Node's write would result in.
+func Preview(current *nodes.PodRange, spec corev1.NodeSpec) *nodes.PodRange {
+	texts, path := requested(spec, current.Strings())
+	blocks, _ := parseRanges(path, texts) // NodeWrites has checked them
+	return &nodes.PodRange{CIDRs: blocks}
+}
+
+// requested returns the ranges that a Node's spec asks for, and the field that does so. A client may change either field alone. As in
+// Kubernetes, a spec has no range only if both fields are empty.
 func requested(spec corev1.NodeSpec, current []string) ([]string, *field.Path) {
 	switch single := field.NewPath("spec", "podCIDR"); {
-	case len(spec.PodCIDRs) > 0 && !slices.Equal(spec.PodCIDRs, current):
+	case spec.PodCIDR == "", len(spec.PodCIDRs) > 0 && !slices.Equal(spec.PodCIDRs, current):
 		return spec.PodCIDRs, field.NewPath("spec", "podCIDRs")
-	case spec.PodCIDR == "":
-		return nil, single
 	case len(spec.PodCIDRs) == 0:
 		return []string{spec.PodCIDR}, single
 	default:

@@ -122,7 +122,7 @@ func (m *Manager) checkPlacement(pools []*clustercidr.ClusterCIDR) (reason, mess
 	for _, block := range own {
 		if len(pools) > 0 && !m.Node.Range.Manual && poolOf(pools, block) == nil {
 			return reasonOutside, "the host's pod range is from a deleted ClusterCIDR: create that ClusterCIDR again, or get a new range with " +
-				`picket patch node NAME -p '{"spec":{"podCIDR":null}}'`
+				`picket patch node NAME -p '{"spec":{"podCIDR":null,"podCIDRs":null}}'`
 		}
 	}
 	return "", ""

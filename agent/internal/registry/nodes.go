@@ -54,7 +54,7 @@ func (m *Manager) PreviewNode(written *corev1.Node) (*corev1.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.Written = &section
+	n.Written, n.Range = &section, podranges.Preview(n.Range, written.Spec)
 	preview := n.Compose()
 	preview.ResourceVersion = written.ResourceVersion
 	return preview, nil
