@@ -64,6 +64,13 @@ daemons-test: test-deps
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy \
 		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./scripts/e2e
 
+# candidate is the pod of daemons-test that elects a leader with client-go.
+.PHONY: candidate
+daemons-test: candidate
+daemons-test: export PICKET_CANDIDATE = $(CURDIR)/.scratch/candidate
+candidate:
+	CGO_ENABLED=0 go build -o .scratch/candidate ./scripts/e2e/candidate
+
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
 upgrade-test: deps
 	go test -tags upgrade -count 1 -timeout 20m -v ./scripts/upgrade

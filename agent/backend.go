@@ -49,7 +49,7 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 		b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	}
 	if w.Resource == leases.ResourceLeases {
-		if err := b.loop.leases.Keeper.Confirm(b.loop.Node.Name, b.loop.Fleet.Ping); err != nil {
+		if err := b.loop.leases.Access.Confirm(); err != nil {
 			return nil, apierrors.NewServiceUnavailable("cannot write Leases at the moment: " + err.Error())
 		}
 	}

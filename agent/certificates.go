@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/follow"
+	"github.com/picketd/picket/agent/internal/leases"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
@@ -138,6 +139,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
 	mux.HandleFunc("POST "+cluster.PathCheckCaller, a.joining.ServeCheck)
 	mux.HandleFunc("POST "+follow.PathKeys, a.followDoor().ServeKeys)
+	mux.HandleFunc("GET "+leases.PathVote, a.loop.leases.Access.ServeVote)
 	a.images.Handle(mux)
 	a.pruner.Handle(mux)
 	return mux

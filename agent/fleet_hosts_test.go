@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -42,6 +43,7 @@ type fleetHost struct {
 	end     func() // nil when it is down
 
 	peerHandler func(*Agent) http.Handler // called at every start; nil is Agent.peerHandler
+	podRequests *podapi.Refusals          // if set, a host with the API also serves its pods
 }
 
 func withFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,14 +59,22 @@ type election struct {
 
 // run lets a candidate stand until ctx ends.
 func (e *election) run(ctx context.Context, h *fleetHost) {
-	name := "through-" + h.cfg.Node.Name
+	e.stand(ctx, "through-"+h.cfg.Node.Name, e.f.client(h, pki.Operator), defaultTiming)
+}
+
+// electionTiming is a client's lease duration, renew deadline and retry period.
+type electionTiming struct{ lease, renew, retry time.Duration }
+
+var defaultTiming = electionTiming{15 * time.Second, 10 * time.Second, 2 * time.Second}
+
+func (e *election) stand(ctx context.Context, name string, client *kubernetes.Clientset, timing electionTiming) {
 	lock := &resourcelock.LeaseLock{
-		LeaseMeta: metav1.ObjectMeta{Namespace: "default", Name: "controller"}, Client: e.f.client(h, pki.Operator).CoordinationV1(),
+		LeaseMeta: metav1.ObjectMeta{Namespace: "default", Name: "controller"}, Client: client.CoordinationV1(),
 		LockConfig: resourcelock.ResourceLockConfig{Identity: name},
 	}
 	for ctx.Err() == nil {
 		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
-			Lock: lock, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
+			Lock: lock, LeaseDuration: timing.lease, RenewDeadline: timing.renew, RetryPeriod: timing.retry, ReleaseOnCancel: true,
 			Callbacks: leaderelection.LeaderCallbacks{
 				OnStartedLeading: func(ctx context.Context) {
 					e.change(name, true)
@@ -275,40 +282,6 @@ func TestKeeperStoodStill(t *testing.T) {
 		time.Sleep(leases.DefaultLease + leases.DetectionSkew)
 		if _, err := client.Create(ctx, lease, metav1.CreateOptions{}); err != nil {
 			t.Errorf("a new one later: %v", err)
-		}
-	})
-}
-
-// In a fleet of many doors the keeper asks a few of them, once for all requests that come at the same time.
-func TestConfirmAsksFewDoors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k := &leases.Keeper{}
-		for i := range 100 {
-			k.Doors = append(k.Doors, fmt.Sprint("host-", i))
-		}
-		var asked atomic.Int32
-		confirm := func(answer bool) error {
-			return k.Confirm("host-0", func(string) bool {
-				asked.Add(1)
-				time.Sleep(time.Millisecond)
-				return answer
-			})
-		}
-		var requests sync.WaitGroup
-		for range 50 {
-			requests.Go(func() {
-				if err := confirm(true); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		requests.Wait()
-		if n := asked.Load(); n > leases.MaxPinged {
-			t.Errorf("%d pings", n)
-		}
-		time.Sleep(leases.QuorumTTL)
-		if err := confirm(false); err == nil {
-			t.Error("confirmed while no door answers")
 		}
 	})
 }

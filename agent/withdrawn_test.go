@@ -31,18 +31,30 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	h.t.Helper()
 	f := h.loop.Fleet
 	b := &backend{loop: h.loop, Meter: usage.NewMeter(h.loop.Env, h.fake), runtime: h.fake}
-	server, err := api.New(api.Options{
+	options := api.Options{
 		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
 		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
-		Return: h.agent().followDoor().ServeReturn,
-	})
+		Leases: &h.loop.leases.Access, Return: h.agent().followDoor().ServeReturn,
+	}
+	if h.podRequests != nil {
+		options.PodToken, options.ObservePod = h.loop.Defaults.Issuer.Verify, h.podRequests.Observe
+	}
+	server, err := api.New(options)
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(ctx, listener) }()
-	return func() error { cancel(); return <-ended }
+	if h.podRequests == nil {
+		return func() error { cancel(); return <-ended }
+	}
+	forPods, err := h.machine.Listen(9749)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	go func() { ended <- server.ServePods(ctx, forPods, options.TLSConfig, nil) }()
+	return func() error { cancel(); return errors.Join(<-ended, <-ended) }
 }
 
 // withGuardedFleet is withFleet with the API on all hosts, at the level that refuses withdrawn certificates.

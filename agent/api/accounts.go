@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// serviceAccount is a caller whose permissions come from RBAC instead of a role. Its requests never leave this host.
+// serviceAccount is a caller whose permissions come from RBAC instead of a role. Only its requests for Leases leave this host.
 type serviceAccount struct {
 	namespace, name string
 	// pod presented the token; nil if the account is impersonated or reviewed.
@@ -213,14 +213,17 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	}
 	c.memory = limits.bodies.For(user.limitKey())
 	defer c.memory.Release()
-	if c.isPodWrite() {
-		return podWriter{objects: &s.writer, accounts: &s.accounts}.serve(w, c)
-	}
 	if c.isLongRunning() {
 		defer limits.open.cancelWhen(c, func() bool { return expired() || s.accounts.missingRule(user, request) != "" })()
 	}
 	if c.isProxyWatch() {
 		defer s.writer.proxy.connect()()
+	}
+	if c.isStoredLease() {
+		return s.podLeases.serve(w, c)
+	}
+	if c.isPodWrite() {
+		return podWriter{objects: &s.writer, accounts: &s.accounts}.serve(w, c)
 	}
 	if c.resource.Kind == "Event" {
 		response.Warn(w, []string{"a pod can read only the events that are stored on its own host"})

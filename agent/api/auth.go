@@ -51,7 +51,7 @@ type identity struct {
 	socket bool
 	// host callers are agents of other hosts.
 	host bool
-	// forwardedBy is the door that forwarded the request; "" for a direct request.
+	// forwardedBy is the door that forwarded the request, or the host that relayed it for a pod; "" for a direct request.
 	forwardedBy string
 	// impersonator is the admin who impersonates this user (kubectl --as), or nil.
 	impersonator *identity
@@ -80,7 +80,7 @@ func (u identity) logAttrs() []any {
 	if u.impersonator != nil {
 		attrs = append(attrs, "as", u.name)
 	}
-	if pod := u.pod(); pod != nil {
+	if pod := u.pod(); pod != nil && pod.Name != "" { // the keeper knows only the host and the account
 		attrs = append(attrs, "pod", pod.Name)
 	}
 	if u.forwardedBy != "" {

@@ -29,7 +29,7 @@ type Write struct {
 	Object Object
 	// NodeChange replaces Object if Pod writes its Node. The Backend validates it.
 	NodeChange *NodeChange
-	// Pod is the pod whose token made the request; nil for users.
+	// Pod is the pod whose token made the request; nil for users. For a relayed request it has only the namespace, host and account.
 	Pod *corev1.Pod
 	// Create fails with AlreadyExists when the object exists.
 	Create bool

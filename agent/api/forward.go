@@ -62,6 +62,7 @@ type hostClient struct {
 	vouch func(node string, pod *corev1.Pod) error // Options.Vouch
 	// keeper is Options.Keeper.
 	keeper func() (string, error)
+	leases Leases // Options.Leases
 	node   string
 	log    *slog.Logger
 

@@ -35,7 +35,10 @@ func (h *hostClient) forwardToKeeper(w http.ResponseWriter, c *call) (done bool,
 		return false, nil
 	}
 	keeper, err := h.keeper()
-	if keeper == h.node {
+	if keeper == h.node && h.leases != nil && c.isStoredLease() {
+		err = h.leases.Confirm()
+	}
+	if keeper == h.node && err == nil {
 		return false, nil
 	}
 	if c.resource.Kind == "Event" {

@@ -71,7 +71,7 @@ func (b *podBudgets) of(pod *corev1.Pod) *podBudget {
 		if b.byPod == nil {
 			b.byPod = map[types.UID]*podBudget{}
 		}
-		maps.DeleteFunc(b.byPod, func(_ types.UID, old *podBudget) bool { return time.Since(old.lastUsed) > budgetRetention })
+		b.dropInactive()
 		caller := []any{"user", "system:anonymous"}
 		if pod != nil {
 			caller = podIdentity(pod).logAttrs()
@@ -86,6 +86,26 @@ func (b *podBudgets) of(pod *corev1.Pod) *podBudget {
 	}
 	budget.lastUsed = time.Now()
 	return budget
+}
+
+// hasRoom reports whether a pod has a budget, or fewer than limit pods have one.
+func (b *podBudgets) hasRoom(uid types.UID, limit int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.byPod[uid] != nil {
+		return true
+	}
+	b.dropInactive()
+	pods := len(b.byPod)
+	if b.byPod[""] != nil {
+		pods--
+	}
+	return pods < limit
+}
+
+// dropInactive requires mu.
+func (b *podBudgets) dropInactive() {
+	maps.DeleteFunc(b.byPod, func(_ types.UID, old *podBudget) bool { return time.Since(old.lastUsed) > budgetRetention })
 }
 
 // flush logs the suppressed lines of all pods now.

@@ -30,6 +30,7 @@ type PodRequest struct {
 	Kubelet bool        // on the kubelet's port
 	Result  PodResult
 	// Action is the verb and the resource or path of a refused request, without the object's name. Fix says what a user can do about it.
+	// A served request has an Action if it shows that the refusals of that action are over.
 	Action, Fix string
 	// Granted reports whether RBAC grants the request now. It is nil unless a rule was missing.
 	Granted func() bool
@@ -38,6 +39,8 @@ type PodRequest struct {
 const (
 	disableFeature = "disable the feature that sends this request"
 	notServed      = "the pod API does not support this request; " + disableFeature
+	// useLeases is the action of all requests that fail while Leases are unavailable.
+	useLeases = "use Leases"
 	// maxActionLength and maxFixLength bound the texts of a PodRequest, in bytes.
 	maxActionLength, maxFixLength = 120, 300
 )
@@ -53,6 +56,11 @@ func (p *podServer) describe(c *call, err error, delayed bool) PodRequest {
 	}
 	if apierrors.IsTooManyRequests(err) && c.resource != nil && c.isWrite() {
 		r.Fix = printable(err.Error(), maxFixLength)
+	}
+	if c.isStoredLease() && r.Result == PodServed {
+		if r.Action = useLeases; apierrors.IsServiceUnavailable(err) {
+			r.Result, r.Fix = PodRefused, printable(err.Error(), maxFixLength)
+		}
 	}
 	isMissingPath := apierrors.IsNotFound(err) && c.resource == nil
 	if !isMissingPath && !apierrors.IsForbidden(err) && !apierrors.IsMethodNotSupported(err) {

@@ -143,7 +143,9 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 	budget := p.budgets.of(pod)
 	paced := &pacedWriter{ResponseWriter: w, ctx: r.Context(), work: budget.work, isStream: c.isLongRunning(), delayed: budget.isExhausted()}
 	if err = budget.admit(w, r); err == nil {
-		paced.since = time.Now()
+		if !c.isStoredLease() { // such a request mostly waits for other hosts
+			paced.since = time.Now()
+		}
 		err = p.serveAdmitted(paced, c, budget, public)
 		paced.charge(0)
 	}

@@ -165,7 +165,9 @@ func TestEveryRouteWithAToken(t *testing.T) {
 		all = append(all, route{path, strings.ToLower(method), method, path})
 	}
 	all = append(all, routesOf("api/v1", metav1.APIResource{Name: "nodes/status", Verbs: metav1.Verbs{"patch", "update"}})...)
-	all = append(all, route{"leases.coordination.k8s.io", "list", "GET", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"})
+	all = slices.DeleteFunc(all, func(r route) bool { // these go to the keeper: see TestLeasesOfPods in package agent
+		return r.what == "leases.coordination.k8s.io" && r.verb != "deletecollection"
+	})
 
 	allows, versions := documentedCeiling(t), regexp.MustCompile(`"resourceVersion":"\d+"|host-0[13]`)
 	door, plain := podClient(t, hosts[0], urls[0], tokens["host-01"]), podClient(t, hosts[1], urls[1], tokens["host-03"])
@@ -287,8 +289,9 @@ func TestCanIAsServiceAccount(t *testing.T) {
 		t.Errorf("delete: %+v", r)
 	}
 	list := strings.Join(strings.Fields(k.Run("", "auth", "can-i", "--list", "--as="+shipperUser)), " ")
-	wantAll(t, list, " pods [] [] [get list watch]", " secrets [] [own] [get list watch]", "[/apis/*] [] [get]")
-	if strings.Contains(list, "delete") || strings.Contains(list, "leases") || strings.Contains(list, "secrets [] []") {
+	wantAll(t, list, " pods [] [] [get list watch]", " secrets [] [own] [get list watch]", "[/apis/*] [] [get]",
+		" leases.coordination.k8s.io [] [] [create delete get list patch update watch]")
+	if strings.Count(list, "delete") != 1 || strings.Contains(list, "secrets [] []") {
 		t.Errorf("the list exceeds the ceiling: %s", list)
 	}
 }

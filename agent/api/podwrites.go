@@ -27,7 +27,7 @@ type NodeChange struct {
 	Applier string
 }
 
-// podWriter serves the writes that the ceiling allows a pod: Events, and its own Node. They never leave this host.
+// podWriter serves the writes that the ceiling allows a pod: Events, its own Node and, on the keeper, Leases.
 type podWriter struct {
 	objects  *objectWriter
 	accounts *accountAuthorizer
@@ -56,8 +56,11 @@ func (p podWriter) serve(w http.ResponseWriter, c *call) error {
 	if err := c.checkVerb(); err != nil {
 		return err
 	}
-	if c.verb == verbCreate {
+	switch c.verb {
+	case verbCreate:
 		return p.objects.create(w, c)
+	case verbDelete:
+		return p.objects.delete(w, c)
 	}
 	if _, err := c.cachedObject(p.objects.cache); err != nil && c.isApply() {
 		creation := c.rbacRequest()

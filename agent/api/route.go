@@ -209,6 +209,7 @@ func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
 		return s.reader.serveNodeLeases(w, c)
 	}
 	if c.isForKeeper() {
+		defer s.podLeases.endWatchWithKeeper(c)()
 		if done, err := s.hosts.forwardToKeeper(w, c); done {
 			return err
 		}

@@ -72,6 +72,9 @@ func (s *Server) serveAuthenticated(w http.ResponseWriter, r *http.Request) erro
 	if strings.HasPrefix(r.URL.Path, pathPeers) {
 		return s.servePeer(w, r)
 	}
+	if r.Header.Get(headerAccount) != "" && clientCertificate(r) != nil {
+		return s.podLeases.serveRelayed(w, r)
+	}
 	if err := s.certificates.check(r); err != nil {
 		return err
 	}

@@ -94,6 +94,8 @@ type Options struct {
 	Vouch func(node string, pod *corev1.Pod) error
 	// Keeper returns the host that stores the Leases and Events of clients, or an error if there is none. A nil function means this host.
 	Keeper func() (string, error)
+	// Leases decides whether the keeper may serve a request for Leases. If it is nil, only RBAC does.
+	Leases Leases
 	// Partial returns why this host has only some objects of a resource, or "" if it has all. It may be nil.
 	Partial func(resource schema.GroupResource) string
 	// PodToken returns the pod of this host that a bearer token was issued to, and those of the wanted audiences that the token has (none
@@ -143,6 +145,7 @@ type Server struct {
 	containers containerHandler
 	prune      pruneHandler
 	nodes      nodeDiagnostics
+	podLeases  *podLeases
 
 	slots  requestSlots
 	bodies *limit.Bodies
@@ -164,7 +167,7 @@ func New(o Options) (*Server, error) {
 	o.Cache.indexLocalPods(o.NodeName)
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
-	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
+	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
@@ -178,6 +181,7 @@ func New(o Options) (*Server, error) {
 		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return,
 	}
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
+	s.podLeases = newPodLeases(s)
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,

@@ -181,6 +181,9 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 
 // renewLease stores a Lease that its holder acquired from an earlier keeper. The Backend decides whether that is valid.
 func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) error {
+	if err := o.checkNamespace(c); err != nil {
+		return err
+	}
 	if _, err := defaultAndValidate(c, lease, nil, nil); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -38,6 +39,21 @@ func (g Grants) MayRead(node, key string) bool {
 
 // anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
 func (g Grants) anyPod(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
+	return g.anyDaemon(node, namespace, names) || slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
+		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.Fleet.isVouched(node, p)
+	})
+}
+
+// RunsAccount reports whether a DaemonSet with a service account is placed on a host. Bare pods do not count, because their vouchers do
+// not cover the account.
+func (g Grants) RunsAccount(node, namespace, account string) bool {
+	return g.anyDaemon(node, namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
+		return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default") == account
+	})
+}
+
+// anyDaemon is anyPod for the pods of DaemonSets.
+func (g Grants) anyDaemon(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
 	n, known := g.Cache.Get(nodes.Resource, "", node)
 	if !known {
 		return false
@@ -57,9 +73,7 @@ func (g Grants) anyPod(node, namespace string, names func(annotations map[string
 			return true
 		}
 	}
-	return slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
-		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.Fleet.isVouched(node, p)
-	})
+	return false
 }
 
 // barePods returns the bare pods in a host's report.

@@ -1,31 +1,24 @@
 package leases
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/picketd/picket/agent/internal/core"
 )
 
-const (
-	// QuorumTTL is how long a successful check of the doors is valid.
-	QuorumTTL = 2 * time.Second
-	// MaxPinged limits the number of doors that are pinged. It is odd, so that there is no tie.
-	MaxPinged = 15
-	// stalledAfter is the time between two rounds of the loop after which other hosts may have elected another keeper.
-	stalledAfter = 2 * core.Tick
-)
+// stalledAfter is the time between two rounds of the loop after which other hosts may have elected another keeper.
+const stalledAfter = 2 * core.Tick
 
-// Keeper is the host that keeps the fleet's Leases, or why there is none.
-type Keeper struct {
-	host        string
-	err         error
-	Doors       []string // of the fleet
-	check       singleflight.Group
-	confirmedAt time.Time // when a majority of doors last responded; only used inside check
+// election is this host's choice of the host that keeps the fleet's Leases. It is immutable.
+type election struct {
+	doors     []string // of the fleet, sorted
+	reachable []string // among doors
+	host      string
+	err       error     // why host is ""
+	since     time.Time // when host last changed
 }
 
 // isMajority reports whether some is more than half of all. In a tie, the half with the first door wins; with two doors that is one host.
@@ -36,6 +29,28 @@ func isMajority(some, all []string) bool {
 // keeperView exposes the keeper to the API. It is safe for concurrent use.
 type keeperView struct {
 	now       func() time.Time
-	current   atomic.Pointer[Keeper]
+	current   atomic.Pointer[election]
 	lastRound atomic.Int64 // when the last round of the loop began, by the wall clock, in Unix nanoseconds
+}
+
+// Host returns the host that keeps the fleet's Leases, or why there is none.
+func (v *keeperView) Host() (string, error) {
+	e := v.election()
+	return e.host, e.err
+}
+
+func (v *keeperView) election() *election {
+	e := v.current.Load()
+	switch {
+	case e == nil:
+		return &election{err: errors.New("picketd has just started")}
+	case v.isStalled():
+		return &election{err: errors.New("picketd was stalled and must sync with its peers first")}
+	}
+	return e
+}
+
+// isStalled reports whether the loop's last round began long ago. It uses the wall clock, because the monotonic clock stops during suspend.
+func (v *keeperView) isStalled() bool {
+	return time.Duration(v.now().UnixNano()-v.lastRound.Load()) > stalledAfter
 }

@@ -2,139 +2,87 @@
 package leases
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hosts"
 )
 
-// Manager elects the keeper and writes Leases. Its methods run in the agent's loop; any goroutine may use Keeper.
-type Manager struct {
-	*core.Env
-	hosts *hosts.Manager
-
-	Keeper keeperView
-	doors  leaseDoors
-}
-
-// New returns a Manager.
-func New(env *core.Env, hosts *hosts.Manager) *Manager {
-	return &Manager{Env: env, hosts: hosts, Keeper: keeperView{now: func() time.Time { return env.Now() }}}
-}
-
 // Clients elect a leader with a Lease: the first client to write its name leads, and the others wait until the Lease expires. So one host,
-// the keeper, must order the writes. It is the first reachable door by name, provided that a majority of doors is reachable; the other
-// hosts forward requests to it (api.Options.Keeper). The minority side of a partition has no keeper, so its leader resigns before the
-// majority elects a new leader. A keeper may not have noticed a partition yet, so it pings doors before it writes. A keeper whose process
-// was stalled drops its Leases.
+// the keeper, must order the writes. Each host elects the first reachable door by name, provided that a majority of doors is reachable, and
+// forwards requests to it (api.Options.Keeper). Hosts may elect different doors for a while, so a door serves requests only while a
+// majority of doors has elected it (quorum). The minority side of a partition has no keeper, so its leader resigns before the majority
+// elects a new leader.
 //
-// Leases exist only in the keeper's memory. A restarted or new keeper has none. It refuses to create Leases for as long as an unknown Lease
-// may be valid, but accepts renewals, which only holders send.
+// Leases exist only in the keeper's memory. It drops them when another host may have been the keeper. It then refuses to create Leases for
+// as long as an unknown Lease may be valid, but accepts renewals, which only holders send. docs/design/leases.md has the argument.
 
 const (
-	maxLeases = 1000
+	// maxLeases bounds all Leases, and maxHostLeases those that the pods of one host have created.
+	maxLeases, maxHostLeases = 1000, 50
 	// DefaultLease is the duration of a Lease that specifies none; longestLease limits how long the creation of a Lease is refused.
 	DefaultLease = 15 * time.Second
 	longestLease = 5 * time.Minute
-	// DetectionSkew is by how much hosts may differ in when they notice that a host has become unreachable.
+	// DetectionSkew is how long after its last check of the doors a keeper may execute a write.
 	DetectionSkew = 5 * time.Second
 )
 
 // ResourceLeases is the name of Leases in the API.
 var ResourceLeases = coordinationv1.Resource("leases")
 
-// leaseDoors is the input of the last election.
-type leaseDoors struct {
-	doors []string  // of the fleet
-	alive []string  // the reachable doors
-	since time.Time // when the keeper last changed or dropped the Leases
+// Manager elects the keeper and writes Leases. Its methods run in the agent's loop; any goroutine may use Keeper and Access.
+type Manager struct {
+	*core.Env
+	hosts *hosts.Manager
+
+	Keeper keeperView
+	Access Access
+	// since is the last time at which another host may have been the keeper.
+	since time.Time
+	// creators has the host of each Lease that a pod has created.
+	creators map[types.NamespacedName]string
 }
 
-// Confirm returns an error unless a majority of doors responds. Concurrent calls share one check.
-func (k *Keeper) Confirm(self string, ping func(node string) bool) error {
-	_, err, _ := k.check.Do("", func() (any, error) { return nil, k.pingDoors(self, ping) })
-	return err
-}
-
-func (k *Keeper) pingDoors(self string, ping func(node string) bool) error {
-	began := time.Now()
-	if began.Sub(k.confirmedAt) < QuorumTTL {
-		return nil
-	}
-	asked := k.Doors
-	if len(asked) > MaxPinged {
-		asked = slices.Clone(asked)
-		rand.Shuffle(len(asked), func(i, j int) { asked[i], asked[j] = asked[j], asked[i] })
-		asked = asked[:MaxPinged]
-	}
-	answers := make(chan string, len(asked))
-	for _, door := range asked {
-		go func() {
-			if door != self && !ping(door) {
-				door = ""
-			}
-			answers <- door
-		}()
-	}
-	var reachable []string
-	for range asked {
-		if door := <-answers; door != "" {
-			reachable = append(reachable, door)
-		}
-		if isMajority(reachable, asked) {
-			k.confirmedAt = began
-			return nil
-		}
-	}
-	return fmt.Errorf("only %d of %d doors respond to %s, and more than half are needed", len(reachable), len(asked), self)
-}
-
-// Confirm calls Keeper.Confirm, if there has been an election.
-func (v *keeperView) Confirm(self string, ping func(node string) bool) error {
-	if k := v.current.Load(); k != nil {
-		return k.Confirm(self, ping)
-	}
-	return nil
-}
-
-// Host returns the host that keeps the fleet's Leases, or why there is none.
-func (v *keeperView) Host() (string, error) {
-	k := v.current.Load()
-	switch {
-	case k == nil:
-		return "", errors.New("picketd has just started")
-	case v.isStalled():
-		return "", errors.New("picketd was stalled and must sync with its peers first")
-	}
-	return k.host, k.err
-}
-
-// isStalled reports whether the loop's last round began long ago. It uses the wall clock, because the monotonic clock stops during suspend.
-func (v *keeperView) isStalled() bool {
-	return time.Duration(v.now().UnixNano()-v.lastRound.Load()) > stalledAfter
+// New returns a Manager.
+func New(env *core.Env, hosts *hosts.Manager) *Manager {
+	m := &Manager{Env: env, hosts: hosts, Keeper: keeperView{now: func() time.Time { return env.Now() }}, creators: map[types.NamespacedName]string{}}
+	m.Access = Access{env: env, keeper: &m.Keeper, quorum: quorum{
+		self: env.Node.Name, ask: m.Access.ask,
+		interrupted: func(until time.Time) error {
+			ctx, cancel := context.WithTimeout(context.Background(), QuorumTTL)
+			defer cancel()
+			return env.Do(ctx, func() error { m.forgetLeases(until); return nil })
+		},
+	}}
+	return m
 }
 
 // BeginRound drops the Leases if this host was stalled. Until then keeperView.Host fails, so that no client sees stale Leases.
 func (m *Manager) BeginRound() {
 	if m.Keeper.isStalled() {
-		m.doors.since = m.Now()
-		m.forgetLeases()
+		m.forgetLeases(m.Now())
 	}
 	m.Keeper.lastRound.Store(m.Now().UnixNano())
 }
 
-func (m *Manager) forgetLeases() {
+// forgetLeases drops the Leases, because another host may have been the keeper until the given time.
+func (m *Manager) forgetLeases(until time.Time) {
+	if until.After(m.since) {
+		m.since = until
+	}
+	clear(m.creators)
 	for _, lease := range core.ListCached[*coordinationv1.Lease](m.Env, ResourceLeases) {
 		m.Cache.Delete(ResourceLeases, lease.Namespace, lease.Name)
 	}
@@ -142,35 +90,48 @@ func (m *Manager) forgetLeases() {
 
 // ElectKeeper determines the keeper. The loop calls it when the members have changed.
 func (m *Manager) ElectKeeper() {
-	all := slices.DeleteFunc(m.hosts.MemberNames(), func(name string) bool { return !m.Fleet.IsDoor(name) })
+	all := m.doors()
 	reachable := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
 		return name != m.Node.Name && !m.hosts.Members[name].Alive || name == m.Node.Name && m.RemovedReason != ""
 	})
-	if slices.Equal(all, m.doors.doors) && slices.Equal(reachable, m.doors.alive) {
-		return
-	}
-	m.doors.doors, m.doors.alive = all, reachable
-	k := &Keeper{Doors: all}
+	e := &election{doors: all, reachable: reachable, since: m.Now()}
 	if isMajority(reachable, all) {
-		k.host = reachable[0]
+		e.host = reachable[0]
 	} else {
-		k.err = fmt.Errorf("%s can reach only %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
+		e.err = fmt.Errorf("%s can reach only %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
 	}
-	if last := m.Keeper.current.Swap(k); last == nil || last.host != k.host {
-		m.doors.since = m.Now()
-		m.forgetLeases()
+	if last := m.Keeper.current.Load(); last != nil && last.host == e.host {
+		e.since = last.since
+	} else {
+		m.forgetLeases(e.since)
 	}
+	m.Keeper.current.Store(e)
 }
 
-// WriteLease executes a write of a Lease. The API sends such writes only to the keeper.
+// doors returns the sorted names of the fleet's doors. Reaped doors count, or an isolated door would become a majority by waiting.
+func (m *Manager) doors() (names []string) {
+	for name := range m.hosts.Members {
+		if name != m.Node.Name && m.hosts.InFleet(name) && m.Fleet.IsDoor(name) {
+			names = append(names, name)
+		}
+	}
+	if m.Fleet.SelfIsDoor() {
+		names = append(names, m.Node.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// WriteLease executes a write of a Lease. The API sends such writes only to the keeper, after Access.Confirm.
 func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	m.BeginRound()
-	if host, _ := m.Keeper.Host(); host != m.Node.Name {
+	confirmedAt, _ := m.Access.quorum.last()
+	if host, _ := m.Keeper.Host(); host != m.Node.Name || time.Since(confirmedAt) >= DetectionSkew {
 		return nil, apierrors.NewServiceUnavailable(m.Node.Name + " no longer manages the fleet's Leases: try again")
 	}
 	current, exists := m.Cache.Get(ResourceLeases, w.Namespace, w.Name)
 	lease, _ := w.Object.(*coordinationv1.Lease)
-	renewed := !w.Create && !exists && lease != nil && m.mayBeHeld(lease) > 0 && m.isRecent(lease)
+	renewed := !w.Create && !exists && w.ResourceVersion == "" && lease != nil && m.mayBeHeld(lease) > 0 && m.isRenewal(lease)
 	if !renewed {
 		if err := core.CheckPreconditions(w, current, exists); err != nil {
 			return nil, err
@@ -180,13 +141,17 @@ func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf(
 			"%s has just started to manage the fleet's Leases and does not know the holder of this Lease yet: try again in %s", m.Node.Name, wait.Round(time.Second)))
 	}
+	key := types.NamespacedName{Namespace: w.Namespace, Name: w.Name}
 	switch {
 	case w.DryRun:
 		return w.Object, nil
 	case lease == nil:
+		delete(m.creators, key)
 		return m.Cache.Delete(ResourceLeases, w.Namespace, w.Name), nil
-	case !exists && m.Cache.Len(ResourceLeases) >= maxLeases:
-		return nil, apierrors.NewForbidden(ResourceLeases, w.Name, fmt.Errorf("the limit of %d Leases is reached: delete unused Leases", maxLeases))
+	case !exists:
+		if err := m.reserve(key, w.Pod); err != nil {
+			return nil, apierrors.NewForbidden(ResourceLeases, w.Name, err)
+		}
 	}
 	if lease.UID == "" {
 		lease.UID, lease.CreationTimestamp = types.UID(uuid.NewString()), metav1.NewTime(m.Now())
@@ -194,15 +159,38 @@ func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
 	return m.Cache.Set(ResourceLeases, lease), nil
 }
 
-// mayBeHeld returns how much longer a client may hold a Lease that this host does not know.
-func (m *Manager) mayBeHeld(lease *coordinationv1.Lease) time.Duration {
-	return durationOf(lease) + DetectionSkew - m.Now().Sub(m.doors.since)
+// reserve counts a new Lease against the limits. pod is nil for a user's Lease.
+func (m *Manager) reserve(key types.NamespacedName, pod *corev1.Pod) error {
+	if m.Cache.Len(ResourceLeases) >= maxLeases {
+		return fmt.Errorf("the limit of %d Leases is reached: delete unused Leases", maxLeases)
+	}
+	if pod == nil {
+		return nil
+	}
+	created := 0
+	for _, host := range m.creators {
+		if host == pod.Spec.NodeName {
+			created++
+		}
+	}
+	if created >= maxHostLeases {
+		return fmt.Errorf("the pods of one host may create at most %d Leases: delete unused Leases", maxHostLeases)
+	}
+	m.creators[key] = pod.Spec.NodeName
+	return nil
 }
 
-// isRecent reports whether a Lease was renewed within its duration. A partition may have delayed the renewal while another leader was
-// elected.
-func (m *Manager) isRecent(lease *coordinationv1.Lease) bool {
-	return lease.Spec.RenewTime != nil && m.Now().Sub(lease.Spec.RenewTime.Time).Abs() < durationOf(lease)
+// mayBeHeld returns how much longer a client may hold a Lease that this host does not know.
+func (m *Manager) mayBeHeld(lease *coordinationv1.Lease) time.Duration {
+	return durationOf(lease) + DetectionSkew - m.Now().Sub(m.since)
+}
+
+// isRenewal reports whether an update comes from the holder of a Lease. A client that takes over a Lease sets both times to now, and the
+// previous keeper may have given the Lease to another client. An old renewal may have been delayed while another leader was elected.
+func (m *Manager) isRenewal(lease *coordinationv1.Lease) bool {
+	spec := lease.Spec
+	return ptr.Deref(spec.HolderIdentity, "") != "" && spec.RenewTime != nil && !spec.RenewTime.Equal(spec.AcquireTime) &&
+		m.Now().Sub(spec.RenewTime.Time).Abs() < durationOf(lease)
 }
 
 func durationOf(lease *coordinationv1.Lease) time.Duration {

@@ -1,6 +1,6 @@
 // Package podapi lets the pods of a host use that host's API as they would use Kubernetes' API: it has the host's certificate authority
 // for pods, issues and verifies their tokens, listens on their address, and publishes the objects that every namespace has. Package api
-// authorizes and serves the requests. No other host is involved.
+// authorizes and serves the requests. Only requests for Leases involve another host.
 package podapi
 
 import (

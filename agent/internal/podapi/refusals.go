@@ -61,11 +61,15 @@ func (s *Refusals) Observe(request api.PodRequest) {
 	retention := refusalRetention
 	if request.Result == api.PodThrottled {
 		request.Action, request.Fix, retention = throttledAction, cmp.Or(request.Fix, throttledFix), throttlingRetention
-	} else if request.Result != api.PodRefused {
+	} else if request.Action == "" {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if request.Result == api.PodServed {
+		delete(s.byPod[request.Pod.UID], request.Action)
+		return
+	}
 	if s.byPod == nil {
 		s.byPod = map[types.UID]map[string]*refusal{}
 	}

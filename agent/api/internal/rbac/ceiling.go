@@ -4,11 +4,13 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// ceiling lists all that a pod may ever do in the API, except for the ConfigMaps and Secrets in Reach. It has only what a plain host can
-// answer without another host. A resource that is added to the API is refused until it is added here and in SECURITY.md.
+// ceiling lists all that a pod may ever do in the API, except for the ConfigMaps and Secrets in Reach. Except for Leases, it has only what a
+// plain host can answer without another host. A resource that is added to the API is refused until it is added here and in
+// SECURITY.md.
 var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "", "endpoints events namespaces nodes pods serviceaccounts services"),
 	rule("get", "", "namespaces/status nodes/status pods/log pods/status"),
@@ -24,6 +26,7 @@ var ceiling = append([]rbacv1.PolicyRule{
 	rule("patch update", "", "nodes nodes/status"),
 	rule("create patch update", "", "events"),
 	rule("create patch update", "events.k8s.io", "events"),
+	rule(read+" create delete patch update", "coordination.k8s.io", "leases"),
 	rule("create", "authentication.k8s.io", "tokenreviews"),
 	rule("create", "authorization.k8s.io", "subjectaccessreviews"),
 }, everybody...)
@@ -66,7 +69,9 @@ func Ceiling(r Request, p Reach) string {
 	case !Allows(ceiling, r) && reads:
 		return "a pod may not read this resource"
 	case !Allows(ceiling, r):
-		return "a pod may write only events, reviews, and the conditions and annotations of its own Node"
+		return "a pod may write only events, reviews, single Leases, and the conditions and annotations of its own Node"
+	case !reads && r.Resource == "leases" && r.Namespace == corev1.NamespaceNodeLease:
+		return "the Leases of Nodes are read-only"
 	case !reads && strings.HasPrefix(r.Resource, "nodes") && r.Name != "" && r.Name != p.Node: // only a review has no name
 		return "a pod may write only the Node of its own host"
 	case r.Resource == "pods/log" && p.IsRemote(r.Namespace, r.Name):

@@ -1,0 +1,97 @@
+package leases
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/cluster"
+)
+
+// PathVote is where a door reports which keeper it has elected.
+const PathVote = cluster.PeerPath + "keeper"
+
+// maxBallot bounds the bytes of a ballot.
+const maxBallot = 1 << 10
+
+// ballot is the response at PathVote. It has a duration instead of a time, so that the doors' clocks need not agree.
+type ballot struct {
+	Keeper string        `json:"keeper"`
+	For    time.Duration `json:"forNanoseconds"`
+}
+
+// Access implements api.Leases, and exchanges votes with other doors. It is safe for concurrent use.
+type Access struct {
+	env    *core.Env
+	keeper *keeperView
+	quorum quorum
+}
+
+// Confirm returns an error unless this host is the keeper, and a majority of doors agrees.
+func (a *Access) Confirm() error {
+	switch e := a.keeper.election(); {
+	case e.err != nil:
+		return e.err
+	case e.host != a.quorum.self:
+		return errors.New(a.quorum.self + " expects " + e.host + " to store them")
+	default:
+		return a.quorum.confirm(e)
+	}
+}
+
+// OpenToPods reports whether every door serves the requests of pods.
+func (a *Access) OpenToPods() bool { return fleetlevel.Level7.EnabledAt(a.env.Fleet.Level()) }
+
+// RunsAccount reports whether a DaemonSet with a service account is placed on a host.
+func (a *Access) RunsAccount(node, namespace, account string) bool {
+	return fleet.Grants{Cache: a.env.Cache, Fleet: a.env.Fleet}.RunsAccount(node, namespace, account)
+}
+
+// ServeVote serves PathVote.
+func (a *Access) ServeVote(w http.ResponseWriter, _ *http.Request) {
+	e := a.keeper.election()
+	_ = json.NewEncoder(w).Encode(ballot{Keeper: e.host, For: time.Since(e.since)}) // the caller asks again
+}
+
+// ask implements quorum.ask. Earlier releases do not vote, so a door that answers a ping counts until the upgrade is finished.
+func (a *Access) ask(ctx context.Context, door string) (since time.Time, ok bool) {
+	if !fleetlevel.Level7.EnabledAt(a.env.Fleet.Level()) {
+		return time.Time{}, a.env.Fleet.Ping(door)
+	}
+	b, err := a.fetchBallot(ctx, door)
+	if err != nil {
+		a.env.Log.Debug("cannot ask a door which host stores the Leases", "host", door, "error", err)
+	}
+	return time.Now().Add(-b.For), err == nil && b.Keeper == a.quorum.self
+}
+
+func (a *Access) fetchBallot(ctx context.Context, door string) (b ballot, err error) {
+	transport, err := a.env.Fleet.Transport(door)
+	if err != nil {
+		return b, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+door+PathVote, nil)
+	if err != nil {
+		return b, err
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return b, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBallot))
+	switch {
+	case err != nil:
+		return b, err
+	case response.StatusCode != http.StatusOK:
+		return b, errors.New(response.Status)
+	}
+	err = json.Unmarshal(body, &b)
+	return b, err
+}
