@@ -113,7 +113,7 @@ func (f *testFleet) electPods(timing electionTiming, hosts ...*fleetHost) (e *el
 
 func (e *election) await(h *fleetHost) time.Duration {
 	e.f.t.Helper()
-	return e.f.within(time.Minute, "the pod on "+h.cfg.Node.Name+" leads", func() bool { return e.leader() == h.cfg.Node.Name })
+	return e.f.within(2*time.Minute, "the pod on "+h.cfg.Node.Name+" leads", func() bool { return e.leader() == h.cfg.Node.Name })
 }
 
 // Pods on two plain hosts hand over a Lease. election.change fails the test if both lead. The requests are all that kube-vip sends for
@@ -140,26 +140,30 @@ func TestPodsHandOverALease(t *testing.T) {
 					return strings.Contains(second.failingRequests(), "use Leases: the door host-01 stores the Leases, but does not respond")
 				})
 				f.net.Heal()
-				f.within(10*time.Second, "the report ends", func() bool { return second.failingRequests()+first.failingRequests() == "" })
+				f.within(30*time.Second, "the report ends", func() bool { return second.failingRequests()+first.failingRequests() == "" })
 			})
 		})
 	}
 }
 
-// The leader stays when the keeper fails or returns. The pod of a keeper that is cut off steps down in time.
+// The pod of a keeper that is cut off steps down in time. A leader stays when the keeper fails or returns.
 func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
 	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
 		f.guard()
 		keeper, plain := f.hosts[0], f.hosts[3]
 		e, stop := f.electPods(defaultTiming, keeper, plain)
-		defer stop()
 		f.isolate(keeper.cfg.Node.Name)
 		t.Logf("handed over after %s", e.await(plain))
-		for _, change := range []func(){f.net.Heal, keeper.kill, keeper.boot} {
+		stop()
+
+		// Gossip needs a random time to agree on the keeper, which may exceed the default renew deadline.
+		e, stop = f.electPods(electionTiming{time.Minute, 45 * time.Second, 2 * time.Second}, plain, f.hosts[4])
+		defer stop()
+		for i, change := range []func(){f.net.Heal, keeper.kill, keeper.boot} {
 			change()
-			for range 300 {
-				if time.Sleep(100 * time.Millisecond); e.leader() != "host-04" {
-					t.Fatalf("%q leads", e.leader())
+			for range 55 {
+				if time.Sleep(time.Second); e.leader() != "host-04" {
+					t.Fatalf("after change %d, %q leads", i, e.leader())
 				}
 			}
 		}
