@@ -78,6 +78,7 @@ linters:
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/join$
@@ -97,6 +98,7 @@ linters:
             - github.com/picketd/picket/agent/
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
+            - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/file$

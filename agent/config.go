@@ -131,7 +131,7 @@ type RuntimeConfig struct {
 	ImagesDir     string   `yaml:"imagesDir" help:"directory of image archives to import (default images in dataDir)"`
 	HostsDir      string   `yaml:"hostsDir" help:"directory of registries' hosts.toml files"`
 	CNIBin        []string `yaml:"cniBin" help:"directories of CNI plugins"`
-	CNIConf       string   `yaml:"cniConf" help:"CNI configuration of the pod network (default a built-in bridge on runtime.podCIDR)"`
+	CNIConf       string   `yaml:"cniConf" help:"CNI configuration file or directory of the pod network, which may appear later (default a built-in bridge on runtime.podCIDR)"`
 	PodCIDR       string   `yaml:"podCIDR" help:"network of the pods on the built-in bridge; for IPv4 and IPv6, two networks separated by a comma"`
 	PodLogs       string   `yaml:"podLogs" help:"directory of the containers' logs (default /var/log/pods, or /var/log/picket/pods beside a kubelet)"`
 	ContainerLogs string   `yaml:"containerLogs" help:"directory of links to the containers' logs"`
@@ -280,11 +280,15 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 	}
 	info := hostinfo.System()
 	info.KubeletVersion = c.Version
+	var cni *nodes.CNISettings
+	if c.Runtime.CNIConf != "" {
+		cni = &nodes.CNISettings{Conf: c.Runtime.CNIConf, Bin: c.Runtime.CNIBin}
+	}
 	return nodes.Report{
 		Created: metav1.NewTime(created), ConfigFile: c.File, Labels: c.Node.Labels, Taints: taints,
 		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: hostinfo.Capacity(c.DataDir), Info: info,
 		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: c.metricsPort(), Level: c.knownLevel(),
-		GossipKeys: c.gossipKeys(), Certificates: c.certificateReport(id),
+		GossipKeys: c.gossipKeys(), Certificates: c.certificateReport(id), CNI: cni,
 	}, nil
 }
 

@@ -75,10 +75,8 @@ func (c Config) CheckFiles(exists func(path string) bool) []Problem {
 	if file := c.Audit.File; file != "" && exists(file+"/.") {
 		f.add("audit.file", "%s is a directory: specify a file, such as %s", file, filepath.Join(file, "picket-audit.log"))
 	}
-	for key, path := range map[string]string{"runtime.loggerPath": c.Runtime.LoggerPath, "runtime.cniConf": c.Runtime.CNIConf} {
-		if path != "" && !exists(path) {
-			f.add(key, "%s does not exist", path)
-		}
+	if path := c.Runtime.LoggerPath; path != "" && !exists(path) {
+		f.add("runtime.loggerPath", "%s does not exist", path)
 	}
 	slices.SortStableFunc(f, func(a, b Problem) int { return strings.Compare(a.Key, b.Key) })
 	return f
@@ -87,6 +85,9 @@ func (c Config) CheckFiles(exists func(path string) bool) []Problem {
 // CheckNetwork returns an error if the pod network cannot work on this host. Pods with hostNetwork are not affected.
 func (c Config) CheckNetwork() error {
 	r := c.runtimeConfig(nil)
+	if err := r.CheckCNIReady(); err != nil {
+		return fmt.Errorf("new pods without hostNetwork wait for a CNI network: %w", err)
+	}
 	if err := r.CheckPodCIDR(); err != nil {
 		return err
 	}

@@ -212,7 +212,7 @@ func TestCheckFiles(t *testing.T) {
 		{"joining without keys", join, []string{cert}, []string{`cluster.gossipKeys: set cluster.gossipKeys to ""`}},
 		{"joining unencrypted", func(c *Config) { join(c); c.Cluster.GossipKeys = "" }, []string{cert}, nil},
 		{"joining", join, []string{cert, keys}, nil},
-		{"given files", func(c *Config) { c.Runtime.CNIConf, c.Runtime.LoggerPath = "/c", "/l" }, []string{"/c"}, []string{"runtime.loggerPath: /l does not exist"}},
+		{"given files", func(c *Config) { c.Runtime.CNIConf, c.Runtime.LoggerPath = "/c", "/l" }, nil, []string{"runtime.loggerPath: /l does not exist"}},
 	} {
 		compare(t, c.name, filledIn(c.set).CheckFiles(only(c.files...)), c.want)
 	}

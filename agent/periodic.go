@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/metrics"
@@ -43,6 +44,9 @@ func (a *Agent) periodicTasks() []periodicTask {
 		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
 		k.pressureTask(), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
+	}
+	if a.cfg.Runtime.CNIConf != "" {
+		tasks = append(tasks, k.cniTask())
 	}
 	if a.trust.managed {
 		tasks = append(tasks, a.followTask())
@@ -305,6 +309,35 @@ func (k *housekeeper) pressureTask() periodicTask {
 		_ = k.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
 			k.loop.hosts.UpdatePressure(r)
 			k.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
+			return nil
+		})
+		return nil
+	}}
+}
+
+const cniInterval = 2 * time.Second
+
+// cniTask reports that the network of runtime.cniConf is not ready. Unlike with a kubelet, the Node stays Ready and gets no taint, because
+// the pods on the host network do work.
+func (k *housekeeper) cniTask() periodicTask {
+	reported, replicated := "", false
+	return periodicTask{interval: cniInterval, atStart: true, run: func(ctx context.Context) error {
+		l, problem := k.loop, ""
+		if err := k.runtime.NetworkNotReady(); err != nil {
+			problem = nodes.Shorten("new pods without hostNetwork wait for a CNI network, which a DaemonSet may install: " + err.Error())
+		}
+		replicates := fleetlevel.Level7.EnabledAt(l.Fleet.Level())
+		if problem == reported && replicates == replicated {
+			return nil
+		}
+		flipped := (problem == "") != (reported == "")
+		reported, replicated = problem, replicates
+		_ = l.Do(ctx, func() error { // it fails only when the agent stops
+			if flipped { // otherwise an update would stop the old pod first, and only then find that the warm pod is outdated
+				l.localPods.Pods.DiscardNetworked("the host's CNI configuration appeared or became unusable")
+			}
+			l.hosts.SetProblem(nodes.ConditionCNI, "NetworkPluginNotReady", problem)
+			l.hosts.SaveReport() // with Report.CNI, once the fleet level allows it
 			return nil
 		})
 		return nil

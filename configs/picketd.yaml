@@ -104,7 +104,8 @@ runtime:
   #hostsDir: /etc/containerd/certs.d
   # The directories in which picketd looks for CNI plugins, in order. The built-in bridge needs no plugins if iptables is installed.
   #cniBin: [/opt/cni/bin, /usr/lib/cni, /usr/libexec/cni]
-  # A CNI configuration for the pod network. If it is "", pods use the built-in bridge.
+  # A CNI configuration for the pod network: a file, or a directory such as /etc/cni/net.d. Pods without hostNetwork wait until it
+  # exists, so a DaemonSet can install it. If it is "", pods use the built-in bridge.
   #cniConf: ""
   # The addresses of the pods on the built-in bridge. They may be the same on every host. For IPv4 and IPv6, write two networks, such
   # as 10.88.0.0/16,fd00:88::/64. Podman also uses 10.88.0.0/16 by default, so choose another network on a host that runs Podman.

@@ -142,6 +142,17 @@ type PodRangeStatus = network.RangeStatus
 // PodRangeStatus returns the state of the host's range. The result may be some seconds old.
 func (r *Runtime) PodRangeStatus() PodRangeStatus { return r.network.RangeStatus() }
 
+// NetworkNotReady returns why new pods cannot get the network of Config.CNIConf: its configuration or a plugin is missing or invalid.
+func (r *Runtime) NetworkNotReady() error { return r.network.NotReady() }
+
+// Errors of SetUpPod with Config.CNIConf. Both are usual until a DaemonSet has installed the network and its daemon runs.
+var (
+	// ErrNetworkNotReady wraps the result of NetworkNotReady. Nothing was created for the pod.
+	ErrNetworkNotReady = network.ErrNotReady
+	// ErrNetworkPlugin wraps the error of a plugin.
+	ErrNetworkPlugin = network.ErrPluginFailed
+)
+
 func (c Config) networkConfig() network.Config {
 	return network.Config{
 		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
@@ -173,6 +184,9 @@ func (c Config) NewRedirect() *Redirect {
 
 // CheckCNIConf returns an error if CNIConf cannot be used.
 func (c Config) CheckCNIConf() error { return c.networkConfig().CheckCNIConf() }
+
+// CheckCNIReady is Runtime.NetworkNotReady without a runtime.
+func (c Config) CheckCNIReady() error { return c.networkConfig().CheckReady() }
 
 // CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network.
 func (c Config) CheckPodCIDR() error { return c.networkConfig().CheckPodCIDR() }

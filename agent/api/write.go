@@ -118,7 +118,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		response.Warn(w, warnings)
 		return err
 	}
-	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj))
+	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj))
 	var written Object
 	if node := o.remoteHost(obj); node != "" {
 		written, err = o.createRemote(c, node, obj)
@@ -221,7 +221,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 				return c.errForbidden(refused)
 			}
 		}
-		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after))
+		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after))
 		if isNoOpUpdate(before, after) {
 			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)

@@ -40,6 +40,15 @@ var (
 	podDelays    = backoffPolicy{podDelayMin, 60 * time.Second}
 )
 
+// A network that a DaemonSet provides is retried often, so that pods start soon after it is up. Only the second policy runs plugins.
+var (
+	networkNotReadyDelays = backoffPolicy{podDelayMin, 2 * time.Second}
+	networkPluginDelays   = backoffPolicy{podDelayMin, 8 * time.Second}
+)
+
+// notReadyReportTries is the number of tries after which the event NetworkNotReady is repeated with the same message.
+const notReadyReportTries = 30
+
 // delayAfter returns the wait after the nth failure in a row, counted from 1.
 func (d backoffPolicy) delayAfter(failures int) time.Duration {
 	wait := d.min

@@ -66,7 +66,18 @@ func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 		m.ips = ips
 		return
 	}
-	m.sandbox.fail(now, podDelays, err)
+	if errors.Is(err, runtime.ErrNetworkNotReady) {
+		if m.sandbox.err == nil || m.sandbox.err.Error() != err.Error() || m.sandbox.retry.failures%notReadyReportTries == 0 {
+			m.reportFailure(err, "NetworkNotReady", "")
+		}
+		m.sandbox.fail(now, networkNotReadyDelays, err)
+		return
+	}
+	delays := podDelays
+	if errors.Is(err, runtime.ErrNetworkPlugin) {
+		delays = networkPluginDelays
+	}
+	m.sandbox.fail(now, delays, err)
 	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to create pod sandbox: ")
 }
 

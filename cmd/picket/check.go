@@ -81,11 +81,13 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	report := newCheckReport(files)
-	if target, targetErr := c.resolveTarget(cmd.Context()); targetErr != nil {
+	target, targetErr := c.resolveTarget(cmd.Context())
+	if targetErr != nil {
 		fmt.Fprintf(c.streams.ErrOut, "Warning: cannot check on which hosts the DaemonSets would run: %v\n", targetErr)
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
+	report.addCNINeeds(files, target)
 	err = printResult(c.output, report, c.streams.Out, report.print)
 	if err == nil && report.Errors > 0 {
 		err = cmdutil.ErrExit

@@ -77,7 +77,7 @@ func (c *checkResult) checkConfig(s *configSource) {
 		c.addWarning("warning: " + text)
 	}
 	for _, check := range []func() error{
-		l.config.CheckCertificates, l.config.CheckGossipKeys, l.config.CheckWebConfig, l.config.CheckDashboard, l.config.CheckStateKey, l.config.CheckCNIConf,
+		l.config.CheckCertificates, l.config.CheckGossipKeys, l.config.CheckWebConfig, l.config.CheckDashboard, l.config.CheckStateKey,
 	} {
 		if err := check(); err != nil {
 			c.addError(err.Error())

@@ -130,6 +130,7 @@ var conditionCommands = map[corev1.NodeConditionType]string{
 	"OperationFailing":       "journalctl -u picketd -p warning  # on HOST",
 	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
 	"PeerCannotJoin":         "picket status  # on HOST",
+	"PodNetworkNotReady":     "picket get pods -A --field-selector spec.nodeName=HOST  # check the network plugin's pod, or apply its DaemonSet",
 	"RestartNeeded":          "systemctl restart picketd  # on HOST; its containers keep running",
 	"ServiceConflict":        "picket get services -A",
 	"ServiceProxyMissing":    "picket get pods -A --field-selector spec.nodeName=HOST",

@@ -48,6 +48,7 @@ func Build(in Input) *Status {
 		first := len(s.Problems)
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
 		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
+		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 	}
 	return s
 }

@@ -123,6 +123,9 @@ func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodSt
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if _, attached := f.pods[p.UID]; !attached && !p.HostNetwork && f.fail["network"] != nil {
+		return runtime.PodStatus{}, fmt.Errorf("%w: %w", runtime.ErrNetworkNotReady, f.fail["network"])
+	}
 	for uid, other := range f.pods {
 		for _, port := range p.Ports {
 			if uid != p.UID && slices.ContainsFunc(other.Ports, func(o runtime.PortMapping) bool { return o.HostPort == port.HostPort }) {
@@ -373,6 +376,13 @@ func (f *Fake) ImageStore(ctx context.Context) (string, error) {
 
 // ImageRoomWanted returns a channel that never signals.
 func (f *Fake) ImageRoomWanted() <-chan struct{} { return nil }
+
+// NetworkNotReady returns the error that SetFail has set for "network".
+func (f *Fake) NetworkNotReady() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fail["network"]
+}
 
 // NetworkRefused returns the value set by SetNetworkRefused.
 func (f *Fake) NetworkRefused() string {

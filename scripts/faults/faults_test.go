@@ -95,6 +95,10 @@ var faults = []fault{
 		name: "podAPI.address in use", inject: steps(usePodAPIAddress("10.86.0.1"), configure("podAPI.address", "10.86.0.1"), restart), repair: steps(revert, restart),
 		want: alarm{cause: `without a token.*10\.86\.0\.1: choose an unused address`, command: describeNode},
 	},
+	{
+		name: "CNI configuration missing", inject: steps(configure("runtime.cniConf", "/nonexistent/net.d"), restart), repair: steps(revert, restart),
+		want: alarm{cause: `runtime\.cniConf.*/nonexistent/net\.d`, command: `^picket get pods -A`},
+	},
 
 	// picketd, containerd and the host
 	{

@@ -83,6 +83,7 @@ type ContainerRuntime interface {
 	PresentImages(ctx context.Context) (map[string]string, error)
 	ImageRoomWanted() <-chan struct{}
 	NetworkRefused() string
+	NetworkNotReady() error
 	PodRangeStatus() runtime.PodRangeStatus
 	CheckDefaultRuntime(ctx context.Context) (problem string, err error)
 	LayerUsage(ctx context.Context, id string) (int64, error)

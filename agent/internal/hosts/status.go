@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
@@ -100,7 +101,11 @@ func (m *Manager) SetProblem(kind corev1.NodeConditionType, reason, message stri
 // SaveReport writes this host's Report if it differs from the stored one.
 func (m *Manager) SaveReport() {
 	m.nextReport, m.ReportErr, m.Node.Report.Pods = time.Time{}, nil, m.extraPods()
-	w, err := m.Node.Report.Write(m.Node.Name)
+	report := m.Node.Report
+	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+		report.CNI = nil
+	}
+	w, err := report.Write(m.Node.Name)
 	if err == nil {
 		if o, ok := m.Store.Get(w.Key); ok && o.Version.Hash == w.Hash && string(o.Body) == string(w.Body) {
 			return

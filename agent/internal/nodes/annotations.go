@@ -5,8 +5,11 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/utils/ptr"
+
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/cnisetup"
 )
 
 // Certificates describes the certificates that a host uses. Authorities are identified by their fingerprints.
@@ -18,9 +21,16 @@ type Certificates struct {
 	ManagedKey string `json:"managedKey,omitempty"`
 }
 
+// CNISettings are a host's runtime.cniConf and runtime.cniBin.
+type CNISettings struct {
+	Conf string   `json:"conf"`
+	Bin  []string `json:"bin"`
+}
+
 // ownAnnotations returns the annotations that users cannot write. The role of a door is not a label, so that a new certificate moves no
 // pods.
 func (n *Node) ownAnnotations() map[string]string {
+	cni := ptr.Deref(n.Report.CNI, CNISettings{})
 	return map[string]string{
 		pki.AnnotationGossipKeys:  strings.Join(n.Report.GossipKeys, ","),
 		pki.AnnotationAuthorities: strings.Join(n.Report.Certificates.Authorities, ","),
@@ -29,6 +39,9 @@ func (n *Node) ownAnnotations() map[string]string {
 		pki.AnnotationDoor:        strconv.FormatBool(n.Door),
 
 		daemonset.AnnotationConditionReporters: n.conditionReporters(),
+
+		cnisetup.AnnotationConf: cni.Conf,
+		cnisetup.AnnotationBin:  strings.Join(cni.Bin, ":"),
 	}
 }
 

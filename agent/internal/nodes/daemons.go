@@ -41,7 +41,7 @@ var reservedConditions = strings.Fields(`Ready MemoryPressure DiskPressure PIDPr
 	AuditLogFailed AuthorityReplaced CertificateProblem ConfigurationInvalid DashboardCertificateInvalid DefaultRuntimeUnusable
 	FleetNameChanged FleetNameMismatch GossipKeysInvalid ImageGCFailed ImageImportFailed JoinTokenPending KeysOutdated LabelsIgnored ListenAddressMissing
 	ManifestsInvalid ManifestsOutdated NameTakenTwice NotJoined ObjectsOutdated OperationFailing PeerCannotJoin PeerUnreachable
-	PodAPIUnavailable PodNetworkRefused PodRangeProblem PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
+	PodAPIUnavailable PodNetworkNotReady PodNetworkRefused PodRangeProblem PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
 	ServiceConflict ServiceProxyMissing StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
 
 // IsReservedCondition reports whether daemons may not write a type of condition.

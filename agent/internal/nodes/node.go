@@ -91,6 +91,8 @@ type Report struct {
 	GossipKeys []string `json:"gossipKeys,omitempty"`
 	// Certificates is empty for hosts of earlier releases, and for hosts with self-generated certificates.
 	Certificates Certificates `json:"certificates,omitzero"`
+	// CNI is nil without runtime.cniConf. It is written from fleet level 7 on.
+	CNI *CNISettings `json:"cni,omitempty"`
 	// Daemons is written from fleet level 7 on.
 	Daemons DaemonFields `json:"daemons,omitzero"`
 	// HasDropped means that the manifest files of this door have stopped defining an existing object. It is written from fleet level 7 on.
@@ -113,6 +115,7 @@ const (
 	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
 	ConditionKeysOutdated  corev1.NodeConditionType = "KeysOutdated"
 	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
+	ConditionCNI           corev1.NodeConditionType = "PodNetworkNotReady"
 	ConditionPodAPI        corev1.NodeConditionType = "PodAPIUnavailable"
 	ConditionPodRequests   corev1.NodeConditionType = "PodRequestsRefused"
 	ConditionRuntime       corev1.NodeConditionType = "DefaultRuntimeUnusable"

@@ -106,6 +106,15 @@ func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
 	}
 }
 
+// DiscardNetworked drops the warm pods that have a network of their own.
+func (s *Set) DiscardNetworked(reason string) {
+	for uid, h := range s.ByUID {
+		if !h.ImagesOnly && !h.Pod.Spec.HostNetwork {
+			s.Discard(uid, reason)
+		}
+	}
+}
+
 func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
 	for _, h := range s.ByUID.allWarm(name) {

@@ -184,7 +184,11 @@ func readConf(path string) (*libcni.NetworkConfigList, error) {
 		return nil, err
 	}
 	if filepath.Ext(path) == ".conflist" {
-		return libcni.NetworkConfFromFile(path)
+		list, err := libcni.NetworkConfFromFile(path)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		return list, nil
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -234,7 +238,7 @@ func (c Config) missingPlugin(plugin string) error {
 	if c.CNIConf == "" {
 		return fmt.Errorf("a hostPort needs iptables (install the package iptables; on RHEL iptables-nft) or a plugin of version 1.6 or later, and %w", err)
 	}
-	return err
+	return fmt.Errorf("%w; if a DaemonSet installs this plugin, check its pod on this host instead", err)
 }
 
 // cniError adds a remedy to the plugins' most common errors.

@@ -97,8 +97,11 @@ func (n *Network) unpublishReserved(ctx context.Context, podUID, path string) er
 		return nil
 	}
 	lists, err := n.cniLists(ctx)
-	if err != nil || lists.ports == nil {
-		return err
+	if err != nil { // the pod must not stay until a configuration returns
+		n.log.Warn("cannot check for leftovers of a pod's published ports", "pod", podUID, "error", err)
+	}
+	if lists.ports == nil {
+		return nil
 	}
 	return n.delNetwork(ctx, lists.ports, &libcni.RuntimeConf{
 		ContainerID: podUID, NetNS: path, IfName: podInterface, CapabilityArgs: map[string]any{portMappingsArg: ports},

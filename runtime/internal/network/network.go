@@ -129,6 +129,9 @@ func (n *Network) Prepare(ctx context.Context, podUID string) error {
 	if err := n.backup.restore(podUID); err != nil {
 		return err
 	}
+	if err := n.requireReady(podUID); err != nil {
+		return err
+	}
 	return n.detachLeftover(ctx, podUID)
 }
 
@@ -205,7 +208,8 @@ func (n *Network) ensureAttached(ctx context.Context, p Pod) (types.Result, erro
 		defer cancel()
 		return n.cni.AddNetworkList(ctx, lists.attach, n.runtimeConf(p))
 	}
-	return n.addNetwork(ctx, lists.attach, n.runtimeConf(p))
+	result, err := n.addNetwork(ctx, lists.attach, n.runtimeConf(p))
+	return result, n.cfg.pluginFailure(err)
 }
 
 // cachedResult returns the CNI result of the pod's attachment, nil if the pod is not attached.

@@ -55,7 +55,11 @@ type watcher struct {
 }
 
 func (w *watcher) reconcile(ctx context.Context) {
-	if w.cfg.CNIConf != "" || w.cfg.ranges().Loading {
+	if w.cfg.CNIConf != "" {
+		w.refusal.Store(w.yieldRange())
+		return
+	}
+	if w.cfg.ranges().Loading {
 		return
 	}
 	defer w.reconcileRange()

@@ -1,0 +1,77 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/specs"
+)
+
+// withCNIHost runs a test on a host with runtime.cniConf.
+func withCNIHost(t *testing.T, test func(t *testing.T, h *testHost)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestHost(t)
+		h.cfg.Runtime.CNIConf = t.TempDir()
+		h.boot()
+		defer h.stop()
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan struct{})
+		k := &housekeeper{loop: h.loop, runtime: h.fake}
+		go func() { defer close(ended); _ = k.cniTask().repeat(ctx) }()
+		defer func() { cancel(); <-ended }()
+		test(t, h)
+	})
+}
+
+func onPodNetwork(manifest string) string {
+	return strings.Replace(manifest, "hostNetwork: true", "hostNetwork: false", 1)
+}
+
+func TestPodWaitsForTheCNI(t *testing.T) {
+	withCNIHost(t, func(t *testing.T, h *testHost) {
+		h.fake.SetFail("network", errors.New("net.d is empty"))
+		h.apply(onPodNetwork(pausedWeb("busybox:1")))
+		h.after(5*time.Minute + 7*time.Second)
+		if p := h.onlyPod(); p.Status.Phase != corev1.PodPending || !strings.Contains(p.Status.Message, "network is not ready: net.d is empty") {
+			t.Errorf("%+v", p.Status)
+		}
+		if shown := h.complaintOf(nodes.ConditionCNI); !strings.HasSuffix(shown, "net.d is empty") {
+			t.Errorf("the condition is %q", shown)
+		}
+		h.fake.SetFail("network", nil)
+		h.after(3 * time.Second)
+		if p, shown := h.onlyPod(), h.complaintOf(nodes.ConditionCNI); !podReady(p) || shown != "" {
+			t.Errorf("the condition is %q, the pod %+v", shown, p.Status)
+		}
+	})
+}
+
+// An update stops the old pod only when the warm pod is prepared, so the warm pod must not stay prepared with an outdated network.
+func TestUpdateKeepsThePodWithoutTheCNI(t *testing.T) {
+	withCNIHost(t, func(t *testing.T, h *testHost) {
+		h.apply(onPodNetwork(pausedWeb("busybox:1")))
+		h.apply(onPodNetwork(pausedWeb("busybox:2")))
+		revision := inLoop(h, func() string { return specs.CurrentRevision(h.loop.specs.Entries[webName].Revisions) })
+		h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
+		old := h.onlyPod()
+		if warm := h.onlyWarm(); !warm.Prepared {
+			t.Fatalf("the warm pod is %+v", warm)
+		}
+		h.fake.SetFail("network", errors.New("net.d is empty"))
+		h.after(2 * cniInterval)
+		h.apply(onPodNetwork(webOf("busybox:2", "")))
+		h.after(10 * time.Second)
+		if p, warm := h.onlyPod(), h.onlyWarm(); p.UID != old.UID || !podReady(p) || !strings.Contains(warm.Trouble, "net.d is empty") {
+			t.Errorf("the pod is %+v, the warm pod %+v", p.Status, warm)
+		}
+	})
+}
