@@ -39,7 +39,8 @@ type Containerd struct {
 	Dir     string
 	Address string // of its socket
 
-	network string // the network namespace it is in, "" for ours
+	network string          // the network namespace it is in, "" for ours
+	wrapper func() []string // see StartWrapped; may be nil
 	cmd     *exec.Cmd
 	exited  <-chan struct{} // closed when the process has ended
 	cgroups map[string]bool // parents of containers' cgroups that were seen
@@ -85,6 +86,12 @@ func Start(ctx context.Context, dir string) (*Containerd, error) { return StartI
 
 // StartIn is like Start in the network namespace mounted at a path, which becomes the containers' host network.
 func StartIn(ctx context.Context, dir, network string) (*Containerd, error) {
+	return StartWrapped(ctx, dir, network, nil)
+}
+
+// StartWrapped is StartIn with a wrapper, which is called at each start. It returns a command that executes containerd's command line,
+// which is appended to it.
+func StartWrapped(ctx context.Context, dir, network string, wrapper func() []string) (*Containerd, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("containerd needs root: run as root")
 	}
@@ -93,7 +100,7 @@ func StartIn(ctx context.Context, dir, network string) (*Containerd, error) {
 		return nil, fmt.Errorf("cannot resolve containerd's directory: %w", err)
 	}
 	c := Leftover(dir)
-	c.network = network
+	c.network, c.wrapper = network, wrapper
 	if longest := c.Address + ".ttrpc"; len(longest) > maxSocketPath {
 		return nil, fmt.Errorf("containerd's directory %s is too long for a unix socket: %d bytes are left for it", dir, maxSocketPath-len("/"+socketName+".ttrpc"))
 	}
@@ -156,7 +163,11 @@ func (c *Containerd) Restart(ctx context.Context) error {
 		return fmt.Errorf("cannot open containerd's log: %w", err)
 	}
 	defer log.Close()
-	cmd := exec.Command(binary, "--config", filepath.Join(c.Dir, "config.toml"))
+	line := []string{binary, "--config", filepath.Join(c.Dir, "config.toml")}
+	if c.wrapper != nil {
+		line = append(c.wrapper(), line...)
+	}
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.Dir, log, log
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	if c.exited, err = Launch(cmd, c.network); err != nil {

@@ -43,6 +43,7 @@ type Host struct {
 	containerd *runtimetest.Containerd // nil until the first start
 	booted     bool                    // containerd runs
 	agent      *process                // the latest run; nil until the first start
+	mounts     *mountNamespace
 	lag        lag
 	queue      *queue // of delayed packets; nil without a lag
 
@@ -122,7 +123,7 @@ func (h *Host) launchAgent(ctx context.Context, wrapper []string) (*process, err
 		return nil, err
 	}
 	defer log.Close()
-	line := slices.Concat(wrapper, []string{h.binaryPath("picketd"), "--config", h.ConfigFile()})
+	line := slices.Concat(h.mounts.wrapper(), wrapper, []string{h.binaryPath("picketd"), "--config", h.ConfigFile()})
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", childEnv(), log, log
 	ended, err := runtimetest.Launch(cmd, h.Namespace)
@@ -141,11 +142,16 @@ func (h *Host) boot(ctx context.Context) (err error) {
 		}
 		h.connected = true
 	}
+	if h.lab.options.PrivateCNI && h.mounts == nil {
+		if h.mounts, err = newMountNamespace(h.Dir); err != nil {
+			return err
+		}
+	}
 	switch {
 	case h.booted:
 		return nil
 	case h.containerd == nil:
-		h.containerd, err = runtimetest.StartIn(ctx, h.containerdDir(), h.Namespace)
+		h.containerd, err = runtimetest.StartWrapped(ctx, h.containerdDir(), h.Namespace, func() []string { return h.mounts.wrapper() })
 	default:
 		err = h.containerd.Restart(ctx)
 	}
@@ -290,7 +296,8 @@ func (h *Host) cutPower() error {
 	if err := errors.Join(h.endLag(), powerOff(h.Dir, h.containerd)); err != nil {
 		return err
 	}
-	h.booted = false
+	h.mounts.close()
+	h.booted, h.mounts = false, nil
 	if !h.connected {
 		return nil
 	}

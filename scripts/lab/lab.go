@@ -43,6 +43,9 @@ type Options struct {
 	Standalone func(i int) bool
 	// Unraised starts the fleet at level 0, like a fleet that was created with an earlier release.
 	Unraised bool
+	// PrivateCNI gives each host its own /etc/cni, /opt/cni and /var/lib/cni, and its own /run, which a crash empties. The lab's process
+	// then does not see the host's mounts. Hosts also get a default route, from which network plugins choose their interface.
+	PrivateCNI bool
 	// Profile is cluster.profile; empty is lan.
 	Profile string
 	// Log, if not nil, receives a line for each event in the lab.

@@ -143,7 +143,11 @@ func (h *Host) connectToBridge() error {
 	if err != nil {
 		return fmt.Errorf("cannot plug in: %w", err)
 	}
-	if err := runIP(h.Namespace, "link set lo up", fmt.Sprintf("addr add %s/24 dev eth0", h.Address), "link set eth0 up"); err != nil {
+	setup := []string{"link set lo up", fmt.Sprintf("addr add %s/24 dev eth0", h.Address), "link set eth0 up"}
+	if h.lab.options.PrivateCNI {
+		setup = append(setup, "route add default via "+h.lab.bridgeAddress().String()) // the bridge's namespace has no route out of the lab
+	}
+	if err := runIP(h.Namespace, setup...); err != nil {
 		return err
 	}
 	return h.lab.awaitForwarding(h.Name)
