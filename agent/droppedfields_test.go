@@ -161,6 +161,15 @@ func TestConventionalDropsAreQuiet(t *testing.T) {
 		c.expectWarnings(byMerge, secrets+"/a", "{data: {a: YQ==}, stringData: {a: d}}", "data[a]")
 		c.expectWarnings(byMerge, secrets+"/a", "metadata: {finalizers: [a/b]}", "metadata.finalizers")
 
+		c.must(http.MethodPost, "/apis/networking.k8s.io/v1/servicecidrs", jsonOfYAML(t, "{metadata: {name: a}, spec: {cidrs: [10.96.0.0/16]}}"))
+		const services = "/api/v1/namespaces/default/services"
+		service := c.must(http.MethodPost, services, jsonOfYAML(t, "{metadata: {name: a, labels: {service.kubernetes.io/service-proxy-name: a}}, "+
+			"spec: {ports: [{port: 80}]}}")).body
+		c.must(http.MethodDelete, services+"/a", nil)
+		restored := decodeMap(t, service) // it has picketd's annotation about its address
+		delete(restored["metadata"].(map[string]any), "resourceVersion")
+		c.expectWarnings(http.MethodPost, services, string(encodeMap(restored)))
+
 		const namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: a}, spec: {finalizers: [kubernetes]}, status: {phase: Active}}"
 		c.expectWarnings(http.MethodPost, "/api/v1/namespaces", namespace)
 		c.expectWarnings(byMerge, "/api/v1/namespaces/a", "spec: {finalizers: [kubernetes, a/b]}", "spec.finalizers")
@@ -209,13 +218,9 @@ func TestDroppedFieldsOfARemotePod(t *testing.T) {
 		c.expectWarnings(http.MethodPost, pods,
 			"{metadata: {name: a}, spec: {nodeName: host-02, containers: [{name: a, image: 'web:1'}]}, status: {message: a}}", "status")
 		c.expectWarnings(byMerge, pods+"/a", "{metadata: {labels: {a: b}}, status: {message: a}}", "status")
-		var pod map[string]any
-		if err := json.Unmarshal(c.must(http.MethodGet, pods+"/a", nil).body, &pod); err != nil {
-			t.Fatal(err)
-		}
+		pod := decodeMap(t, c.must(http.MethodGet, pods+"/a", nil).body)
 		delete(pod["metadata"].(map[string]any), "resourceVersion")
 		pod["status"] = map[string]any{"message": "of an earlier version"}
-		text, _ := json.Marshal(pod)
-		c.expectWarnings(http.MethodPut, pods+"/a", string(text))
+		c.expectWarnings(http.MethodPut, pods+"/a", string(encodeMap(pod)))
 	})
 }

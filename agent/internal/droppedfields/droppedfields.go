@@ -4,9 +4,11 @@ package droppedfields
 
 import (
 	"encoding/json"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -33,6 +35,9 @@ type Field struct {
 var conventional = regexp.MustCompile(`^(apiVersion|kind|stringData|metadata\.(uid|resourceVersion|generation|selfLink|` +
 	`creationTimestamp|deletionTimestamp|deletionGracePeriodSeconds))\b`)
 
+// reported matches the fields that picketd adds to an object. An exported object has them, although no user wrote them.
+var reported = regexp.MustCompile(`^(status\b|metadata\.annotations\[picket\.io/)`)
+
 // Find returns the fields that requested sets or changes, and that stored lacks. All objects have the same type. requested must not be
 // defaulted yet. before is the object that the write replaces, or nil.
 func Find(requested, before, stored Object) (fields []Field) {
@@ -41,10 +46,10 @@ func Find(requested, before, stored Object) (fields []Field) {
 		changed := sets.New(missingIn(before, requested)...)
 		paths = slices.DeleteFunc(paths, func(path string) bool { return !changed.Has(path) })
 	}
-	if slices.ContainsFunc(paths, status.MatchString) {
-		if applied := lastApplied(requested); isExported(applied) { // kubectl apply sends the exported status as a patch
+	if slices.ContainsFunc(paths, reported.MatchString) {
+		if applied := lastApplied(requested); isExported(applied) { // kubectl apply sends the exported values as a patch
 			changed := sets.New(missingIn(applied, requested)...)
-			paths = slices.DeleteFunc(paths, func(path string) bool { return status.MatchString(path) && !changed.Has(path) })
+			paths = slices.DeleteFunc(paths, func(path string) bool { return reported.MatchString(path) && !changed.Has(path) })
 		}
 	}
 	kind, seen := reflect.TypeOf(requested).Elem().Name(), sets.New[string]()
@@ -76,11 +81,12 @@ func FindMerged(before, patched Object) (fields []Field) {
 }
 
 // Requested returns a copy of a complete object for Find. If the object was exported from a server, as by kubectl get -o yaml, the copy
-// has no status: the client did not write it.
+// has neither a status nor picketd's annotations: the client did not write them.
 func Requested(obj Object) Object {
 	requested := obj.DeepCopyObject().(Object)
 	if isExported(requested) {
 		ClearStatus(requested)
+		maps.DeleteFunc(requested.GetAnnotations(), func(key, _ string) bool { return strings.HasPrefix(key, "picket.io/") })
 	}
 	return requested
 }

@@ -2,19 +2,17 @@ package droppedfields
 
 import "regexp"
 
-var status = regexp.MustCompile(`^status\b`)
-
 // reasons explain the known cases; the first match applies. The warning names the part of the path that matches.
 var reasons = []struct {
 	kind string // "" for all kinds
 	path *regexp.Regexp
 	text string
 }{
-	{"", status, "picketd reports the status: remove the field"},
+	{"", regexp.MustCompile(`^status\b`), "picketd reports the status: remove the field"},
 	{"", regexp.MustCompile(`^spec\.(template\.spec\.)?serviceAccount$`), "serviceAccountName takes precedence: set that field instead"},
+	{"", regexp.MustCompile(`^metadata\.(annotations|labels)\[picket\.io/.*`), "picketd sets this key: use another key"},
 	{"Namespace", regexp.MustCompile(`^metadata\.labels\[kubernetes\.io/metadata\.name\]`), "this label always has the name of the namespace: use another key"},
 	{"Secret", regexp.MustCompile(`^data\[.*`), "the same key in stringData takes precedence: remove one of the two"},
-	{"Node", regexp.MustCompile(`^metadata\.(annotations|labels)\[picket\.io/.*`), "picketd sets this key: use another key"},
 	{"Node", regexp.MustCompile(`^metadata\.(finalizers|ownerReferences)`), "a Node exists until its host is removed from the fleet: remove the field"},
 	{"Node", regexp.MustCompile(`^spec\.configSource`), "there is no kubelet to configure: edit picketd.yaml on the host instead"},
 	{"Node", regexp.MustCompile(`^spec\.externalID`), "the field is deprecated: set spec.providerID instead"},
