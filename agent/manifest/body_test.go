@@ -19,6 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/agent/clustercidr"
 )
 
 var (
@@ -45,6 +47,8 @@ func objects() *rapid.Generator[Object] {
 			o.Data = rapid.MapOfN(word, text, 1, 4).Draw(t, "data")
 		case *corev1.Secret:
 			o.Data = rapid.MapOfN(word, rapid.SliceOf(rapid.Byte()), 1, 4).Draw(t, "data")
+		case *clustercidr.ClusterCIDR:
+			o.Spec = clustercidr.Spec{PerNodeHostBits: 8, IPv4: "10.244.0.0/16"}
 		case *nodev1.RuntimeClass:
 			o.Handler = word.Draw(t, "handler")
 		case *networkingv1.ServiceCIDR:
