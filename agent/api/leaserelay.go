@@ -59,7 +59,7 @@ func (l *leaseRelay) send(w http.ResponseWriter, c *call, keeper string) error {
 		body, err = io.ReadAll(io.LimitReader(res.Body, maxRemoteResponse))
 	}
 	if err != nil {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && c.Context().Err() == nil { // a timeout, not a client that disconnected
 			l.silent.Store(&keeper)
 		}
 		return errKeeperUnreachable(keeper, err)

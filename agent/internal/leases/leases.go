@@ -98,7 +98,8 @@ func (m *Manager) ElectKeeper() {
 	if isMajority(reachable, all) {
 		e.host = reachable[0]
 	} else {
-		e.err = fmt.Errorf("%s can reach only %d of the fleet's %d doors, and more than half are needed", m.Node.Name, len(reachable), len(all))
+		e.err = fmt.Errorf("%s can reach only %d of the fleet's %d doors, and more than half are needed; if a door is gone for good, delete its Node",
+			m.Node.Name, len(reachable), len(all))
 	}
 	if last := m.Keeper.current.Load(); last != nil && last.host == e.host {
 		e.since = last.since
