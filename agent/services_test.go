@@ -78,6 +78,8 @@ func TestServicesGetAddresses(t *testing.T) {
 		rejects(serviceRange("a", "10.96.0.0/27"), "finish")
 		h.finishUpgrade()
 		rejects(serviceRange("a", "10.0.0.0/16"), "the address of host host-01")
+		h.apply("---\n{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: pods}, spec: {ipv4: 10.244.0.0/16, perNodeHostBits: 8}}")
+		rejects(serviceRange("a", "10.244.8.0/24"), "ClusterCIDR pods")
 
 		// The range comes last in its file.
 		h.file("a.yaml", serviceOf("web", "")+serviceOf("dns", "clusterIP: 10.96.0.10")+serviceRange("a", "10.96.0.0/27"))
@@ -232,6 +234,9 @@ func TestClusterIPsAreUniqueAfterAPartition(t *testing.T) {
 						holders[address], addresses[name] = append(holders[address], name), append(addresses[name], address)
 					}
 				}
+				if len(holders) >= 11 && len(slices.Compact(slices.Clone(addresses["shared"]))) == 1 {
+					t.Fatal("this seed causes no conflict")
+				}
 				final := f.healServices(t, 11)
 				for name, had := range addresses {
 					inConflict := len(slices.Compact(had)) > 1 || len(slices.Compact(slices.Clone(holders[had[0]]))) > 1
@@ -248,6 +253,25 @@ func TestClusterIPsAreUniqueAfterAPartition(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAConflictInAFullRangeIsReported(t *testing.T) {
+	withServiceRange(t, 2, "10.96.0.0/30", func(t *testing.T, f *testFleet) {
+		f.isolateDoors()
+		f.hosts[0].apply(serviceOf("a", "") + serviceOf("b", ""))
+		f.hosts[1].apply(serviceOf("c", ""))
+		f.net.Heal()
+		f.within(5*time.Minute, "the doors report the conflict", func() bool {
+			return f.everywhere(func(h *fleetHost) bool {
+				return strings.Contains(h.serviceProblem(services.ConditionConflict), "create another ServiceCIDR")
+			})
+		})
+		f.hosts[0].apply(serviceRange("b", "10.97.0.0/16"))
+		f.healServices(t, 3)
+		f.within(time.Minute, "the report ends", func() bool {
+			return f.everywhere(func(h *fleetHost) bool { return h.serviceProblem(services.ConditionConflict) == "" })
+		})
+	})
 }
 
 func TestRequestedAddressesAfterAPartition(t *testing.T) {

@@ -108,14 +108,20 @@ func KeepAddresses(obj, old Object) {
 		}
 	default:
 		origin, previous = was.Annotations[AnnotationClusterIPOrigin], was.Annotations[AnnotationPreviousClusterIP]
-		if origin == OriginDisplaced && (spec.ClusterIP == "" || s.Annotations[AnnotationClusterIPOrigin] != origin) {
-			origin = OriginReassigned // the user accepts the new address
+		if origin == OriginDisplaced && acceptsAddress(s, was) {
+			origin = OriginReassigned
 		}
 		if spec.ClusterIP = was.Spec.ClusterIP; ClusterIPs(was) != nil {
 			keepFamilies(spec, &was.Spec)
 		}
 	}
 	SetOrigin(s, origin, previous)
+}
+
+// acceptsAddress reports whether an update that keeps the new address of a displaced Service also ends the request for the lost one.
+func acceptsAddress(s, was *corev1.Service) bool {
+	changed := func(key string) bool { return s.Annotations[key] != was.Annotations[key] }
+	return s.Spec.ClusterIP == "" || changed(AnnotationClusterIPOrigin) || changed(corev1.LastAppliedConfigAnnotation)
 }
 
 func keepFamilies(spec, was *corev1.ServiceSpec) {

@@ -14,7 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/ipam"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -58,7 +60,7 @@ func (m *Manager) admit(list []manifest.Object) ([]manifest.Object, error) {
 		var problem *field.Error
 		switch obj := obj.(type) {
 		case *networkingv1.ServiceCIDR:
-			problem = m.checkRange(obj)
+			problem = m.checkRange(obj, list)
 		case *corev1.Service:
 			if p == nil {
 				p = m.newPool(list)
@@ -112,20 +114,32 @@ func prefixesOf(c *networkingv1.ServiceCIDR) (list []netip.Prefix) {
 }
 
 // checkRange rejects a range whose addresses the fleet uses for something else. A proxy would take their traffic.
-func (m *Manager) checkRange(c *networkingv1.ServiceCIDR) *field.Error {
-	used := map[string]string{} // by address
+func (m *Manager) checkRange(c *networkingv1.ServiceCIDR, written []manifest.Object) *field.Error {
+	used := map[string]netip.Prefix{} // by description
+	addAddress := func(text, owner string) {
+		if address, err := netip.ParseAddr(text); err == nil {
+			used[text+", the address of "+owner] = ipam.Single(address)
+		}
+	}
 	if issuer := m.Defaults.Issuer; issuer != nil {
-		used[issuer.Address()] = "the pod API (podAPI.address)"
+		addAddress(issuer.Address(), "the pod API (podAPI.address)")
 	}
 	for _, n := range core.ListCached[*corev1.Node](m.Env, nodes.Resource) {
 		for _, a := range n.Status.Addresses {
-			used[a.Address] = "host " + n.Name
+			addAddress(a.Address, "host "+n.Name)
+		}
+	}
+	for _, obj := range append(core.ListCached[manifest.Object](m.Env, clustercidr.Resource), written...) {
+		if pods, ok := obj.(*clustercidr.ClusterCIDR); ok {
+			for _, block := range pods.Prefixes() {
+				used[block.String()+", the range of ClusterCIDR "+pods.Name] = block
+			}
 		}
 	}
 	for i, r := range prefixesOf(c) {
-		for _, text := range slices.Sorted(maps.Keys(used)) {
-			if address, err := netip.ParseAddr(text); err == nil && r.Contains(address) {
-				return field.Invalid(specPath.Child("cidrs").Index(i), r.String(), fmt.Sprintf("it contains %s, the address of %s: choose an unused subnet", text, used[text]))
+		for _, what := range slices.Sorted(maps.Keys(used)) {
+			if r.Overlaps(used[what]) {
+				return field.Invalid(specPath.Child("cidrs").Index(i), r.String(), "it overlaps "+what+": choose an unused subnet")
 			}
 		}
 	}
