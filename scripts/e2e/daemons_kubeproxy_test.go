@@ -78,6 +78,11 @@ func TestRealDaemonsKubeProxy(t *testing.T) {
 	f.run(door, "{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}", "apply", "-f", "-")
 	f.run(door, fmt.Sprintf(servedDaemon, "everywhere", "type: NodePort", "port: 80, nodePort: 30080", true)+
 		fmt.Sprintf(servedDaemon, "local", "internalTrafficPolicy: Local", "port: 80", false), "apply", "-f", "-")
+	f.eventually("the plain host has the Services", func() bool {
+		_, err := f.picket(plain, "", "get", "servicecidr/services", "service/everywhere", "service/local")
+		return err == nil
+	})
+	f.run(door, talker, "apply", "-f", "-") // its containers get the variables of the Services
 	kubeadm := ownPaths.Replace(kubeadmProxyManifest(t))
 	f.run(door, kubeadm, "apply", "-f", "-")
 	for _, h := range f.Hosts {
@@ -116,7 +121,7 @@ func (f *realFleet) awaitAnswers(h *lab.Host, proxySelector, address string, wan
 	for _, host := range want {
 		names = append(names, host.Name)
 	}
-	client := f.awaitRunningPod(h, "local")
+	client := f.awaitRunningPod(h, "talker")
 	f.awaitDaemon(h, f.awaitSelectedPod(h, proxySelector), func() error {
 		out, err := f.picket(h, "", "exec", client.Name, "--", "sh", "-ec", "for i in $(seq 20); do timeout 5 wget -qO- http://"+address+"; done")
 		if got := slices.Compact(slices.Sorted(strings.FieldsSeq(out))); err != nil || !slices.Equal(got, names) {

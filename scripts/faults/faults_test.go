@@ -263,6 +263,18 @@ var faults = []fault{
 		want: alarm{host: `host-0[12]`, cause: `\.data\.colour.*picket patch configmap colour`, command: `^picket get events`},
 	},
 
+	// Services
+	{
+		name: "no Service proxy", prepare: createServiceRange,
+		inject: picket("create", "service", "clusterip", "web", "--tcp=80"), repair: picket("delete", "service", "web"),
+		want: alarm{host: `host-0\d`, cause: `no Service proxy runs here: run kube-proxy`, command: `^picket get pods -A`},
+	},
+	{
+		name: "cluster IP requested twice", layout: onDoor, prepare: createServiceRange,
+		inject: requestAddressOnBothSides, repair: picket("delete", "service", "a", "b"),
+		want: alarm{host: `host-0[12]`, cause: `Service default/[ab] has .*also requested 10\.96\.0\.10`, command: `^picket get services`},
+	},
+
 	// Pods
 	{
 		name: "missing image", inject: app{image: "bussybox"}.apply, repair: app{}.apply,

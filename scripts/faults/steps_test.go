@@ -268,6 +268,24 @@ func writeOnBothSides(f *fleet) {
 	heal(f)
 }
 
+func createServiceRange(f *fleet) {
+	f.apply("{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}")
+	for _, h := range f.Hosts {
+		f.awaitOutput(h, "10.96.0.0/16", "get", "servicecidrs")
+	}
+}
+
+// requestAddressOnBothSides creates two Services with one address during a partition. Their label means that they need no kube-proxy.
+func requestAddressOnBothSides(f *fleet) {
+	isolate(f)
+	for name, h := range map[string]*lab.Host{"a": f.affected, "b": f.witness} {
+		_, err := f.try(h, "{apiVersion: v1, kind: Service, metadata: {name: "+name+", labels: {service.kubernetes.io/service-proxy-name: other}}, "+
+			"spec: {clusterIP: 10.96.0.10, ports: [{port: 80}]}}", "apply", "-f", "-")
+		f.must(err)
+	}
+	heal(f)
+}
+
 // runPrintedPatch runs the `picket patch` that the status prints for a lost write.
 func runPrintedPatch(f *fleet) {
 	s := f.status(f.witness)
