@@ -266,7 +266,7 @@ var faults = []fault{
 	// Services
 	{
 		name: "no Service proxy", prepare: createServiceRange,
-		inject: picket("create", "service", "clusterip", "web", "--tcp=80"), repair: picket("delete", "service", "web"),
+		inject: createService, repair: picket("delete", "service", "web"),
 		want: alarm{host: `host-0\d`, cause: `no Service proxy runs here: run kube-proxy`, command: `^picket get pods -A`},
 	},
 	{

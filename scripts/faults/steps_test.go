@@ -275,6 +275,10 @@ func createServiceRange(f *fleet) {
 	}
 }
 
+func createService(f *fleet) {
+	f.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
+}
+
 // requestAddressOnBothSides creates two Services with one address during a partition. Their label means that they need no kube-proxy.
 func requestAddressOnBothSides(f *fleet) {
 	isolate(f)
