@@ -23,6 +23,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/audit"
+	"github.com/picketd/picket/agent/internal/bridge"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/fleet"
@@ -125,7 +126,8 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	a.images = a.newImageShare()
 	a.cleanUps.add("image sharing", a.images.Close)
 	runtimeConfig := cfg.runtimeConfig(a.log)
-	runtimeConfig.Peers = a.images
+	podRanges := &bridge.Ranges{}
+	runtimeConfig.Peers, runtimeConfig.PodRanges = a.images, podRanges.Get
 	a.redirect = runtimeConfig.NewRedirect()
 	if a.runtime, err = newRuntime(runtimeConfig); err != nil {
 		return nil, err
@@ -134,6 +136,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	if a.loop, err = newLoop(cfg, a.log, db, a.runtime, a.fleet); err != nil {
 		return nil, err
 	}
+	podRanges.Loaded(a.loop.Env)
 	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Created).Abs() < freshStateAge
 	a.certs = &certManager{cfg: cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
 	a.joining = newJoining(a)

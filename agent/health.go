@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/health"
 	"github.com/picketd/picket/agent/internal/localpods"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/pod"
 )
 
 const healthInterval = 10 * time.Second
@@ -82,6 +83,15 @@ func unreadableObjects(l *loop) error {
 		return nil
 	}
 	return fmt.Errorf("stored objects cannot be read; apply them again or run picket restore: %w", errors.Join(errs...))
+}
+
+// clusterDNSTask reports that the pods' DNS servers do not respond.
+func clusterDNSTask(r RuntimeConfig, l *loop) periodicTask {
+	dns := health.ClusterDNS{Servers: r.ClusterDNS, Domain: cmp.Or(r.ClusterDomain, pod.DefaultClusterDomain), Port: "53"}
+	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
+		l.hosts.ReportProblem(ctx, nodes.ConditionClusterDNS, "NoResponse", nodes.MessageOf(dns.Check(ctx)))
+		return nil
+	}}
 }
 
 // fleetNameTask reports a mismatch between cluster.name and the certificates. Its first run is delayed, so that the host can find other

@@ -15,10 +15,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/bridge"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/pruner"
 	"github.com/picketd/picket/agent/internal/tags"
@@ -50,6 +52,9 @@ func (a *Agent) periodicTasks() []periodicTask {
 	}
 	if a.trust.managed {
 		tasks = append(tasks, a.followTask())
+	}
+	if len(a.cfg.Runtime.ClusterDNS) > 0 {
+		tasks = append(tasks, clusterDNSTask(a.cfg.Runtime, a.loop))
 	}
 	return tasks
 }
@@ -297,7 +302,7 @@ func (k *housekeeper) logsTask() periodicTask {
 	}}
 }
 
-// pressureTask measures the host's free resources.
+// pressureTask measures the host's free resources, and reports the problems of its pod network.
 func (k *housekeeper) pressureTask() periodicTask {
 	imagefs := ""
 	return periodicTask{interval: pressureInterval, atStart: true, run: func(ctx context.Context) error {
@@ -306,9 +311,18 @@ func (k *housekeeper) pressureTask() periodicTask {
 		}
 		r := hostinfo.Measure(k.dataDir, imagefs)
 		refused := nodes.Shorten(k.runtime.NetworkRefused())
+		podRange, outdated := k.runtime.PodRangeStatus(), ""
+		if len(podRange.Outdated) > 0 {
+			outdated = nodes.Shorten(bridge.DescribeOutdated(core.OwnPods(k.loop.Env), podRange.Outdated))
+		}
 		_ = k.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
 			k.loop.hosts.UpdatePressure(r)
 			k.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
+			k.loop.hosts.SetProblem(nodes.ConditionRangeUnusable, "SetupFailed", nodes.MessageOf(podRange.Err))
+			if k.loop.Node.Report.Problems[podranges.Condition].Reason == podranges.ReasonChanged {
+				outdated = "" // that condition lists the pods, and the cause
+			}
+			k.loop.hosts.SetProblem(nodes.ConditionPodAddresses, "OutsidePodRange", outdated)
 			return nil
 		})
 		return nil

@@ -131,6 +131,7 @@ var conditionCommands = map[corev1.NodeConditionType]string{
 	"PIDPressure":            "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
 	"PeerCannotJoin":         "picket status  # on HOST",
 	"PodNetworkNotReady":     "picket get pods -A --field-selector spec.nodeName=HOST  # check the network plugin's pod, or apply its DaemonSet",
+	"PodAddressesOutdated":   "picket get pods -A -o wide --field-selector spec.nodeName=HOST",
 	"RestartNeeded":          "systemctl restart picketd  # on HOST; its containers keep running",
 	"ServiceConflict":        "picket get services -A",
 	"ServiceProxyMissing":    "picket get pods -A --field-selector spec.nodeName=HOST",

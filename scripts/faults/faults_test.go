@@ -88,6 +88,18 @@ var faults = []fault{
 		want:    alarm{cause: `chain FORWARD .*blocks outgoing pod traffic`, command: describeNode},
 	},
 	{
+		name: "pod outside the host's range", inject: giveRanges, repair: replaceWeb,
+		want: alarm{cause: `before this host got its current pod range.*picket delete pod -n default web-`, command: `^picket get pods -A -o wide`},
+	},
+	{
+		name: "pod range overlaps an interface", prepare: steps(giveRanges, replaceWeb), inject: overlapRanges("add"), repair: overlapRanges("del"),
+		want: alarm{cause: `pod range .* overlaps 10\.244\.255\.254/16 of interface eth0`, command: describeNode},
+	},
+	{
+		name: "no DNS server", inject: steps(configure("runtime.clusterDNS", []string{"10.87.0.1"}), restart), repair: steps(revert, restart),
+		want: alarm{cause: `no DNS server .* runtime\.clusterDNS 10\.87\.0\.1`, command: describeNode},
+	},
+	{
 		name: "listen address missing", inject: steps(configure("metrics.listen", "192.0.2.7:9747"), restart), repair: steps(revert, restart),
 		want: alarm{cause: `192\.0\.2\.7`, command: describeNode},
 	},

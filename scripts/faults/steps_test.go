@@ -66,6 +66,21 @@ func usePodAPIAddress(address string) step {
 	return func(f *fleet) { f.must(f.affected.Run("ip", "address", "add", address+"/32", "dev", "eth0")) }
 }
 
+// giveRanges gives every host a pod range.
+func giveRanges(f *fleet) {
+	f.apply("{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: pods}, spec: {ipv4: 10.244.0.0/16, perNodeHostBits: 8}}")
+	for _, h := range f.Hosts {
+		f.awaitOutput(h, "10.244.", "get", "node", h.Name, "-o", "jsonpath={.spec.podCIDR}")
+	}
+}
+
+var replaceWeb = steps(picket("rollout", "restart", "ds/web"), picket("rollout", "status", "ds/web"))
+
+// overlapRanges adds or deletes an address whose subnet contains all pod ranges.
+func overlapRanges(verb string) step {
+	return func(f *fleet) { f.must(f.affected.Run("ip", "address", verb, "10.244.255.254/16", "dev", "eth0")) }
+}
+
 // firewall inserts iptables rules.
 func firewall(rules ...string) step {
 	return func(f *fleet) {

@@ -86,7 +86,7 @@ func isIdle(h *hosts.Manager, name string) bool {
 
 func mayUseFormer(h *hosts.Manager, n *nodes.Node) bool {
 	return len(n.Range.Former) > 0 && (!isReachable(h, n.Name) || h.Now().Sub(n.Range.Since) < formerFor ||
-		h.FullNode(n.Name).Report.Problems[Condition].Reason == reasonChanged)
+		h.FullNode(n.Name).Report.Problems[Condition].Reason == ReasonChanged)
 }
 
 // choose returns the ranges that a host should have: keep, and a free range for each IP family that keep lacks. It returns nil if no

@@ -19,8 +19,10 @@ import (
 // Condition exists on a Node while the host lacks a pod range, or cannot use it as intended.
 const Condition corev1.NodeConditionType = "PodRangeProblem"
 
+// ReasonChanged is the reason of Condition while a former range is still in use.
+const ReasonChanged = "PodRangeChanged"
+
 const (
-	reasonChanged    = "PodRangeChanged"
 	reasonExhausted  = "PodRangesExhausted"
 	reasonUnassigned = "PodRangeNotAssigned"
 	reasonOverlap    = "PodRangeOverlap"
@@ -46,7 +48,7 @@ func (m *Manager) ownRangeChanged(was, now *nodes.PodRange) {
 	}
 	all := append(m.own.lost, lost...)
 	m.own.lost = all[max(len(all)-maxFormer, 0):]
-	m.Warn(reasonChanged, fmt.Errorf("the pod range of this host changed from %s to %s, because %s", joinPrefixes(was.CIDRs),
+	m.Warn(ReasonChanged, fmt.Errorf("the pod range of this host changed from %s to %s, because %s", joinPrefixes(was.CIDRs),
 		joinPrefixes(now.Prefixes()), causeOf(now)))
 }
 
@@ -66,7 +68,7 @@ func (m *Manager) checkOwn(now time.Time) {
 		reason, message = m.checkPlacement(pools)
 	}
 	if inUse := m.checkFormer(); inUse != "" { // doors read this reason, see mayUseFormer
-		if reason = reasonChanged; message != "" {
+		if reason = ReasonChanged; message != "" {
 			inUse += ". Also, " + message
 		}
 		message = inUse

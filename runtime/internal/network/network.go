@@ -187,6 +187,9 @@ func (n *Network) Detach(ctx context.Context, podUID string) error {
 	if err := n.detachPod(ctx, podUID); err != nil {
 		return fmt.Errorf("cannot remove the pod's network: %w", n.cfg.cniError(err))
 	}
+	if len(n.cfg.ranges().Host) > 0 {
+		_, _ = n.gateways.prune() // at once, because a former range on the bridge is reported; Run retries and logs a failure
+	}
 	return nil
 }
 
