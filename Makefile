@@ -58,9 +58,10 @@ prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
 		go test -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./scripts/e2e
 
-# daemons-test also runs Flannel, kube-proxy, and the OpenTelemetry collector, whose first build takes minutes.
+# daemons-test also runs Flannel, kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes.
 daemons-test: test-deps
 	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && flannel=$$(scripts/flannel) && \
+		coredns=$$(scripts/coredns) && PICKET_COREDNS=$$coredns \
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy PICKET_FLANNEL=$$flannel \
 		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./scripts/e2e
 

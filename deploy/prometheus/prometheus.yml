@@ -8,3 +8,10 @@ scrape_configs:
     http_sd_configs: # every host lists all hosts; the second URL works while the first host is down
       - url: http://host-01:9747/sd
       - url: http://host-02:9747/sd
+
+  # The pods with the annotation prometheus.io/scrape, and with hostNetwork or a hostPort. They are scraped at their host's address, so this
+  # job works with and without pod ranges. Before you use kubernetes_sd_configs instead, read "Pods" in docs/metrics.md.
+  - job_name: daemons
+    http_sd_configs:
+      - url: http://host-01:9747/sd/daemons
+      - url: http://host-02:9747/sd/daemons
