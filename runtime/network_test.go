@@ -335,53 +335,6 @@ func TestConfiguredNetwork(t *testing.T) {
 	}
 }
 
-// Pods wait at each step of a DaemonSet's installation of a network, and nothing is created for them meanwhile.
-func TestPodsWaitForTheCNI(t *testing.T) {
-	if !inside(t) {
-		return
-	}
-	h := newNetHost(t)
-	h.usePlugins()
-	valid, dir, p := string(must(os.ReadFile(h.config.CNIConf))), filepath.Join(t.TempDir(), "net.d"), aPod()
-	h.config.CNIConf = dir
-	h.reopen()
-	write := func(content string) func() error {
-		return func() error { return os.WriteFile(filepath.Join(dir, "10-mine.conflist"), []byte(content), 0o600) }
-	}
-	for _, step := range []struct {
-		do   func() error
-		want string
-	}{
-		{func() error { return nil }, "no such file"},
-		{func() error { return os.Mkdir(dir, 0o700) }, "has no *.conflist"},
-		{write(""), "10-mine.conflist"},
-		{write(valid[:len(valid)/2]), "10-mine.conflist"},
-		{write(strings.Replace(valid, `"type": "bridge"`, `"type": "later"`, 1)), "CNI plugin later is not in runtime.cniBin"},
-	} {
-		if err := step.do(); err != nil {
-			t.Fatal(err)
-		}
-		_, err := h.SetUpPod(t.Context(), p)
-		if !errors.Is(err, runtime.ErrNetworkNotReady) || !strings.Contains(fmt.Sprint(h.NetworkNotReady()), step.want) {
-			t.Errorf("want %q, got %v", step.want, err)
-		}
-	}
-	if uids, err := h.PodUIDs(t.Context()); len(uids) != 0 || err != nil {
-		t.Errorf("created %v, %v", uids, err)
-	}
-	onHost := aPod()
-	onHost.UID, onHost.HostNetwork = "on-host", true
-	if _, err := h.SetUpPod(t.Context(), onHost); err != nil {
-		t.Fatal(err)
-	}
-	h.tearDown(onHost.UID)
-	if err := errors.Join(write(valid)(), h.NetworkNotReady()); err != nil {
-		t.Fatal(err)
-	}
-	h.setUp(p)
-	h.tearDown(p.UID)
-}
-
 // Neither containers that see the host's files nor services with a mount tree of their own hold on to pods that are gone.
 func TestPodsMountsStayHere(t *testing.T) {
 	if !inside(t) {

@@ -202,11 +202,11 @@ func TestCheckReadsWhatIsNamed(t *testing.T) {
 	want := []string{
 		`warning: cluster.join[0]: FILES/hosts: "host a" is not host:port, dns+name:port or file:PATH`,
 		`warning: cluster.join[1]: open FILES/later: no such file or directory`,
-		`warning: new pods without hostNetwork wait for a CNI network: cannot read the network configuration runtime.cniConf: FILES/cni.conf is UTF-16 or ` +
-			`begins with a byte order mark: save it as UTF-8 without one`,
 		`warning: runtime.hostsDir: FILES/certs/a.io/hosts.toml: toml: unexpected character U+0068 'h' at start of value`,
 		`warning: runtime.hostsDir: FILES/certs/b.io/hosts.toml is UTF-16 or begins with a byte order mark: save it as UTF-8 without one`,
 		`warning: runtime.hostsDir: FILES/certs/c.io/hosts.toml: unable to read CA cert "FILES/certs/c.io/none.crt": open FILES/certs/c.io/none.crt: no such file or directory`,
+		`warning: new pods without hostNetwork wait for a CNI network: cannot read the network configuration runtime.cniConf: FILES/cni.conf is UTF-16 or ` +
+			`begins with a byte order mark: save it as UTF-8 without one`,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
