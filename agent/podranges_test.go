@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,9 +20,11 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/podranges"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -334,5 +338,44 @@ func TestPodRangesOfALargeFleet(t *testing.T) {
 		}
 		f.expectRanges(size, time.Second)
 		t.Logf("the last of %d hosts has its range after %d ms", size, slices.Max(slices.Collect(maps.Keys(batches))))
+	})
+}
+
+// Without a free range, the host that gives way keeps its other IP family, and reports what it lacks.
+func TestLostPodRangesAreReplacedLater(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		f.guard()
+		f.net.Partition([]string{"host-01"}, []string{"host-02"})
+		expectErrorText(t, one.setPodRange("host-01", "10.244.0.0/28"), "")
+		time.Sleep(time.Second)
+		expectErrorText(t, two.changeNodeOf("host-02", func(n *corev1.Node) { n.Spec.PodCIDRs = []string{"10.244.0.0/28", "fd00::/124"} }), "")
+		f.net.Heal()
+		f.expectRangeProblem("host-02", "PodRangesExhausted")
+		if got := f.expectRanges(2, time.Minute)["host-02"]; got != "fd00::/124" {
+			t.Errorf("host-02 has %q", got)
+		}
+		one.apply(clusterCIDR("pods", `ipv4: 10.245.0.0/28, ipv6: "fd00::/120"`))
+		f.within(time.Minute, "the lost range is replaced", func() bool { return two.podRanges()["host-02"] == "10.245.0.0/28,fd00::/124" })
+		f.expectRangeProblem("host-02", "")
+	})
+}
+
+func TestSkippedPodRangesWaitForTheUpgrade(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		path := filepath.Join(h.dir, "web.yaml")
+		text := webOf("web:1", "") + "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}}\n---\n" + clusterCIDR("pods", "ipv4: 10.244.0.0/16")
+		expectErrorText(t, os.WriteFile(path, []byte(text), 0o600), "")
+		old := manifest.FileChange{Path: path, Hash: sha256.Sum256([]byte(text)), File: manifest.File{Objects: h.objects(text)[:1]}}
+		consumer := filesync.NewConsumer(h.loop.fileSync)
+		expectErrorText(t, filesync.NewConsumer(h.loop.fileSync).Apply(t.Context(), old), "")
+		consumer.Keep([]string{path})
+		if _, exists := h.loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); !exists || h.loop.Cache.Len(clustercidr.Resource) > 0 {
+			t.Error("the ServiceAccount is missing, or the ClusterCIDR exists before the upgrade is finished")
+		}
+		f.guard()
+		consumer.Keep([]string{path})
+		f.expectRanges(1, time.Minute)
 	})
 }

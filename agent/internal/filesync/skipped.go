@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -16,17 +17,19 @@ import (
 // skippedKinds are the kinds that the releases up to f29c854 skip in a manifest file.
 var skippedKinds = []string{
 	manifest.KindServiceAccount, "Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", manifest.KindRuntimeClass,
-	manifest.KindService, manifest.KindServiceCIDR,
+	manifest.KindService, manifest.KindServiceCIDR, clustercidr.Kind,
 }
 
 // addSkipped creates the objects that an earlier release skipped when it applied a file. It does not apply the whole file again, because
-// that could undo later changes and restart pods. The next scan of the directory retries after a failure.
+// that could undo later changes and restart pods. The next scan of the directory retries after a failure. Address ranges wait until the
+// upgrade is finished.
 func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manifest.Object) {
 	m := f.manager
 	skipped := slices.DeleteFunc(slices.Clone(all), func(o manifest.Object) bool {
 		ref := manifest.RefOf(o)
 		_, applied := record.Older[objects.Key(ref)]
-		return applied || !slices.Contains(skippedKinds, ref.Kind)
+		isRange := ref.Kind == manifest.KindServiceCIDR || ref.Kind == clustercidr.Kind
+		return applied || !slices.Contains(skippedKinds, ref.Kind) || isRange && !fleetlevel.Level7.EnabledAt(m.Fleet.Level())
 	})
 	if len(skipped) == 0 {
 		return

@@ -15,8 +15,10 @@ import (
 // PodRange is the source of spec.podCIDRs of a host's Node. Only doors write it, from fleet level 7 on. It is an object of its own, so
 // that an assignment never conflicts with a user's change of the Node. A stored PodRange is never modified in memory.
 type PodRange struct {
-	// CIDRs has at most one range of each IP family. It is empty if the host had to give up its ranges.
+	// CIDRs has at most one range of each IP family.
 	CIDRs []netip.Prefix `json:"cidrs,omitempty"`
+	// Unreplaced means that the host has lost a range to another host, and that no other range was free.
+	Unreplaced bool `json:"unreplaced,omitempty"`
 	// Since and Moves rank the ranges in a conflict, see ipam.Claim.
 	Since time.Time `json:"since"`
 	Moves int       `json:"moves,omitempty"`
@@ -54,6 +56,9 @@ func (r *PodRange) Prefixes() []netip.Prefix {
 	}
 	return r.CIDRs
 }
+
+// IsComplete reports whether the host needs no further range. r may be nil.
+func (r *PodRange) IsComplete() bool { return len(r.Prefixes()) > 0 && !r.Unreplaced }
 
 // Strings returns the value of spec.podCIDRs. r may be nil.
 func (r *PodRange) Strings() (list []string) {

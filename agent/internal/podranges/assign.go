@@ -73,7 +73,7 @@ func (m *Manager) assign(now time.Time) {
 func (m *Manager) findNeeds(l *ledger) map[string]need {
 	needs := map[string]need{}
 	for name, n := range m.hosts.Nodes {
-		if len(l.pools) > 0 && len(n.Range.Prefixes()) == 0 && m.hosts.InFleet(name) && isReachable(m.hosts, name) {
+		if len(l.pools) > 0 && !n.Range.IsComplete() && m.hosts.InFleet(name) && isReachable(m.hosts, name) {
 			needs[name] = need{wait: m.firstRangeDelay(name)}
 		}
 	}
@@ -126,7 +126,7 @@ func (m *Manager) dueHosts(needs map[string]need, now time.Time) (due []string) 
 	return due
 }
 
-// plan returns the writes for a batch of hosts. A host that must give way loses its ranges even if no other range is free.
+// plan returns the writes for a batch of hosts. A host that must give way loses the contested range even if no other is free.
 func (m *Manager) plan(l *ledger, needs map[string]need, due []string) (writes []cluster.Write, err error) {
 	full := false
 	for _, name := range due {
@@ -134,7 +134,7 @@ func (m *Manager) plan(l *ledger, needs map[string]need, due []string) (writes [
 		if len(writes) >= maxBatch {
 			break // applying the writes schedules the next pass
 		}
-		if full && len(lost) == 0 {
+		if full && len(n.Range.Prefixes()) == 0 {
 			continue
 		}
 		keep := slices.DeleteFunc(slices.Clone(n.Range.Prefixes()), func(block netip.Prefix) bool {
@@ -143,12 +143,15 @@ func (m *Manager) plan(l *ledger, needs map[string]need, due []string) (writes [
 		var next *nodes.PodRange
 		switch blocks := l.choose(name, keep); {
 		case len(lost) > 0:
+			if blocks == nil {
+				blocks = keep
+			}
 			next = successor(m.hosts, n, blocks, fmt.Sprintf("it overlapped %s of host %s", lost[0].Winner.Block, lost[0].Winner.Holder))
-			next.Moves++
+			next.Moves, next.Unreplaced = next.Moves+1, len(blocks) == len(keep)
 		case blocks != nil:
 			next = successor(m.hosts, n, blocks, "")
 		default:
-			full = true
+			full = full || len(keep) == 0
 			continue
 		}
 		more, err := l.writesFor(m.hosts, name, next, author)

@@ -42,7 +42,7 @@ func Restore(h *hosts.Manager, name string, o backup.Object, options backup.Opti
 		outcome = backup.Replaced
 	}
 	next := successor(h, n, saved.CIDRs, "a backup was restored")
-	next.Manual, next.Moves, next.Ephemeral = saved.Manual, saved.Moves, saved.Ephemeral
+	next.Manual, next.Moves, next.Ephemeral, next.Unreplaced = saved.Manual, saved.Moves, saved.Ephemeral, saved.Unreplaced
 	w, err = next.Write(name, o.Author, isReachable(h, name))
 	return w, outcome, err
 }

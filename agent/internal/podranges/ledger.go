@@ -143,7 +143,9 @@ func (l *ledger) writesFor(h *hosts.Manager, name string, next *nodes.PodRange, 
 		if n == nil || n.Name == name || !slices.ContainsFunc(next.CIDRs, func(b netip.Prefix) bool { return overlapsAny(n.Range.CIDRs, b) }) {
 			continue
 		}
-		w, err := successor(h, n, nil, "it was given to "+name+" while this host was not in the fleet").Write(n.Name, author, false)
+		emptied := successor(h, n, nil, "it was given to "+name+" while this host was not in the fleet")
+		emptied.Unreplaced = true
+		w, err := emptied.Write(n.Name, author, false)
 		if err != nil {
 			return nil, err
 		}

@@ -88,8 +88,12 @@ func (m *Manager) checkAssignment(pools []*clustercidr.ClusterCIDR, now time.Tim
 			rival = name
 		}
 	}
-	if rival == "" && (len(own) > 0 || len(pools) == 0) {
+	if r := m.Node.Range; rival == "" && (r.IsComplete() || len(pools) == 0) {
 		m.own.waitingSince = time.Time{}
+		if r != nil && r.Unreplaced {
+			return reasonExhausted, "the host lost a pod range, because " + causeOf(r) + ", and the fleet has no ClusterCIDR: create one, or set " +
+				"spec.podCIDR of the Node"
+		}
 		return "", ""
 	}
 	if m.own.waitingSince.IsZero() {
@@ -97,8 +101,8 @@ func (m *Manager) checkAssignment(pools []*clustercidr.ClusterCIDR, now time.Tim
 	}
 	const fix = "check that a door is running, reachable and synced with its peers"
 	switch waited := now.Sub(m.own.waitingSince); {
-	case rival == "" && waited > 0 && m.Fleet.CatchUp.Has(cluster.InitialSync) && newLedger(m.hosts).choose(m.Node.Name, nil) == nil:
-		return reasonExhausted, "the host has no pod range, because the ClusterCIDRs have no free range: create another ClusterCIDR, or remove " +
+	case rival == "" && waited > 0 && m.Fleet.CatchUp.Has(cluster.InitialSync) && newLedger(m.hosts).choose(m.Node.Name, own) == nil:
+		return reasonExhausted, "the host lacks a pod range, because the ClusterCIDRs have no free range: create another ClusterCIDR, or remove " +
 			"hosts that are gone with picket delete node"
 	case waited < doorsNeed:
 		return "", ""
