@@ -27,6 +27,7 @@
 //	admission    hosts that join with a token; it enters the loop only to read
 //
 // Package joining takes a standalone host into a fleet.
+// Package endpoints derives the endpoints of Services outside the loop, while clients read them.
 // Package fleet connects the host to the others. Of the remaining packages below internal/, only usage and pruner depend on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //

@@ -183,6 +183,13 @@ func TestHashOfAServiceWithoutAnAddress(t *testing.T) {
 	}
 }
 
+func TestWarningAboutAServiceWithoutSelector(t *testing.T) {
+	got := Warnings(inert(t, "v1", KindService, "spec: {ports: [{port: 80}]}"))
+	if len(got) != 1 || got[0].Field != "spec.selector" {
+		t.Errorf("got %v, want a warning about spec.selector", got)
+	}
+}
+
 func TestWarningsAboutExternalServices(t *testing.T) {
 	for spec, want := range map[string]string{
 		"type: ClusterIP, ports: [{port: 80}]":                 "",
@@ -191,7 +198,7 @@ func TestWarningsAboutExternalServices(t *testing.T) {
 		"type: LoadBalancer, ports: [{port: 80}]":              "spec.type",
 	} {
 		got := ""
-		for _, w := range Warnings(inert(t, "v1", KindService, "spec: {"+spec+"}")) {
+		for _, w := range Warnings(inert(t, "v1", KindService, "spec: {selector: {app: web}, "+spec+"}")) {
 			got += w.Field
 		}
 		if got != want {

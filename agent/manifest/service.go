@@ -147,6 +147,9 @@ func keepByFamily[T comparable](list, was []T, single bool) []T {
 // serviceWarnings lists the parts of a Service that Kubernetes or a cloud provider would allocate.
 func serviceWarnings(s *corev1.Service) []Warning {
 	d, spec := linter{ref: RefOf(s)}, field.NewPath("spec")
+	if len(s.Spec.Selector) == 0 && s.Spec.Type != corev1.ServiceTypeExternalName {
+		d.warn(spec.Child("selector"), "a Service without a selector has no endpoints, because Endpoints and EndpointSlices cannot be written: add a selector")
+	}
 	if s.Spec.Type == corev1.ServiceTypeLoadBalancer {
 		d.warn(spec.Child("type"), "picket provides no load balancer: to reach the Service from outside the fleet, set externalIPs, or nodePort in its ports")
 	}

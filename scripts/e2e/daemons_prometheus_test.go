@@ -3,11 +3,13 @@
 package e2e
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,24 +28,30 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	f, door, plain := newDaemonFleet(t)
 	f.pushImage("prometheus:1", prometheus)
 	f.run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
-	f.run(door, "", "apply", "-f", "testdata/daemons/prometheus.yaml")
-	f.awaitScrapes(door)
-	f.awaitScrapes(plain)
+	manifest, roles := readFile(t, "testdata/daemons/prometheus.yaml"), []string{"endpoints"}
+	if bytes.Contains(prometheus.Files["/bin/prometheus"].Content, []byte("endpointSliceAdaptorV1")) {
+		manifest, roles = strings.Replace(manifest, "#slices: ", "", 1), append(roles, "endpointslice")
+	} else {
+		t.Log("the role endpointslice is not tested: this Prometheus lacks discovery.k8s.io/v1")
+	}
+	f.run(door, manifest, "apply", "-f", "-")
+	f.awaitScrapes(door, roles)
+	f.awaitScrapes(plain, roles)
 
 	f.must(door.Crash())
 	f.replacePods(plain, "prometheus", "node-exporter")
-	f.awaitScrapes(plain)
+	f.awaitScrapes(plain, roles)
 }
 
 // awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host except
-// through /sd/daemons.
-func (f *realFleet) awaitScrapes(h *lab.Host) {
+// through /sd/daemons and the roles that discover the endpoints of Services.
+func (f *realFleet) awaitScrapes(h *lab.Host, roles []string) {
 	f.t.Helper()
 	prometheus, exporter := f.awaitRunningPod(h, "prometheus"), f.awaitRunningPod(h, "node-exporter")
 	target := fmt.Sprintf(`job="pods", instance="%s:9100", node=%q, namespace="kube-system", pod=%q, uid=%q, app="node-exporter"`,
 		h.Address, h.Name, exporter.Name, exporter.UID)
 	queries := []string{
-		`count(up{job!="daemons"}) == 4`,
+		`count(up{job!~"daemons|service-.*"}) == 4`,
 		`count(up{job="daemons"}) == 2`, // also of a host that is down
 		fmt.Sprintf(`node_memory_MemTotal_bytes{job="daemons", instance=%q, os="linux", namespace="kube-system", daemonset="node-exporter", pod=%q} > 0`, h.Name, exporter.Name),
 		`node_memory_MemTotal_bytes{` + target + `} > 0`,
@@ -52,6 +60,11 @@ func (f *realFleet) awaitScrapes(h *lab.Host) {
 	}
 	for _, way := range []string{"address", "name", "proxy"} {
 		queries = append(queries, fmt.Sprintf(`container_memory_working_set_bytes{job="kubelet-by-%s", instance=%q, pod=%q} > 0`, way, h.Name, prometheus.Name))
+	}
+	for _, role := range roles {
+		job := `job="service-` + role + `", service="node-exporter"`
+		queries = append(queries, `count(count by (node, instance) (up{`+job+`})) == 2`,
+			fmt.Sprintf(`node_memory_MemTotal_bytes{%s, instance="%s:9100", node=%q, pod=%q, ready="true"} > 0`, job, h.Address, h.Name, exporter.Name))
 	}
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: h.Dial}}
 	defer client.CloseIdleConnections()

@@ -350,6 +350,14 @@ var faults = []fault{
 		want: alarm{cause: `migrate.*code 4.*no schema`, command: `^picket logs app-\w+ .*-c migrate`},
 	},
 	{
+		name: "Service without pod ranges", repair: picket("delete", "service", "web"),
+		inject: func(f *fleet) {
+			f.apply("{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}")
+			f.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
+		},
+		want: alarm{cause: `through Service default/web, because this host has no pod range`, command: `^picket get endpoints -A`},
+	},
+	{
 		name:    "API requests refused",
 		prepare: steps(installClient, app{script: untilBroken + listPods}.run), inject: breakApp, repair: grantView,
 		want: alarm{cause: `list pods: grant the ServiceAccount default the rule`, command: `^picket logs ds/app`},

@@ -43,7 +43,7 @@ var reservedConditions = strings.Fields(`Ready MemoryPressure DiskPressure PIDPr
 	ClusterDNSUnavailable PodAddressesOutdated PodRangeUnusable
 	ManifestsInvalid ManifestsOutdated NameTakenTwice NotJoined ObjectsOutdated OperationFailing PeerCannotJoin PeerUnreachable
 	PodAPIUnavailable PodNetworkNotReady PodNetworkRefused PodRangeProblem PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
-	ServiceConflict ServiceProxyMissing StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
+	ServiceConflict ServiceEndpointsOmitted ServiceProxyMissing StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
 
 // IsReservedCondition reports whether daemons may not write a type of condition.
 func IsReservedCondition(kind string) bool {

@@ -91,6 +91,7 @@ func (m *Manager) check() {
 		message = proxyMissing
 	}
 	m.hosts.SetProblem(ConditionProxyMissing, "NoProxyConnected", message)
+	m.hosts.SetProblem(ConditionEndpointsOmitted, "NoPodRange", m.omittedEndpoints())
 	if m.nextCheck = now.Add(checkInterval); !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {
 		m.nextCheck = time.Time{}
 	}

@@ -1,13 +1,22 @@
-# Prometheus on every host. It has no address of the API in its configuration, and scrapes only its own host, except in the job daemons.
+# Prometheus on every host. It has no address of the API in its configuration, and scrapes only its own host, except in the jobs daemons
+# and service-*.
 # It does not expand variables there, so sed fills in the host's name and address.
 {apiVersion: v1, kind: Namespace, metadata: {name: monitoring}}
+---
+# As in node-exporter's chart.
+apiVersion: v1
+kind: Service
+metadata: {name: node-exporter, namespace: kube-system, annotations: {prometheus.io/scrape: "true"}}
+spec: {type: ClusterIP, selector: {app: node-exporter}, ports: [{name: metrics, port: 9100, targetPort: 9100}]}
 ---
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: prometheus, namespace: monitoring}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: prometheus}
-rules: [{apiGroups: [""], resources: [pods, nodes, nodes/metrics, nodes/proxy], verbs: [get, list, watch]}]
+rules:
+- {apiGroups: [""], resources: [pods, nodes, nodes/metrics, nodes/proxy, services, endpoints], verbs: [get, list, watch]}
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -38,6 +47,15 @@ data:
       - {url: "http://THIS_ADDRESS:9747/sd/daemons", refresh_interval: 1s}
       relabel_configs:
       - {source_labels: [__meta_kubernetes_node_label_kubernetes_io_os], target_label: os}
+    - job_name: service-endpoints
+      kubernetes_sd_configs: [{role: endpoints}]
+      relabel_configs: &annotatedServices
+      - {action: keep, source_labels: [__meta_kubernetes_service_annotation_prometheus_io_scrape], regex: "true"}
+      - {source_labels: [__meta_kubernetes_service_name], target_label: service}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+      - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
+      - {source_labels: [__meta_kubernetes_endpoint_ready, __meta_kubernetes_endpointslice_endpoint_conditions_ready], separator: "", target_label: ready}
+    #slices: - {job_name: service-endpointslice, kubernetes_sd_configs: [{role: endpointslice}], relabel_configs: *annotatedServices}
     - job_name: kubelet-by-address
       <<: &kubelet
         scheme: https
