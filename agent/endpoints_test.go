@@ -36,10 +36,11 @@ func TestEndpointsFollowTheFleet(t *testing.T) {
 		}
 		f.within(time.Minute, "all endpoints are ready", allHave(size))
 
+		first.after(time.Minute)
 		first.kill()
 		first.boot()
 		if got := first.readyEndpoints(); got < size-1 {
-			t.Errorf("the first list after a restart has %d ready endpoints, want those of all other hosts", got)
+			t.Errorf("the first list after a restart has %d ready endpoints, want those of all other hosts\n%s", got, f.report())
 		}
 		f.within(time.Minute, "all endpoints are ready again", allHave(size))
 

@@ -3,12 +3,15 @@
 package e2e
 
 import (
-	"bytes"
+	"debug/buildinfo"
 	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +32,7 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	f.pushImage("prometheus:1", prometheus)
 	f.run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
 	manifest, roles := readFile(t, "testdata/daemons/prometheus.yaml"), []string{"endpoints"}
-	if bytes.Contains(prometheus.Files["/bin/prometheus"].Content, []byte("endpointSliceAdaptorV1")) {
+	if readsSlicesV1(t, os.Getenv("PICKET_PROMETHEUS")) {
 		manifest, roles = strings.Replace(manifest, "#slices: ", "", 1), append(roles, "endpointslice")
 	} else {
 		t.Log("the role endpointslice is not tested: this Prometheus lacks discovery.k8s.io/v1")
@@ -41,6 +44,16 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	f.must(door.Crash())
 	f.replacePods(plain, "prometheus", "node-exporter")
 	f.awaitScrapes(plain, roles)
+}
+
+// readsSlicesV1 reports whether a Prometheus is newer than conda-forge's 2.34, which requests only beta EndpointSlices. That build does not
+// print its version, so its client-go decides.
+func readsSlicesV1(t *testing.T, path string) bool {
+	info, err := buildinfo.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.ContainsFunc(info.Deps, func(m *debug.Module) bool { return m.Path == "k8s.io/client-go" && m.Version >= "v0.23" })
 }
 
 // awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host except
