@@ -28,18 +28,18 @@ func (h *fleetHost) readyEndpoints() (count int) {
 func TestEndpointsFollowTheFleet(t *testing.T) {
 	const size = 8
 	withFleet(t, size, func(t *testing.T, f *testFleet) {
-		first, last := f.hosts[0], f.hosts[size-1]
-		first.apply(strings.Replace(webOf("busybox", ""), "spec:\n", "spec:\n  minReadySeconds: 500\n", 1))
-		first.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
+		h, last := f.hosts[1], f.hosts[size-1] // both have a seed
+		h.apply(strings.Replace(webOf("busybox", ""), "spec:\n", "spec:\n  minReadySeconds: 500\n", 1))
+		h.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
 		allHave := func(want int) func() bool {
 			return func() bool { return f.everywhere(func(h *fleetHost) bool { return h.readyEndpoints() == want }) }
 		}
 		f.within(time.Minute, "all endpoints are ready", allHave(size))
 
-		first.after(time.Minute)
-		first.kill()
-		first.boot()
-		if got := first.readyEndpoints(); got < size-1 {
+		h.after(time.Minute)
+		h.kill()
+		h.boot()
+		if got := h.readyEndpoints(); got < size-1 {
 			t.Errorf("the first list after a restart has %d ready endpoints, want those of all other hosts\n%s", got, f.report())
 		}
 		f.within(time.Minute, "all endpoints are ready again", allHave(size))
