@@ -278,8 +278,13 @@ var faults = []fault{
 	// Services
 	{
 		name: "no Service proxy", prepare: createServiceRange,
-		inject: createService, repair: picket("delete", "service", "web"),
+		inject: createService("Local"), repair: picket("delete", "service", "web"),
 		want: alarm{host: `host-0\d`, cause: `no Service proxy runs here: run kube-proxy`, command: `^picket get pods -A`},
+	},
+	{
+		name: "Service without pod ranges", prepare: createServiceRange,
+		inject: createService("Cluster"), repair: picket("delete", "service", "web"),
+		want: alarm{host: `host-0\d`, cause: `through Service default/web, because this host has no pod range`, command: `^picket get endpoints -A`},
 	},
 	{
 		name: "cluster IP requested twice", layout: onDoor, prepare: createServiceRange,
@@ -348,14 +353,6 @@ var faults = []fault{
 		name:   "failing init container",
 		inject: app{pod: `initContainers: [{name: migrate, image: busybox, command: [sh, -c, "echo no schema; exit 4"]}]`}.apply, repair: app{}.apply,
 		want: alarm{cause: `migrate.*code 4.*no schema`, command: `^picket logs app-\w+ .*-c migrate`},
-	},
-	{
-		name: "Service without pod ranges", repair: picket("delete", "service", "web"),
-		inject: func(f *fleet) {
-			f.apply("{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}")
-			f.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
-		},
-		want: alarm{cause: `through Service default/web, because this host has no pod range`, command: `^picket get endpoints -A`},
 	},
 	{
 		name:    "API requests refused",

@@ -290,8 +290,11 @@ func createServiceRange(f *fleet) {
 	}
 }
 
-func createService(f *fleet) {
-	f.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}")
+func createService(trafficPolicy string) step {
+	return func(f *fleet) {
+		f.apply("{apiVersion: v1, kind: Service, metadata: {name: web}, " +
+			"spec: {selector: {app: web}, ports: [{port: 80}], internalTrafficPolicy: " + trafficPolicy + "}}")
+	}
 }
 
 // requestAddressOnBothSides creates two Services with one address during a partition. Their label means that they need no kube-proxy.
