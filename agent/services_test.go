@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -105,6 +106,13 @@ func TestServicesGetAddresses(t *testing.T) {
 		if h.restore(saved.Objects, backup.Options{}); !maps.Equal(h.clusterIPs(), first) {
 			t.Errorf("after a replacement, a file and a restore: %v, not %v", h.clusterIPs(), first)
 		}
+		if err := h.delete(objects.ResourceServices, "default", "dns"); err != nil {
+			t.Fatal(err)
+		}
+		h.apply(serviceOf("new-dns", "clusterIP: 10.96.0.10"))
+		if _, told := h.restore(saved.Objects, backup.Options{}); !strings.Contains(told, "service/default/new-dns now has its address") {
+			t.Errorf("the restore of an address in use: %s", told)
+		}
 
 		for i := range 14 { // the upper 16 addresses, without the last one and that of web
 			h.apply(serviceOf(fmt.Sprint("s", i), ""))
@@ -164,10 +172,13 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 			t.Error("the proxy has no time to reconnect")
 		}
 		h.after(time.Minute)
-		if err := h.delete(objects.ResourceServiceCIDRs, "", "a"); err != nil {
+		if err := h.delete(objects.ResourceServiceCIDRs, "", "a"); err == nil || !strings.Contains(err.Error(), "service/default/my-dns") {
+			t.Errorf("the deletion of a range in use: %v", err)
+		}
+		if err := errors.Join(h.delete(objects.ResourceServices, "default", "my-dns"), h.delete(objects.ResourceServiceCIDRs, "", "a")); err != nil {
 			t.Fatal(err)
 		}
-		if h.after(10 * time.Second); len(h.clusterIPs()) != 1 || h.serviceProblem(services.ConditionProxyMissing) != "" {
+		if h.after(10 * time.Second); len(h.clusterIPs()) != 0 || h.serviceProblem(services.ConditionProxyMissing) != "" {
 			t.Errorf("after the deletion of the range: %v, %q", h.clusterIPs(), h.serviceProblem(services.ConditionProxyMissing))
 		}
 	})
@@ -326,6 +337,24 @@ func TestEveryKindOfUpdateKeepsTheClusterIP(t *testing.T) {
 		}
 		if c.must(byMerge, path+"/web", []byte(`{"spec":{"type":"ExternalName","externalName":"a.example"}}`)); h.clusterIPs()["web"] != "" {
 			t.Errorf("an ExternalName Service has %s", h.clusterIPs()["web"])
+		}
+	})
+}
+
+func TestServicesFromFilesWaitForARange(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.within(time.Minute, "the upgrade can be finished", func() bool { _, err := f.hosts[0].raiseLevel(); return err == nil })
+		text := serviceOf("web", "") + serviceOf("headless", "clusterIP: None")
+		for _, h := range f.hosts {
+			h.file("dns.yaml", text)
+		}
+		f.hosts[0].file("ranges.yaml", serviceRange("a", "10.96.0.0/16"))
+		f.within(time.Minute, "web has an address", func() bool {
+			return f.everywhere(func(h *fleetHost) bool { return strings.HasPrefix(h.clusterIPs()["web"], "10.96.") })
+		})
+		final := f.healServices(t, 2)
+		if f.hosts[1].file("dns.yaml", text); final["headless"] != "None" || !maps.Equal(f.hosts[1].clusterIPs(), final) {
+			t.Errorf("got %v, then %v", final, f.hosts[1].clusterIPs())
 		}
 	})
 }

@@ -20,6 +20,7 @@ const (
 
 // The values of AnnotationClusterIPOrigin.
 const (
+	OriginPending    = "pending"    // the Service is from a manifest file, and is headless until the fleet has a range
 	OriginAssigned   = "assigned"   // a door chose the address
 	OriginReassigned = "reassigned" // a door chose it after a conflict
 	OriginDisplaced  = "displaced"  // the same, but the Service had requested the previous address, so a user must act

@@ -73,8 +73,8 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 		}
 		refs = append(refs, m.ContentsOf(w.Name)...)
 	}
-	if w.DryRun || current.GetDeletionTimestamp() != nil {
-		return nil
+	if err := m.checkRangeUnused(current); err != nil || w.DryRun || current.GetDeletionTimestamp() != nil {
+		return err
 	}
 	var writes []cluster.Write
 	for _, ref := range refs { // a namespace that was never stored gets a tombstone too, because other hosts show it as well

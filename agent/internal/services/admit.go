@@ -42,15 +42,15 @@ func (m *Manager) AdmitOne(obj api.Object) (api.Object, error) {
 // AdmitAndPut stores the objects of a manifest file, all or none. Its Services get addresses from its ServiceCIDRs too.
 func (m *Manager) AdmitAndPut(author string, list []manifest.Object) error {
 	admitted, err := m.admit(list)
-	if err == nil {
-		err = m.registry.PutObjects(author, admitted...)
+	if err != nil {
+		return err
 	}
-	for _, obj := range list {
-		if s, ok := obj.(*corev1.Service); ok && err == nil && s.Spec.ClusterIP == "" && s.Spec.Type != corev1.ServiceTypeExternalName && !m.hasRange() {
-			m.Log.Warn("a new Service is headless, because the fleet has no ServiceCIDR", "object", manifest.RefOf(s).String(), "author", author)
+	for i, obj := range admitted {
+		if s, ok := obj.(*corev1.Service); ok && s.Spec.ClusterIP == corev1.ClusterIPNone && list[i].(*corev1.Service).Spec.ClusterIP == "" {
+			manifest.SetOrigin(s, manifest.OriginPending, "")
 		}
 	}
-	return err
+	return m.registry.PutObjects(author, admitted...)
 }
 
 func (m *Manager) admit(list []manifest.Object) ([]manifest.Object, error) {
@@ -96,6 +96,12 @@ func (m *Manager) newPool(written []manifest.Object) *pool {
 		return newPool(nil, nil)
 	}
 	p := newPool(ranges, core.ListCached[*corev1.Service](m.Env, objects.ResourceServices))
+	for name, n := range m.hosts.Nodes { // a host may have joined with an address in a range
+		if address, err := netip.ParseAddr(n.Address()); err == nil && m.hosts.InFleet(name) {
+			p.unavailable.Add(ipam.Single(address))
+			p.holders[address] = manifest.Ref{Kind: manifest.KindNode, Name: name}
+		}
+	}
 	for _, obj := range written { // a Service early in a file must not be assigned the address that a later one requests
 		if s, ok := obj.(*corev1.Service); ok {
 			p.reserve(s)
@@ -127,6 +133,9 @@ func (m *Manager) checkRange(c *networkingv1.ServiceCIDR, written []manifest.Obj
 	for _, n := range core.ListCached[*corev1.Node](m.Env, nodes.Resource) {
 		for _, a := range n.Status.Addresses {
 			addAddress(a.Address, "host "+n.Name)
+		}
+		for _, text := range n.Spec.PodCIDRs {
+			used[text+", the pod range of host "+n.Name], _ = netip.ParsePrefix(text) // the zero value overlaps nothing
 		}
 	}
 	for _, obj := range append(core.ListCached[manifest.Object](m.Env, clustercidr.Resource), written...) {

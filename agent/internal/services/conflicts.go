@@ -29,25 +29,37 @@ const (
 // address from a conflict has the highest, because the door may have chosen it before it received the Service that already had it.
 var ranks = map[string]int{manifest.OriginAssigned: 1, manifest.OriginReassigned: 2, manifest.OriginDisplaced: 2}
 
-// resolveConflicts gives another address to the Services that must give way. Every door does so, and usually writes the same version. It
-// returns the problems that need a user.
+// resolveConflicts gives an address to the Services that must give way, and to those that are pending. Every door does so, and usually
+// writes the same version. It returns the problems that need a user.
 func (m *Manager) resolveConflicts(all []*corev1.Service, now time.Time) string {
+	var problems []string
+	for _, s := range all {
+		if own := m.Node.Address(); slices.Contains(manifest.ClusterIPs(s), own) {
+			problems = append(problems, fmt.Sprintf("Service %s/%s has this host's address %s: delete the Service and create it again", s.Namespace, s.Name, own))
+		}
+	}
 	if m.CheckWritable(core.AnyKey) != nil {
 		all = nil
 	}
-	conflicts := ipam.Conflicts(claimsOf(all))
-	if len(conflicts) == 0 {
+	conflicts, pending := ipam.Conflicts(claimsOf(all)), slices.DeleteFunc(slices.Clone(all), func(s *corev1.Service) bool { return !isPending(s) })
+	if len(conflicts)+len(pending) == 0 {
 		m.conflictSince = time.Time{}
 	} else if m.conflictSince.IsZero() {
 		m.conflictSince = now
 	}
-	problems := lastingProblems(all)
-	if len(conflicts) > 0 && now.Sub(m.conflictSince) >= settleTime && m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
+	problems = append(problems, lastingProblems(all)...)
+	if !m.conflictSince.IsZero() && now.Sub(m.conflictSince) >= settleTime && m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
 		p := m.newPool(nil)
-		for _, c := range conflicts {
-			if err := m.reassign(p, c); err != nil && !errors.Is(err, cluster.ErrUnseen) { // else the loop is about to read another door's change
-				problems = append(problems, fmt.Sprintf("the Services %s and %s both have %s: %v", c.Loser.Holder, c.Winner.Holder, c.Loser.Block.Addr(), err))
+		report := func(err error, subject string) {
+			if err != nil && !errors.Is(err, cluster.ErrUnseen) { // else the loop is about to read another door's change
+				problems = append(problems, subject+": "+err.Error())
 			}
+		}
+		for _, c := range conflicts {
+			report(m.reassign(p, c), fmt.Sprintf("the Services %s and %s both have %s", c.Loser.Holder, c.Winner.Holder, c.Loser.Block.Addr()))
+		}
+		for _, s := range pending {
+			report(m.assignPending(p, s), "Service "+s.Namespace+"/"+s.Name+" has no address")
 		}
 	}
 	if more := len(problems) - maxProblems; more > 0 {
@@ -111,8 +123,7 @@ func (m *Manager) reassign(p *pool, c ipam.Conflict) error {
 		origin = manifest.OriginReassigned
 	}
 	manifest.SetOrigin(s, origin, lost.String())
-	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(s)))
-	if err := m.registry.PutObjects(stored.Author, s); err != nil { // a Service from a file stays one for picket prune
+	if err := m.store(s); err != nil {
 		return err
 	}
 	m.Log.Warn("a Service got another address after a conflict", "service", c.Loser.Holder, "previous", lost, "address", replacement, "other", c.Winner.Holder)
@@ -151,10 +162,10 @@ func withoutAssignment(s *corev1.Service) *corev1.Service {
 	return s
 }
 
-// WasReassigned reports whether doors have changed a field of an object to resolve a conflict. If they chose different values, no
+// WasReassigned reports whether doors have chosen the value of a Service's field. If they chose different values, no
 // user's write is lost.
 func WasReassigned(obj manifest.Object, field string) bool {
 	_, isService := obj.(*corev1.Service)
-	return isService && obj.GetAnnotations()[manifest.AnnotationPreviousClusterIP] != "" &&
+	return isService && obj.GetAnnotations()[manifest.AnnotationClusterIPOrigin] != "" &&
 		(strings.HasPrefix(field, ".spec.clusterIP") || strings.HasSuffix(field, manifest.AnnotationPreviousClusterIP))
 }

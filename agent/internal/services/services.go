@@ -55,7 +55,7 @@ type Manager struct {
 	changed       bool      // since the last check
 	loaded        bool      // objects were loaded at the start, and have not been checked yet
 	proxyDue      time.Time // from when a proxy must run; zero while no Service needs one
-	conflictSince time.Time // zero while all addresses are unique
+	conflictSince time.Time // zero while all addresses are unique, and no Service is pending
 }
 
 // New returns a Manager.
