@@ -17,7 +17,7 @@ type Input struct {
 	Doors []Door
 	// Stored has the existing objects among those that the doors have dropped.
 	Stored map[Ref]Stored
-	// Uses lists the objects that each DaemonSet, with its running revisions, and each bare pod refers to.
+	// Uses lists the objects that each DaemonSet, with its running revisions, each bare pod and each Service refers to.
 	Uses map[Ref][]Ref
 
 	AllowEmpty bool

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/prune"
@@ -72,6 +73,12 @@ func (p *Pruner) listUses() (map[prune.Ref][]prune.Ref, error) {
 		ds := object.(*appsv1.DaemonSet)
 		if uses[prune.Ref(manifest.RefOf(ds))], err = p.usedByDaemonSet(ds, body.Revisions); err != nil {
 			return nil, err
+		}
+	}
+	for _, s := range core.ListCached[*corev1.Service](p.Env, objects.ResourceServices) {
+		user := prune.Ref(manifest.RefOf(s))
+		for _, ref := range registry.RangesNeededBy(p.Env, s) {
+			uses[user] = append(uses[user], prune.Ref(ref))
 		}
 	}
 	all := core.OwnPods(p.Env)

@@ -14,20 +14,27 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// checkRangeUnused rejects the deletion of a ServiceCIDR while a Service has an address that no other range contains.
+// RangesNeededBy returns the ServiceCIDRs that are the only ones to contain an address of a Service.
+func RangesNeededBy(env *core.Env, s *corev1.Service) (needed []manifest.Ref) {
+	for _, text := range manifest.ClusterIPs(s) {
+		ranges := core.ListCached[*networkingv1.ServiceCIDR](env, objects.ResourceServiceCIDRs)
+		if ranges = slices.DeleteFunc(ranges, func(c *networkingv1.ServiceCIDR) bool { return !rangeContains(c, text) }); len(ranges) == 1 {
+			needed = append(needed, manifest.RefOf(ranges[0]))
+		}
+	}
+	return needed
+}
+
+// checkRangeUnused rejects the deletion of a ServiceCIDR that a Service needs.
 func (m *Manager) checkRangeUnused(deleted manifest.Object) error {
 	c, ok := deleted.(*networkingv1.ServiceCIDR)
 	if !ok {
 		return nil
 	}
-	ranges := core.ListCached[*networkingv1.ServiceCIDR](m.Env, objects.ResourceServiceCIDRs)
 	for _, s := range core.ListCached[*corev1.Service](m.Env, objects.ResourceServices) {
-		for _, text := range manifest.ClusterIPs(s) {
-			inOther := func(other *networkingv1.ServiceCIDR) bool { return other.Name != c.Name && rangeContains(other, text) }
-			if rangeContains(c, text) && !slices.ContainsFunc(ranges, inOther) {
-				return apierrors.NewForbidden(objects.ResourceServiceCIDRs, c.Name,
-					fmt.Errorf("%s has the address %s from this range: delete the range's Services first", manifest.RefOf(s), text))
-			}
+		if slices.Contains(RangesNeededBy(m.Env, s), manifest.RefOf(c)) {
+			return apierrors.NewForbidden(objects.ResourceServiceCIDRs, c.Name,
+				fmt.Errorf("%s has an address from this range: delete the range's Services first", manifest.RefOf(s)))
 		}
 	}
 	return nil
