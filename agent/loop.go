@@ -244,6 +244,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.Events.Expire()
 	l.localPods.Pods.RetrySaves(now)
 	l.secrets.SyncSecrets()
+	l.localPods.ReleaseWaitingPods(now)
 	l.signer.WatchIdentity(now)
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),

@@ -304,6 +304,7 @@ func (l *loop) tryWrite(w api.Write) (api.Object, error) {
 	case w.NodeChange != nil:
 		return l.ownNode.Write(w)
 	case w.Resource == pods.Resource:
+		l.secrets.InvalidateNeeds()
 		return l.localPods.WritePod(w, current)
 	case w.Resource == events.Resource:
 		return l.registry.WriteEvent(w)

@@ -34,7 +34,7 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	options := api.Options{
 		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
 		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
-		Leases: &h.loop.leases.Access, Return: h.agent().followDoor().ServeReturn,
+		Leases: &h.loop.leases.Access, Return: h.agent().followDoor().ServeReturn, Vouch: f.Vouch, PodHosts: fleet.PodHosts{Fleet: f},
 	}
 	if h.podRequests != nil {
 		options.PodToken, options.ObservePod = h.loop.Defaults.Issuer.Verify, h.podRequests.Observe

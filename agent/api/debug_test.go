@@ -75,7 +75,6 @@ func TestDebugRefused(t *testing.T) {
 	added := func(container string) string { return `{"spec":{"ephemeralContainers":[` + container + `]}}` }
 	join := "/api/v1/namespaces/default/pods/web-1/ephemeralcontainers"
 	for _, tt := range []struct{ method, path, body, want string }{
-		{"POST", inDefault + "/pods", pod(``), "spec.nodeName: Required value: picket has no scheduler"},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-99"`), `spec.nodeName: Not found: \"host-99\"`},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","activeDeadlineSeconds":5`), "does not stop pods after a deadline"},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","restartPolicy":"Sometimes"`), "spec.restartPolicy: Unsupported value"},

@@ -189,6 +189,7 @@ type hostRequest struct {
 	contentType string // of a patch; "" is JSON
 	// version is this host's resourceVersion of the target object, which the body may use as a precondition.
 	version    string
+	needs      []string // see headerNeeds
 	timeout    time.Duration
 	closeAfter bool // close the connection afterwards
 	// warnTo gets the warnings of the response; nil discards them.
@@ -212,6 +213,7 @@ func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 	if q.version != "" {
 		r.Header.Set(headerVersion, q.version)
 	}
+	r.Header[headerNeeds] = q.needs
 	code, answer, err := q.roundTrip(transport, r)
 	switch {
 	case ctx.Err() != nil:

@@ -285,7 +285,7 @@ func TestKubectlErrors(t *testing.T) {
 		{"", "scale ds web --replicas=2", "the server could not find the requested resource"},
 		{"", "rollout pause ds/web", "pausing is not supported"},
 		{"", "get po --field-selector spec.colour=red", "field label not supported: spec.colour"},
-		{"", "run box --image=busybox", "spec.nodeName: Required value: picket has no scheduler"},
+		{"", `run box --image=busybox --overrides={"spec":{"nodeSelector":{"a":"b"}}}`, "didn't match Pod's node affinity/selector"},
 		{"", "delete ds web --cascade=orphan", `The DaemonSet "web" is invalid: propagationPolicy: Invalid value: "Orphan": the pods of a DaemonSet cannot be orphaned`},
 		{"", "delete ds --all --cascade=orphan", `The DaemonSet "web" is invalid`},
 		{"", `patch ds web --subresource=status --type=merge -p {}`, `patch is not supported on resources of kind "daemonsets/status.apps": the status is read-only, because the hosts report it`},

@@ -52,7 +52,7 @@ func TestBadRequests(t *testing.T) {
 		{"DELETE", appsV1 + "/daemonsets/nope", "", "", 404, "NotFound", `daemonsets.apps "nope" not found`},
 		{"PATCH", appsV1 + "/daemonsets/nope", merge, "{}", 404, "NotFound", `daemonsets.apps "nope" not found`},
 		{"POST", "/api/v1/namespaces/nowhere/configmaps", "application/json", `{"metadata":{"name":"a"}}`, 404, "NotFound", `namespaces "nowhere" not found`},
-		{"POST", inDefault + "/pods", "application/json", pod, 422, "Invalid", "spec.nodeName: Required value: picket has no scheduler"},
+		{"POST", inDefault + "/pods", "application/json", pod, 422, "Invalid", "spec.containers: Required value"},
 		{"DELETE", inDefault + "/events/x", "application/json", "{}", 405, "MethodNotAllowed", "delete is not supported"},
 		{"POST", inDefault + "/configmaps/x", "application/json", "{}", 405, "MethodNotAllowed", "create is not supported"},
 		{"POST", "/api/v1/configmaps", "application/json", "{}", 405, "MethodNotAllowed", "create is not supported"},

@@ -9,9 +9,9 @@ import (
 	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 )
@@ -26,10 +26,17 @@ func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, nod
 		response.Warn(w, []string{fmt.Sprintf("%s; showing the last status that %s received%s", u.describePod(c.name), h.node, u.advice)})
 		return known, nil
 	}
+	if apierrors.IsNotFound(err) {
+		h.cache.awaitPodDeletion(c.Context(), known, false) // the client may list, or create the pod again
+	}
 	if err != nil {
 		return nil, err
 	}
-	return decodePod(answer, known, node)
+	pod, err := decodePod(answer, known, node)
+	if err == nil {
+		h.cache.awaitPodProgress(c.Context(), known, pod)
+	}
+	return pod, err
 }
 
 func podPath(c *call) string {
@@ -82,10 +89,14 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 	if err != nil {
 		return nil, false, err
 	}
-	switch pod, err := decodePodOrStatus(answer, known, node); {
-	case err != nil:
+	pod, err := decodePodOrStatus(answer, known, node)
+	if err != nil {
 		return nil, false, err
-	case pod != nil:
+	}
+	if len(opts.DryRun) == 0 {
+		h.cache.awaitPodDeletion(c.Context(), known, pod != nil)
+	}
+	if pod != nil {
 		return pod, true, nil
 	}
 	return known, false, nil
@@ -124,24 +135,6 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 		return err
 	}
 	return c.writeObject(w, http.StatusOK, pod)
-}
-
-// createRemote creates a bare pod on another host and waits until it is in the cache.
-func (h *hostClient) createRemote(c *call, node string, pod Object) (Object, error) {
-	nodes := corev1.Resource("nodes")
-	if _, known := h.cache.Get(nodes, "", node); !known {
-		return nil, errInvalid(c, pod.GetName(), field.ErrorList{field.NotFound(field.NewPath("spec", "nodeName"), node)})
-	}
-	if p, ok := pod.(*corev1.Pod); ok && h.vouch != nil {
-		if err := h.vouch(node, p); err != nil {
-			return nil, err
-		}
-	}
-	written, err := h.writeRemote(c, node, pod, hostRequest{method: http.MethodPost, path: c.URL.Path, body: pod})
-	if err != nil || c.dryRun {
-		return written, err
-	}
-	return h.waitForCache(c, written, func(Object) bool { return true })
 }
 
 // waitForCache waits up to remoteReadTimeout until an object that another host has written is in the cache, because the client reads it

@@ -92,6 +92,8 @@ type Options struct {
 	// Vouch marks a bare pod before it is sent to another host, so that the host may read the Secrets that the pod refers to. It may be
 	// nil.
 	Vouch func(node string, pod *corev1.Pod) error
+	// PodHosts helps to create pods on other hosts. It may be nil.
+	PodHosts PodHosts
 	// Keeper returns the host that stores the Leases and Events of clients, or an error if there is none. A nil function means this host.
 	Keeper func() (string, error)
 	// Leases decides whether the keeper may serve a request for Leases. If it is nil, only RBAC does.
@@ -182,6 +184,7 @@ func New(o Options) (*Server, error) {
 	}
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
 	s.podLeases = newPodLeases(s)
+	s.writer.pods = &podCreator{hostClient: h, hosts: o.PodHosts, pending: map[objectKey]pendingPod{}}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,

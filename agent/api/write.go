@@ -33,6 +33,7 @@ const writeAttempts = 5
 type objectWriter struct {
 	*hostClient
 	backend Backend
+	pods    *podCreator
 	proxy   *ServiceProxy
 	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
@@ -74,6 +75,9 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err := c.checkNames(obj); err != nil {
 		return err
 	}
+	if err := o.pods.awaitWrites(c); err != nil {
+		return err
+	}
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
@@ -83,7 +87,9 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	}
 	change := objectChange{object: obj, requested: droppedfields.Requested(obj), warnings: warnings}
 	clearServerFields(obj)
-	Manage(nil, obj, c.fieldManager(opts))
+	if _, isPod := obj.(*corev1.Pod); !isPod || c.user.forwardedBy == "" { // the door has recorded the managers, maybe of an apply
+		Manage(nil, obj, c.fieldManager(opts))
+	}
 	err = o.createObject(w, c, change)
 	if generated && apierrors.IsAlreadyExists(err) {
 		return apierrors.NewGenerateNameConflict(c.resource.GroupResource(), obj.GetName(), 1)
@@ -120,10 +126,13 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	}
 	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj))
 	var written Object
-	if node := o.remoteHost(obj); node != "" {
-		written, err = o.createRemote(c, node, obj)
+	local := func() (Object, error) {
+		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
+	}
+	if pod, ok := obj.(*corev1.Pod); ok {
+		written, err = o.pods.create(c, pod, local)
 	} else {
-		written, err = o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
+		written, err = local()
 	}
 	if err != nil {
 		return err
@@ -442,8 +451,11 @@ func (o *objectWriter) checkNamespace(c *call) error {
 		return nil
 	}
 	namespaces := corev1.Resource("namespaces")
-	switch ns, ok := o.cache.Get(namespaces, "", c.namespace); {
-	case !ok:
+	ns := o.cache.await(c.Context(), replicationWait, namespaces, objectKey{name: c.namespace}, func(ns Object) bool {
+		return ns != nil || o.fleet == nil || o.cache.Len(corev1.Resource("nodes")) < 2 // another door may just have created it
+	})
+	switch {
+	case ns == nil:
 		return apierrors.NewNotFound(namespaces, c.namespace)
 	case ns.GetDeletionTimestamp() != nil:
 		return apierrors.NewForbidden(c.resource.GroupResource(), c.name, fmt.Errorf("unable to create new content in namespace %s because it is being terminated", c.namespace))

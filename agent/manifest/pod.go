@@ -34,10 +34,6 @@ func validatePod(pod, old *corev1.Pod) field.ErrorList {
 		errs = append(errs, field.Forbidden(metadata.Child("ownerReferences"), "a pod with a controller cannot be created directly: a DaemonSet "+
 			"creates its own pods"))
 	}
-	if spec.NodeName == "" {
-		errs = append(errs, field.Required(path.Child("nodeName"),
-			"picket has no scheduler: specify the host for the pod (with kubectl debug --copy-to, add --same-node), or create a DaemonSet"))
-	}
 	if spec.ActiveDeadlineSeconds != nil {
 		errs = append(errs, field.Forbidden(path.Child("activeDeadlineSeconds"), "not supported: picket does not stop pods after a deadline; wrap the "+
 			"command in timeout(1) instead"))

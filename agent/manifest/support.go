@@ -161,14 +161,14 @@ func (t ruleTable) addPodRules() {
 // addSchedulingRules covers the fields for the scheduler, which picket does not have.
 func (t ruleTable) addSchedulingRules() {
 	t.warn(podPath+".affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution",
-		"preferred node affinity is ignored: the pod runs on every host that meets the required terms")
+		"preferred node affinity is ignored: only the required terms decide where the pod runs")
 	const others = "has no effect: other pods do not influence where this pod runs"
 	t.warn(podPath+".affinity.podAffinity", others)
 	t.warn(podPath+".affinity.podAntiAffinity", others)
 	t.warn(podPath+".topologySpreadConstraints", others)
 	t.warn(podPath+".schedulingGroup", others)
 	t.add(podPath+".schedulerName", rule{
-		verdict: warned, text: "there is no scheduler: each host decides which pods it runs",
+		verdict: warned, text: "there are no other schedulers: picket itself decides where the pod runs",
 		when: func(f fieldValue) bool { return f.value != corev1.DefaultSchedulerName },
 	})
 	t.add(podPath+".priorityClassName", rule{

@@ -15,7 +15,7 @@ import (
 // removedCommands lists the kubectl commands that picket removes, by parent command: the commands for kubeconfig contexts and preferences
 // in ~/.kube (both would apply Kubernetes settings to picket), for plugins, and for kinds that have no effect here.
 var removedCommands = map[string]string{
-	"":       "config kuberc plugin cluster-info certificate expose scale autoscale run alpha",
+	"":       "config kuberc plugin cluster-info certificate expose scale autoscale alpha",
 	"auth":   "reconcile",
 	"create": "clusterrole clusterrolebinding cronjob deployment ingress job poddisruptionbudget priorityclass quota role rolebinding service serviceaccount token",
 	"set":    "subject",
@@ -102,7 +102,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Set up a fleet:", "init join token config"},
 	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
 	{"Inspect and troubleshoot:", "status why dashboard get describe events logs top wait explain cluster-info support-bundle"},
-	{"Access containers:", "exec cp attach port-forward debug"},
+	{"Access containers:", "exec cp attach port-forward debug run"},
 	{"Manage hosts:", "cordon uncordon drain taint leave admit"},
 	{"Maintain the fleet:", "pki backup restore finish-upgrade"},
 }

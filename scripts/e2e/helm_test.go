@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// TestRealHelm: a chart of a daemon, with all that charts have beside it, is installed, upgraded, rolled back and uninstalled by Helm 3
-// and 4 as on Kubernetes. Helm waits each time until everything is ready.
+// TestRealHelm: a chart of a daemon, with all that charts have beside it, is installed, upgraded, tested, rolled back and uninstalled by
+// Helm 3 and 4 as on Kubernetes. Helm waits each time until everything is ready.
 func TestRealHelm(t *testing.T) {
 	f := newRealFleet(t, 1, 0, lab.Options{})
 	for _, version := range []string{"helm3", "helm4"} {
@@ -49,6 +49,9 @@ func TestRealHelm(t *testing.T) {
 			runs("info")
 			h.run("upgrade", version, "testdata/chart", "--atomic", "--set=level=debug")
 			runs("debug")
+			if out, err := h.try("test", version, "--logs"); err != nil || !strings.Contains(out, "tested debug") {
+				t.Errorf("helm test: %v\n%s", err, out)
+			}
 			h.run("rollback", version)
 			runs("info")
 			h.run("uninstall", version)
@@ -70,7 +73,10 @@ type helm struct {
 func (h helm) try(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "../tool", append([]string{h.version, "--namespace=" + h.version, "--wait", "--timeout=40s"}, args...)...)
+	if args[0] != "test" { // it always waits
+		args = append(args, "--wait")
+	}
+	cmd := exec.CommandContext(ctx, "../tool", append([]string{h.version, "--namespace=" + h.version, "--timeout=40s"}, args...)...)
 	cmd.Env = h.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err

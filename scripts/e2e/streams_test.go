@@ -88,6 +88,7 @@ func TestRealFleetStreams(t *testing.T) {
 		{"attach", testAttach},
 		{"debug", testDebug},
 		{"debug node", testDebugNode},
+		{"run", testRun},
 		{"leaks", testNothingIsLeft},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.test(t, &streams{&realFleet{s.Lab, t}, s.pod}) })
@@ -250,6 +251,21 @@ func testDebugNode(t *testing.T, s *streams) {
 	s.eventually("it is over", func() bool { return strings.Contains(s.try("get", "pod", name).out, "Completed") })
 	s.expect(`pod "`+name+`" deleted.*`, "delete", "pod", name)
 	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, name) })
+}
+
+func testRun(t *testing.T, s *streams) {
+	run := []string{"run", "box", "--image=busybox", "--image-pull-policy=IfNotPresent", "--restart=Never", "--rm"}
+	if out, err := s.picket(s.Hosts[0], "", append(run, "--attach", "--", "echo", "once")...); err != nil || !strings.Contains(out, "once\n") {
+		t.Errorf("picket run: %v\n%s", err, out)
+	}
+	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, "box") })
+	terminal := s.terminal(append(run, "-it", `--overrides={"spec":{"nodeSelector":{"kubernetes.io/hostname":"host-02"}}}`)...)
+	terminal.asks(t, "echo in $(hostname)", "in box")
+	terminal.types("exit 3\n")
+	if code := terminal.ends(t); code != 3 {
+		t.Errorf("run ends with %d\n%s", code, terminal.out)
+	}
+	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, "box") })
 }
 
 // screen is what a command has printed so far.

@@ -2,18 +2,22 @@ package localpods
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
@@ -64,12 +68,46 @@ func (m *Manager) createBare(w api.Write) error {
 	if err := m.checkReportSize(append(m.Pods.ExtraPods(), p)); err != nil || w.DryRun {
 		return err
 	}
+	p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(m.Now())}}
 	if err := m.startPod(p, m.Now()); err != nil {
 		return core.AsStatus(err)
 	}
 	m.Log.Info("Created pod", "pod", p.Namespace+"/"+p.Name, "by", w.Author)
 	m.specs.EntryOf(pods.Owner(p)).MarkDirty()
 	return nil
+}
+
+// contentsTimeout is how long a bare pod on a plain host waits for its ConfigMaps and Secrets. Afterwards they count as missing.
+const contentsTimeout = 10 * time.Second
+
+// contentsDeadline returns the ContentsDeadline of a new pod. The doors send contents only for a pod that its host has published, and a
+// container that started earlier would lack its optional variables.
+func (m *Manager) contentsDeadline(p *corev1.Pod, now time.Time) time.Time {
+	if !pods.IsBare(p) || !m.lacksContents(p) {
+		return time.Time{}
+	}
+	return now.Add(contentsTimeout)
+}
+
+// lacksContents reports whether a pod refers to a ConfigMap or Secret that exists, but whose content this host does not have.
+func (m *Manager) lacksContents(p *corev1.Pod) bool {
+	return slices.ContainsFunc(manifest.PodRefs(p.Namespace, &p.Spec), func(ref manifest.Ref) bool {
+		o, stored := m.Store.Get(objects.Key(ref))
+		_, cached := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
+		return stored && !o.Deleted && !cached
+	})
+}
+
+// ReleaseWaitingPods starts the bare pods whose ConfigMaps and Secrets have arrived, or whose ContentsDeadline has passed.
+func (m *Manager) ReleaseWaitingPods(now time.Time) {
+	for _, h := range m.Pods.ByUID {
+		if h.ContentsDeadline.IsZero() || now.Before(h.ContentsDeadline) && m.lacksContents(h.Pod) {
+			continue
+		}
+		if h.ContentsDeadline = (time.Time{}); h.PortWait.Taken == "" && h.Worker != nil {
+			h.Worker.Release()
+		}
+	}
 }
 
 // checkReportSize returns an error if the pods are too large to be published to other hosts.

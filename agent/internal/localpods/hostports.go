@@ -76,7 +76,7 @@ func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.Conta
 // startPod runs a new pod on this host, at once or when its host ports are free.
 func (m *Manager) startPod(p *corev1.Pod, now time.Time) error {
 	taken := m.takenPort(p)
-	if err := m.Pods.Create(p, pods.PortWait{Taken: taken, Since: now}, now); err != nil || taken == "" {
+	if err := m.Pods.Create(p, pods.PortWait{Taken: taken, Since: now}, m.contentsDeadline(p, now), now); err != nil || taken == "" {
 		return err
 	}
 	m.markUnschedulable(m.Pods.ByUID[p.UID], taken)
@@ -117,7 +117,7 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 			h.PortWait.Set(taken, m.Now())
 			m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 		case taken == "":
-			h.PortWait = pods.PortWait{}
+			h.PortWait, h.ContentsDeadline = pods.PortWait{}, time.Time{}
 			h.Worker.Release()
 		default:
 			m.markUnschedulable(h, taken)

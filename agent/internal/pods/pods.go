@@ -52,10 +52,12 @@ func New(config *pod.Config, cache *api.Cache) *Set {
 // Pod is one pod on this host.
 type Pod struct {
 	Record
-	Worker    *pod.Worker // nil until containerd has listed the running containers
-	PortWait  PortWait
-	exited    bool // its last process has exited and its host ports are free, but its clean-up may still run
-	cleanedUp bool // the clean-up of an evicted pod is done; its record is kept
+	Worker   *pod.Worker // nil until containerd has listed the running containers
+	PortWait PortWait
+	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
+	ContentsDeadline time.Time
+	exited           bool // its last process has exited and its host ports are free, but its clean-up may still run
+	cleanedUp        bool // the clean-up of an evicted pod is done; its record is kept
 	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
 
@@ -79,10 +81,10 @@ func (s *Set) IsNameOrUIDInUse(p *corev1.Pod) bool {
 }
 
 // Create saves the record of a new pod and starts its worker. While the pod waits for a host port, the worker only pulls its images.
-func (s *Set) Create(p *corev1.Pod, waits PortWait, now time.Time) error {
+func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.Time) error {
 	p.CreationTimestamp = metav1.NewTime(now)
 	p.Status.Phase = cmp.Or(p.Status.Phase, corev1.PodPending)
-	h := &Pod{Record: Record{Pod: p}, PortWait: waits}
+	h := &Pod{Record: Record{Pod: p}, PortWait: waits, ContentsDeadline: contentsDeadline}
 	if err := s.Records.Save(h.Record, false); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisio
 // targetStage returns the stage up to which the worker may advance the pod.
 func (h *Pod) targetStage() pod.Stage {
 	switch {
-	case h.ImagesOnly, h.PortWait.Taken != "" && !h.Warm:
+	case h.ImagesOnly, h.PortWait.Taken != "" && !h.Warm, !h.ContentsDeadline.IsZero():
 		return pod.StageImages
 	case h.Warm:
 		return pod.StagePrepared

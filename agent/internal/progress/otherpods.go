@@ -58,9 +58,19 @@ func (m *Manager) publishBarePods(n *nodes.Node) {
 	}
 	for name := range before {
 		if !n.Bare[name] {
-			m.Cache.Delete(pods.Resource, name.Namespace, name.Name)
+			m.removeBarePod(name)
 		}
 	}
+}
+
+// removeBarePod removes a bare pod of another host. Watches see it terminating first, even if that report was overtaken by the next one.
+func (m *Manager) removeBarePod(name types.NamespacedName) {
+	if last, ok := m.Cache.Get(pods.Resource, name.Namespace, name.Name); ok && last.GetDeletionTimestamp() == nil {
+		p := last.(*corev1.Pod).DeepCopy()
+		p.DeletionTimestamp, p.DeletionGracePeriodSeconds = new(metav1.NewTime(m.Now())), new(int64(0))
+		m.Cache.Set(pods.Resource, p)
+	}
+	m.Cache.Delete(pods.Resource, name.Namespace, name.Name)
 }
 
 // markNotReady marks a pod as not ready, as Kubernetes does when its node does not respond.

@@ -1,0 +1,66 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// replicationWait is how long a read waits for a change that is on its way from another host.
+const replicationWait = time.Second
+
+// await waits until done accepts the cached object, which is nil if there is none, or until the timeout. It returns that object.
+func (c *Cache) await(ctx context.Context, timeout time.Duration, gr schema.GroupResource, key objectKey, done func(Object) bool) Object {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		_, more := c.versionAndNextChange(gr)
+		cached, _ := c.Get(gr, key.namespace, key.name)
+		if done(cached) {
+			return cached
+		}
+		select {
+		case <-more:
+		case <-ctx.Done():
+			return cached
+		}
+	}
+}
+
+// awaitPodDeletion waits until the cache shows that a pod of another host is gone or, if that suffices, terminating.
+func (c *Cache) awaitPodDeletion(ctx context.Context, pod Object, terminating bool) Object {
+	return c.await(ctx, remoteReadTimeout, corev1.Resource("pods"), objectKey{pod.GetNamespace(), pod.GetName()}, func(cached Object) bool {
+		return cached == nil || cached.GetUID() != pod.GetUID() || terminating && cached.GetDeletionTimestamp() != nil
+	})
+}
+
+// awaitPodProgress waits for the next report of a bare pod if its host has returned a later state than the known one, so that the next
+// list does not go back in time. fresh gets the resourceVersion of that report if it shows the same state.
+func (c *Cache) awaitPodProgress(ctx context.Context, known, fresh Object) {
+	if metav1.GetControllerOf(known) != nil || hasSameProgress(known, fresh) {
+		return
+	}
+	cached := c.await(ctx, replicationWait, corev1.Resource("pods"), objectKey{known.GetNamespace(), known.GetName()}, func(cached Object) bool {
+		return cached == nil || cached.GetResourceVersion() != known.GetResourceVersion()
+	})
+	if cached != nil && hasSameProgress(cached, fresh) {
+		fresh.SetResourceVersion(cached.GetResourceVersion())
+	}
+}
+
+// hasSameProgress compares the metadata, phase and condition values of two copies of a pod.
+func hasSameProgress(a, b Object) bool {
+	progress := func(obj Object) []any {
+		pod := obj.(*corev1.Pod)
+		list := []any{pod.UID, pod.Generation, pod.Labels, pod.Annotations, pod.DeletionTimestamp != nil, pod.Status.Phase}
+		for _, c := range pod.Status.Conditions {
+			list = append(list, c.Type, c.Status)
+		}
+		return list
+	}
+	return apiequality.Semantic.DeepEqual(progress(a), progress(b))
+}

@@ -1,0 +1,93 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+const (
+	// recentFor is how long a written object may still be on its way to a reachable host; maxRecent bounds their number in a request.
+	recentFor = time.Minute
+	maxRecent = 100
+	// writesTimeout is how long a host waits for such objects, and writesInterval how often it checks.
+	writesTimeout  = 5 * time.Second
+	writesInterval = 5 * time.Millisecond
+)
+
+// PodHosts implements api.PodHosts. It does not use the loop, so any goroutine may call it.
+type PodHosts struct{ Fleet *Connection }
+
+// IsOutdated reports whether a host runs an earlier release.
+func (h PodHosts) IsOutdated(node string) bool {
+	level, known := Confirmations(h).levelOf(node)
+	return known && fleetlevel.HostBelow7(level)
+}
+
+// RecentWrites returns the latest writes of a namespace and its objects, of a Node, and of the other cluster-scoped objects. Each has the
+// form "GENERATION KEY", followed by " deleted" for a deletion.
+func (h PodHosts) RecentWrites(node, namespace string) (versions []string) {
+	recent := slices.DeleteFunc(h.Fleet.Store.All(), func(o cluster.Object) bool {
+		return time.Since(o.Time).Abs() > recentFor || !concernsPod(o.Key, node, namespace)
+	})
+	slices.SortStableFunc(recent, func(a, b cluster.Object) int { return b.Time.Compare(a.Time) })
+	for _, o := range recent[:min(len(recent), maxRecent)] {
+		version := fmt.Sprint(o.Version.Generation, " ", url.PathEscape(o.Key))
+		if o.Deleted {
+			version += " deleted"
+		}
+		versions = append(versions, version)
+	}
+	return versions
+}
+
+func concernsPod(key, node, namespace string) bool {
+	switch ref, _ := objects.RefOf(key); {
+	case !objects.IsUserKey(key):
+		return false
+	case ref.Kind == manifest.KindNamespace:
+		return ref.Name == namespace
+	case ref.Kind == manifest.KindNode:
+		return ref.Name == node
+	default:
+		return ref.Namespace == "" || ref.Namespace == namespace
+	}
+}
+
+// AwaitWrites waits until the store has the given versions or later ones.
+func (h PodHosts) AwaitWrites(ctx context.Context, versions []string) error {
+	ctx, cancel := context.WithTimeout(ctx, writesTimeout)
+	defer cancel()
+	for _, version := range versions {
+		for key := h.missingKey(version); key != ""; key = h.missingKey(version) {
+			select {
+			case <-time.After(writesInterval):
+			case <-ctx.Done():
+				return fmt.Errorf("%s has not received the latest version of %s yet", h.Fleet.Settings.Node, key)
+			}
+		}
+	}
+	return nil
+}
+
+// missingKey returns the key of a version that the store does not have yet; "" if it has the version, or cannot parse it.
+func (h PodHosts) missingKey(version string) string {
+	number, rest, _ := strings.Cut(version, " ")
+	escaped, deleted := strings.CutSuffix(rest, " deleted")
+	generation, err := strconv.ParseUint(number, 10, 64)
+	key, invalid := url.PathUnescape(escaped)
+	o, stored := h.Fleet.Store.Get(key)
+	if err != nil || invalid != nil || o.Version.Generation >= generation || deleted && !stored { // tombstones are compacted
+		return ""
+	}
+	return key
+}
