@@ -142,7 +142,7 @@ func (h *Host) defaultConfig() map[string]any {
 		"runtime.namespace":     h.containerdNamespace(),
 		"runtime.imagesDir":     h.ImagesDir(),
 		"runtime.hostsDir":      h.lab.imageHosts(),
-		"runtime.podCIDR":       fmt.Sprintf("10.214.%d.0/24", h.index),
+		"runtime.podCIDR":       h.podRange(),
 		"runtime.podLogs":       filepath.Join(h.Dir, "logs", "pods"),
 		"runtime.containerLogs": filepath.Join(h.Dir, "logs", "containers"),
 		"manifests":             h.ManifestsDir(),
@@ -150,6 +150,8 @@ func (h *Host) defaultConfig() map[string]any {
 		"runDir":                h.runDir(),
 	}
 }
+
+func (h *Host) podRange() string { return fmt.Sprintf("10.214.%d.0/24", h.index) }
 
 // containerdNamespace is unique to the host, because runc stores its state under this name outside the lab's directory.
 func (h *Host) containerdNamespace() string {

@@ -20,6 +20,16 @@ func (h *Host) Run(program string, args ...string) error {
 	return runInNamespace(h.Namespace, exec.Command(findTool(program), args...))
 }
 
+// RunIsolated runs a command in the bridge's network namespace, which has no route out of the lab, and waits for it. The command dies with
+// this process. Its exit status is in cmd.ProcessState, and is not an error.
+func (l *Lab) RunIsolated(cmd *exec.Cmd) error {
+	ended, err := runtimetest.Launch(cmd, l.bridgeNamespace())
+	if err == nil {
+		<-ended
+	}
+	return err
+}
+
 // Dial connects from the host to an IP address and port, of another host or its own.
 func (h *Host) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {

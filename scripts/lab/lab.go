@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
@@ -144,6 +146,15 @@ func (l *Lab) serveImages() (err error) {
 		return err
 	}
 	return errors.Join(l.Registry.Push("busybox", image), l.Registry.WriteHosts(l.imageHosts(), "docker.io"))
+}
+
+// Serve makes the lab's registry stand in for the registry of a full image name, and pushes the image unless it is nil.
+func (l *Lab) Serve(name string, image v1.Image) error {
+	registry, _, _ := strings.Cut(name, "/")
+	if err := l.Registry.WriteHosts(l.imageHosts(), registry); err != nil || image == nil {
+		return err
+	}
+	return l.Registry.Push(name, image)
 }
 
 func (l *Lab) imageHosts() string { return filepath.Join(l.Dir, "certs.d") }

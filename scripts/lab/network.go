@@ -153,6 +153,19 @@ func (h *Host) connectToBridge() error {
 	return h.lab.awaitForwarding(h.Name)
 }
 
+// RoutePods gives each host routes to the default pod ranges of the others. The hosts must be running.
+func (l *Lab) RoutePods() error {
+	return forEachHost(l.Hosts, func(h *Host) error {
+		var routes []string
+		for _, other := range l.Hosts {
+			if other != h {
+				routes = append(routes, fmt.Sprintf("route replace %s via %s", other.podRange(), other.Address))
+			}
+		}
+		return runIP(h.Namespace, routes...)
+	})
+}
+
 // awaitForwarding waits until the bridge forwards packets from a link, which starts some time after the link is up.
 func (l *Lab) awaitForwarding(link string) error {
 	for deadline := time.Now().Add(linkUpTimeout); ; time.Sleep(2 * time.Millisecond) {
