@@ -72,6 +72,14 @@ daemons-test: export PICKET_CANDIDATE = $(CURDIR)/.scratch/candidate
 candidate:
 	CGO_ENABLED=0 go build -o .scratch/candidate ./scripts/e2e/candidate
 
+# conformance runs Kubernetes' own end-to-end specs against real hosts (docs/design/testing.md). The first build of the specs takes minutes.
+# CONFORMANCEFLAGS='-focus REGEXP' selects specs. conformance-sample runs those that CI runs.
+.PHONY: conformance conformance-sample
+conformance-sample: CONFORMANCEFLAGS += -sample
+conformance conformance-sample: deps build
+	@go build -ldflags '-s -w' -o .scratch/bin/ ./scripts/conformance ./scripts/kubectl
+	suite=$$(scripts/conformance/suite/build) && .scratch/bin/conformance -suite "$$suite" -kubectl .scratch/bin/kubectl $(CONFORMANCEFLAGS)
+
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
 upgrade-test: deps
 	go test -tags upgrade -count 1 -timeout 20m -v ./scripts/upgrade
@@ -123,8 +131,10 @@ cross:
 	GOGC=400 GOOS=darwin GOARCH=arm64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
 	GOGC=400 GOOS=windows GOARCH=amd64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
 
+# The module of the conformance suite gets only the fast linters: the others would analyze most of Kubernetes.
 lint:
 	scripts/tool golangci-lint run ./...
+	cd scripts/conformance/suite && ../../tool golangci-lint run --build-tags conformance --fast-only --disable depguard
 	scripts/compatible.sh
 	scripts/lint-scripts
 

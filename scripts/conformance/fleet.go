@@ -1,0 +1,161 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/picketd/picket/scripts/lab"
+)
+
+const (
+	hostCount = 3
+	// specTimeout ends a spec that hangs. The longest spec takes 27 minutes on Kubernetes.
+	specTimeout = 30 * time.Minute
+	// startInterval spreads the starts of specs, so that their processes and pods do not delay the probes of other pods.
+	startInterval = 750 * time.Millisecond
+	// longFactor is how many more long specs than short specs run at a time.
+	longFactor = 6
+)
+
+const serviceCIDR = `{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}`
+
+// fleet is a lab in which specs run.
+type fleet struct {
+	*lab.Lab
+	options options
+}
+
+// runInLab runs specs in a new lab, records their results, and keeps the hosts' logs.
+func runInLab(ctx context.Context, o options, name string, images map[string]v1.Image, specs []*spec) (err error) {
+	l, err := lab.New("", hostCount, lab.Options{Binaries: o.binaries})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		for _, h := range l.Hosts {
+			err = errors.Join(err, os.WriteFile(filepath.Join(o.logs, name+"-"+h.Name+".log"), []byte(h.Log()), 0o644))
+		}
+		err = errors.Join(err, l.Close())
+	}()
+	f := fleet{l, o}
+	if err := f.prepare(ctx, images); err != nil {
+		return fmt.Errorf("cannot prepare the lab for the %s specs: %w", name, err)
+	}
+	for _, s := range specs {
+		if e := s.expected; e != nil && e.UnlessLink != "" && f.supportsLink(e.UnlessLink) {
+			s.expected = nil
+		}
+	}
+	f.runAll(ctx, specs)
+	return nil
+}
+
+// prepare starts the hosts, and sets up what a Kubernetes cluster has: images, routes between the pods of all hosts, and a Service range.
+func (f fleet) prepare(ctx context.Context, images map[string]v1.Image) error {
+	for name, image := range images {
+		if err := f.Serve(name, image); err != nil {
+			return err
+		}
+	}
+	if err := f.Start(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(f.Meet(ctx), f.RoutePods()); err != nil {
+		return err
+	}
+	apply := f.Hosts[0].Picket(ctx, "apply", "-f", "-")
+	apply.Stdin = strings.NewReader(serviceCIDR)
+	if out, err := apply.CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot apply the ServiceCIDR: %w: %s", err, out)
+	}
+	return nil
+}
+
+// supportsLink reports whether the kernel can create a type of network link.
+func (f fleet) supportsLink(kind string) bool {
+	h := f.Hosts[0]
+	return h.Run("ip", "link", "add", "probe", "type", kind) == nil && h.Run("ip", "link", "delete", "probe") == nil
+}
+
+// runAll runs each spec once. Long specs start first and have their own slots, so that short specs do not wait for them to end.
+func (f fleet) runAll(ctx context.Context, specs []*spec) {
+	long := slices.DeleteFunc(slices.Clone(specs), func(s *spec) bool { return !s.isLong() })
+	short := slices.DeleteFunc(slices.Clone(specs), (*spec).isLong)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if specs[0].has("Serial") {
+		f.start(ctx, &wg, specs, 1)
+		return
+	}
+	f.start(ctx, &wg, long, longFactor*f.options.parallel)
+	f.start(ctx, &wg, short, f.options.parallel)
+}
+
+// start starts specs so that at most limit of them run at a time, and returns when the last has started.
+func (f fleet) start(ctx context.Context, wg *sync.WaitGroup, specs []*spec, limit int) {
+	slots := make(chan struct{}, limit)
+	for _, s := range specs {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
+			return
+		}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			began := time.Now()
+			if err := f.runSpec(ctx, s); err != nil {
+				s.result = result{Message: err.Error()}
+			}
+			verdict, _ := s.verdict()
+			fmt.Printf("%s %4.0f s  %s: %s\n", time.Now().Format(time.TimeOnly), time.Since(began).Seconds(), verdict, s.Name)
+		})
+		time.Sleep(startInterval)
+	}
+}
+
+// runSpec runs a spec in a process of its own, which connects directly to the first host. It keeps the output unless the spec passed.
+func (f fleet) runSpec(ctx context.Context, s *spec) error {
+	log, err := os.Create(filepath.Join(f.options.logs, s.logName()))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	timeout := specTimeout
+	if s.expected != nil && s.expected.StopAfter.Duration > 0 && !f.options.patient {
+		timeout = s.expected.StopAfter.Duration
+	}
+	resultFile := filepath.Join(f.Dir, s.logName()+".json")
+	// The suite yields to the hosts, whose probes time out after a second.
+	cmd := exec.CommandContext(ctx, "nice", "-n", "10", filepath.Join(f.options.suite, "suite"), "-spec", s.Name, "-result", resultFile,
+		"-kubeconfig", f.Hosts[0].Kubeconfig, "-kubectl-path", f.options.kubectl, "-provider", "skeleton", "-num-nodes", fmt.Sprint(hostCount),
+		"-ginkgo.timeout", timeout.String(), "-ginkgo.no-color", "-ginkgo.silence-skips", "-ginkgo.v")
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + f.Dir, "GOGC=400"}
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := f.RunIsolated(cmd); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(resultFile)
+	if err != nil {
+		return fmt.Errorf("the suite ended without a result (%s)", cmd.ProcessState)
+	}
+	if err := json.Unmarshal(text, &s.result); err != nil {
+		return err
+	}
+	if s.result.State == "passed" && !cmd.ProcessState.Success() {
+		return fmt.Errorf("the spec passed, but the suite failed (%s)", cmd.ProcessState)
+	}
+	if s.result.State == "passed" && s.expected == nil {
+		return os.Remove(log.Name())
+	}
+	return nil
+}
