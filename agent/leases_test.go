@@ -285,3 +285,30 @@ func TestKeeperStoodStill(t *testing.T) {
 		}
 	})
 }
+
+// The Lease of a reachable host is always current. That of an unreachable host expires.
+func TestNodeLeases(t *testing.T) {
+	withClients(t, 2, func(t *testing.T, f *testFleet) {
+		client := f.client(f.hosts[0], pki.Viewer)
+		node, err := client.CoreV1().Nodes().Get(t.Context(), "host-02", metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		isExpired := func() bool {
+			lease, err := client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), node.Name, metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}}; !slices.Equal(lease.OwnerReferences, want) {
+				t.Fatalf("the owners are %v, want %v", lease.OwnerReferences, want)
+			}
+			return time.Since(lease.Spec.RenewTime.Time) > time.Duration(*lease.Spec.LeaseDurationSeconds)*time.Second
+		}
+		f.hosts[0].after(2 * time.Minute)
+		if isExpired() {
+			t.Error("the Lease of a reachable host has expired")
+		}
+		f.hosts[1].kill()
+		f.within(2*time.Minute, "the Lease of an unreachable host expires", isExpired)
+	})
+}

@@ -8,9 +8,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
 )
 
 // `kubectl describe node` reads a node's last heartbeat from its Lease in kube-node-lease. These Leases are synthesized on request.
+
+// nodeLeaseSeconds is a kubelet's default. Clients consider a host down when its Lease has not been renewed for so long.
+const nodeLeaseSeconds int32 = 40
 
 func (c *call) isNodeLease() bool {
 	return c.resource.Kind == "Lease" && c.namespace == corev1.NamespaceNodeLease
@@ -41,15 +46,22 @@ func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
 }
 
-// nodeLease returns a Lease whose renewTime is now, or the time when the fleet lost contact with the host.
+// nodeLease returns a Lease whose renewTime is now, or the time when this host lost contact with the node. It has no renewTime if that
+// time is unknown.
 func (o *objectReader) nodeLease(node *corev1.Node) Object {
-	renewTime := metav1.NowMicro()
-	if o.isUnreachable(node.Name) {
-		renewTime = metav1.NewMicroTime(readyCondition(node).LastTransitionTime.Time)
+	lease := &coordinationv1.Lease{
+		TypeMeta: metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: corev1.NamespaceNodeLease, Name: node.Name, UID: daemonset.UID("Lease", corev1.NamespaceNodeLease, node.Name, 0),
+			CreationTimestamp: node.CreationTimestamp, ResourceVersion: node.ResourceVersion,
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}},
+		},
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &node.Name, LeaseDurationSeconds: new(nodeLeaseSeconds)},
 	}
-	return &coordinationv1.Lease{
-		TypeMeta:   metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: corev1.NamespaceNodeLease, Name: node.Name, CreationTimestamp: node.CreationTimestamp, ResourceVersion: node.ResourceVersion},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &node.Name, RenewTime: &renewTime},
+	if !o.isUnreachable(node.Name) {
+		lease.Spec.RenewTime = new(metav1.NowMicro())
+	} else if since := readyCondition(node).LastTransitionTime; !since.IsZero() {
+		lease.Spec.RenewTime = new(metav1.NewMicroTime(since.Time))
 	}
+	return lease
 }
