@@ -308,7 +308,8 @@ func (n *Node) Compose() *corev1.Node {
 			Addresses:   n.Report.Addresses,
 			NodeInfo:    n.Report.Info,
 
-			DaemonEndpoints: corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: n.Report.MetricsPort}},
+			DeclaredFeatures: n.Report.declaredFeatures(),
+			DaemonEndpoints:  corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: n.Report.MetricsPort}},
 		},
 	}
 }
