@@ -222,6 +222,9 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 		Propagation:       mountPropagation(vm.MountPropagation), Options: vm.BindMountOptions,
 		Relabel: volume.HostPath == nil && volume.Image == nil, // the host's files keep their labels; an image's can be read by all
 	}
+	if m.ReadOnly && m.RecursiveReadOnly && !kernelMountsRecursively() {
+		return m, configError("recursiveReadOnly: Enabled needs Linux 5.12 or later: upgrade the host's kernel, or use IfPossible")
+	}
 	if volume.Image != nil { // as with the kubelet
 		m.ReadOnly, m.Options = true, append(slices.Clone(m.Options), "noexec")
 	}
@@ -235,13 +238,16 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 		return m, err
 	}
 	if err := createUntypedHostPath(volume.HostPath); err != nil {
-		return m, err
+		return m, configError("%w", err)
 	}
-	m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared")
-	return m, redactPath(vm.SubPathExpr, err)
+	if m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared"); err != nil {
+		return m, configError("%w", redactPath(vm.SubPathExpr, err))
+	}
+	return m, nil
 }
 
-// subPath returns the volumeMount's subPath. Every variable in a subPathExpr must have a value.
+// subPath returns the volumeMount's subPath. Every variable in a subPathExpr must have a value, and the result must be inside
+// the volume. Errors omit the result, which may come from a Secret.
 func subPath(vm corev1.VolumeMount, env []string) (string, error) {
 	if vm.SubPathExpr == "" {
 		return vm.SubPath, nil
@@ -256,8 +262,13 @@ func subPath(vm corev1.VolumeMount, env []string) (string, error) {
 		missing = name
 		return "", true
 	})
-	if missing != "" {
+	switch {
+	case missing != "":
 		return "", configError("subPathExpr %q: %s has no value in the container's env", vm.SubPathExpr, missing)
+	case filepath.IsAbs(sub):
+		return "", configError("cannot use subPathExpr %q: it expands to an absolute path, but must be relative to the volume", vm.SubPathExpr)
+	case !filepath.IsLocal(sub):
+		return "", configError(`cannot use subPathExpr %q: it expands to a path that leaves the volume with ".."`, vm.SubPathExpr)
 	}
 	return sub, nil
 }

@@ -60,6 +60,9 @@ func (v volumes) memorySize(e *corev1.EmptyDirVolumeSource) int64 {
 // that the pod's fsGroup needs.
 func (v volumes) modeOf(e *corev1.EmptyDirVolumeSource) uint32 {
 	mode := uint32(ptr.Deref(e.Mode, emptyDirMode))
+	if e.Mode == nil && e.Medium == corev1.StorageMediumMemory {
+		mode |= unix.S_ISVTX // the kubelet keeps the kernel's default for a tmpfs
+	}
 	if v.fsGroup() != nil {
 		mode |= unix.S_ISGID | 0o770
 	}

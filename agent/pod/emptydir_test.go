@@ -53,7 +53,7 @@ func TestEmptyDirInMemoryIsFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.mustMount(t)
-	expect(t, "mode", modeOf(t, dir), fs.ModeDir|fs.ModeSetgid|0o777)
+	expect(t, "mode", modeOf(t, dir), fs.ModeDir|fs.ModeSetgid|fs.ModeSticky|0o777)
 	if err := unix.Chmod(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -71,12 +71,14 @@ func redactValues(c *corev1.Container, given runtime.ContainerConfig, err error)
 
 // redactPath replaces an error about the expanded path of a subPathExpr. It keeps only the errno.
 func redactPath(expr string, err error) error {
-	if err == nil || expr == "" {
+	if expr == "" {
 		return err
 	}
 	text := "cannot use subPathExpr " + strconv.Quote(expr)
 	if reason := syscall.Errno(0); errors.As(err, &reason) {
 		text += ": " + reason.Error()
+	} else {
+		text += ": check that no symbolic link in its path points outside the volume"
 	}
 	return &redactedError{text, err}
 }

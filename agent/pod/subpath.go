@@ -79,7 +79,7 @@ func makeInVolume(volume, sub string) error {
 	if err := root.MkdirAll(sub, info.Mode().Perm()); err != nil {
 		return fmt.Errorf("cannot create subPath %q: %w", sub, err)
 	}
-	if err := root.Chmod(sub, info.Mode()&(os.ModePerm|os.ModeSetgid)); err != nil {
+	if err := root.Chmod(sub, info.Mode()&(os.ModePerm|os.ModeSetgid|os.ModeSticky)); err != nil {
 		return fmt.Errorf("cannot set the mode of subPath %q: %w", sub, err)
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

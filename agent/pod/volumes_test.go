@@ -18,6 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/picketd/picket/runtime"
 )
 
 // testVolumes makes a pod's volumes on real files and unmounts what is left at the end.
@@ -175,7 +177,11 @@ func TestEmptyDir(t *testing.T) {
 	v.mustMount(t)
 	for i := range v.pod.Spec.Volumes {
 		dir := v.path(&v.pod.Spec.Volumes[i])
-		expect(t, dir, modeOf(t, dir), fs.ModeDir|fs.ModeSetgid|0o777)
+		want := fs.ModeDir | fs.ModeSetgid | 0o777
+		if v.pod.Spec.Volumes[i].Name == "memory" {
+			want |= fs.ModeSticky
+		}
+		expect(t, dir, modeOf(t, dir), want)
 		if err := os.WriteFile(dir+"/kept", []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -262,7 +268,7 @@ func TestSubPath(t *testing.T) {
 
 	host := t.TempDir()
 	for _, err := range []error{
-		os.MkdirAll(host+"/a/b", 0o755), os.WriteFile(host+"/a/b/c", []byte("c"), 0o600), os.Chmod(host, fs.ModeSetgid|0o770),
+		os.MkdirAll(host+"/a/b", 0o755), os.WriteFile(host+"/a/b/c", []byte("c"), 0o600), os.Chmod(host, fs.ModeSetgid|fs.ModeSticky|0o770),
 		os.Chown(host, 1000, 2000), os.Symlink("/a/b", host+"/inside"), os.Symlink("../../../../../../etc", host+"/outside"),
 		os.Symlink(host+"/a/b", host+"/current"),
 	} {
@@ -284,7 +290,7 @@ func TestSubPath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "mode of what was made", modeOf(t, made), fs.ModeDir|fs.ModeSetgid|0o770)
+	expect(t, "mode of what was made", modeOf(t, made), fs.ModeDir|fs.ModeSetgid|fs.ModeSticky|0o770)
 	if _, err := v.mountSubPath(host, "outside/passwd", "web", 0, 3, false); err == nil {
 		t.Error("a link out of the volume was followed")
 	}
@@ -307,6 +313,24 @@ func TestSubPathExprWithoutValue(t *testing.T) {
 		got, err := subPath(corev1.VolumeMount{SubPathExpr: expr}, []string{"A=a", "EMPTY="})
 		if got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v", expr, got, err)
+		}
+	}
+}
+
+// The error gives the cause, but not the variable's value, which may come from a Secret.
+func TestBadSubPathExprIsAConfigError(t *testing.T) {
+	host := t.TempDir()
+	if err := errors.Join(os.Symlink("../../../../../../hidden", host+"/hidden-link"), os.WriteFile(host+"/hidden-file", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	v, c := testVolumes(t, volume("data", corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: host}})), testPod("web").Spec.Containers[0]
+	c.VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data", SubPathExpr: "$(A)"}}
+	for value, want := range map[string]string{
+		"..": `".."`, "a/../../hidden": `".."`, "/hidden": "absolute path", "hidden-link/a": "symbolic link", "hidden-file/a": "not a directory",
+	} {
+		_, err := v.volumeMount(action{container: &c, name: "web"}, 0, []string{"A=" + value})
+		if !errors.Is(err, runtime.ErrConfig) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
+			t.Errorf("%s: got %v, want a configuration error with %s", value, err, want)
 		}
 	}
 }
