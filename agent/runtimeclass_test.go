@@ -1,11 +1,19 @@
 package agent
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/cluster/pki"
 )
 
 // A pod waits for its RuntimeClass, which may come through any host. It continues to run when the class is deleted.
@@ -43,6 +51,64 @@ spec: {selector: {matchLabels: {app: web}},
 		}
 		if running := h.running(); len(running) != 1 || running[0].ID != id {
 			t.Errorf("after the deletion of the class: %v", running)
+		}
+	})
+}
+
+// The host that receives a standalone pod applies its class, even if the pod's own host has not received the class yet.
+func TestRuntimeClassOfStandalonePods(t *testing.T) {
+	withClients(t, 2, func(t *testing.T, f *testFleet) {
+		ctx, client := t.Context(), f.client(f.hosts[0], pki.Admin)
+		create := func(spec corev1.PodSpec) (*corev1.Pod, error) {
+			spec.NodeName, spec.RuntimeClassName, spec.Containers = "host-02", new("gpu"), []corev1.Container{{Name: "a", Image: "busybox"}}
+			return client.CoreV1().Pods("default").Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: spec}, metav1.CreateOptions{})
+		}
+		rejects := func(spec corev1.PodSpec, want string) {
+			t.Helper()
+			if _, err := create(spec); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want Forbidden with %q", err, want)
+			}
+		}
+		rejects(corev1.PodSpec{}, `RuntimeClass "gpu" not found`)
+
+		toleration := corev1.Toleration{Key: "gpu", Operator: corev1.TolerationOpExists}
+		class := &nodev1.RuntimeClass{
+			ObjectMeta: metav1.ObjectMeta{Name: "gpu"}, Handler: "nvidia",
+			Overhead:   &nodev1.Overhead{PodFixed: corev1.ResourceList{"memory": resource.MustParse("1Mi")}},
+			Scheduling: &nodev1.Scheduling{NodeSelector: map[string]string{corev1.LabelOSStable: "linux"}, Tolerations: []corev1.Toleration{toleration}},
+		}
+		if _, err := client.NodeV1().RuntimeClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		rejects(corev1.PodSpec{Overhead: corev1.ResourceList{"memory": resource.MustParse("2Mi")}}, "spec.overhead differs")
+		rejects(corev1.PodSpec{NodeSelector: map[string]string{corev1.LabelOSStable: "windows"}}, "spec.nodeSelector conflicts")
+		pod, err := create(corev1.PodSpec{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := pod.Spec; s.Overhead.Memory().String() != "1Mi" || s.NodeSelector[corev1.LabelOSStable] != "linux" || !slices.Contains(s.Tolerations, toleration) {
+			t.Errorf("overhead %v, node selector %v, tolerations %v", s.Overhead, s.NodeSelector, s.Tolerations)
+		}
+
+		if err := client.NodeV1().RuntimeClasses().DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		rejects(corev1.PodSpec{}, `RuntimeClass "gpu" not found`)
+	})
+}
+
+func TestDaemonPodsGetTheOverheadOfTheirClass(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		h.apply("apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: gpu}\nhandler: nvidia\noverhead: {podFixed: {memory: 1Mi}}\n")
+		h.apply(`apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}},
+  spec: {runtimeClassName: gpu, containers: [{name: web, image: busybox, resources: {limits: {memory: 64Mi}}}]}}}`)
+		f.within(time.Minute, "the container runs", func() bool { return len(h.running()) == 1 })
+		if got := h.fake.Config(h.running()[0].ID).Pod.Resources.MemoryLimit; got != 65<<20 {
+			t.Errorf("the pod's memory limit is %d, want 65 MiB", got)
 		}
 	})
 }

@@ -120,6 +120,9 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	}
 	obj.SetResourceVersion("")
 	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
+	if err == nil {
+		err = admitRuntimeClass(o.cache, c, obj)
+	}
 	if err != nil {
 		response.Warn(w, warnings)
 		return err

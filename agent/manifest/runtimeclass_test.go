@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 const runtimeClassYAML = "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: gpu}\nhandler: nvidia\n"
@@ -18,7 +20,7 @@ func TestRuntimeClassWarnsOfIgnoredFields(t *testing.T) {
 	for _, w := range mustDecode(t, runtimeClassYAML+"overhead: {podFixed: {cpu: 1}}\nscheduling: {nodeSelector: {a: b}, tolerations: [{operator: Exists}]}\n").Warnings {
 		got = append(got, w.Field)
 	}
-	if want := []string{"overhead", "scheduling.nodeSelector", "scheduling.tolerations"}; !slices.Equal(got, want) {
+	if want := []string{"scheduling.nodeSelector", "scheduling.tolerations"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -38,5 +40,14 @@ func TestRuntimeClassHandlerIsValidated(t *testing.T) {
 		if errs := Validate(class, old); len(errs) == 0 || !strings.Contains(errs[0].Error(), want) {
 			t.Errorf("%q: got %v, want %q", handler, errs, want)
 		}
+	}
+}
+
+func TestRuntimeClassFieldsForPodsAreValidated(t *testing.T) {
+	class := mustDecode(t, runtimeClassYAML).Objects[0].(*nodev1.RuntimeClass)
+	class.Overhead = &nodev1.Overhead{PodFixed: corev1.ResourceList{"cpu": resource.MustParse("-1")}}
+	class.Scheduling = &nodev1.Scheduling{NodeSelector: map[string]string{"a": "b c"}, Tolerations: []corev1.Toleration{{Key: "a", Operator: "Is"}}}
+	if errs := Validate(class, nil); len(errs) != 3 {
+		t.Errorf("got %v, want an error for each field", errs)
 	}
 }

@@ -150,7 +150,7 @@ func (t ruleTable) addPodRules() {
 		when: func(f fieldValue) bool { return f.value != corev1.Linux },
 	})
 	t.honour(podPath, "runtimeClassName")
-	t.warn(podPath+".overhead", noOverhead)
+	t.warn(podPath+".overhead", "a pod gets its overhead only from its RuntimeClass: set the field there")
 	t.addResourceRules(podPath + ".resources")
 	t.warn(podPath+".readinessGates", "readiness gates are ignored: the pod is ready when its containers are ready")
 	t.warn(podPath+".evictionResponders", "pods are not evicted through the eviction API")

@@ -20,3 +20,14 @@ func TestMissingRuntimeClass(t *testing.T) {
 		})
 	}
 }
+
+// Earlier releases accepted and ignored spec.overhead.
+func TestOverheadIsAddedToThePodsCgroup(t *testing.T) {
+	pod := testPod("web")
+	pod.Spec.RuntimeClassName, pod.Spec.Overhead = new("gpu"), list("memory", "1Mi", "cpu", "10m")
+	pod.Spec.Containers[0].Resources.Limits = list("memory", "4Mi")
+	expect(t, "memory of an earlier release's pod", podResources(pod).MemoryLimit, 4<<20)
+	RequireRuntimeClass(pod)
+	expect(t, "memory", podResources(pod).MemoryLimit, 5<<20)
+	expect(t, "CPU stays unlimited", podResources(pod).CPUQuota, 0)
+}

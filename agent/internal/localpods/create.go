@@ -4,11 +4,13 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
@@ -81,9 +83,19 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 		if _, stray := m.Strays[p.UID]; !stray && !m.Pods.IsNameOrUIDInUse(p) {
 			manifest.DefaultPod(p)
 			pod.RequireRuntimeClass(p)
+			m.setOverhead(p)
 			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, d.Config)
 			return p, nil
 		}
+	}
+}
+
+// setOverhead gives a DaemonSet's pod the overhead of its RuntimeClass.
+func (m *Manager) setOverhead(p *corev1.Pod) {
+	if name := p.Spec.RuntimeClassName; name != nil {
+		obj, _ := m.Cache.Get(objects.ResourceRuntimeClasses, "", *name)
+		class, _ := obj.(*nodev1.RuntimeClass)
+		p.Spec.Overhead = manifest.PodOverhead(class)
 	}
 }
 
