@@ -223,6 +223,10 @@ func (r *Runtime) StartContainer(ctx context.Context, id string) error {
 		return fmt.Errorf("cannot start container: %w", err)
 	}
 	status, lookErr := r.ContainerStatus(ctx, id)
+	if lookErr == nil && released && status.State == ContainerCreated { // runc can see the exit before the shim does
+		r.tasks.AwaitExit(ctx, key)
+		status, lookErr = r.ContainerStatus(ctx, id)
+	}
 	switch {
 	case lookErr != nil:
 		return fmt.Errorf("cannot start container: %w", lookErr)

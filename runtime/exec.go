@@ -72,6 +72,9 @@ func (r *Runtime) execError(ctx context.Context, id string, err error) error {
 	if err = r.client.MapError(err); errors.Is(err, ErrUnavailable) || errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("cannot exec in container: %w", err)
 	}
+	if shim.IsStoppedError(err) {
+		return fmt.Errorf("cannot exec in container: it is %s: %w", ContainerExited, ErrNotFound)
+	}
 	if s, statusErr := r.ContainerStatus(ctx, id); statusErr == nil && s.State != ContainerRunning {
 		return fmt.Errorf("cannot exec in container: it is %s: %w", s.State, ErrNotFound)
 	}
@@ -134,6 +137,11 @@ func (x *execSession) run(ctx context.Context) (code int, err error) {
 	defer cancel()
 	if err := x.process.Start(startCtx); err != nil {
 		return 0, x.startError(err)
+	}
+	if x.config.Timeout > 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, x.config.Timeout)
+		defer stop()
 	}
 	done := make(chan struct{})
 	defer close(done)

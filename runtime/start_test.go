@@ -3,14 +3,18 @@
 package runtime_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	goruntime "runtime"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -127,4 +131,61 @@ func TestStartOfASlowProcess(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// killUnnoticed kills a container's process, and keeps its shim from noticing until reap is called on the same goroutine: the kernel
+// reports the exit of a traced process to its tracer first.
+func killUnnoticed(t *testing.T, pid int) (reap func()) {
+	t.Helper()
+	goruntime.LockOSThread() // the tracer is a thread; it ends with the test
+	if err := errors.Join(unix.PtraceSeize(pid), unix.Kill(pid, unix.SIGKILL)); err != nil {
+		t.Fatal(err)
+	}
+	wait := func(options int) {
+		err := error(unix.EINTR)
+		for errors.Is(err, unix.EINTR) {
+			err = unix.Waitid(unix.P_PID, pid, &unix.Siginfo{}, unix.WEXITED|unix.WALL|options, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	wait(unix.WNOWAIT)
+	return func() { wait(0) }
+}
+
+// runc can see that a process has exited before the shim does. That is an exit, not a failure to start.
+func TestExitThatTheShimNoticesLate(t *testing.T) {
+	h := newHost(t)
+	c := h.shell(h.newPod(), "web", "echo once; exec sleep 1000")
+	h.create(c)
+	if !h.Release(t.Context(), c.ID) {
+		t.Fatal("the process was not released")
+	}
+	h.eventually("it runs", func() error { return h.contains(c, "once") })
+	reap := killUnnoticed(t, int(h.status(c.ID).Pid))
+	started := make(chan error, 1)
+	go func() { started <- h.StartContainer(t.Context(), c.ID) }()
+	select {
+	case err := <-started:
+		started <- err
+	case <-time.After(time.Second): // it waits for the shim
+	}
+	reap()
+	if err := <-started; err != nil {
+		t.Errorf("start: %v", err)
+	}
+	if s := h.exited(c.ID); s.ExitCode != 137 {
+		t.Errorf("%+v", s)
+	}
+
+	c = h.shell(h.newPod(), "web", "exec sleep 1000")
+	h.start(c)
+	if _, _, _, err := h.exec(c.ID, runtime.ExecConfig{Command: []string{"sleep", "1000"}, Timeout: time.Millisecond}); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("exec with a timeout: %v", err)
+	}
+	defer killUnnoticed(t, int(h.status(c.ID).Pid))()
+	if _, _, _, err := h.exec(c.ID, runtime.ExecConfig{Command: []string{"sleep", "0"}}); !errors.Is(err, runtime.ErrNotFound) {
+		t.Errorf("exec: %v", err)
+	}
 }

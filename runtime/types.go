@@ -201,6 +201,9 @@ type ExecConfig struct {
 	Stderr  io.Writer // nil with TTY
 	// Resize delivers terminal sizes until it is closed; may be nil.
 	Resize <-chan TerminalSize
+	// Timeout limits how long the command runs, from its start on. Then it is killed, and the error wraps context.DeadlineExceeded.
+	// 0 means no limit.
+	Timeout time.Duration
 }
 
 // TerminalSize is in characters.

@@ -238,6 +238,11 @@ func (f *Fake) ContainerStatus(ctx context.Context, id string) (runtime.Containe
 }
 
 func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, error) {
+	if e.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, e.Timeout)
+		defer cancel()
+	}
 	if err := f.injectFault(ctx, "exec "+ShortID(id)); err != nil {
 		return 0, err
 	}

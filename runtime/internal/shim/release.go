@@ -69,7 +69,7 @@ func (t *Tasks) readFifo(ctx context.Context, key, path string) bool {
 	for !waitReadable(fifo) {
 		// This is the fifo's only reader. To close it before the process has written would end the process, however slow the host is.
 		if waits, err := t.isWaitingForStart(ctx, key, path); err != nil || ctx.Err() != nil {
-			return false
+			break // the process may have written, run and exited since the poll
 		} else if !waits { // an earlier agent died right after the read: runc would wait for ever
 			return true
 		}

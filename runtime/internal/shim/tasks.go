@@ -29,7 +29,7 @@ var ErrStart = errors.New("process could not be started")
 const (
 	// uninterruptedTimeout bounds calls that must not be interrupted (Uninterrupted).
 	uninterruptedTimeout = time.Minute
-	// commandTimeout bounds the time to kill a command.
+	// commandTimeout bounds the time to kill a command, and for a shim to notice an exit.
 	commandTimeout = 10 * time.Second
 	// createTries bounds the tries to create a task while the pod's shim may be exiting, createPause is the time between them.
 	createTries = 3
@@ -110,6 +110,19 @@ func (t *Tasks) Start(ctx context.Context, key string) (pid uint32, err error) {
 	defer cancel()
 	response, err := t.client.TaskService().Start(ctx, &tasks.StartRequest{ContainerID: key})
 	return response.GetPid(), t.client.MapError(err)
+}
+
+// AwaitExit waits until the shim has recorded the exit of a task's process, for at most commandTimeout.
+func (t *Tasks) AwaitExit(ctx context.Context, key string) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	_, _ = t.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: key}) // the caller inspects the task afterwards
+}
+
+// IsStoppedError reports whether runc or crun rejected a command because the container's process has exited. The shim may not know yet.
+func IsStoppedError(err error) bool {
+	signs := []string{"cannot exec in a stopped", "cannot exec a container that has stopped", "` is not running"}
+	return slices.ContainsFunc(signs, func(sign string) bool { return strings.Contains(err.Error(), sign) })
 }
 
 // Signal sends a signal to a task's first process. A shim that does not answer would block its pod for ever, because containerd waits for
