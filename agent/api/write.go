@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/droppedfields"
 	"github.com/picketd/picket/agent/manifest"
@@ -111,6 +114,20 @@ func clearServerFields(obj Object) {
 	copyStatus(obj, nil)
 }
 
+// checkRestartPolicies rejects a pod whose containers have their own restart policies while its host may run a release that ignores them.
+func (o *objectWriter) checkRestartPolicies(c *call, obj Object) error {
+	pod, ok := obj.(*corev1.Pod)
+	if !ok || o.levels == nil || !manifest.OverridesRestartPolicy(&pod.Spec) {
+		return nil
+	}
+	status, err := o.levels.FleetLevel(c.Context())
+	if err != nil || fleetlevel.Level7.EnabledAt(status.Level) {
+		return err
+	}
+	return apierrors.NewForbidden(c.resource.GroupResource(), pod.Name, errors.New("containers cannot have their own restartPolicy or "+
+		"restartPolicyRules, because the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"))
+}
+
 // createObject defaults, validates and stores a new object.
 func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objectChange) error {
 	obj := change.object
@@ -121,7 +138,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	obj.SetResourceVersion("")
 	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
 	if err == nil {
-		err = admitRuntimeClass(o.cache, c, obj)
+		err = cmp.Or(admitRuntimeClass(o.cache, c, obj), o.checkRestartPolicies(c, obj))
 	}
 	if err != nil {
 		response.Warn(w, warnings)

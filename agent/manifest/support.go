@@ -81,7 +81,6 @@ func buildRules() map[string][]rule {
 		t.addContainerRules(path)
 		t.addContainerSecurityRules(path + ".securityContext")
 	}
-	t.addRestartPolicyRules()
 	t.addVolumeRules(podPath + ".volumes[]")
 	return t
 }
@@ -232,6 +231,7 @@ func (t ruleTable) addContainerRules(path string) {
 	})
 	t.warn(path+".resizePolicy", "containers are not resized in place: changing resources replaces the pod")
 	t.honour(path, "lifecycle.stopSignal")
+	t.honour(path, "restartPolicy", "restartPolicyRules[].action", "restartPolicyRules[].exitCodes.operator", "restartPolicyRules[].exitCodes.values")
 	for _, hook := range []string{".lifecycle.postStart", ".lifecycle.preStop"} {
 		t.addHandlerRules(path + hook)
 		t.honour(path+hook, "sleep.seconds")
@@ -262,20 +262,6 @@ func isUnknownPortName(f fieldValue) bool {
 	return port.Type == intstr.String && !slices.ContainsFunc(slices.Concat(f.pod.InitContainers, f.pod.Containers), func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.Name == port.StrVal })
 	})
-}
-
-// addRestartPolicyRules covers the containers' restartPolicy. Always makes an init container a sidecar.
-func (t ruleTable) addRestartPolicyRules() {
-	const pods = "the pod's restartPolicy applies to all of its containers"
-	others := func(f fieldValue) bool { return f.value != corev1.ContainerRestartPolicyAlways }
-	t.add(containerPath+".restartPolicy", rule{verdict: refused, text: pods, when: others})
-	t.add(initPath+".restartPolicy", rule{
-		verdict: refused, text: "an init container may only set Always, which makes it a sidecar; without a restartPolicy, it is restarted until it succeeds",
-		when: others,
-	})
-	for _, path := range []string{containerPath, initPath} {
-		t.refuse(path+".restartPolicyRules", pods)
-	}
 }
 
 func (t ruleTable) addResourceRules(path string) {

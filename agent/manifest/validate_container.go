@@ -77,6 +77,7 @@ func validateContainer(c *corev1.Container, spec *corev1.PodSpec, volumes map[st
 	errs = append(errs, validateResources(&c.Resources, path.Child("resources"))...)
 	errs = append(errs, validateLifecycle(c.Lifecycle, path.Child("lifecycle"))...)
 	errs = append(errs, validateProbes(c, path)...)
+	errs = append(errs, validateRestartPolicy(c, path)...)
 	return append(errs, validateSecurityContext(c.SecurityContext, path.Child("securityContext"))...)
 }
 

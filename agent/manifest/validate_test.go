@@ -166,8 +166,11 @@ var invalidDaemonSets = []struct {
 	{"hooks of plain init containers", with("      initContainers: [{name: i, image: x, lifecycle: {preStop: {sleep: {seconds: 1}}}}, {name: s, image: x, restartPolicy: Always, lifecycle: {preStop: {sleep: {seconds: 1}}}}]\n"), []string{
 		"spec.template.spec.initContainers[0].lifecycle: Forbidden: may not be set for init containers without restartPolicy=Always",
 	}},
-	{"init containers that are no sidecars", with("      initContainers: [{name: i, image: x, restartPolicy: OnFailure}]\n"), []string{
-		"spec.template.spec.initContainers[0].restartPolicy: Forbidden: not supported",
+	{"restart rules without a policy", with("        restartPolicyRules: [{action: Retry}, {action: Restart, exitCodes: {operator: Is}}]\n"), []string{
+		"spec.template.spec.containers[0].restartPolicy: Required value: must specify restartPolicy when restart rules are used",
+		`spec.template.spec.containers[0].restartPolicyRules[0].action: Unsupported value: "Retry"`,
+		"spec.template.spec.containers[0].restartPolicyRules[0].exitCodes: Required value",
+		`spec.template.spec.containers[0].restartPolicyRules[1].exitCodes.operator: Unsupported value: "Is"`,
 	}},
 	{"security", with("        securityContext: {privileged: true, allowPrivilegeEscalation: false, runAsUser: -1, procMount: Half, seccompProfile: {type: Localhost}, appArmorProfile: {type: Unconfined, localhostProfile: x}}\n"), []string{
 		"spec.template.spec.containers[0].securityContext.runAsUser: Invalid value: -1", `spec.template.spec.containers[0].securityContext.procMount: Unsupported value: "Half"`,
@@ -364,9 +367,8 @@ func TestPathsOfWindows(t *testing.T) {
 	}
 }
 
-// Always is what every container of a DaemonSet does.
 func TestRestartPolicyOfAContainer(t *testing.T) {
-	for policy, ok := range map[string]bool{"Always": true, "OnFailure": false} {
+	for policy, ok := range map[string]bool{"Always": true, "OnFailure": true, "Never": true, "Sometimes": false} {
 		if _, err := Decode("web.yaml", []byte(with("        restartPolicy: "+policy+"\n"))); (err == nil) != ok {
 			t.Errorf("%s: %v", policy, err)
 		}

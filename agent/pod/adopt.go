@@ -60,10 +60,10 @@ func (d adopter) restoreInit() {
 	later := false // a later init container has begun, so the earlier ones were done
 	for _, c := range slices.Backward(d.containers) {
 		ended := c.terminated != nil && c.terminated.ContainerID == statusID(c.id) && c.terminated.ExitCode == 0
-		c.complete = left && c.role == roleInit && c.state == exited && ended
+		c.complete = left && c.role == roleInit && c.state == exited && ended && !c.restartsAll()
 		c.crashLoop = c.crashLoop && !c.complete // an agent that found no task of it has saved a time for a restart
 		c.unblocked = left && c.role == roleSidecar && later
-		later = later || c.isInit() && (c.state != waiting || c.terminated != nil)
+		later = later || c.isInit() && (c.state != waiting || c.terminated != nil && !c.reset)
 	}
 }
 
@@ -77,7 +77,7 @@ func (d adopter) restoreCheckpoint() {
 	if d.saved.Status.StartTime != nil {
 		d.startTime = d.saved.Status.StartTime.Time
 	}
-	d.conditions = d.saved.Status.Conditions
+	d.conditions, d.finished = d.saved.Status.Conditions, d.saved.Finished
 	for i := range d.conditions {
 		if at := &d.conditions[i].LastTransitionTime; at.After(d.now) {
 			*at = metav1.NewTime(d.now) // the clock was ahead then
@@ -104,7 +104,15 @@ func (d adopter) restoreCheckpoint() {
 			c.notBefore = latest // the clock was ahead then
 		}
 		c.crashLoop = c.terminated != nil && k.NotBefore.After(c.terminated.FinishedAt.Time)
+		c.reset, c.retired = k.Reset, k.Retired || d.endedByPodPolicy(c, k)
 	}
+}
+
+// endedByPodPolicy reports whether an earlier release left a container stopped, because it applied the pod's restartPolicy in place of the
+// container's. An upgrade must not start it again.
+func (d adopter) endedByPodPolicy(c *container, k containerCheckpoint) bool {
+	ignored := c.role == roleMain && c.spec.RestartPolicy != nil && !d.saved.OwnPolicies
+	return ignored && k.Started && c.terminated != nil && !policyRestarts(d.pod.Spec.RestartPolicy, c.exitedWithError())
 }
 
 // adoptedImage returns the image of a container's reference, "name:tag@digest". Its ID is the reference without the tag.
@@ -173,7 +181,7 @@ func (d adopter) adoptContainer(c *container) {
 		if ended {
 			c.state = exited
 			if c.terminated.Message == "" { // the earlier agent may have stopped before it read the message
-				d.messages[c.id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode}
+				d.messages[c.id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: c.terminated.ExitCode, repeated: true}
 			}
 			return
 		}

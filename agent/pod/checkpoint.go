@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/runtime"
 )
@@ -75,6 +76,10 @@ type checkpoint struct {
 	Images     []imageCheckpoint              `json:"images,omitempty"`
 	// Initialized: all init containers have completed or, as sidecars, started.
 	Initialized bool `json:"initialized,omitempty"`
+	// Finished: no container will run again, even if a sidecar's last exit matches a restart rule.
+	Finished bool `json:"finished,omitempty"`
+	// OwnPolicies: the containers have restart policies of their own, and the agent has applied them.
+	OwnPolicies bool `json:"ownPolicies,omitempty"`
 }
 
 // hiddenAttempt is saved in place of the number of an attempt with a long id. The first release would remove a container with a known
@@ -102,6 +107,8 @@ type containerCheckpoint struct {
 	Backoff     time.Duration                    `json:"backoff,omitempty"`
 	NotBefore   time.Time                        `json:"notBefore,omitzero"`
 	Stability   stability                        `json:"stability,omitzero"`
+	Reset       bool                             `json:"reset,omitempty"`
+	Retired     bool                             `json:"retired,omitempty"`
 }
 
 type imageCheckpoint struct {
@@ -112,12 +119,13 @@ type imageCheckpoint struct {
 // toCheckpoint returns the machine's state for status.json.
 func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
+	s.Finished, s.OwnPolicies = m.finished, manifest.OverridesRestartPolicy(&m.pod.Spec)
 	for _, c := range m.containers {
 		k := containerCheckpoint{
 			Attempt: c.attempt, Started: c.state == running || c.state == exited, Inputs: c.inputs,
 			PostStarted: c.postStart == stepDone, Up: c.started, Passing: c.passing,
 			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
-			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability,
+			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability, Reset: c.reset, Retired: c.retired,
 		}
 		if c.id != shortID(m.pod, c.spec.Name, c.attempt) {
 			if k.ID = c.id; c.state != waiting {

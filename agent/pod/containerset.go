@@ -14,9 +14,10 @@ type containerSet struct {
 	removals   []*removal
 	messages   map[string]*pendingMessage // by the attempt's id
 	// initialized: all init containers have completed or, as sidecars, started. They run again only if a restarted agent finds no
-	// task of the pod.
+	// task of the pod, or if all containers are restarted.
 	initialized bool
 	finished    bool // see isFinished
+	stoppingAll bool // restartAll has begun to stop the containers
 }
 
 // pendingMessage is a termination message that has to be read.
@@ -25,6 +26,7 @@ type pendingMessage struct {
 	container *corev1.Container
 	attempt   int
 	code      int32
+	repeated  bool // an earlier agent has published the exit, and may have read the message
 }
 
 // removal is a container to remove, because its attempt has exited or was never fully created.

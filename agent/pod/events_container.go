@@ -87,7 +87,7 @@ func (m *machine) startFailed(c *container, err error, now time.Time) {
 	c.terminated = &corev1.ContainerStateTerminated{
 		ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: at, FinishedAt: at, ContainerID: statusID(c.id),
 	}
-	c.state, c.startedAt, c.readyAt = exited, now, time.Time{}
+	c.state, c.startedAt, c.readyAt, c.reset = exited, now, time.Time{}, false
 	m.scheduleRestart(c, now)
 	c.failure = &failure{"RunContainerError", err.Error()}
 	c.create = retry{failedAt: now}
@@ -151,7 +151,7 @@ func (c *container) markRunning(startedAt time.Time) {
 	if c.terminated != nil {
 		c.last, c.terminated = c.terminated, nil
 	}
-	c.failure, c.create, c.crashLoop = nil, retry{}, false
+	c.failure, c.create, c.crashLoop, c.reset = nil, retry{}, false, false
 }
 
 // containerExited handles the exit of the process of attempt id.
@@ -171,6 +171,7 @@ func (m *machine) containerExited(id string, e exit) {
 	default:
 		return
 	}
+	stoppedWithAll := m.isRestartingAll() // such an exit is not a failure of this container
 	e.oom = e.oom || c.oom
 	if e.reason == "" && c.kill != nil {
 		e.reason = c.kill.reason
@@ -181,7 +182,7 @@ func (m *machine) containerExited(id string, e exit) {
 	}
 	c.state, c.kill, c.needsInspect = exited, nil, false
 	m.messages[id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: e.code}
-	if c.complete = c.role == roleInit && e.code == 0; c.complete {
+	if c.complete = c.role == roleInit && e.code == 0 && !c.restartsAll(); c.complete || stoppedWithAll {
 		return
 	}
 	m.scheduleRestart(c, e.at)

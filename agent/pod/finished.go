@@ -6,24 +6,23 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// The pods of a DaemonSet never finish. A bare pod may, depending on its restartPolicy. Its status and logs stay until it is deleted.
+// A pod finishes when none of its main containers will run again. Its status and logs stay until it is deleted.
 
 // isDone reports whether a container has exited and will not be restarted.
 func (s *containerSet) isDone(c *container) bool {
-	if c.state != exited {
+	switch {
+	case c.state != exited:
 		return false
-	}
-	failed := c.terminated != nil && c.terminated.ExitCode != 0
-	never := s.pod.Spec.RestartPolicy == corev1.RestartPolicyNever
-	switch c.role {
-	case roleEphemeral:
+	case c.role == roleEphemeral, s.finished:
 		return true
-	case roleSidecar:
+	case s.isRestartingAll():
+		return false
+	case c.role == roleSidecar:
 		return s.isFinished()
-	case roleInit:
-		return c.complete || never && failed
+	case c.role == roleInit:
+		return c.complete || c.exitedWithError() && !c.shouldRestart(s.pod.Spec.RestartPolicy)
 	}
-	return never || s.pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && !failed
+	return !c.shouldRestart(s.pod.Spec.RestartPolicy)
 }
 
 // isFinished reports whether all main containers are done, or an init container has failed permanently.
@@ -31,6 +30,14 @@ func (s *containerSet) isFinished() bool {
 	isLeft := func(c *container) bool { return c.role == roleMain && !s.isDone(c) }
 	s.finished = s.finished || !slices.ContainsFunc(s.containers, isLeft) || slices.ContainsFunc(s.containers, s.hasFailed)
 	return s.finished
+}
+
+// awaitsMessage reports whether a termination message is being read that has to be in the status before the pod's final phase is.
+func (s *containerSet) awaitsMessage() bool {
+	return slices.ContainsFunc(s.containers, func(c *container) bool {
+		m := s.messages[c.id]
+		return m != nil && !m.repeated && (c.role == roleMain || c.role == roleInit)
+	})
 }
 
 // hasFailed reports whether an init container has failed permanently.
@@ -41,7 +48,7 @@ func (s *containerSet) hasFailed(c *container) bool {
 // finalPhase returns the phase of a finished pod, and the kubelet's reason why it is not ready.
 func (s *containerSet) finalPhase() (phase corev1.PodPhase, reason string) {
 	failed := func(c *container) bool {
-		return (c.role == roleMain || c.role == roleInit) && c.terminated != nil && c.terminated.ExitCode != 0
+		return (c.role == roleMain || c.role == roleInit) && c.exitedWithError()
 	}
 	if slices.ContainsFunc(s.containers, failed) {
 		return corev1.PodFailed, "PodFailed"

@@ -46,16 +46,20 @@ func unencryptedHTTP2() *http.Protocols {
 	return p
 }
 
-// checkExec runs a command in the container. A command that takes longer than timeout is killed, and the check fails.
+// execStartTimeout is the time that the runtime has to start a probe's command, in addition to the probe's timeout.
+const execStartTimeout = 10 * time.Second
+
+// checkExec runs a command in the container. A command that runs longer than timeout is killed, and the check fails. As with containerd's
+// CRI, the time that the runtime takes to start the command does not count.
 func checkExec(ctx context.Context, r Runtime, id string, command []string, timeout time.Duration) (checkResult, error) {
-	within, cancel := context.WithTimeout(ctx, timeout)
+	within, cancel := context.WithTimeout(ctx, timeout+execStartTimeout)
 	defer cancel()
 	var output limitedOutput
-	code, err := r.Exec(within, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
+	code, err := r.Exec(within, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output, Timeout: timeout})
 	switch {
 	case err == nil:
 		return checkResult{failed: code != 0, output: output.String()}, nil
-	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound), within.Err() == nil:
+	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound), within.Err() == nil && !errors.Is(err, context.DeadlineExceeded):
 		return checkResult{}, err
 	}
 	return checkFailure("command timed out: %q timed out after %v", strings.Join(command, " "), timeout), nil

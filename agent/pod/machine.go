@@ -142,6 +142,10 @@ type container struct {
 	complete   bool // of roleInit: it exited with code 0
 	// unblocked is set once unblocksNext has been true. A sidecar that crashes later is restarted without blocking other containers.
 	unblocked bool
+	// reset is set from a restart of all containers until this one has been started again.
+	reset bool
+	// retired is set if the container exited for good under a release that ignored its restartPolicy.
+	retired bool
 	// terminated is the state of the latest attempt that exited, or nil while an attempt runs. last is that of the attempt before it.
 	terminated *corev1.ContainerStateTerminated
 	last       *corev1.ContainerStateTerminated

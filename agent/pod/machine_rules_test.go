@@ -3,6 +3,7 @@ package pod
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -11,7 +12,7 @@ import (
 // mustBeWanted: what is not to be started again is not.
 func (w *model) mustBeWanted(a action) {
 	c := w.m.byName(a.name)
-	once := c.role == roleEphemeral || c.role == roleMain && w.pod.Spec.RestartPolicy == corev1.RestartPolicyNever
+	once := c.role == roleEphemeral || c.role == roleMain && w.pod.Spec.RestartPolicy == corev1.RestartPolicyNever && !manifest.OverridesRestartPolicy(&w.pod.Spec)
 	if once && a.attempt > 0 {
 		w.t.Fatalf("%s is started again", a.name)
 	}
@@ -77,7 +78,7 @@ func (w *model) mustBeFinished(phase corev1.PodPhase) {
 			want = corev1.PodFailed
 		}
 	}
-	if phase != want || w.pod.Spec.RestartPolicy == corev1.RestartPolicyAlways {
+	if phase != want || w.pod.Spec.RestartPolicy == corev1.RestartPolicyAlways && !manifest.OverridesRestartPolicy(&w.pod.Spec) {
 		w.t.Fatalf("a pod with restartPolicy %s is %s, want %s: %s", w.pod.Spec.RestartPolicy, phase, want, w.describe())
 	}
 }

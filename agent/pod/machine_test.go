@@ -67,7 +67,25 @@ func drawPod(t *rapid.T) *corev1.Pod {
 	pod.Spec.RestartPolicy = rapid.SampledFrom([]corev1.RestartPolicy{
 		corev1.RestartPolicyAlways, corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever,
 	}).Draw(t, "restartPolicy")
+	for _, list := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
+		for i := range list {
+			drawRestartRules(t, &list[i])
+		}
+	}
 	return pod
+}
+
+func drawRestartRules(t *rapid.T, c *corev1.Container) {
+	if rapid.IntRange(0, 3).Draw(t, "own policy") < 3 {
+		return
+	}
+	policy := rapid.SampledFrom([]corev1.ContainerRestartPolicy{"Never", "OnFailure"}).Draw(t, "policy")
+	if c.Name == "sidecar" {
+		policy = corev1.ContainerRestartPolicyAlways
+	}
+	setRestart(c, policy, rapid.SampledFrom([][]corev1.ContainerRestartRule{
+		nil, restartRule(restartOne, codeIn, 3), restartRule(restartAll, codeIn, 3), restartRule(restartAll, codeNotIn, 0),
+	}).Draw(t, "rules")...)
 }
 
 func drawHooks(t *rapid.T, c *corev1.Container) {

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -298,6 +299,25 @@ func TestProbeTimesOut(t *testing.T) {
 		same(t, "before", reports)
 		_, reports = b.after(1)
 		same(t, "then", reports, `4s Liveness web passing=true Unhealthy: Liveness probe failed: command timed out: "check" timed out after 4s`)
+	})
+}
+
+// slowRuntime takes five seconds to start a command.
+type slowRuntime struct{ Runtime }
+
+func (r slowRuntime) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, error) {
+	if !sleepContext(ctx, 5*time.Second) {
+		return 0, ctx.Err()
+	}
+	return r.Runtime.Exec(ctx, id, e)
+}
+
+func TestStartOfACommandDoesNotCountTowardTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		got, err := checkExec(t.Context(), slowRuntime{runtimetest.NewFake()}, "web-0", []string{"check"}, time.Second)
+		if err != nil || got.failed {
+			t.Errorf("%+v, %v", got, err)
+		}
 	})
 }
 

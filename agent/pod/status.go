@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/qos"
+
+	"github.com/picketd/picket/agent/daemonset"
 )
 
 // idScheme is the prefix of a container's id in a pod's status.
@@ -65,7 +67,7 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 	s.Phase = b.phase(s.ContainerStatuses)
 	b.setConditions()
 	s.Conditions = slices.Concat(m.conditions, b.unstableCondition())
-	s.Message = b.unreadyMessage()
+	s.Message = cmp.Or(b.notRestartedMessage(), b.unreadyMessage())
 	if s.Phase == corev1.PodPending {
 		s.Message = cmp.Or(b.podMessage(), s.Message)
 	}
@@ -75,7 +77,7 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 // phase follows the kubelet's getPhase: Pending until the pod is initialized and every container has run, then Running until it finishes.
 func (b statusBuilder) phase(containers []corev1.ContainerStatus) corev1.PodPhase {
 	switch {
-	case b.isFinished():
+	case b.isFinished() && (b.stop != nil || !b.awaitsMessage()):
 		phase, _ := b.finalPhase()
 		return phase
 	case !b.initialized:
@@ -174,6 +176,8 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 	case c.crashLoop:
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
+	case b.awaitsRestartOfAll(c):
+		return &corev1.ContainerStateWaiting{Reason: daemonset.ReasonRestartingAll, Message: "a restart rule restarts all containers of the pod"}
 	}
 	return nil
 }
@@ -231,6 +235,7 @@ func (b statusBuilder) setConditions() {
 	b.setCondition(corev1.PodReady, ready)
 	b.setCondition(corev1.ContainersReady, ready)
 	b.setCondition(corev1.PodScheduled, corev1.PodCondition{Status: corev1.ConditionTrue})
+	b.setRestartingCondition()
 }
 
 // containersCondition returns a condition that is true if no container is listed in against.

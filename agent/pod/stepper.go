@@ -119,7 +119,11 @@ func (n *stepper) syncRunning() {
 		n.addAction(action{kind: actionPublishPorts, reason: "the host ports are free"})
 	}
 	n.ensureVolumes()
-	n.advanceAll()
+	if n.isRestartingAll() {
+		n.restartAll()
+	} else {
+		n.advanceAll()
+	}
 	n.syncContainers()
 }
 

@@ -1,11 +1,14 @@
 package pod
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/runtime"
 )
 
 // minimumGrace is the minimum time between the stop signal and SIGKILL, as in the kubelet. It applies even if the preStop hook or the
@@ -198,6 +201,11 @@ func (m *machine) preStopRan(id string, err error) {
 func (m *machine) postStartRan(id string, err error, now time.Time) {
 	c := m.byID(id)
 	if c == nil || c.state != running || c.postStart != stepRunning {
+		return
+	}
+	if errors.Is(err, runtime.ErrNotFound) { // the container exited before the hook could run, and its exit has not arrived yet
+		c.postStart, c.needsInspect = stepPending, true
+		c.inspectRetry.recordFailure(now, podDelays, err)
 		return
 	}
 	c.postStart = stepDone

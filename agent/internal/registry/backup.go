@@ -119,7 +119,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 		return w, "", errors.New("the generation, birth, hash or content field is invalid: the backup was modified or is damaged")
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
-	if err = cmp.Or(err, m.checkLevel(ref), m.checkAddressesFree(object)); err != nil {
+	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object)); err != nil {
 		return w, "", err
 	}
 	if is := manifest.RefOf(object); is != ref {

@@ -124,7 +124,7 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 // backup are added.
 func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
 	ref := manifest.RefOf(object)
-	if err := m.checkLevel(ref); err != nil {
+	if err := m.checkLevel(ref, object); err != nil {
 		return cluster.Write{}, err
 	}
 	previous, exists := m.Store.Get(objects.Key(ref))
@@ -158,13 +158,21 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	}, nil
 }
 
-// checkLevel rejects a ServiceCIDR while the fleet may have doors that would not assign addresses from it.
-func (m *Manager) checkLevel(ref manifest.Ref) error {
-	if ref.Kind != manifest.KindServiceCIDR || fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+// checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
+// from a ServiceCIDR, and hosts would apply the pod's restart policy to all containers.
+func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
+	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return nil
 	}
-	return apierrors.NewForbidden(objects.ResourceServiceCIDRs, ref.Name,
-		errors.New("the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"))
+	const unfinished = "the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"
+	switch ds, ok := object.(*appsv1.DaemonSet); {
+	case ref.Kind == manifest.KindServiceCIDR:
+		return apierrors.NewForbidden(objects.ResourceServiceCIDRs, ref.Name, errors.New(unfinished))
+	case ok && manifest.OverridesRestartPolicy(&ds.Spec.Template.Spec):
+		return apierrors.NewForbidden(objects.Resources[ref.Kind], ref.Name,
+			errors.New("containers cannot have their own restartPolicy or restartPolicyRules, because "+unfinished))
+	}
+	return nil
 }
 
 // addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's
