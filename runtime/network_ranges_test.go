@@ -159,12 +159,18 @@ func TestPodRangeChangesWhilePodsRun(t *testing.T) {
 		t.Error(err)
 	}
 
+	run(t, "ip", "addr", "add", "192.168.50.1/24", "dev", h.config.BridgeName()) // an admin's address stays
 	h.tearDown(old.UID)
 	h.tearDown(first.UID)
-	h.awaitBridge("10.92.2.1/24 fd92:2::1/64")
+	h.awaitBridge("10.92.2.1/24 192.168.50.1/24 fd92:2::1/64")
+	h.setRanges("10.92.2.0/24 fd92:2::/64", "") // without a ClusterCIDR, traffic is masqueraded, but still accepted
+	sourceIs(second, "10.92.9.2", "192.0.2.1")
+	if err := containsRules(run(t, "iptables-save"), "-d 10.92.2.0/24 -o"); err != nil {
+		t.Error(err)
+	}
 	h.setRanges("", "")
 	h.tearDown(second.UID)
-	h.awaitBridge("")
+	h.awaitBridge("192.168.50.1/24")
 	eventually(t, func() error {
 		if rules := run(t, "iptables-save") + run(t, "ip6tables-save"); strings.Contains(rules, "-range") {
 			return fmt.Errorf("rules remain without ranges:\n%s", rules)

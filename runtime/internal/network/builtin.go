@@ -139,6 +139,11 @@ func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
 	if result.IPs, err = c.addresses.reserve(c.podUID); err != nil {
 		return err
 	}
+	for _, a := range result.IPs {
+		if err := c.gateways.claim(prefixOf(&a.Address).Masked()); err != nil {
+			return err
+		}
+	}
 	bridge, err := ensureBridge(c.bridge, result.IPs)
 	if err != nil {
 		return err

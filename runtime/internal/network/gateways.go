@@ -1,12 +1,16 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/vishvananda/netlink"
@@ -18,11 +22,33 @@ import (
 type gateways struct {
 	cfg  Config
 	pods podLinks
+	// dir has an empty file for each subnet that pods have been on. Any other address of the bridge belongs to an admin.
+	dir string
 	// attaching is read-locked from when a new pod's gateways are added until the pod has its addresses.
 	attaching sync.RWMutex
 }
 
-// prune removes the subnets that neither existing nor new pods need. It returns the pods on the bridge that are not on exactly the
+func (g *gateways) claimPath(subnet netip.Prefix) string {
+	return filepath.Join(g.dir, strings.ReplaceAll(subnet.String(), "/", "_"))
+}
+
+func (g *gateways) isClaimed(subnet netip.Prefix) bool {
+	_, err := os.Stat(g.claimPath(subnet))
+	return err == nil
+}
+
+// claim records that the bridge has a subnet's gateway for pods.
+func (g *gateways) claim(subnet netip.Prefix) error {
+	if g.isClaimed(subnet) {
+		return nil
+	}
+	if err := cmp.Or(os.MkdirAll(g.dir, 0o700), os.WriteFile(g.claimPath(subnet), nil, 0o600)); err != nil {
+		return fmt.Errorf("cannot record the pod subnet %s: %w", subnet, err)
+	}
+	return nil
+}
+
+// prune removes the claimed subnets that neither existing nor new pods need. It returns the pods on the bridge that are not on exactly the
 // subnets for new pods.
 func (g *gateways) prune() (outdated []string, err error) {
 	current, present := g.cfg.podSubnets(), bridgeSubnets(g.cfg.Bridge)
@@ -46,22 +72,26 @@ func (g *gateways) prune() (outdated []string, err error) {
 	for _, uid := range slices.Sorted(maps.Keys(links)) {
 		if link := links[uid]; link.port.Attrs().MasterIndex == bridge.Attrs().Index && len(link.subnets) > 0 {
 			for _, subnet := range link.subnets {
-				used[subnet] = true
+				used[subnet], err = true, cmp.Or(err, g.claim(subnet)) // an earlier release may have added it
 			}
 			if !link.hasAll(current) || slices.ContainsFunc(link.subnets, isOld) {
 				outdated = append(outdated, uid)
 			}
 		}
 	}
-	unused := slices.DeleteFunc(slices.Clone(present), func(subnet netip.Prefix) bool { return used[subnet] || !isOld(subnet) })
-	return outdated, g.remove(bridge, unused, used)
+	unused := slices.DeleteFunc(slices.Clone(present), func(subnet netip.Prefix) bool { return used[subnet] || !isOld(subnet) || !g.isClaimed(subnet) })
+	return outdated, errors.Join(err, g.remove(bridge, unused, used))
 }
 
 func (g *gateways) remove(bridge netlink.Link, unused []netip.Prefix, used map[netip.Prefix]bool) error {
 	var errs []error
 	for _, old := range unused {
 		g.cfg.Log.Info("removing a subnet without pods from the pod bridge", "subnet", old)
-		errs = append(errs, netlink.AddrDel(bridge, &netlink.Addr{IPNet: gatewayOf(old)}))
+		err := netlink.AddrDel(bridge, &netlink.Addr{IPNet: gatewayOf(old)})
+		if err == nil {
+			err = os.Remove(g.claimPath(old))
+		}
+		errs = append(errs, err)
 		for subnet := range used {
 			if subnet.Addr() == old.Addr() { // an interface has an IPv6 address only once, so the two subnets shared it
 				errs = append(errs, addGateway(bridge, gatewayOf(subnet)))

@@ -105,7 +105,8 @@ func New(cfg Config, namespaces *namespace.Dir) *Network {
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
 	n.backup = recordBackup{originals: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}
 	n.mtu = &mtuSyncer{cfg: cfg, pods: n.links}
-	n.gateways, n.rangeRules = &gateways{cfg: cfg, pods: n.links}, &rangeRules{cfg: cfg, exec: run}
+	n.gateways = &gateways{cfg: cfg, pods: n.links, dir: filepath.Join(filepath.Dir(namespaces.Path), "gateways")}
+	n.rangeRules = &rangeRules{cfg: cfg, exec: run}
 	n.cni = libcni.NewCNIConfigWithCacheDir(cfg.CNIBin, filepath.Join(cfg.Dir, "cache"), plugins{run, n})
 	return n
 }
@@ -149,7 +150,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 	if err == nil {
 		err = n.firewall.allowForwarding(ctx)
 	}
-	if ranges := n.cfg.ranges(); err == nil && len(ranges.routed()) > 0 {
+	if ranges := n.cfg.ranges(); err == nil && len(ranges.Host) > 0 {
 		_ = n.rangeRules.sync(ctx, ranges) // the pod works on its own host without these rules; Run retries and reports a failure
 	}
 	if err == nil {

@@ -45,9 +45,10 @@ func (c Config) CheckForwarding(ctx context.Context) error { return (&probe{cfg:
 
 // probe is one run of CheckForwarding.
 type probe struct {
-	cfg    Config
-	bridge int
-	tap    *tap
+	cfg      Config
+	bridge   int
+	tap      *tap
+	gateways *gateways // if set, an admin's own subnets on the bridge are skipped
 
 	commits uint32 // by how much the run has raised the generation of the rules
 	skipped bool   // an address family has no route to try
@@ -65,6 +66,9 @@ func (p *probe) run(ctx context.Context) error {
 		}
 	}()
 	for _, subnet := range bridgeSubnets(p.cfg.Bridge) {
+		if p.gateways != nil && !p.gateways.isClaimed(subnet) && !slices.Contains(p.cfg.podSubnets(), subnet) {
+			continue
+		}
 		err := p.checkSubnet(ctx, subnet)
 		if err == nil {
 			err = p.checkIncoming(subnet)
@@ -223,7 +227,7 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
 		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
 	}
-	for _, subnet := range inFamily(iptablesFor(pods.Addr().AsSlice()), c.ranges().routed()) {
+	for _, subnet := range inFamily(iptablesFor(pods.Addr().AsSlice()), c.ranges().Host) {
 		family := strings.TrimSuffix(iptablesFor(subnet.Addr().AsSlice()), "tables")
 		rules = append(rules, fmt.Sprintf("insert rule %s %s oifname %s %s daddr %s accept", v.table, v.chain, c.Bridge, family, subnet))
 	}

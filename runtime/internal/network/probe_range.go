@@ -13,7 +13,7 @@ import (
 // has no route into the fleet's ranges other than a default or summary route.
 func (c Config) peerUplink(pods netip.Prefix) (uplink, bool) {
 	ranges := c.ranges()
-	if !slices.Contains(ranges.routed(), pods) {
+	if !slices.Contains(ranges.Host, pods) {
 		return uplink{}, false
 	}
 	routes, _ := netlink.RouteList(nil, int(familyOf(pods.Addr()))) // the next pass finds them

@@ -29,7 +29,7 @@ type rangeRules struct {
 func (r *rangeRules) sync(ctx context.Context, ranges Ranges) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	none := len(ranges.routed()) == 0
+	none := len(ranges.Host) == 0
 	if none && r.absent {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (r *rangeRules) sync(ctx context.Context, ranges Ranges) error {
 	}
 	var errs []error
 	for _, iptables := range []string{"iptables", "ip6tables"} { // an earlier range may have had the other family
-		host, fleet := inFamily(iptables, ranges.routed()), inFamily(iptables, ranges.Fleet)
+		host, fleet := inFamily(iptables, ranges.Host), inFamily(iptables, ranges.Fleet)
 		err := errors.Join(
 			r.update(ctx, iptables, "filter", "-A", func([]string) []string { return r.acceptRules(host) }),
 			r.update(ctx, iptables, "nat", "-I", func(rules []string) []string { return r.sourceRules(rules, host, fleet) }),

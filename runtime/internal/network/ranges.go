@@ -40,14 +40,6 @@ func (c Config) ranges() Ranges {
 	return c.Ranges()
 }
 
-// routed returns the host's subnets that other hosts route to.
-func (r Ranges) routed() []netip.Prefix {
-	if len(r.Fleet) == 0 {
-		return nil
-	}
-	return r.Host
-}
-
 // podSubnets returns the subnets for new pods. subnetsFor reports a PodCIDR that is invalid.
 func (c Config) podSubnets() []netip.Prefix {
 	list, _ := c.subnetsFor(c.ranges())

@@ -107,7 +107,7 @@ func (w *watcher) reconcileRange() {
 
 // probeForwarding updates the result of Refused, and returns by how much it has raised the generation of the rules.
 func (w *watcher) probeForwarding(ctx context.Context) uint32 {
-	p := &probe{cfg: w.cfg}
+	p := &probe{cfg: w.cfg, gateways: w.gateways}
 	err := p.run(ctx)
 	refused, failure := "", ""
 	if errors.As(err, &refusal{}) {
