@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -72,6 +73,24 @@ func TestUpdateKeepsThePodWithoutTheCNI(t *testing.T) {
 		h.after(10 * time.Second)
 		if p, warm := h.onlyPod(), h.onlyWarm(); p.UID != old.UID || !podReady(p) || !strings.Contains(warm.Trouble, "net.d is empty") {
 			t.Errorf("the pod is %+v, the warm pod %+v", p.Status, warm)
+		}
+	})
+}
+
+func TestWarmPodIsDiscardedWithThePodRange(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		f.guard()
+		h.apply(onPodNetwork(pausedWeb("busybox:1")))
+		h.apply(onPodNetwork(pausedWeb("busybox:2")))
+		revision := inLoop(h.testHost, func() string { return specs.CurrentRevision(h.loop.specs.Entries[webName].Revisions) })
+		for _, cidr := range []string{"10.244.1.0/24", "10.244.2.0/24"} {
+			h.act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
+			before := h.onlyWarm().UID
+			expectErrorText(t, h.setPodRange("host-01", cidr), "")
+			if h.after(time.Second); slices.ContainsFunc(h.observed().Warm, func(w daemonset.Warm) bool { return w.UID == before }) {
+				t.Fatalf("the warm pod remains with the range %s", cidr)
+			}
 		}
 	})
 }

@@ -70,5 +70,14 @@ func TestAHostReportsOmittedEndpoints(t *testing.T) {
 		}
 		h.apply("{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: pods}, spec: {ipv4: 10.244.0.0/16, perNodeHostBits: 8}}")
 		f.within(time.Minute, "the problem ends", func() bool { return h.serviceProblem(services.ConditionEndpointsOmitted) == "" })
+
+		// A network plugin ignores the range, as the fake runtime does.
+		expectErrorText(t, h.do(func() error { h.loop.UsesBridge = false; return nil }), "")
+		h.after(10 * time.Second)
+		if got := h.serviceProblem(services.ConditionEndpointsOmitted); !strings.Contains(got, "default/web, because their addresses are outside") {
+			t.Errorf("with addresses outside the range, the host reports %q", got)
+		}
+		f.hosts[1].leave()
+		f.within(time.Minute, "a single host has no problem", func() bool { return h.serviceProblem(services.ConditionEndpointsOmitted) == "" })
 	})
 }

@@ -124,6 +124,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
 		Runtime: rt, Now: time.Now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
 		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
+		PodCIDR: cfg.Runtime.PodCIDR, UsesBridge: cfg.Runtime.CNIConf == "",
 	}, nil
 }
 
@@ -136,7 +137,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.tags.AddCondition(ds, revision) })
 	l.hosts = hosts.New(env, l.specs, l, set.ExtraPods, thresholds)
 	l.ownNode = ownnode.New(env, l.hosts)
-	l.podRanges = podranges.New(env, l.hosts)
+	l.podRanges = podranges.New(env, l.hosts, set.DiscardNetworked)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
 	supplyEndpoints(l)

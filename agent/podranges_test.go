@@ -119,6 +119,8 @@ func TestAdminSetsPodRanges(t *testing.T) {
 			return nil
 		}), "")
 		expectErrorText(t, one.createClusterCIDR("pods", "ipv4: 192.168.0.0/16"), "overlaps the address of host host-01")
+		expectErrorText(t, one.createClusterCIDR("pods", "ipv4: 10.88.0.0/15"), "overlaps runtime.podCIDR (10.88.0.0/16)")
+		expectErrorText(t, one.tryApply(serviceRange("a", "10.88.1.0/24")), "10.88.0.0/16, which is runtime.podCIDR")
 		for cidr, want := range map[string]string{
 			"10.244.0.0/16": "overlaps the pod range of host plain", "10.244.3.1/24": "write 10.244.3.0/24", "ten": "CIDR notation",
 			"127.0.0.0/24": "special purposes", "192.168.7.0/24": "overlaps the address of host host-01",

@@ -197,6 +197,23 @@ func withServiceRange(t *testing.T, doors int, cidr string, test func(t *testing
 	})
 }
 
+func TestServiceFromADeletedRangeIsReported(t *testing.T) {
+	withServiceRange(t, 2, "10.96.0.0/16", func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		f.isolateDoors()
+		expectErrorText(t, one.delete(objects.ResourceServiceCIDRs, "", "a"), "")
+		two.apply(serviceOf("web", ""))
+		f.net.Heal()
+		f.within(2*time.Minute, "the doors report the Service", func() bool {
+			return f.everywhere(func(h *fleetHost) bool {
+				return strings.Contains(h.serviceProblem(services.ConditionConflict), "default/web is from a deleted ServiceCIDR")
+			})
+		})
+		one.apply(serviceRange("a", "10.96.0.0/16"))
+		f.within(time.Minute, "the problem ends", func() bool { return two.serviceProblem(services.ConditionConflict) == "" })
+	})
+}
+
 func (f *testFleet) isolateDoors() {
 	var groups [][]string
 	for _, name := range namesOf(f.hosts) {

@@ -7,7 +7,9 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	goruntime "runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +45,8 @@ type Env struct {
 	Stopped      chan struct{} // closed when the loop has returned and no longer reads Requests
 	StartedAt    time.Time
 	ContainerdUp atomic.Bool // containerd is reachable
+	PodCIDR      string      // runtime.podCIDR
+	UsesBridge   bool        // runtime.cniConf is not set
 
 	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
 	KnownLevel     uint        // the highest fleet level that this agent supports
@@ -62,6 +66,16 @@ func (e *Env) WaitAfterStart(ctx context.Context, need cluster.Guarantee) {
 	ctx, cancel := context.WithDeadline(ctx, e.StartedAt.Add(cluster.SyncTimeout))
 	defer cancel()
 	e.Fleet.CatchUp.Wait(ctx, need)
+}
+
+// DefaultPodSubnets returns the subnets of runtime.podCIDR, which pods use until the host has a pod range.
+func (e *Env) DefaultPodSubnets() (list []netip.Prefix) {
+	for text := range strings.SplitSeq(e.PodCIDR, ",") {
+		if subnet, err := netip.ParsePrefix(text); err == nil { // the configuration was validated
+			list = append(list, subnet)
+		}
+	}
+	return list
 }
 
 // ContainerRuntime is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.

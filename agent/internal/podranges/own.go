@@ -39,9 +39,12 @@ type ownState struct {
 	waitingSince time.Time      // for a door to act; zero if there is no need
 }
 
-// ownRangeChanged records an event if this host loses a range.
+// ownRangeChanged discards the warm pods, which have addresses from the previous range, and records an event if this host loses a range.
 func (m *Manager) ownRangeChanged(was, now *nodes.PodRange) {
 	m.nextCheck = m.Now()
+	if !m.StartedAt.IsZero() && !slices.Equal(was.Prefixes(), now.Prefixes()) { // loading the stored range is no change
+		m.discardWarm("the host's pod range changed")
+	}
 	lost := slices.DeleteFunc(slices.Clone(was.Prefixes()), func(b netip.Prefix) bool { return slices.Contains(now.Prefixes(), b) })
 	if len(lost) == 0 {
 		return

@@ -24,7 +24,8 @@ import (
 // Manager owns the schedule of assignments, and this host's condition. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
-	hosts *hosts.Manager
+	hosts       *hosts.Manager
+	discardWarm func(reason string)
 
 	// InterfaceAddrs lists the addresses of this host's network interfaces.
 	InterfaceAddrs func() ([]net.Addr, error)
@@ -37,9 +38,9 @@ type Manager struct {
 	own        ownState
 }
 
-// New returns a Manager.
-func New(env *core.Env, hosts *hosts.Manager) *Manager {
-	return &Manager{Env: env, hosts: hosts, InterfaceAddrs: net.InterfaceAddrs}
+// New returns a Manager. discardWarm drops the warm pods that have an address.
+func New(env *core.Env, hosts *hosts.Manager, discardWarm func(reason string)) *Manager {
+	return &Manager{Env: env, hosts: hosts, discardWarm: discardWarm, InterfaceAddrs: net.InterfaceAddrs}
 }
 
 // Apply applies the stored PodRange of a host.
@@ -129,7 +130,7 @@ type reservation struct {
 	what  string
 }
 
-// reservations returns this host's pod API address, the ServiceCIDRs, and the addresses of the given hosts.
+// reservations returns this host's pod API address and runtime.podCIDR, the ServiceCIDRs, and the addresses of the given hosts.
 func reservations(env *core.Env, of ...*nodes.Node) (list []reservation) {
 	addAddress := func(text, what string) {
 		if addr, err := netip.ParseAddr(text); err == nil {
@@ -138,6 +139,9 @@ func reservations(env *core.Env, of ...*nodes.Node) (list []reservation) {
 	}
 	if issuer := env.Defaults.Issuer; issuer != nil {
 		addAddress(issuer.Address(), "podAPI.address ("+issuer.Address()+")")
+	}
+	for _, block := range env.DefaultPodSubnets() {
+		list = append(list, reservation{block, "runtime.podCIDR (" + block.String() + ")"})
 	}
 	for _, s := range core.ListCached[*networkingv1.ServiceCIDR](env, networkingv1.Resource("servicecidrs")) {
 		for _, text := range s.Spec.CIDRs {

@@ -130,6 +130,11 @@ func (m *Manager) checkRange(c *networkingv1.ServiceCIDR, written []manifest.Obj
 	if issuer := m.Defaults.Issuer; issuer != nil {
 		addAddress(issuer.Address(), "the pod API (podAPI.address)")
 	}
+	for _, subnet := range m.DefaultPodSubnets() {
+		if m.UsesBridge {
+			used[subnet.String()+", which is runtime.podCIDR"] = subnet
+		}
+	}
 	for _, n := range core.ListCached[*corev1.Node](m.Env, nodes.Resource) {
 		for _, a := range n.Status.Addresses {
 			addAddress(a.Address, "host "+n.Name)

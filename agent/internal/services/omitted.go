@@ -2,7 +2,9 @@ package services
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -12,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -19,30 +22,54 @@ import (
 // ConditionEndpointsOmitted means that other hosts do not list this host's pods as endpoints of a Service with a cluster IP.
 const ConditionEndpointsOmitted corev1.NodeConditionType = "ServiceEndpointsOmitted"
 
-// omittedEndpoints returns the message of ConditionEndpointsOmitted, or "". A headless Service does not count: most charts have one for a
-// Prometheus, which may well run on every host.
-func (m *Manager) omittedEndpoints() string {
-	if m.proxyDue.IsZero() || m.Node.Current.Spec.PodCIDR != "" || len(m.hosts.Roster) < 2 {
-		return ""
+// omittedEndpoints returns the reason and message of ConditionEndpointsOmitted, or no message.
+func (m *Manager) omittedEndpoints() (reason, message string) {
+	if m.proxyDue.IsZero() || !m.hasPeer() {
+		return "", ""
 	}
-	var names []string
+	ranges := m.Node.Range.Prefixes()
+	if len(ranges) > 0 && (m.UsesBridge || m.Node.Report.Problems[podranges.Condition].Reason == podranges.ReasonChanged) {
+		return "", "" // PodAddressesOutdated or PodRangeProblem lists the pods
+	}
+	names := m.servicesWithPodsOutside(ranges)
+	if len(names) == 0 {
+		return "", ""
+	}
+	intro := "other hosts cannot reach this host's pods through Service " + objects.ListKeys(names)
+	if len(ranges) == 0 {
+		return "NoPodRange", intro + ", because this host has no pod range: create a ClusterCIDR (see docs/network-daemons.md), set " +
+			"internalTrafficPolicy: Local in the Service, or use hostNetwork"
+	}
+	return "OutsidePodRange", fmt.Sprintf("%s, because their addresses are outside the host's pod range %s: make the network plugin use the Node's "+
+		"spec.podCIDRs, and replace the pods", intro, ranges)
+}
+
+func (m *Manager) hasPeer() bool {
+	return slices.ContainsFunc(m.hosts.RosterNames, func(name string) bool { return name != m.Node.Name && !m.hosts.Roster[name].Out })
+}
+
+// servicesWithPodsOutside lists the Services that select a pod of this host whose address is outside ranges. A headless Service does not
+// count: most charts have one for a Prometheus, which may well run on every host.
+func (m *Manager) servicesWithPodsOutside(ranges []netip.Prefix) (names []string) {
 	own := m.Cache.List(pods.Resource, "", nil, fields.OneTermEqualSelector("spec.nodeName", m.Node.Name))
 	for _, s := range core.ListCached[*corev1.Service](m.Env, objects.ResourceServices) {
 		staysLocal := ptr.Deref(s.Spec.InternalTrafficPolicy, "") == corev1.ServiceInternalTrafficPolicyLocal
 		if staysLocal || !manifest.NeedsProxy(s) || len(s.Spec.Selector) == 0 {
 			continue
 		}
+		isOutside := func(ip corev1.PodIP) bool {
+			address, _ := netip.ParseAddr(ip.IP) // the runtime has reported it
+			served := slices.ContainsFunc(manifest.ClusterIPs(s), func(text string) bool { return strings.Contains(text, ":") == address.Is6() })
+			return served && !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(address) })
+		}
 		selector := labels.SelectorFromValidatedSet(s.Spec.Selector)
 		if slices.ContainsFunc(own, func(o api.Object) bool {
 			p := o.(*corev1.Pod)
-			return p.Namespace == s.Namespace && !p.Spec.HostNetwork && !pods.IsFinished(p) && selector.Matches(labels.Set(p.Labels))
+			return p.Namespace == s.Namespace && !p.Spec.HostNetwork && !pods.IsFinished(p) && selector.Matches(labels.Set(p.Labels)) &&
+				slices.ContainsFunc(p.Status.PodIPs, isOutside)
 		}) {
 			names = append(names, s.Namespace+"/"+s.Name)
 		}
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("other hosts cannot reach this host's pods through Service %s, because this host has no pod range: create a ClusterCIDR "+
-		"(see docs/network-daemons.md), set internalTrafficPolicy: Local in the Service, or use hostNetwork", objects.ListKeys(names))
+	return names
 }

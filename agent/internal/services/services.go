@@ -4,6 +4,7 @@
 package services
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -84,17 +85,35 @@ func (m *Manager) check() {
 			all = core.ListCached[*corev1.Service](m.Env, objects.ResourceServices)
 		}
 		m.expectProxy(slices.ContainsFunc(all, manifest.NeedsProxy), now)
-		m.hosts.SetProblem(ConditionConflict, "AddressOrPortTaken", m.resolveConflicts(all, now))
+		m.hosts.SetProblem(ConditionConflict, "AddressOrPortTaken", cmp.Or(m.resolveConflicts(all, now), m.checkDeletedRange()))
 	}
 	message := ""
 	if !m.proxyDue.IsZero() && now.After(m.proxyDue) && !m.Proxy.Runs() {
 		message = proxyMissing
 	}
 	m.hosts.SetProblem(ConditionProxyMissing, "NoProxyConnected", message)
-	m.hosts.SetProblem(ConditionEndpointsOmitted, "NoPodRange", m.omittedEndpoints())
+	reason, omitted := m.omittedEndpoints()
+	m.hosts.SetProblem(ConditionEndpointsOmitted, reason, omitted)
 	if m.nextCheck = now.Add(checkInterval); !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {
 		m.nextCheck = time.Time{}
 	}
+}
+
+// checkDeletedRange reports the Services to which a door gave an address while another door deleted the last ServiceCIDR.
+func (m *Manager) checkDeletedRange() string {
+	if m.hasRange() || m.CheckWritable(core.AnyKey) != nil {
+		return ""
+	}
+	var names []string
+	for _, s := range core.ListCached[*corev1.Service](m.Env, objects.ResourceServices) {
+		if len(manifest.ClusterIPs(s)) > 0 && s.Annotations[manifest.AnnotationClusterIPOrigin] != "" {
+			names = append(names, s.Namespace+"/"+s.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "the address of Service " + objects.ListKeys(names) + " is from a deleted ServiceCIDR: create the ServiceCIDR again, or delete the Service"
 }
 
 func (m *Manager) expectProxy(needed bool, now time.Time) {
