@@ -180,13 +180,16 @@ func (p flushingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// encodedBody is a client's body in the client's encoding. Decoding it here would lose the fields that only the other host knows.
+type encodedBody []byte
+
 // hostRequest is a non-streaming request to another host.
 type hostRequest struct {
 	method      string
 	path        string
 	query       url.Values
-	body        any    // sent as JSON; nil: none
-	contentType string // of a patch; "" is JSON
+	body        any    // sent as JSON, unless it is an encodedBody; nil: none
+	contentType string // of an encodedBody; "" is JSON
 	// version is this host's resourceVersion of the target object, which the body may use as a precondition.
 	version    string
 	needs      []string // see headerNeeds
@@ -238,7 +241,9 @@ func (h *hostClient) do(c *call, node string, q hostRequest) ([]byte, error) {
 
 func (q hostRequest) newHTTPRequest(ctx context.Context, node string) (*http.Request, error) {
 	var body io.Reader
-	if q.body != nil {
+	if encoded, ok := q.body.(encodedBody); ok {
+		body = bytes.NewReader(encoded)
+	} else if q.body != nil {
 		encoded, err := json.Marshal(q.body)
 		if err != nil {
 			return nil, err

@@ -8,7 +8,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -30,16 +29,13 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 	if err != nil {
 		return err
 	}
-	if !json.Valid(body) {
-		return response.ErrUnsupportedMediaType(response.MediaJSON)
-	}
 	known, err := c.cachedObject(o.cache)
 	if err != nil {
 		return err
 	}
 	for _, node := range newer.Hosts {
 		answer, err := o.do(c, node, hostRequest{
-			method: c.Method, path: c.URL.Path, query: c.URL.Query(), body: json.RawMessage(body), contentType: c.Header.Get("Content-Type"),
+			method: c.Method, path: c.URL.Path, query: c.URL.Query(), body: encodedBody(body), contentType: c.Header.Get("Content-Type"),
 			version: known.GetResourceVersion(), timeout: remoteWriteTimeout, warnTo: w,
 		})
 		if _, unreachable := errors.AsType[*unreachableError](err); unreachable || apierrors.IsServiceUnavailable(err) {

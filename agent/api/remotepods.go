@@ -117,18 +117,16 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 	if err != nil {
 		return err
 	}
-	if !json.Valid(body) {
-		return response.ErrUnsupportedMediaType(response.MediaJSON)
-	}
 	pod, err := h.writeRemote(c, node, known, hostRequest{
-		method: c.Method, path: c.URL.Path, body: json.RawMessage(body), contentType: media, version: known.GetResourceVersion(), warnTo: w,
+		method: c.Method, path: c.URL.Path, body: encodedBody(body), contentType: media, version: known.GetResourceVersion(), warnTo: w,
 	})
 	if err != nil {
 		return err
 	}
 	if !c.dryRun {
 		pod, err = h.waitForCache(c, pod, func(cached Object) bool {
-			return maps.Equal(cached.GetLabels(), pod.GetLabels()) && maps.Equal(cached.GetAnnotations(), pod.GetAnnotations())
+			return maps.Equal(cached.GetLabels(), pod.GetLabels()) && maps.Equal(cached.GetAnnotations(), pod.GetAnnotations()) &&
+				cached.GetGeneration() >= pod.GetGeneration()
 		})
 	}
 	if err != nil {
