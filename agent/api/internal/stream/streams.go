@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -42,11 +44,12 @@ type clientStreams struct {
 	stdout, stderr io.Writer
 	sizes          io.Reader
 	status         io.Writer
+	plainStatus    bool // the protocol predates v4: status carries only the text of a failure
 	close          func()
 }
 
-// Serve connects a process with its client over WebSocket (v5 and v4 of the channel protocol) or SPDY (v4), and sends the
-// exit status.
+// Serve connects a process with its client over WebSocket (v5, v4 and the first version of the channel protocol) or SPDY (v4), and sends
+// the exit status.
 func Serve(w http.ResponseWriter, r *http.Request, want Options, run func(context.Context, Streams) error) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -63,8 +66,18 @@ func Serve(w http.ResponseWriter, r *http.Request, want Options, run func(contex
 	if want.Tty {
 		streams.Resize = readSizes(ctx, client.sizes)
 	}
-	status, _ := json.Marshal(exitStatus(run(ctx, streams)))
-	_, _ = client.status.Write(status)
+	client.sendStatus(exitStatus(run(ctx, streams)))
+}
+
+// sendStatus sends the exit status. It ignores errors, which mean that the client is gone.
+func (c *clientStreams) sendStatus(status metav1.Status) {
+	switch {
+	case !c.plainStatus:
+		encoded, _ := json.Marshal(status)
+		_, _ = c.status.Write(encoded)
+	case status.Status != metav1.StatusSuccess:
+		_, _ = io.WriteString(c.status, status.Message)
+	}
 }
 
 // openWebSocket uses the channel protocol: each message starts with a one-byte channel number. v5 also lets the client close stdin.
@@ -82,19 +95,22 @@ func openWebSocket(_ context.Context, w *Hijacker, r *http.Request, want Options
 		remotecommand.StreamErr:    wsstream.WriteChannel,
 		remotecommand.StreamResize: wsstream.ReadChannel,
 	}
-	binary := wsstream.ChannelProtocolConfig{Binary: true, Channels: list}
-	conn := wsstream.NewConn(map[string]wsstream.ChannelProtocolConfig{
-		remotecommand.StreamProtocolV5Name:              binary,
-		remotecommand.StreamProtocolV4Name:              binary,
+	plain := wsstream.NewDefaultChannelProtocols(list)
+	protocols := map[string]wsstream.ChannelProtocolConfig{
+		remotecommand.StreamProtocolV5Name:              {Binary: true, Channels: list},
+		remotecommand.StreamProtocolV4Name:              {Binary: true, Channels: list},
 		"v4." + wsstream.Base64ChannelWebSocketProtocol: {Channels: list},
-	})
+	}
+	maps.Copy(protocols, plain)
+	conn := wsstream.NewConn(protocols)
 	conn.SetIdleTimeout(IdleTimeout)
-	_, opened, err := conn.Open(w, r)
+	protocol, opened, err := conn.Open(w, r)
 	if err != nil {
 		return nil, err
 	}
-	_, _ = opened[remotecommand.StreamStdOut].Write(nil) // signals that the connection is open
+	_, _ = opened[slices.Index(list, wsstream.WriteChannel)].Write(nil) // signals that the connection is open
 	client := &clientStreams{status: opened[remotecommand.StreamErr], sizes: opened[remotecommand.StreamResize], close: func() { _ = conn.Close() }}
+	_, client.plainStatus = plain[protocol]
 	if want.Stdin {
 		client.stdin = opened[remotecommand.StreamStdIn]
 	}
