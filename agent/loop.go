@@ -236,8 +236,8 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.leases.BeginRound()
 	now := l.Now()
-	sleep := core.Tick
 	l.localPods.EnsureAdopted(ctx)
+	sleep := min(core.Tick, l.localPods.EnforceDeadlines(now))
 	l.hosts.PublishChanges()
 	l.localPods.ReportPods()
 	l.registry.RefreshTerminating()

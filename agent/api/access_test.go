@@ -69,7 +69,7 @@ pods                     get list watch                                  viewer
 pods                     delete deletecollection patch update            operator
 pods                     create                                          admin
 pods/attach              create get                                      admin
-pods/ephemeralcontainers get patch                                       admin
+pods/ephemeralcontainers get patch update                                admin
 pods/eviction            create                                          operator
 pods/exec                create get                                      admin
 pods/log                 get                                             viewer

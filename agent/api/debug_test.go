@@ -76,7 +76,7 @@ func TestDebugRefused(t *testing.T) {
 	join := "/api/v1/namespaces/default/pods/web-1/ephemeralcontainers"
 	for _, tt := range []struct{ method, path, body, want string }{
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-99"`), `spec.nodeName: Not found: \"host-99\"`},
-		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","activeDeadlineSeconds":5`), "does not stop pods after a deadline"},
+		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","activeDeadlineSeconds":0`), "spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and"},
 		{"POST", inDefault + "/pods", pod(`,"nodeName":"host-01","restartPolicy":"Sometimes"`), "spec.restartPolicy: Unsupported value"},
 		{"PATCH", join, added(`{"name":"look"}`), "spec.ephemeralContainers[0].image: Required value"},
 		{"PATCH", join, added(`{"name":"main","image":"busybox"}`), "spec.ephemeralContainers[0].name: Duplicate value"},
@@ -121,6 +121,7 @@ func TestPodsCanBeLabelled(t *testing.T) {
 		wantAll(t, k.Run("", "get", "pod", pod, "--show-labels"), "team=e")
 		for args, want := range map[string]string{
 			`{"spec":{"containers":[{"name":"main","image":"other"}]}}`:                   "pod updates may not change fields other than",
+			`{"spec":{"activeDeadlineSeconds":5}}`:                                        "`spec.activeDeadlineSeconds` of a pod without a DaemonSet",
 			`{"metadata":{"finalizers":["a/b"]}}`:                                         "pod updates may not change fields other than",
 			`{"spec":{"ephemeralContainers":[{"name":"look","image":"busybox"}]}}`:        "spec.ephemeralContainers: Forbidden",
 			`{"metadata":{"annotations":{"` + appArmor + `main":"unconfined"}}}`:          "may not add, remove or update AppArmor annotations",

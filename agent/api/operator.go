@@ -35,7 +35,7 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	allowed := "change labels and annotations"
 	switch was := before.(type) {
 	case *corev1.Pod:
-		return "" // manifest.Validate restricts pod updates for all roles
+		return "" // manifest.Validate restricts pod updates for all roles, and a deadline does no more than a deletion
 	case *corev1.Node:
 		rest.(*corev1.Node).Spec.Unschedulable = was.Spec.Unschedulable
 		allowed += ", and cordon or uncordon the node"

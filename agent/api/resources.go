@@ -108,7 +108,7 @@ var resources = []*resource{
 		Operator: []string{verbDelete, verbDeleteCollection, verbPatch, verbUpdate},
 		Subresources: []subresource{
 			{Name: "attach", Kind: "PodAttachOptions", Verbs: []string{verbCreate, verbGet}, Role: admin},
-			{Name: "ephemeralcontainers", Kind: "Pod", Verbs: []string{verbGet, verbPatch}, Role: admin},
+			{Name: "ephemeralcontainers", Kind: "Pod", Verbs: []string{verbGet, verbPatch, verbUpdate}, Role: admin},
 			{Name: "eviction", GroupVersion: policyv1.SchemeGroupVersion, Kind: "Eviction", Verbs: []string{verbCreate}, Role: operator},
 			{Name: "exec", Kind: "PodExecOptions", Verbs: []string{verbCreate, verbGet}, Role: admin},
 			{Name: "log", Kind: "Pod", Verbs: []string{verbGet}, Role: viewer},

@@ -107,9 +107,11 @@ func clearServerFields(obj Object) {
 	obj.SetDeletionTimestamp(nil)
 	obj.SetDeletionGracePeriodSeconds(nil)
 	obj.SetSelfLink("")
-	obj.SetGeneration(0)
-	if ds, ok := obj.(*appsv1.DaemonSet); ok { // other kinds have no generation
-		ds.Generation = 1
+	switch obj.(type) {
+	case *appsv1.DaemonSet, *corev1.Pod:
+		obj.SetGeneration(1)
+	default:
+		obj.SetGeneration(0)
 	}
 	copyStatus(obj, nil)
 }

@@ -73,6 +73,7 @@ func (b *Blueprint) Pod(node, hostIP string, s Status) *corev1.Pod {
 	if s.Terminating {
 		pod.DeletionTimestamp = &metav1.Time{Time: s.Since.Add(b.grace)} // as in Kubernetes: the end of the grace period
 		pod.DeletionGracePeriodSeconds = pod.Spec.TerminationGracePeriodSeconds
+		pod.Generation++
 	}
 	pod.Spec.NodeName = node
 	affinity, nodeAffinity := *pod.Spec.Affinity, *pod.Spec.Affinity.NodeAffinity

@@ -100,9 +100,10 @@ func defaultDaemonSet(ds *appsv1.DaemonSet) {
 // DefaultTemplate sets the defaults that Default sets in the pod template of a DaemonSet.
 func DefaultTemplate(template *corev1.PodTemplateSpec) { defaultPodSpec(&template.Spec) }
 
-// DefaultPod sets the defaults that Kubernetes' API server adds to a pod itself, beyond its template: requests that are missing equal
-// the limits, and with hostNetwork the host ports equal the container's ports.
+// DefaultPod sets the defaults that Kubernetes' API server adds to a pod itself, beyond its template: the generation is 1, requests
+// that are missing equal the limits, and with hostNetwork the host ports equal the container's ports.
 func DefaultPod(pod *corev1.Pod) {
+	pod.Generation = 1
 	defaultPodSpec(&pod.Spec)
 	setIfNil(&pod.Spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
 	for _, containers := range [][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {

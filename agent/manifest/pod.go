@@ -3,6 +3,7 @@ package manifest
 import (
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -34,10 +36,7 @@ func validatePod(pod, old *corev1.Pod) field.ErrorList {
 		errs = append(errs, field.Forbidden(metadata.Child("ownerReferences"), "a pod with a controller cannot be created directly: a DaemonSet "+
 			"creates its own pods"))
 	}
-	if spec.ActiveDeadlineSeconds != nil {
-		errs = append(errs, field.Forbidden(path.Child("activeDeadlineSeconds"), "not supported: picket does not stop pods after a deadline; wrap the "+
-			"command in timeout(1) instead"))
-	}
+	errs = append(errs, validateDeadline(spec.ActiveDeadlineSeconds, nil, path.Child("activeDeadlineSeconds"))...)
 	if len(spec.EphemeralContainers) > 0 {
 		errs = append(errs, field.Forbidden(path.Child("ephemeralContainers"), "cannot be set on create"))
 	}
@@ -45,15 +44,22 @@ func validatePod(pod, old *corev1.Pod) field.ErrorList {
 	return append(errs, refused...)
 }
 
-// validatePodUpdate allows changes of a pod's labels and annotations and new ephemeral containers, and nothing else.
+// validatePodUpdate allows changes of a pod's labels and annotations, new ephemeral containers and an earlier deadline of a bare pod.
 func validatePodUpdate(pod, old *corev1.Pod, path *field.Path) field.ErrorList {
 	was, now := old.DeepCopy(), pod.DeepCopy()
 	Default(was)
 	now.Spec.EphemeralContainers, now.ManagedFields = was.Spec.EphemeralContainers, was.ManagedFields
 	now.Labels, now.Annotations = was.Labels, was.Annotations
+	if metav1.GetControllerOfNoCopy(old) == nil {
+		now.Spec.ActiveDeadlineSeconds = was.Spec.ActiveDeadlineSeconds
+	}
 	if !apiequality.Semantic.DeepEqual(was, now) {
-		return field.ErrorList{field.Forbidden(path, "pod updates may not change fields other than `metadata.labels`, `metadata.annotations` and, "+
-			"through their subresource, `spec.ephemeralContainers`: change the pod's DaemonSet, or delete and recreate the pod")}
+		return field.ErrorList{field.Forbidden(path, "pod updates may not change fields other than `metadata.labels`, `metadata.annotations`, "+
+			"`spec.activeDeadlineSeconds` of a pod without a DaemonSet and, through their subresource, `spec.ephemeralContainers`: change the "+
+			"pod's DaemonSet, or delete and recreate the pod")}
+	}
+	if errs := validateDeadline(pod.Spec.ActiveDeadlineSeconds, old.Spec.ActiveDeadlineSeconds, path.Child("activeDeadlineSeconds")); errs != nil {
+		return errs
 	}
 	if profiles := appArmorAnnotations(old); !maps.Equal(profiles, appArmorAnnotations(pod)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("metadata", "annotations"), "may not add, remove or update AppArmor annotations")}
@@ -69,6 +75,21 @@ func validatePodUpdate(pod, old *corev1.Pod, path *field.Path) field.ErrorList {
 	errs := append(validateEphemeral(&pod.Spec, path), validatePodAnnotations(pod.Annotations, field.NewPath("metadata", "annotations"))...)
 	refused, _ := checkPodSupport(pod)
 	return append(errs, refused...)
+}
+
+// validateDeadline checks activeDeadlineSeconds, which can be set and lowered, but not raised or removed.
+func validateDeadline(seconds, old *int64, path *field.Path) field.ErrorList {
+	switch {
+	case seconds == nil && old != nil:
+		return field.ErrorList{field.Forbidden(path, "cannot be removed once it is set")}
+	case seconds == nil:
+		return nil
+	case *seconds < 1 || *seconds > math.MaxInt32:
+		return field.ErrorList{field.Invalid(path, *seconds, validation.InclusiveRangeError(1, math.MaxInt32))}
+	case old != nil && *seconds > *old:
+		return field.ErrorList{field.Invalid(path, *seconds, fmt.Sprintf("cannot be increased: use at most %d", *old))}
+	}
+	return nil
 }
 
 // appArmorAnnotations returns the pod's annotations that select AppArmor profiles.

@@ -18,7 +18,7 @@ func TestImageIDOfAnAdoptedContainer(t *testing.T) {
 	}
 }
 
-func TestOnlyRunningContainersHaveResources(t *testing.T) {
+func TestOnlyStartedContainersHaveResources(t *testing.T) {
 	p := testPod("web")
 	p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: {}}
 	p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "web"}}

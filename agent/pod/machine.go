@@ -41,6 +41,7 @@ type machine struct {
 
 	ips        []string // of the pod; the host's with hostNetwork
 	startTime  time.Time
+	generation int64                 // of the pod, with the changes since the worker started
 	conditions []corev1.PodCondition // kept between statuses for their transition times
 
 	wakeAt time.Time   // when nextActions must be called again even if no event arrives; zero means never
@@ -183,7 +184,7 @@ type exit struct {
 type kubeEvent struct{ kind, reason, message string }
 
 func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
-	m := &machine{images: imageSet{}, startTime: now}
+	m := &machine{images: imageSet{}, startTime: now, generation: pod.Generation}
 	m.containerSet = containerSet{pod: pod, longIDs: longIDs, messages: map[string]*pendingMessage{}}
 	m.ports.state, m.remount.state = stepDone, stepDone
 	m.kubeletBackoff = manifest.HasKubernetesBackOff(pod.Annotations)

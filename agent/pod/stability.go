@@ -113,7 +113,7 @@ func (b statusBuilder) unstableCondition() []corev1.PodCondition {
 	for _, c := range b.containers {
 		if s := &c.stability; !s.Unstable.IsZero() && b.stop == nil && !b.finished && !b.isDone(c) {
 			return []corev1.PodCondition{{
-				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: b.pod.Generation, LastTransitionTime: metav1.NewTime(s.Unstable),
+				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: b.generation, LastTransitionTime: metav1.NewTime(s.Unstable),
 				Reason:  "RepeatedFailures",
 				Message: fmt.Sprintf("container %s repeatedly %s (stable after %s without a failure)", c.spec.Name, s.Cause, s.stableAfter()),
 			}}

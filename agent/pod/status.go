@@ -42,7 +42,7 @@ type statusBuilder struct {
 func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 	b := statusBuilder{m, now}
 	s := corev1.PodStatus{
-		ObservedGeneration: m.pod.Generation,
+		ObservedGeneration: m.generation,
 		QOSClass:           qos.ComputePodQOS(m.pod),
 		StartTime:          &metav1.Time{Time: m.startTime},
 		HostIP:             first(host.IPs),
@@ -247,7 +247,7 @@ func containersCondition(against []string, reason, format string) corev1.PodCond
 }
 
 func (b statusBuilder) setCondition(kind corev1.PodConditionType, c corev1.PodCondition) {
-	c.Type, c.ObservedGeneration, c.LastTransitionTime = kind, b.pod.Generation, metav1.NewTime(b.now)
+	c.Type, c.ObservedGeneration, c.LastTransitionTime = kind, b.generation, metav1.NewTime(b.now)
 	i := slices.IndexFunc(b.conditions, func(o corev1.PodCondition) bool { return o.Type == kind })
 	if i < 0 {
 		b.conditions = append(b.conditions, c)

@@ -127,6 +127,11 @@ func (w *Worker) Label(labels, annotations map[string]string) {
 	w.ObjectsChanged()
 }
 
+// Observe sets the observedGeneration of the pod's status. Call it after the calls that apply the changes of that generation.
+func (w *Worker) Observe(generation int64) {
+	w.post(func(m *machine, _ time.Time) { m.generation = generation })
+}
+
 // Status returns the pod's status as it was last published. The caller owns it.
 func (w *Worker) Status() corev1.PodStatus {
 	w.mu.Lock()

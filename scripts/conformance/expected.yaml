@@ -20,8 +20,6 @@
   reason: The spec holds the pod with a finalizer. Finalizers do not delay a deletion.
 - spec: should reject pod when the node OS doesn't match pod's OS
   reason: A pod for another operating system is rejected when it is created, not later by its host.
-- spec: Pods should allow activeDeadlineSeconds to be updated
-  reason: The spec of an existing pod cannot be changed.
 - spec: Pods should cap back-off at MaxContainerBackOff
   reason: Each restart delay is up to 25% shorter than in Kubernetes, and is measured from the start of the previous attempt.
   stopAfter: 2m

@@ -84,12 +84,27 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 				if r.Kind == "Namespace" { // those that every fleet has are as old as the host that shows them
 					o.SetCreationTimestamp(metav1.Time{})
 				}
+				if r.Kind == "Pod" {
+					deleteGenerations(o.Object)
+				}
 				objects[o.GetNamespace()+"/"+o.GetName()] = alike(o.Object)
 			}
 			all[path+"/"+r.Name] = objects
 		}
 	}
 	return all, nil
+}
+
+// deleteGenerations deletes the generations of a pod, which no earlier release shows.
+func deleteGenerations(pod map[string]any) {
+	unstructured.RemoveNestedField(pod, "metadata", "generation")
+	status, _ := pod["status"].(map[string]any)
+	delete(status, "observedGeneration")
+	conditions, _ := status["conditions"].([]any)
+	for _, c := range conditions {
+		condition, _ := c.(map[string]any)
+		delete(condition, "observedGeneration")
+	}
 }
 
 // isHostsOwn reports whether each host publishes the object itself. No earlier release does.
@@ -113,7 +128,7 @@ func alike(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, func(key string, _ any) bool { return slices.Contains(own, key) })
-		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // only its own host shows these, and no earlier release
+		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // no earlier release shows these
 			delete(v, "allocatedResources")
 			delete(v, "resources")
 			delete(v, "volumeMounts")

@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -19,7 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/pods"
 )
 
-// changePod applies what clients may change in an existing pod: its labels and annotations, and new ephemeral containers.
+// changePod applies what clients may change in an existing pod: its labels, annotations and deadline, and new ephemeral containers.
 func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	h, ok := m.Pods.ByUID[current.UID]
 	if !ok {
@@ -40,9 +41,8 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	labelled := !maps.Equal(wanted.Labels, h.Pod.Labels) || !maps.Equal(wanted.Annotations, h.Pod.Annotations)
 	before := h.Record
 	h.Labelled = h.Labelled || labelled
-	h.Pod = h.Pod.DeepCopy()
-	h.Pod.Labels, h.Pod.Annotations, h.Pod.ManagedFields = wanted.Labels, wanted.Annotations, wanted.ManagedFields
-	h.Pod.Spec.EphemeralContainers = wanted.Spec.EphemeralContainers
+	h.Pod = withChanges(h.Pod, wanted)
+	w.Object.SetGeneration(h.Pod.Generation) // for the response to a dry run
 	err := m.checkReportSize(m.Pods.ExtraPods())
 	if err == nil && !w.DryRun {
 		if err = m.Pods.Records.Save(h.Record, true); err != nil {
@@ -63,7 +63,19 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	for _, c := range h.Pod.Spec.EphemeralContainers {
 		h.Worker.Join(*c.DeepCopy()) // Join ignores known containers
 	}
+	h.Worker.Observe(h.Pod.Generation)
 	return nil
+}
+
+// withChanges returns a copy of p with the changeable fields of wanted. A change of the spec increases the generation.
+func withChanges(p, wanted *corev1.Pod) *corev1.Pod {
+	changed := p.DeepCopy()
+	changed.Labels, changed.Annotations, changed.ManagedFields = wanted.Labels, wanted.Annotations, wanted.ManagedFields
+	changed.Spec.EphemeralContainers, changed.Spec.ActiveDeadlineSeconds = wanted.Spec.EphemeralContainers, wanted.Spec.ActiveDeadlineSeconds
+	if !equality.Semantic.DeepEqual(changed.Spec, p.Spec) {
+		changed.Generation++
+	}
+	return changed
 }
 
 // checkOwnerLabels refuses labels that would detach a pod from its DaemonSet. Kubernetes orphans such a pod and creates another. Here the

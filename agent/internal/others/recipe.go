@@ -10,6 +10,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/pod"
 )
 
 // recipe builds a pod of another host on demand. A large fleet has many pods, so recipes share their data.
@@ -34,12 +36,18 @@ func (r *recipe) Make() api.Object {
 	status.Silent, status.SilentSince = r.host.Unreachable, r.host.Since
 	p := r.blueprint.Pod(r.host.Name, r.host.Address, status)
 	p.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
+	observed := p.Generation
 	if reported := r.reported; reported != nil {
+		if reported.Generation > 0 { // earlier releases report none
+			p.Generation, observed = reported.Generation, reported.Status.ObservedGeneration
+		}
 		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = reported.Spec.EphemeralContainers, reported.Status.EphemeralContainerStatuses
 		if reported.Labels != nil { // never nil if they were changed: a DaemonSet's pod has labels
 			p.Labels, p.Annotations = reported.Labels, reported.Annotations
 		}
 	}
+	pods.SetObservedGeneration(p, observed)
+	pod.AddResourceStatuses(p)
 	return p
 }
 

@@ -36,8 +36,8 @@ func (s *Set) ExtraPods() []*corev1.Pod {
 			list = append(list, p)
 		default:
 			added := &corev1.Pod{}
-			added.UID, added.Spec.EphemeralContainers = p.UID, p.Spec.EphemeralContainers
-			added.Status.EphemeralContainerStatuses = p.Status.EphemeralContainerStatuses
+			added.UID, added.Generation, added.Spec.EphemeralContainers = p.UID, p.Generation, p.Spec.EphemeralContainers
+			added.Status.ObservedGeneration, added.Status.EphemeralContainerStatuses = p.Status.ObservedGeneration, p.Status.EphemeralContainerStatuses
 			if h.Labelled {
 				added.Labels, added.Annotations = p.Labels, p.Annotations
 			}

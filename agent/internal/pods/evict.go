@@ -27,8 +27,9 @@ type Eviction struct {
 
 // Reasons that the kubelet writes into the status of an evicted pod.
 const (
-	ReasonEvicted    = "Evicted"
-	reasonTerminated = "TerminationByKubelet"
+	ReasonEvicted          = "Evicted"
+	ReasonDeadlineExceeded = "DeadlineExceeded"
+	reasonTerminated       = "TerminationByKubelet"
 )
 
 // StopRequest returns the stop request for the pod's worker, or nil if the pod may run.
@@ -51,16 +52,30 @@ func (h *Pod) effectivePhase() corev1.PodPhase {
 func (h *Pod) APIPod() *corev1.Pod {
 	p := h.Pod.DeepCopy()
 	delete(p.Annotations, daemonset.AnnotationConfig) // it has a hash of Secrets, against which viewers could try passwords
+	if h.Stop != nil {                                // the worker does not report the deletion, because an additional status would delay the next pod
+		SetObservedGeneration(p, p.Generation)
+	}
 	if h.Evicted == nil {
 		return p
 	}
 	s := &p.Status
 	s.Phase, s.Reason, s.Message = h.effectivePhase(), cmp.Or(h.Evicted.Reason, ReasonEvicted), h.Evicted.Message
+	if s.Reason == ReasonDeadlineExceeded {
+		return p // the user asked for it, so it is no disruption
+	}
 	s.Conditions = append(s.Conditions, corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reasonTerminated, Message: h.Evicted.Message,
-		LastTransitionTime: metav1.NewTime(h.Evicted.At),
+		LastTransitionTime: metav1.NewTime(h.Evicted.At), ObservedGeneration: s.ObservedGeneration,
 	})
 	return p
+}
+
+// SetObservedGeneration sets observedGeneration in a pod's status and in all its conditions.
+func SetObservedGeneration(p *corev1.Pod, generation int64) {
+	p.Status.ObservedGeneration = generation
+	for i := range p.Status.Conditions {
+		p.Status.Conditions[i].ObservedGeneration = generation
+	}
 }
 
 // isReplaceable reports whether a new pod may replace this pod. The planner must delete an evicted pod first.

@@ -136,6 +136,9 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 	record.Pod = h.Pod.DeepCopy()
 	deadline := metav1.NewTime(stop.Deadline)
 	record.Pod.DeletionTimestamp, record.Pod.DeletionGracePeriodSeconds = &deadline, &seconds
+	if h.Stop == nil {
+		record.Pod.Generation++ // as in Kubernetes, the first deletion counts as a change
+	}
 	if err := save(h, record, now); err != nil {
 		return err
 	}

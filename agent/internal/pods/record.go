@@ -108,6 +108,7 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 func (s *Set) Load(now time.Time) []error {
 	records, errs := s.Records.readAll(now)
 	for _, r := range records {
+		r.Pod.Generation = max(r.Pod.Generation, 1) // earlier releases set none
 		s.ByUID[r.Pod.UID] = &Pod{Record: r}
 		s.Publish(s.ByUID[r.Pod.UID])
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/others"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
 )
 
 // PublishHost republishes a host's Node and pods after its reachability, its membership or its Report has changed.
@@ -47,6 +48,7 @@ func (m *Manager) publishBarePods(n *nodes.Node) {
 		}
 		p := reported.DeepCopy()
 		p.Spec.NodeName = n.Name
+		pod.AddResourceStatuses(p)
 		if member := m.hosts.Members[n.Name]; !member.Alive {
 			markNotReady(p, hosts.UnreachableSince(member), member.Since)
 		}
