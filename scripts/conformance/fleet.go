@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -110,8 +111,10 @@ func (f fleet) start(ctx context.Context, wg *sync.WaitGroup, specs []*spec, lim
 		if ctx.Err() != nil {
 			return
 		}
+		ended := make(chan struct{})
 		wg.Go(func() {
 			defer func() { <-slots }()
+			defer close(ended)
 			began := time.Now()
 			if err := f.runSpec(ctx, s); err != nil {
 				s.result = result{Message: err.Error()}
@@ -119,7 +122,22 @@ func (f fleet) start(ctx context.Context, wg *sync.WaitGroup, specs []*spec, lim
 			verdict, _ := s.verdict()
 			fmt.Printf("%s %4.0f s  %s: %s\n", time.Now().Format(time.TimeOnly), time.Since(began).Seconds(), verdict, s.Name)
 		})
-		time.Sleep(startInterval)
+		f.awaitFirstStep(s, ended)
+	}
+}
+
+// awaitFirstStep waits for startInterval, and until a spec has begun. A busy machine thus starts specs more slowly.
+func (f fleet) awaitFirstStep(s *spec, ended <-chan struct{}) {
+	time.Sleep(startInterval)
+	for {
+		if log, _ := os.ReadFile(filepath.Join(f.options.logs, s.logName())); bytes.Contains(log, []byte("STEP:")) {
+			return
+		}
+		select {
+		case <-ended:
+			return
+		case <-time.After(startInterval / 4):
+		}
 	}
 }
 
@@ -135,8 +153,8 @@ func (f fleet) runSpec(ctx context.Context, s *spec) error {
 		timeout = s.expected.StopAfter.Duration
 	}
 	resultFile := filepath.Join(f.Dir, s.logName()+".json")
-	// The suite yields to the hosts, whose probes time out after a second.
-	cmd := exec.CommandContext(ctx, "nice", "-n", "10", filepath.Join(f.options.suite, "suite"), "-spec", s.Name, "-result", resultFile,
+	// The suite yields to the hosts, whose probes time out after a second. With a lower priority it would starve on a busy machine.
+	cmd := exec.CommandContext(ctx, "nice", "-n", "3", filepath.Join(f.options.suite, "suite"), "-spec", s.Name, "-result", resultFile,
 		"-kubeconfig", f.Hosts[0].Kubeconfig, "-kubectl-path", f.options.kubectl, "-provider", "skeleton", "-num-nodes", fmt.Sprint(hostCount),
 		"-ginkgo.timeout", timeout.String(), "-ginkgo.no-color", "-ginkgo.silence-skips", "-ginkgo.v")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + f.Dir, "GOGC=400"}

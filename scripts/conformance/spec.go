@@ -95,9 +95,9 @@ func (s *spec) labName() string {
 // longFiles have specs that watch a pod or a Lease for minutes.
 var longFiles = []string{"common/node/container_probe.go", "common/node/node_lease.go"}
 
-// isLong reports whether a spec mostly waits, so that it should start early. An expected failure often waits for a timeout.
+// isLong reports whether a spec mostly waits, so that it should start early.
 func (s *spec) isLong() bool {
-	return s.expected != nil || s.has("Slow") || slices.Contains(longFiles, s.File)
+	return s.has("Slow") || slices.Contains(longFiles, s.File)
 }
 
 // sample selects quick specs from most files. It has none with a tight timeout, because CI runs other tests at the same time.
