@@ -27,6 +27,9 @@ const (
 	startInterval = 750 * time.Millisecond
 	// longFactor is how many more long specs than short specs run at a time.
 	longFactor = 6
+	// leaseDelay is how long the Lease spec waits in a new lab. A door that has just started rejects a new Lease for the Lease's duration,
+	// here 30 s, plus 5 s: see docs/design/leases.md.
+	leaseDelay = 40 * time.Second
 )
 
 const serviceCIDR = `{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}`
@@ -35,6 +38,7 @@ const serviceCIDR = `{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metad
 type fleet struct {
 	*lab.Lab
 	options options
+	readyAt time.Time
 }
 
 // runInLab runs specs in a new lab, records their results, and keeps the hosts' logs.
@@ -49,7 +53,7 @@ func runInLab(ctx context.Context, o options, name string, images map[string]v1.
 		}
 		err = errors.Join(err, l.Close())
 	}()
-	f := fleet{l, o}
+	f := fleet{Lab: l, options: o}
 	if err := f.prepare(ctx, images); err != nil {
 		return fmt.Errorf("cannot prepare the lab for the %s specs: %w", name, err)
 	}
@@ -58,6 +62,7 @@ func runInLab(ctx context.Context, o options, name string, images map[string]v1.
 			s.expected = nil
 		}
 	}
+	f.readyAt = time.Now()
 	f.runAll(ctx, specs)
 	return nil
 }
@@ -108,6 +113,9 @@ func (f fleet) start(ctx context.Context, wg *sync.WaitGroup, specs []*spec, lim
 	slots := make(chan struct{}, limit)
 	for _, s := range specs {
 		slots <- struct{}{}
+		if s.File == "common/node/lease.go" {
+			time.Sleep(time.Until(f.readyAt.Add(leaseDelay)))
+		}
 		if ctx.Err() != nil {
 			return
 		}
