@@ -13,7 +13,8 @@ func buildHints() map[string]string {
 		{"Ingress IngressClass", "picket has no Ingress API: use hostNetwork, hostPort or a Service"},
 		{"ServiceCIDR", "only apiVersion networking.k8s.io/v1 is served"},
 		{"NetworkPolicy", "network policies are not enforced: use the hosts' firewall"},
-		{"Deployment StatefulSet ReplicaSet ReplicationController Pod", "picket runs only DaemonSets: convert it to a DaemonSet, and select its hosts " +
+		{"Pod", "a standalone pod cannot be in the manifests directory: create it with picket apply or Helm, or convert it to a DaemonSet"},
+		{"Deployment StatefulSet ReplicaSet ReplicationController", "picket runs only DaemonSets: convert it to a DaemonSet, and select its hosts " +
 			"with a nodeSelector"},
 		{"Job CronJob", "picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"},
 		{"PersistentVolume PersistentVolumeClaim StorageClass CSIDriver CSINode VolumeSnapshotClass", "volumes are not provisioned: mount a directory of the host with hostPath"},
