@@ -211,3 +211,15 @@ func expectReadyThenDeleted(t *testing.T, c corev1client.PodInterface, created *
 	}
 	t.Error("the watch has not shown the deletion")
 }
+
+func TestPodOnAPlainHostGetsALaterSecret(t *testing.T) {
+	withGuardedFleet(t, 1, func(t *testing.T, f *testFleet) {
+		plain, p := f.add("plain", false), unplacedPod("early")
+		f.within(time.Minute, "all are ready", f.allReady)
+		p.Spec.NodeName = "plain"
+		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "login"}}}}
+		f.mustCreatePod(f.podClient(f.hosts[0]), p)
+		f.hosts[0].apply(loginOf)
+		f.within(5*time.Second, "the pod runs", func() bool { return len(plain.running()) == 1 })
+	})
+}

@@ -32,19 +32,22 @@ func (c *Cache) await(ctx context.Context, timeout time.Duration, gr schema.Grou
 }
 
 // awaitPodDeletion waits until the cache shows that a pod of another host is gone or, if that suffices, terminating.
-func (c *Cache) awaitPodDeletion(ctx context.Context, pod Object, terminating bool) Object {
-	return c.await(ctx, remoteReadTimeout, corev1.Resource("pods"), objectKey{pod.GetNamespace(), pod.GetName()}, func(cached Object) bool {
+func (h *hostClient) awaitPodDeletion(ctx context.Context, pod Object, terminating bool) {
+	if h.podHosts == nil {
+		return
+	}
+	h.cache.await(ctx, remoteReadTimeout, corev1.Resource("pods"), objectKey{pod.GetNamespace(), pod.GetName()}, func(cached Object) bool {
 		return cached == nil || cached.GetUID() != pod.GetUID() || terminating && cached.GetDeletionTimestamp() != nil
 	})
 }
 
 // awaitPodProgress waits for the next report of a bare pod if its host has returned a later state than the known one, so that the next
 // list does not go back in time. fresh gets the resourceVersion of that report if it shows the same state.
-func (c *Cache) awaitPodProgress(ctx context.Context, known, fresh Object) {
-	if metav1.GetControllerOf(known) != nil || hasSameProgress(known, fresh) {
+func (h *hostClient) awaitPodProgress(ctx context.Context, known, fresh Object) {
+	if h.podHosts == nil || metav1.GetControllerOf(known) != nil || hasSameProgress(known, fresh) {
 		return
 	}
-	cached := c.await(ctx, replicationWait, corev1.Resource("pods"), objectKey{known.GetNamespace(), known.GetName()}, func(cached Object) bool {
+	cached := h.cache.await(ctx, replicationWait, corev1.Resource("pods"), objectKey{known.GetNamespace(), known.GetName()}, func(cached Object) bool {
 		return cached == nil || cached.GetResourceVersion() != known.GetResourceVersion()
 	})
 	if cached != nil && hasSameProgress(cached, fresh) {

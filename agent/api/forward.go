@@ -68,6 +68,7 @@ type hostClient struct {
 
 	describe      describer
 	confirmations Confirmations // Options.Confirmations
+	podHosts      PodHosts      // Options.PodHosts
 }
 
 // remoteHost returns the host of a pod that runs on another host; "" for all other objects.

@@ -49,7 +49,6 @@ const (
 // podCreator creates bare pods, on this host or on another.
 type podCreator struct {
 	*hostClient
-	hosts PodHosts // may be nil
 
 	mu      sync.Mutex
 	pending map[objectKey]pendingPod
@@ -184,7 +183,7 @@ func (p *podCreator) placementFleet() placement.Fleet {
 	})
 	return placement.Fleet{
 		Node:     p.nodeNamed,
-		Outdated: func(host string) bool { return host != p.node && p.hosts != nil && p.hosts.IsOutdated(host) },
+		Outdated: func(host string) bool { return host != p.node && p.podHosts != nil && p.podHosts.IsOutdated(host) },
 		Pods: func(node *corev1.Node) []*corev1.Pod {
 			pods := barePods()[node.Name]
 			for ds, pod := range daemonSets() {
@@ -265,8 +264,8 @@ func (p *podCreator) createRemote(c *call, pod *corev1.Pod) (Object, error) {
 	node, query := pod.Spec.NodeName, c.URL.Query()
 	query.Del("force") // of a server-side apply
 	q := hostRequest{method: http.MethodPost, path: "/api/v1/namespaces/" + c.namespace + "/pods", query: query, body: pod, timeout: remoteWriteTimeout}
-	if p.hosts != nil {
-		q.needs = p.hosts.RecentWrites(node, pod.Namespace)
+	if p.podHosts != nil {
+		q.needs = p.podHosts.RecentWrites(node, pod.Namespace)
 	}
 	answer, err := p.do(c, node, q)
 	if err != nil {
@@ -283,10 +282,10 @@ func (p *podCreator) createRemote(c *call, pod *corev1.Pod) (Object, error) {
 // awaitWrites waits until this host has the objects that the forwarding door had when it accepted the request.
 func (p *podCreator) awaitWrites(c *call) error {
 	versions := c.Header.Values(headerNeeds)
-	if c.user.forwardedBy == "" || p.hosts == nil || len(versions) == 0 {
+	if c.user.forwardedBy == "" || p.podHosts == nil || len(versions) == 0 {
 		return nil
 	}
-	if err := p.hosts.AwaitWrites(c.Context(), versions); err != nil {
+	if err := p.podHosts.AwaitWrites(c.Context(), versions); err != nil {
 		return errRetry(err)
 	}
 	return nil

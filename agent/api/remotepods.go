@@ -27,14 +27,14 @@ func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, nod
 		return known, nil
 	}
 	if apierrors.IsNotFound(err) {
-		h.cache.awaitPodDeletion(c.Context(), known, false) // the client may list, or create the pod again
+		h.awaitPodDeletion(c.Context(), known, false) // the client may list, or create the pod again
 	}
 	if err != nil {
 		return nil, err
 	}
 	pod, err := decodePod(answer, known, node)
 	if err == nil {
-		h.cache.awaitPodProgress(c.Context(), known, pod)
+		h.awaitPodProgress(c.Context(), known, pod)
 	}
 	return pod, err
 }
@@ -94,7 +94,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 		return nil, false, err
 	}
 	if len(opts.DryRun) == 0 {
-		h.cache.awaitPodDeletion(c.Context(), known, pod != nil)
+		h.awaitPodDeletion(c.Context(), known, pod != nil)
 	}
 	if pod != nil {
 		return pod, true, nil

@@ -92,7 +92,7 @@ type Options struct {
 	// Vouch marks a bare pod before it is sent to another host, so that the host may read the Secrets that the pod refers to. It may be
 	// nil.
 	Vouch func(node string, pod *corev1.Pod) error
-	// PodHosts helps to create pods on other hosts. It may be nil.
+	// PodHosts describes the replication between the hosts of pods. If it is nil, requests do not wait for replication.
 	PodHosts PodHosts
 	// Keeper returns the host that stores the Leases and Events of clients, or an error if there is none. A nil function means this host.
 	Keeper func() (string, error)
@@ -169,7 +169,7 @@ func New(o Options) (*Server, error) {
 	o.Cache.indexLocalPods(o.NodeName)
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
-	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, node: o.NodeName, log: o.Logger}
+	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, podHosts: o.PodHosts, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
@@ -184,7 +184,7 @@ func New(o Options) (*Server, error) {
 	}
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
 	s.podLeases = newPodLeases(s)
-	s.writer.pods = &podCreator{hostClient: h, hosts: o.PodHosts, pending: map[objectKey]pendingPod{}}
+	s.writer.pods = &podCreator{hostClient: h, pending: map[objectKey]pendingPod{}}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,

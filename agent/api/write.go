@@ -474,7 +474,7 @@ func (o *objectWriter) checkNamespace(c *call) error {
 	}
 	namespaces := corev1.Resource("namespaces")
 	ns := o.cache.await(c.Context(), replicationWait, namespaces, objectKey{name: c.namespace}, func(ns Object) bool {
-		return ns != nil || o.fleet == nil || o.cache.Len(corev1.Resource("nodes")) < 2 // another door may just have created it
+		return ns != nil || o.podHosts == nil || o.cache.Len(corev1.Resource("nodes")) < 2 // another door may just have created it
 	})
 	switch {
 	case ns == nil:
