@@ -254,12 +254,12 @@ func testDebugNode(t *testing.T, s *streams) {
 }
 
 func testRun(t *testing.T, s *streams) {
-	run := []string{"run", "box", "--image=busybox", "--image-pull-policy=IfNotPresent", "--restart=Never", "--rm"}
-	if out, err := s.picket(s.Hosts[0], "", append(run, "--attach", "--", "echo", "once")...); err != nil || !strings.Contains(out, "once\n") {
-		t.Errorf("picket run: %v\n%s", err, out)
-	}
-	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, "box") })
-	terminal := s.terminal(append(run, "-it", `--overrides={"spec":{"nodeSelector":{"kubernetes.io/hostname":"host-02"}}}`)...)
+	run := []string{"run", "--image=busybox", "--image-pull-policy=IfNotPresent", "--restart=Never"}
+	s.run(s.Hosts[0], "", append(run, "once", "--", "echo", "done")...)
+	s.expect(`pod/once condition met\n`, "wait", "pod/once", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=50s")
+	s.expect("done\n", "logs", "once")
+	s.expect(`pod "once" deleted.*`, "delete", "pod", "once")
+	terminal := s.terminal(append(run, "box", "--rm", "-it", `--overrides={"spec":{"nodeSelector":{"kubernetes.io/hostname":"host-02"}}}`)...)
 	terminal.asks(t, "echo in $(hostname)", "in box")
 	terminal.types("exit 3\n")
 	if code := terminal.ends(t); code != 3 {
