@@ -77,6 +77,7 @@ candidate:
 .PHONY: conformance conformance-sample
 conformance-sample: CONFORMANCEFLAGS += -sample
 conformance conformance-sample: deps build
+	@scripts/install-deps.sh bash-static=bash-static
 	@go build -ldflags '-s -w' -o .scratch/bin/ ./scripts/conformance ./scripts/kubectl
 	suite=$$(scripts/conformance/suite/build) && .scratch/bin/conformance -suite "$$suite" -kubectl .scratch/bin/kubectl $(CONFORMANCEFLAGS)
 

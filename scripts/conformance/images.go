@@ -70,6 +70,13 @@ func imageRecipes(suite string) (map[string]runtimetest.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+	program, err := os.ReadFile("/bin/bash-static")
+	if err != nil {
+		return nil, fmt.Errorf("%w; install the package bash-static", err)
+	}
+	bash := runtimetest.File{Content: program, Mode: 0o755}
+	// Unlike later versions, the shell of Debian's busybox drops environment variables with names such as data-1.
+	busybox := files{"/usr/local/bin/sh": bash}
 	kitten := files{"/etc/os-release": {Content: []byte("NAME=\"A stand-in for Alpine Linux\"\n")}}
 	nonewprivs := make(files)
 	for _, f := range []struct {
@@ -91,11 +98,11 @@ func imageRecipes(suite string) (map[string]runtimetest.Image, error) {
 	}
 	agnhost["/agnhost-2"] = runtimetest.File{Link: "agnhost"}
 	agnhost["/var/tmp"] = runtimetest.File{Link: "/tmp"}
-	agnhost["/bin/bash"] = script(`exec sh "$@"`)
+	agnhost["/bin/bash"] = bash
 	agnhost["/usr/bin/curl"] = script(`exec wget -q -O - "$@"`)
 	return map[string]runtimetest.Image{
 		"agnhost":           {Config: v1.Config{Entrypoint: []string{"/agnhost"}, Cmd: []string{"pause"}}, Files: agnhost},
-		"busybox":           {},
+		"busybox":           {Files: busybox},
 		"glibc-dns-testing": {},
 		"kitten":            {Files: kitten},
 		"nginx":             {Config: v1.Config{Cmd: []string{"httpd", "-f"}}},
