@@ -118,6 +118,7 @@ var own = []string{
 	"later",                                                                       // the next release's field
 	"lastTransitionTime",                                                          // when it heard of the change
 	"containerID", "imageID", "startTime", "startedAt", "finishedAt", "lastState", // only its own host knows them of a pod
+	"declaredFeatures",                                      // earlier releases do not show it
 	"clusterIP", "internalTrafficPolicy", "sessionAffinity", // the first release has no defaults for Services
 	// The first release does not show what another host reports of its keys and certificates.
 	pki.AnnotationGossipKeys, pki.AnnotationAuthorities, pki.AnnotationCertifiedBy, pki.AnnotationDoor,
