@@ -77,7 +77,7 @@ func withTokenFleet(t *testing.T, doors int, test func(t *testing.T, f *tokenFle
 	})
 }
 
-func (f *tokenFleet) must(err error) {
+func (f *testFleet) must(err error) {
 	f.t.Helper()
 	if err != nil {
 		f.t.Fatal(err)

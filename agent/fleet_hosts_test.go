@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,8 @@ type testFleet struct {
 	hosts     []*fleetHost
 	audit     *slog.Logger // of hosts with the API; nil discards it
 	withAPI   bool         // hosts that start from now on serve the whole API to their users
+	// peersRefused makes the API of each host refuse replication. It needs withAPI.
+	peersRefused atomic.Bool
 }
 
 // fleetHost is one of them.

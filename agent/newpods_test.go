@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,13 +9,17 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/apimachinery/pkg/watch"
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -116,7 +121,7 @@ func TestUnansweredPodStaysWithItsHost(t *testing.T) {
 		c, p := f.podClient(f.hosts[0]), unplacedPod("lost")
 		p.Spec.NodeName = "host-03"
 		f.net.Partition([]string{"host-01", "host-02"}, []string{"host-03"})
-		if _, err := c.Create(t.Context(), p, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "may or may not") {
+		if _, err := c.Create(t.Context(), p, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "repeat the request with the name lost and nodeName host-03") {
 			t.Fatal(err)
 		}
 		f.within(time.Minute, "host-03 is unreachable", func() bool { return f.hosts[0].nodeReady("host-03") != corev1.ConditionTrue })
@@ -221,5 +226,174 @@ func TestPodOnAPlainHostGetsALaterSecret(t *testing.T) {
 		f.mustCreatePod(f.podClient(f.hosts[0]), p)
 		f.hosts[0].apply(loginOf)
 		f.within(5*time.Second, "the pod runs", func() bool { return len(plain.running()) == 1 })
+	})
+}
+
+func TestUnreportedPodStaysWithItsHost(t *testing.T) {
+	withClients(t, 3, func(t *testing.T, f *testFleet) {
+		c, p := f.podClient(f.hosts[0]), unplacedPod("unreported")
+		f.peersRefused.Store(true)
+		p.Spec.NodeName = "host-03"
+		f.mustCreatePod(c, p)
+		p.Spec.NodeName = "host-02"
+		_, err := f.podClient(f.hosts[1]).Create(t.Context(), p, metav1.CreateOptions{})
+		if !apierrors.IsAlreadyExists(err) || !strings.Contains(err.Error(), "according to the host host-03") {
+			t.Errorf("through another door: %v", err)
+		}
+		p.Spec.NodeName = ""
+		if _, err := c.Create(t.Context(), p, metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {
+			t.Errorf("the second request: %v", err)
+		}
+		f.net.Partition([]string{"host-01", "host-02"}, []string{"host-03"})
+		f.within(time.Minute, "host-03 is unreachable", func() bool { return f.hosts[0].nodeReady("host-03") != corev1.ConditionTrue })
+		if _, err := c.Create(t.Context(), p, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "is on host-03") {
+			t.Errorf("the third request: %v", err)
+		}
+		f.peersRefused.Store(false)
+		f.net.Heal()
+		f.within(5*time.Minute, "all are ready", f.allReady)
+	})
+}
+
+func TestDeletingADaemonPodDoesNotWaitForReplication(t *testing.T) {
+	withClients(t, 2, func(t *testing.T, f *testFleet) {
+		f.hosts[0].apply(`apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: busybox}]}}}`)
+		f.hosts[0].after(time.Minute)
+		c, name := f.podClient(f.hosts[0]), f.hosts[1].podOf("web").Name
+		f.must(c.Delete(t.Context(), name, metav1.DeleteOptions{DryRun: []string{metav1.DryRunAll}})) // opens the connections
+		f.peersRefused.Store(true)
+		began := time.Now()
+		f.must(c.Delete(t.Context(), name, metav1.DeleteOptions{}))
+		if waited := time.Since(began); waited > time.Second {
+			t.Errorf("the request waited for %s of virtual time", waited)
+		}
+	})
+}
+
+func TestPodsWithGenerateName(t *testing.T) {
+	withClients(t, 3, func(t *testing.T, f *testFleet) {
+		p := unplacedPod("")
+		p.GenerateName = "job-"
+		for i := range 6 {
+			if created := f.mustCreatePod(f.podClient(f.hosts[i%3]), p); !strings.HasPrefix(created.Name, "job-") || created.Spec.NodeName == "" {
+				t.Errorf("created %q on %q", created.Name, created.Spec.NodeName)
+			}
+		}
+		f.within(time.Minute, "each pod runs once", func() bool { return f.runningContainers() == 6 })
+	})
+}
+
+// The requests are those of kubectl apply: a creation, and then three-way patches.
+func TestClientSideApplyOfPodWithoutNodeName(t *testing.T) {
+	withClients(t, 2, func(t *testing.T, f *testFleet) {
+		f.must(f.hosts[0].changeNodeOf("host-01", func(n *corev1.Node) { n.Spec.Unschedulable = true }))
+		encode := func(p *corev1.Pod) []byte {
+			b, err := json.Marshal(p)
+			f.must(err)
+			return b
+		}
+		annotated := func(version string) *corev1.Pod {
+			p := unplacedPod("applied")
+			p.Labels = map[string]string{"version": version}
+			p.Annotations = map[string]string{corev1.LastAppliedConfigAnnotation: string(encode(p))}
+			return p
+		}
+		schema, err := strategicpatch.NewPatchMetaFromStruct(corev1.Pod{})
+		f.must(err)
+		c := f.podClient(f.hosts[0])
+		created := f.mustCreatePod(c, annotated("1"))
+		for _, version := range []string{"1", "2", "2"} {
+			p, err := c.Get(t.Context(), "applied", metav1.GetOptions{})
+			f.must(err)
+			last := []byte(p.Annotations[corev1.LastAppliedConfigAnnotation])
+			patch, err := strategicpatch.CreateThreeWayMergePatch(last, encode(annotated(version)), encode(p), schema, true)
+			f.must(err)
+			p, err = c.Patch(t.Context(), "applied", types.StrategicMergePatchType, patch, metav1.PatchOptions{})
+			if err != nil || p.UID != created.UID || p.Spec.NodeName != "host-02" || p.Labels["version"] != version {
+				t.Fatalf("patch %s: %+v, %v", patch, p, err)
+			}
+		}
+	})
+}
+
+func TestRemotePodGetsAVoucherUnlessDryRunAndEachWarningOnce(t *testing.T) {
+	withGuardedFleet(t, 1, func(t *testing.T, f *testFleet) {
+		f.add("plain", false)
+		f.within(time.Minute, "all are ready", f.allReady)
+		f.hosts[0].apply(loginOf)
+		p := unplacedPod("warned")
+		p.Spec.NodeName, p.Spec.SchedulerName = "plain", "other"
+		p.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
+			RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{TopologyKey: "zone"}},
+		}}
+		p.Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "login"}}
+		create := func(query string) (vouched bool, warnings []string) {
+			request := f.client(f.hosts[0], pki.Admin).CoreV1().RESTClient().Post().Namespace("default").Resource("pods").Body(p)
+			if query != "" {
+				request.Param("dryRun", query)
+			}
+			var created corev1.Pod
+			result := request.Do(t.Context())
+			f.must(result.Into(&created))
+			for _, w := range result.Warnings() {
+				warnings = append(warnings, w.Text)
+			}
+			return created.Annotations["picket.io/voucher"] != "", warnings
+		}
+		if vouched, _ := create(metav1.DryRunAll); vouched {
+			t.Error("the dry run has a voucher")
+		}
+		vouched, remote := create("")
+		p.Name, p.Spec.NodeName = "local", "host-01"
+		if _, local := create(""); !vouched || len(local) == 0 || !slices.Equal(local, remote) {
+			t.Errorf("vouched: %v; warnings: %q, want %q", vouched, remote, local)
+		}
+	})
+}
+
+func TestRuntimeClassThroughAnotherDoorAndOnAnOlderHost(t *testing.T) {
+	withClients(t, 2, func(t *testing.T, f *testFleet) {
+		one, two, p := f.hosts[0], f.hosts[1], unplacedPod("first")
+		classes, created := f.client(two, pki.Admin).NodeV1().RuntimeClasses(), make(chan error, 1)
+		time.AfterFunc(100*time.Millisecond, func() {
+			_, err := classes.Create(t.Context(), &nodev1.RuntimeClass{ObjectMeta: metav1.ObjectMeta{Name: "gpu"}, Handler: "nvidia"}, metav1.CreateOptions{})
+			created <- err
+		})
+		p.Spec.NodeName, p.Spec.RuntimeClassName = "host-02", new("gpu")
+		f.mustCreatePod(f.podClient(one), p)
+		f.must(<-created)
+
+		f.must(two.do(func() error { two.loop.Node.Report.Level = 6; two.loop.hosts.SaveReport(); return nil }))
+		f.within(time.Minute, "host-02 is outdated", func() bool { return fleet.PodHosts{Fleet: one.loop.Fleet}.IsOutdated("host-02") })
+		p.Name = "second"
+		if _, err := f.podClient(one).Create(t.Context(), p, metav1.CreateOptions{}); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "host-02 runs an earlier release") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestPodWaitsOnlyForWhatItUses(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h, p := f.hosts[0], unplacedPod("p")
+		h.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: team}")
+		for _, kind := range []string{"ConfigMap", "Secret", "ServiceAccount"} {
+			for _, name := range []string{"used", "unrelated"} {
+				h.apply(fmt.Sprintf("apiVersion: v1\nkind: %s\nmetadata: {namespace: team, name: %s}", kind, name))
+			}
+		}
+		h.apply("apiVersion: v1\nkind: Service\nmetadata: {namespace: team, name: db}\nspec: {ports: [{port: 80}]}")
+		used := corev1.LocalObjectReference{Name: "used"}
+		p.Namespace, p.Spec.ServiceAccountName, p.Spec.ImagePullSecrets = "team", "used", []corev1.LocalObjectReference{used}
+		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: used}}}
+		for _, links := range []bool{true, false} {
+			p.Spec.EnableServiceLinks = &links
+			got := strings.Join(fleet.PodHosts{Fleet: h.loop.Fleet}.RecentWrites(p), "\n")
+			if strings.Count(got, "used") != 3 || !strings.Contains(got, "Namespace") || strings.Contains(got, "unrelated") || strings.Contains(got, "db") != links {
+				t.Errorf("with enableServiceLinks %v:\n%s", links, got)
+			}
+		}
 	})
 }

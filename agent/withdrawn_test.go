@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -36,6 +37,17 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
 		Leases: &h.loop.leases.Access, Return: h.agent().followDoor().ServeReturn, Vouch: f.Vouch, PodHosts: fleet.PodHosts{Fleet: f},
 	}
+	peers := options.PeerHandler
+	options.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if h.f.peersRefused.Load() {
+			if os.Getenv("HANG") != "" { // TMP
+				<-r.Context().Done() // TMP
+			} // TMP
+			http.Error(w, "refused by the test", http.StatusServiceUnavailable)
+			return
+		}
+		peers.ServeHTTP(w, r)
+	})
 	if h.podRequests != nil {
 		options.PodToken, options.ObservePod = h.loop.Defaults.Issuer.Verify, h.podRequests.Observe
 	}

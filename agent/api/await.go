@@ -31,6 +31,13 @@ func (c *Cache) await(ctx context.Context, timeout time.Duration, gr schema.Grou
 	}
 }
 
+// awaitClusterObject returns a cluster-scoped object; nil if there is none. It waits briefly, because another door may just have created it.
+func awaitClusterObject(ctx context.Context, h *hostClient, gr schema.GroupResource, name string) Object {
+	return h.cache.await(ctx, replicationWait, gr, objectKey{name: name}, func(obj Object) bool {
+		return obj != nil || h.podHosts == nil || h.cache.Len(corev1.Resource("nodes")) < 2
+	})
+}
+
 // awaitPodDeletion waits until the cache shows that a pod of another host is gone or, if that suffices, terminating.
 func (h *hostClient) awaitPodDeletion(ctx context.Context, pod Object, terminating bool) {
 	if h.podHosts == nil {

@@ -71,6 +71,7 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 		return nil, false, err
 	}
 	if node := o.remoteHost(before); node != "" {
+		o.pods.pruneBindings() // while the pod is in the cache, so that its name becomes free
 		return o.deleteRemote(c, node, before, opts)
 	}
 	write := Write{Name: c.name, GracePeriodSeconds: opts.GracePeriodSeconds, DryRun: len(opts.DryRun) > 0}

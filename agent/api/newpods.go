@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api/internal/placement"
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -31,8 +32,8 @@ import (
 type PodHosts interface {
 	// IsOutdated reports whether a host runs an earlier release.
 	IsOutdated(node string) bool
-	// RecentWrites returns the versions of the recently written objects that a pod in a namespace on a host may depend on.
-	RecentWrites(node, namespace string) []string
+	// RecentWrites returns the versions of the recently written objects that a pod uses.
+	RecentWrites(pod *corev1.Pod) []string
 	// AwaitWrites waits until this host has the RecentWrites of another host. The error names an object that has not arrived.
 	AwaitWrites(ctx context.Context, versions []string) error
 }
@@ -41,7 +42,7 @@ const (
 	// maxHostsAsked bounds the hosts that are asked whether they have a pod, and askTimeout the wait for their responses.
 	maxHostsAsked = 8
 	askTimeout    = time.Second
-	// unansweredFor is how long a pod's name stays bound to a host that did not respond; maxUnanswered bounds the number of such names.
+	// unansweredFor is how long a pod's name stays bound to a host that may have the pod; maxUnanswered bounds the number of such names.
 	unansweredFor = 10 * time.Minute
 	maxUnanswered = 1024
 )
@@ -54,14 +55,14 @@ type podCreator struct {
 	pending map[objectKey]pendingPod
 }
 
-// pendingPod is a pod that is being created, or whose host did not respond.
+// pendingPod is a pod that is being created, or that may exist on its host although it is not in the cache.
 type pendingPod struct {
 	pod     *corev1.Pod // with its host and its defaults
 	expires time.Time   // zero while the request runs
 }
 
 // create creates a pod, and first selects its host if it has none. local creates the pod on this host.
-func (p *podCreator) create(c *call, pod *corev1.Pod, local func() (Object, error)) (Object, error) {
+func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, local func() (Object, error)) (Object, error) {
 	if c.user.forwardedBy != "" && pod.Spec.NodeName == p.node {
 		return local()
 	}
@@ -76,10 +77,12 @@ func (p *podCreator) create(c *call, pod *corev1.Pod, local func() (Object, erro
 	if err != nil {
 		return nil, err
 	}
-	next := previous // until the host responds
+	next := previous // a failure does not disprove that an earlier request created the pod
 	defer func() { p.release(pod, next) }()
-	if p.existsOn(c, pod, likely) {
-		return nil, apierrors.NewAlreadyExists(c.resource.GroupResource(), pod.Name)
+	if host := p.findOn(c, pod, likely); host != "" {
+		exists := apierrors.NewAlreadyExists(c.resource.GroupResource(), pod.Name)
+		exists.ErrStatus.Message += ", according to the host " + host
+		return nil, exists
 	}
 	if p.remoteHost(pod) == "" {
 		return local()
@@ -87,30 +90,28 @@ func (p *podCreator) create(c *call, pod *corev1.Pod, local func() (Object, erro
 	if err := p.prepareRemote(c, pod); err != nil {
 		return nil, err
 	}
-	written, err := p.createRemote(c, pod)
+	written, err := p.createRemote(w, c, pod)
 	u, unanswered := errors.AsType[*unreachableError](err)
 	switch {
 	case c.dryRun:
-	case unanswered:
-		next = time.Now().Add(unansweredFor)
-	default:
+	case p.isCached(objectKey{pod.Namespace, pod.Name}):
 		next = time.Time{}
+	case unanswered, err == nil, apierrors.IsAlreadyExists(err):
+		next = time.Now().Add(unansweredFor)
 	}
 	if unanswered {
 		return nil, response.Errorf(u.code, metav1.StatusReasonServiceUnavailable,
-			"pod %s may or may not have been created on %s, which %s; it is safe to repeat the request", pod.Name, u.node, u.reason)
+			"pod %s may or may not have been created on %s, which %s; repeat the request with the name %[1]s and nodeName %[2]s", pod.Name, u.node, u.reason)
 	}
 	return written, err
 }
 
 // reserve sets the pod's host and marks its name as pending. It returns the other hosts that an earlier request would most likely have
-// selected, and the expiry of an earlier request that got no response.
+// selected, and the expiry of an earlier request's binding to a host.
 func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previous time.Time, err error) {
+	p.pruneBindings()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.pending, func(key objectKey, e pendingPod) bool {
-		return !e.expires.IsZero() && (time.Now().After(e.expires) || p.isCached(key) || p.nodeNamed(e.pod.Spec.NodeName) == nil)
-	})
 	key := objectKey{pod.Namespace, pod.Name}
 	earlier, repeated := p.pending[key]
 	switch {
@@ -122,7 +123,7 @@ func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previou
 		pod.Spec.NodeName = earlier.pod.Spec.NodeName
 	case repeated && pod.Spec.NodeName != earlier.pod.Spec.NodeName:
 		return nil, previous, apierrors.NewConflict(c.resource.GroupResource(), pod.Name,
-			fmt.Errorf("an earlier request may have created this pod on %s, which did not respond: use another name", earlier.pod.Spec.NodeName))
+			fmt.Errorf("an earlier request may have created this pod on %s: use another name", earlier.pod.Spec.NodeName))
 	}
 	defaulted := pod.DeepCopy()
 	manifest.DefaultPod(defaulted)
@@ -135,6 +136,15 @@ func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previou
 	defaulted.Spec.NodeName = pod.Spec.NodeName
 	p.pending[key] = pendingPod{pod: defaulted}
 	return append(likely, ordered...), earlier.expires, nil
+}
+
+// pruneBindings unbinds the names that have expired, whose pod is in the cache, or whose host has left the fleet.
+func (p *podCreator) pruneBindings() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.pending, func(key objectKey, e pendingPod) bool {
+		return !e.expires.IsZero() && (time.Now().After(e.expires) || p.isCached(key) || p.nodeNamed(e.pod.Spec.NodeName) == nil)
+	})
 }
 
 // release ends a request. If expires is not zero, the pod's name stays bound to its host until then.
@@ -216,15 +226,16 @@ func (p *podCreator) barePodsByHost() map[string][]*corev1.Pod {
 	return byHost
 }
 
-// existsOn asks the first reachable hosts whether they have a pod of this name, because their reports may not have arrived yet.
-func (p *podCreator) existsOn(c *call, pod *corev1.Pod, hosts []string) bool {
-	if p.fleet == nil || !p.isDoor() {
-		return false
+// findOn asks the first reachable hosts whether they have a pod of this name, because their reports may not have arrived yet. It returns
+// one that does; "" if there is none.
+func (p *podCreator) findOn(c *call, pod *corev1.Pod, hosts []string) string {
+	if p.fleet == nil || !p.isDoor() || c.nameGenerated {
+		return ""
 	}
 	var (
-		asked  []string
-		group  sync.WaitGroup
-		exists atomic.Bool
+		asked []string
+		group sync.WaitGroup
+		found atomic.Value
 	)
 	for _, host := range hosts {
 		if host == p.node || host == pod.Spec.NodeName || slices.Contains(asked, host) || p.isUnreachable(host) {
@@ -232,7 +243,7 @@ func (p *podCreator) existsOn(c *call, pod *corev1.Pod, hosts []string) bool {
 		}
 		group.Go(func() {
 			if _, err := p.do(c, host, hostRequest{method: http.MethodGet, path: podPath(c), timeout: askTimeout}); err == nil {
-				exists.Store(true)
+				found.Store(host)
 			}
 		})
 		if asked = append(asked, host); len(asked) == maxHostsAsked {
@@ -240,32 +251,39 @@ func (p *podCreator) existsOn(c *call, pod *corev1.Pod, hosts []string) bool {
 		}
 	}
 	group.Wait()
-	return exists.Load()
+	host, _ := found.Load().(string)
+	return host
 }
 
-// prepareRemote checks that a pod can be sent to its host, and vouches for it.
+// prepareRemote checks that a pod can be sent to its host, and vouches for it. A dry run gets no voucher, because the host could use
+// it to read the Secrets of a pod that never runs.
 func (p *podCreator) prepareRemote(c *call, pod *corev1.Pod) error {
 	node := pod.Spec.NodeName
 	if p.nodeNamed(node) == nil {
 		return errInvalid(c, pod.Name, field.ErrorList{field.NotFound(field.NewPath("spec", "nodeName"), node)})
 	}
+	if ptr.Deref(pod.Spec.RuntimeClassName, "") != "" && p.podHosts != nil && p.podHosts.IsOutdated(node) {
+		return apierrors.NewForbidden(c.resource.GroupResource(), pod.Name,
+			fmt.Errorf("%s runs an earlier release, which ignores spec.runtimeClassName: upgrade that host, or use another", node))
+	}
 	_, err := p.transportTo(c, node)
 	if u, ok := errors.AsType[*unreachableError](err); ok {
 		return u.forPod(pod.Name)
 	}
-	if err != nil || p.vouch == nil {
+	if err != nil || p.vouch == nil || c.dryRun {
 		return err
 	}
 	return p.vouch(node, pod)
 }
 
 // createRemote creates a pod on another host and waits until it is in the cache.
-func (p *podCreator) createRemote(c *call, pod *corev1.Pod) (Object, error) {
+func (p *podCreator) createRemote(w http.ResponseWriter, c *call, pod *corev1.Pod) (Object, error) {
 	node, query := pod.Spec.NodeName, c.URL.Query()
 	query.Del("force") // of a server-side apply
 	q := hostRequest{method: http.MethodPost, path: "/api/v1/namespaces/" + c.namespace + "/pods", query: query, body: pod, timeout: remoteWriteTimeout}
+	q.warnTo = w
 	if p.podHosts != nil {
-		q.needs = p.podHosts.RecentWrites(node, pod.Namespace)
+		q.needs = p.podHosts.RecentWrites(pod)
 	}
 	answer, err := p.do(c, node, q)
 	if err != nil {

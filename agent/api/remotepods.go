@@ -93,7 +93,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 	if err != nil {
 		return nil, false, err
 	}
-	if len(opts.DryRun) == 0 {
+	if len(opts.DryRun) == 0 && metav1.GetControllerOf(known) == nil { // a DaemonSet can have thousands of pods to delete
 		h.awaitPodDeletion(c.Context(), known, pod != nil)
 	}
 	if pod != nil {

@@ -31,6 +31,8 @@ type call struct {
 	anyOf []rbac.Request
 	// dryRun is set only by handlers that support dry runs, whatever the request asks for.
 	dryRun bool
+	// nameGenerated is set if the name of a new object comes from metadata.generateName.
+	nameGenerated bool
 	// container and exitCode are set by local exec and attach handlers, for the audit log.
 	container string
 	exitCode  *int

@@ -13,14 +13,14 @@ import (
 
 // admitRuntimeClass applies the RuntimeClass of a new standalone pod, and rejects the pod if the class does not exist. A forwarded pod was
 // admitted by the host that received the request, so it waits here for a class that has not arrived yet.
-func admitRuntimeClass(cache *Cache, c *call, obj Object) error {
+func admitRuntimeClass(h *hostClient, c *call, obj Object) error {
 	pod, ok := obj.(*corev1.Pod)
 	if !ok || ptr.Deref(pod.Spec.RuntimeClassName, "") == "" || c.user.forwardedBy != "" {
 		return nil
 	}
 	name := *pod.Spec.RuntimeClassName
-	class, found := cache.Get(nodev1.Resource("runtimeclasses"), "", name)
-	if !found {
+	class := awaitClusterObject(c.Context(), h, nodev1.Resource("runtimeclasses"), name)
+	if class == nil {
 		return apierrors.NewForbidden(c.resource.GroupResource(), pod.Name,
 			fmt.Errorf("pod rejected: RuntimeClass %q not found: create it first, or remove runtimeClassName", name))
 	}

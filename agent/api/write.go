@@ -84,8 +84,7 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
-	generated, err := c.generateName(obj)
-	if err != nil {
+	if c.nameGenerated, err = c.generateName(obj); err != nil {
 		return err
 	}
 	change := objectChange{object: obj, requested: droppedfields.Requested(obj), warnings: warnings}
@@ -94,7 +93,7 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 		Manage(nil, obj, c.fieldManager(opts))
 	}
 	err = o.createObject(w, c, change)
-	if generated && apierrors.IsAlreadyExists(err) {
+	if c.nameGenerated && apierrors.IsAlreadyExists(err) {
 		return apierrors.NewGenerateNameConflict(c.resource.GroupResource(), obj.GetName(), 1)
 	}
 	return err
@@ -140,7 +139,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	obj.SetResourceVersion("")
 	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
 	if err == nil {
-		err = cmp.Or(admitRuntimeClass(o.cache, c, obj), o.checkRestartPolicies(c, obj))
+		err = cmp.Or(admitRuntimeClass(o.hostClient, c, obj), o.checkRestartPolicies(c, obj))
 	}
 	if err != nil {
 		response.Warn(w, warnings)
@@ -152,7 +151,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
 	}
 	if pod, ok := obj.(*corev1.Pod); ok {
-		written, err = o.pods.create(c, pod, local)
+		written, err = o.pods.create(w, c, pod, local)
 	} else {
 		written, err = local()
 	}
@@ -164,6 +163,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	}
 	warnings = append(warnings, o.proxy.warnings(o.node, obj, written)...)
 	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings, o.unprotectedSecretWarnings(c, written)))
+	response.DropRepeatedWarnings(w) // a pod's host repeats most of this host's warnings
 	return c.writeObject(w, http.StatusCreated, written)
 }
 
@@ -473,9 +473,7 @@ func (o *objectWriter) checkNamespace(c *call) error {
 		return nil
 	}
 	namespaces := corev1.Resource("namespaces")
-	ns := o.cache.await(c.Context(), replicationWait, namespaces, objectKey{name: c.namespace}, func(ns Object) bool {
-		return ns != nil || o.podHosts == nil || o.cache.Len(corev1.Resource("nodes")) < 2 // another door may just have created it
-	})
+	ns := awaitClusterObject(c.Context(), o.hostClient, namespaces, c.namespace)
 	switch {
 	case ns == nil:
 		return apierrors.NewNotFound(namespaces, c.namespace)

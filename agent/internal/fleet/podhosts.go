@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -8,6 +9,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -33,11 +37,12 @@ func (h PodHosts) IsOutdated(node string) bool {
 	return known && fleetlevel.HostBelow7(level)
 }
 
-// RecentWrites returns the latest writes of a namespace and its objects, of a Node, and of the other cluster-scoped objects. Each has the
-// form "GENERATION KEY", followed by " deleted" for a deletion.
-func (h PodHosts) RecentWrites(node, namespace string) (versions []string) {
+// RecentWrites returns the latest writes of the objects that a pod uses. Each has the form "GENERATION KEY", followed by " deleted" for a
+// deletion.
+func (h PodHosts) RecentWrites(pod *corev1.Pod) (versions []string) {
+	uses := usedBy(pod)
 	recent := slices.DeleteFunc(h.Fleet.Store.All(), func(o cluster.Object) bool {
-		return time.Since(o.Time).Abs() > recentFor || !concernsPod(o.Key, node, namespace)
+		return time.Since(o.Time).Abs() > recentFor || !uses(o.Key)
 	})
 	slices.SortStableFunc(recent, func(a, b cluster.Object) int { return b.Time.Compare(a.Time) })
 	for _, o := range recent[:min(len(recent), maxRecent)] {
@@ -50,16 +55,20 @@ func (h PodHosts) RecentWrites(node, namespace string) (versions []string) {
 	return versions
 }
 
-func concernsPod(key, node, namespace string) bool {
-	switch ref, _ := objects.RefOf(key); {
-	case !objects.IsUserKey(key):
-		return false
-	case ref.Kind == manifest.KindNamespace:
-		return ref.Name == namespace
-	case ref.Kind == manifest.KindNode:
-		return ref.Name == node
-	default:
-		return ref.Namespace == "" || ref.Namespace == namespace
+// usedBy returns a function that reports whether a pod uses the object with a key.
+func usedBy(pod *corev1.Pod) func(key string) bool {
+	spec := &pod.Spec
+	refs := append(manifest.PodRefs(pod.Namespace, spec),
+		manifest.Ref{Kind: manifest.KindNamespace, Name: pod.Namespace},
+		manifest.Ref{Kind: manifest.KindNode, Name: spec.NodeName},
+		manifest.Ref{Kind: manifest.KindRuntimeClass, Name: ptr.Deref(spec.RuntimeClassName, "")},
+		manifest.Ref{Kind: manifest.KindServiceAccount, Namespace: pod.Namespace, Name: cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")},
+	)
+	links := ptr.Deref(spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
+	return func(key string) bool {
+		ref, _ := objects.RefOf(key)
+		linked := ref.Kind == manifest.KindService && ref.Namespace == pod.Namespace || ref.Kind == manifest.KindServiceCIDR
+		return objects.IsUserKey(key) && (links && linked || slices.Contains(refs, ref))
 	}
 }
 

@@ -65,6 +65,18 @@ func Relay(w http.ResponseWriter, from http.Header) {
 	Warn(w, texts)
 }
 
+// DropRepeatedWarnings keeps only the first of equal warnings.
+func DropRepeatedWarnings(w http.ResponseWriter) {
+	all, seen := w.Header().Values("Warning"), map[string]bool{}
+	w.Header().Del("Warning")
+	for _, warning := range all {
+		if !seen[warning] {
+			seen[warning] = true
+			w.Header().Add("Warning", warning)
+		}
+	}
+}
+
 // controlToSpace keeps line breaks and control characters out of headers.
 func controlToSpace(r rune) rune {
 	if r < ' ' || r == 0x7f {
