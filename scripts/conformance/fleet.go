@@ -96,15 +96,24 @@ func (f fleet) supportsLink(kind string) bool {
 
 // runAll runs each spec once. Long specs start first and have their own slots, so that short specs do not wait for them to end.
 func (f fleet) runAll(ctx context.Context, specs []*spec) {
-	long := slices.DeleteFunc(slices.Clone(specs), func(s *spec) bool { return !s.isLong() })
-	short := slices.DeleteFunc(slices.Clone(specs), (*spec).isLong)
+	var first, long, short []*spec
+	for _, s := range specs {
+		switch {
+		case s.awaitsTimeout():
+			first = append(first, s)
+		case s.isLong():
+			long = append(long, s)
+		default:
+			short = append(short, s)
+		}
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if specs[0].has("Serial") {
 		f.start(ctx, &wg, specs, 1)
 		return
 	}
-	f.start(ctx, &wg, long, longFactor*f.options.parallel)
+	f.start(ctx, &wg, slices.Concat(first, long), longFactor*f.options.parallel)
 	f.start(ctx, &wg, short, f.options.parallel)
 }
 

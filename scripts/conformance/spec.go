@@ -96,9 +96,10 @@ func (s *spec) labName() string {
 var longFiles = []string{"common/node/container_probe.go", "common/node/node_lease.go"}
 
 // isLong reports whether a spec mostly waits, so that it should start early.
-func (s *spec) isLong() bool {
-	return s.has("Slow") || slices.Contains(longFiles, s.File)
-}
+func (s *spec) isLong() bool { return slices.Contains(longFiles, s.File) }
+
+// awaitsTimeout reports whether a spec may wait for one of the suite's timeouts of five minutes, so that it should start first.
+func (s *spec) awaitsTimeout() bool { return s.has("Slow") || s.expected != nil }
 
 // sample selects quick specs from most files. It has none with a tight timeout, because CI runs other tests at the same time.
 var sample = regexp.MustCompile(strings.Join([]string{
