@@ -164,7 +164,7 @@ func TestConventionalDropsAreQuiet(t *testing.T) {
 		c.must(http.MethodPost, "/apis/networking.k8s.io/v1/servicecidrs", jsonOfYAML(t, "{metadata: {name: a}, spec: {cidrs: [10.96.0.0/16]}}"))
 		const services = "/api/v1/namespaces/default/services"
 		service := c.must(http.MethodPost, services, jsonOfYAML(t, "{metadata: {name: a, labels: {service.kubernetes.io/service-proxy-name: a}}, "+
-			"spec: {ports: [{port: 80}]}}")).body
+			"spec: {selector: {app: a}, ports: [{port: 80}]}}")).body
 		c.must(http.MethodDelete, services+"/a", nil)
 		restored := decodeMap(t, service) // it has picketd's annotation about its address
 		delete(restored["metadata"].(map[string]any), "resourceVersion")
