@@ -23,8 +23,15 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/daemonset/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
+        overrides: # the planner and the rendering of a host's pod
+          list-mode: lax
+          files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
+          deny: *picket
+          allow:
+            - github.com/picketd/picket/internal/overrides$
+            - github.com/picketd/picket/internal/poddefaults$
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
@@ -56,6 +63,8 @@ linters:
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/overrides$
+            - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/typo$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
@@ -80,6 +89,7 @@ linters:
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
+            - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
@@ -104,6 +114,7 @@ linters:
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$
+            - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
         below-the-loop: # they may be used from any goroutine, or by any manager
@@ -135,7 +146,7 @@ linters:
             - github.com/picketd/picket/internal/typo$
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax

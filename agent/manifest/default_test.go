@@ -106,7 +106,9 @@ func TestDefaultPullPolicy(t *testing.T) {
 		"busybox:1.36": corev1.PullIfNotPresent, "reg.local:5000/x:v1": corev1.PullIfNotPresent, "busybox" + digest: corev1.PullIfNotPresent,
 		"not a name": corev1.PullIfNotPresent,
 	} {
-		if got := pullPolicy(image); got != want {
+		pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Image: image}}}}
+		Default(pod)
+		if got := pod.Spec.Containers[0].ImagePullPolicy; got != want {
 			t.Errorf("%s: got %s, want %s", image, got, want)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/poddefaults"
 )
 
 // validateRuntimeClass validates the handler, and the fields that are copied into pods. old is nil on create.
@@ -54,7 +56,7 @@ func PodOverhead(class *nodev1.RuntimeClass) corev1.ResourceList {
 		return nil
 	}
 	overhead := class.Overhead.PodFixed.DeepCopy()
-	roundUp(overhead)
+	poddefaults.RoundUp(overhead)
 	return overhead
 }
 

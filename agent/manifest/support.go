@@ -13,7 +13,7 @@ import (
 // To honour a field of a container, change these places. The example is workingDir:
 //
 //	ruleTable.addContainerRules           move its name from a warned or refused rule to the honoured fields
-//	defaultContainer, validateContainer   add Kubernetes' default and validation; workingDir has neither
+//	poddefaults.Set, validateContainer    add Kubernetes' default and validation; workingDir has neither
 //	runtime.ContainerConfig               add a field
 //	containerConfig, in package pod       translate it
 //	specProcess, in package runtime       set it in the OCI spec

@@ -1,0 +1,172 @@
+// Package poddefaults sets the defaults that Kubernetes' API server sets in a pod template.
+package poddefaults
+
+import (
+	"strings"
+
+	"github.com/distribution/reference"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+)
+
+// Set sets the defaults in place, and is idempotent.
+func Set(spec *corev1.PodSpec) {
+	setIfZero(&spec.DNSPolicy, corev1.DNSClusterFirst)
+	setIfZero(&spec.RestartPolicy, corev1.RestartPolicyAlways)
+	setIfZero(&spec.SchedulerName, corev1.DefaultSchedulerName)
+	setIfNil(&spec.SecurityContext, corev1.PodSecurityContext{})
+	setIfNil(&spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)
+	// As in Kubernetes, both service account fields are set, and the newer field wins.
+	setIfZero(&spec.ServiceAccountName, spec.DeprecatedServiceAccount)
+	spec.DeprecatedServiceAccount = spec.ServiceAccountName
+	for i := range spec.Volumes {
+		defaultVolume(&spec.Volumes[i])
+	}
+	for i := range spec.InitContainers {
+		defaultContainer(&spec.InitContainers[i])
+	}
+	for i := range spec.Containers {
+		defaultContainer(&spec.Containers[i])
+	}
+	for i := range spec.EphemeralContainers {
+		c := corev1.Container(spec.EphemeralContainers[i].EphemeralContainerCommon)
+		defaultContainer(&c)
+		spec.EphemeralContainers[i].EphemeralContainerCommon = corev1.EphemeralContainerCommon(c)
+	}
+	if spec.Resources != nil {
+		defaultResources(spec.Resources)
+	}
+	RoundUp(spec.Overhead)
+}
+
+func defaultContainer(c *corev1.Container) {
+	setIfZero(&c.ImagePullPolicy, pullPolicy(c.Image))
+	setIfZero(&c.TerminationMessagePath, corev1.TerminationMessagePathDefault)
+	setIfZero(&c.TerminationMessagePolicy, corev1.TerminationMessageReadFile)
+	for i := range c.Ports {
+		setIfZero(&c.Ports[i].Protocol, corev1.ProtocolTCP)
+	}
+	for i := range c.Env {
+		if from := c.Env[i].ValueFrom; from != nil {
+			defaultFieldRef(from.FieldRef)
+			if from.FileKeyRef != nil {
+				setIfNil(&from.FileKeyRef.Optional, false)
+			}
+		}
+	}
+	defaultResources(&c.Resources)
+	for _, probe := range []*corev1.Probe{c.LivenessProbe, c.ReadinessProbe, c.StartupProbe} {
+		defaultProbe(probe)
+	}
+	if c.Lifecycle != nil {
+		for _, hook := range []*corev1.LifecycleHandler{c.Lifecycle.PostStart, c.Lifecycle.PreStop} {
+			if hook != nil {
+				defaultHTTPGet(hook.HTTPGet)
+			}
+		}
+	}
+}
+
+// pullPolicy returns Always for the tag latest, also if no tag is given, else IfNotPresent.
+func pullPolicy(image string) corev1.PullPolicy {
+	if named, err := reference.ParseNormalizedNamed(image); err == nil {
+		if tagged, ok := reference.TagNameOnly(named).(reference.Tagged); ok && tagged.Tag() == "latest" {
+			return corev1.PullAlways
+		}
+	}
+	return corev1.PullIfNotPresent
+}
+
+func defaultResources(r *corev1.ResourceRequirements) {
+	RoundUp(r.Limits)
+	RoundUp(r.Requests)
+}
+
+// RoundUp rounds quantities up to thousandths, as Kubernetes does.
+func RoundUp(list corev1.ResourceList) {
+	for name, quantity := range list {
+		quantity.RoundUp(-3)
+		list[name] = quantity
+	}
+}
+
+func defaultProbe(p *corev1.Probe) {
+	if p == nil {
+		return
+	}
+	setIfZero(&p.TimeoutSeconds, 1)
+	setIfZero(&p.PeriodSeconds, 10)
+	setIfZero(&p.SuccessThreshold, 1)
+	setIfZero(&p.FailureThreshold, 3)
+	defaultHTTPGet(p.HTTPGet)
+	if p.GRPC != nil {
+		setIfNil(&p.GRPC.Service, "")
+	}
+}
+
+func defaultHTTPGet(get *corev1.HTTPGetAction) {
+	if get == nil {
+		return
+	}
+	setIfZero(&get.Path, "/")
+	setIfZero(&get.Scheme, corev1.URISchemeHTTP)
+}
+
+func defaultFieldRef(ref *corev1.ObjectFieldSelector) {
+	if ref != nil {
+		setIfZero(&ref.APIVersion, "v1")
+	}
+}
+
+func defaultVolume(v *corev1.Volume) {
+	s := &v.VolumeSource
+	if ptr.AllPtrFieldsNil(s) {
+		s.EmptyDir = &corev1.EmptyDirVolumeSource{}
+	}
+	if s.HostPath != nil {
+		setIfNil(&s.HostPath.Type, corev1.HostPathUnset)
+	}
+	if s.Secret != nil {
+		setIfNil(&s.Secret.DefaultMode, corev1.SecretVolumeSourceDefaultMode)
+	}
+	if s.ConfigMap != nil {
+		setIfNil(&s.ConfigMap.DefaultMode, corev1.ConfigMapVolumeSourceDefaultMode)
+	}
+	if s.DownwardAPI != nil {
+		setIfNil(&s.DownwardAPI.DefaultMode, corev1.DownwardAPIVolumeSourceDefaultMode)
+		defaultDownwardAPI(s.DownwardAPI.Items)
+	}
+	if s.Projected != nil {
+		setIfNil(&s.Projected.DefaultMode, corev1.ProjectedVolumeSourceDefaultMode)
+		for _, source := range s.Projected.Sources {
+			if source.DownwardAPI != nil {
+				defaultDownwardAPI(source.DownwardAPI.Items)
+			}
+			if source.ServiceAccountToken != nil {
+				setIfNil(&source.ServiceAccountToken.ExpirationSeconds, 3600)
+			}
+		}
+	}
+	if s.Image != nil && s.Image.PullPolicy == "" {
+		s.Image.PullPolicy = pullPolicy(strings.TrimSpace(s.Image.Reference))
+	}
+}
+
+func defaultDownwardAPI(items []corev1.DownwardAPIVolumeFile) {
+	for i := range items {
+		defaultFieldRef(items[i].FieldRef)
+	}
+}
+
+func setIfZero[T comparable](field *T, value T) {
+	var zero T
+	if *field == zero {
+		*field = value
+	}
+}
+
+func setIfNil[T any](field **T, value T) {
+	if *field == nil {
+		*field = &value
+	}
+}
