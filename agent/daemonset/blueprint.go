@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -9,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // reasonNodeNotReady is the reason that Kubernetes' node lifecycle controller gives to pods of a node that does not report.
@@ -19,6 +22,7 @@ const reasonNodeNotReady = "NodeNotReady"
 type Blueprint struct {
 	daemonSet string
 	pod       *corev1.Pod // the fields that all of them share
+	set       *overrides.Set
 	minReady  time.Duration
 	grace     time.Duration
 }
@@ -26,10 +30,16 @@ type Blueprint struct {
 // NewBlueprint reads the template of rev. The result is valid until ds or rev changes. complete, if given, is called once with the
 // shared Pod, to set the defaults that the host running it sets.
 func NewBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, complete ...func(*corev1.Pod)) (*Blueprint, error) {
-	pod, err := NewPod(ds, rev, &corev1.Node{}, 0)
+	return NewOverrideBlueprint(ds, rev, 0, complete...)
+}
+
+// NewOverrideBlueprint is NewBlueprint for the pods that have one of the revision's overrides.
+func NewOverrideBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, override int, complete ...func(*corev1.Pod)) (*Blueprint, error) {
+	pod, err := NewPodFrom(ds, rev, "", Origin{Override: override}, 0)
 	if err != nil {
 		return nil, err
 	}
+	set := overrides.Of(&corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta}) // only the keys of picket.io/from-node are left
 	for _, c := range complete {
 		c(pod)
 	}
@@ -37,7 +47,7 @@ func NewBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, complete
 	if own := pod.Spec.TerminationGracePeriodSeconds; own != nil {
 		grace = *own
 	}
-	return &Blueprint{daemonSet: ds.Name, pod: pod, minReady: toDuration(int64(ds.Spec.MinReadySeconds)), grace: toDuration(grace)}, nil
+	return &Blueprint{daemonSet: ds.Name, pod: pod, set: set, minReady: toDuration(int64(ds.Spec.MinReadySeconds)), grace: toDuration(grace)}, nil
 }
 
 // Equal reports whether another blueprint creates equal pods.
@@ -51,6 +61,16 @@ func (b *Blueprint) Labels() map[string]string { return b.pod.Labels }
 // Annotations returns the annotations of the pods. They must not be changed.
 func (b *Blueprint) Annotations() map[string]string { return b.pod.Annotations }
 
+// Metadata returns the labels and annotations of the pod that has these copied values (see Origin). They must not be changed.
+func (b *Blueprint) Metadata(copied string) (labels, annotations map[string]string) {
+	if copied == "" {
+		return b.pod.Labels, b.pod.Annotations
+	}
+	pod := metav1.ObjectMeta{Labels: maps.Clone(b.pod.Labels), Annotations: maps.Clone(b.pod.Annotations)}
+	addCopied(&pod, b.set, copied)
+	return pod.Labels, pod.Annotations
+}
+
 // Spec returns the spec of the pods, which is not bound to a host. It must not be changed.
 func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
 
@@ -58,6 +78,7 @@ func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
 func (s Status) OfPod() Status {
 	s.View, s.Tag, s.Generation = Digest{}, [4]byte{}, 0
 	s.Placed, s.Updated, s.Updating, s.Aside, s.Stuck, s.OnlyConfig = false, false, false, false, false, false
+	s.LabelsChanged = false
 	if s.Ready {
 		s.Code, s.Detail = CodeNone, ""
 	}

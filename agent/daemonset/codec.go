@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxStatus is the limit of an encoded status in bytes. The largest possible one has 119, and one more if its pod is unstable.
+	// maxStatus is the limit of an encoded status in bytes. The largest one without marks has 119.
 	maxStatus = 120
 	// maxReceivedStatus is the limit for received statuses. It leaves room for the fields that later releases append.
 	maxReceivedStatus = 2 * maxStatus
@@ -60,8 +60,15 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //
 //	format 1, view 12, tag 4, bits 2, generation 1-9, code 1, detail 1+24, since 4,
 //	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
-//	unstable 0-1
-func (s Status) Encode() []byte { return s.appendTo(make([]byte, 0, maxStatus)) }
+//	marks 0-1, override 0-1
+func (s Status) Encode() []byte {
+	b := s.appendTo(make([]byte, 0, maxStatus))
+	if excess := len(b) - maxStatus; excess > 0 {
+		s.Detail = shortenText(s.Detail, maxDetail-excess)
+		b = s.appendTo(b[:0])
+	}
+	return b
+}
 
 func (s *Status) appendTo(b []byte) []byte {
 	b = append(b, statusFormat)
@@ -85,15 +92,28 @@ func (s *Status) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
-	if s.Unstable {
-		b = append(b, markUnstable)
+	if marks := s.marks(); marks != 0 {
+		b = append(b, marks)
+	}
+	if s.Override != 0 {
+		b = append(b, s.Override)
 	}
 	return b
 }
 
-// markUnstable follows the other fields of an unstable pod. The first release rejects such a status, so the agent sets Pod.Unstable only
-// above fleet level 0. A release that appends further fields must write another value here for a stable pod.
-const markUnstable = 1
+// The marks follow the other fields of a pod, unless none is set. The first release rejects such a status, so the agent sets Pod.Unstable
+// only above fleet level 0; the other marks need templates of level 7. A release that appends further fields must write the marks even if
+// none is set.
+const (
+	markUnstable = 1 << iota
+	markOverride // its number follows
+	markLabelsChanged
+	markUnknown // a byte with this or a higher bit has no marks
+)
+
+func (s *Status) marks() byte {
+	return byte(bitIf(s.Unstable, markUnstable) | bitIf(s.Override != 0, markOverride) | bitIf(s.LabelsChanged, markLabelsChanged))
+}
 
 func (s *Status) flagBits() uint16 {
 	bits := bitIf(s.Placed, bitPlaced) | bitIf(s.Updating, bitUpdating) | bitIf(s.Aside, bitAside) | bitIf(s.Stuck, bitStuck) | bitIf(s.OnlyConfig, bitOnlyConfig)
@@ -185,7 +205,12 @@ func (r *reader) readPod(s *Status, bits uint16) {
 	s.Restarts = int32(r.readUvarint() & maxRestarts)
 	s.ReadyContainers = binary.BigEndian.Uint16(r.readBytes(2))
 	s.Created, s.LastRestart = r.readTime(), r.readTime()
-	s.Unstable = r.readBytes(1)[0] == markUnstable
+	if marks := r.readBytes(1)[0]; marks < markUnknown {
+		s.Unstable, s.LabelsChanged = marks&markUnstable != 0, marks&markLabelsChanged != 0
+		if marks&markOverride != 0 {
+			s.Override = r.readBytes(1)[0]
+		}
+	}
 }
 
 // readBytes returns n bytes, or zeros if there are fewer.

@@ -48,6 +48,16 @@ func TestLargestStatus(t *testing.T) {
 	}
 }
 
+func TestStatusWithAnOverride(t *testing.T) {
+	s := largest()
+	s.Unstable, s.Override, s.LabelsChanged = true, 250, true
+	b := s.Encode()
+	got, err := DecodeStatus(b)
+	if err != nil || len(b) > maxStatus || !got.Unstable || got.Override != 250 || !got.LabelsChanged {
+		t.Errorf("%d bytes decode to %+v, %v", len(b), got, err)
+	}
+}
+
 // TestStatusFormat: a host of another version of picketd reads the same bytes the same way.
 func TestStatusFormat(t *testing.T) {
 	uptodate := Status{

@@ -7,6 +7,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
@@ -62,32 +64,44 @@ func (i FleetImage) Pinned() string {
 }
 
 // ImagesOf returns the images of a DaemonSet's current revision, and of earlier revisions that hosts still run. digests maps revision and
-// reference to the digest.
+// reference to the digest. An image that several overrides use has several entries, see MergeImages.
 func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digests map[string]map[string]string, statuses []Status) (list []FleetImage) {
 	for i, r := range history {
-		hash := RevisionHash(r)
-		var running, lacking []string
-		for _, s := range statuses {
-			switch {
-			case !s.HasPod || s.Revision != hash:
-			case s.Code == CodeErrImagePull, s.Code == CodeImagePullBackOff, s.Code == CodeErrImageNeverPull:
-				lacking = append(lacking, s.Node)
-			case s.Phase == corev1.PodRunning:
-				running = append(running, s.Node)
-			}
-		}
 		template, err := Template(r)
-		if err != nil || i < len(history)-1 && len(running)+len(lacking) == 0 {
+		if err != nil {
 			continue
 		}
-		for _, ref := range imageReferences(&template.Spec) {
-			_, digest, _ := strings.Cut(ref, "@")
-			list = append(list, FleetImage{
-				Reference: ref, Digest: cmp.Or(digest, digests[hash][ref]), DaemonSets: []string{ds.Namespace + "/" + ds.Name}, Running: slices.Clone(running), Lacking: slices.Clone(lacking),
-			})
+		hash := RevisionHash(r)
+		running, lacking := hostsByOverride(hash, statuses)
+		for n := range overrides.Of(template).Len() + 1 {
+			if i < len(history)-1 && len(running[n])+len(lacking[n]) == 0 {
+				continue
+			}
+			for _, ref := range imageReferences(cmp.Or(overrides.Spec(template, n), &corev1.PodSpec{})) {
+				_, digest, _ := strings.Cut(ref, "@")
+				list = append(list, FleetImage{
+					Reference: ref, Digest: cmp.Or(digest, digests[hash][ref]), DaemonSets: []string{ds.Namespace + "/" + ds.Name},
+					Running: slices.Clone(running[n]), Lacking: slices.Clone(lacking[n]),
+				})
+			}
 		}
 	}
 	return list
+}
+
+// hostsByOverride returns the hosts that run a pod of a revision, and those whose pod of that revision lacks an image.
+func hostsByOverride(revision string, statuses []Status) (running, lacking map[int][]string) {
+	running, lacking = map[int][]string{}, map[int][]string{}
+	for _, s := range statuses {
+		switch n := int(s.Override); {
+		case !s.HasPod || s.Revision != revision:
+		case s.Code == CodeErrImagePull, s.Code == CodeImagePullBackOff, s.Code == CodeErrImageNeverPull:
+			lacking[n] = append(lacking[n], s.Node)
+		case s.Phase == corev1.PodRunning:
+			running[n] = append(running[n], s.Node)
+		}
+	}
+	return running, lacking
 }
 
 // imageReferences returns the sorted, unique image references of a pod.

@@ -1,12 +1,15 @@
 package daemonset
 
 import (
+	"fmt"
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // templateGenerationLabel is a label that Kubernetes keeps for old clients (DaemonSetTemplateGenerationKey of extensions/v1beta1).
@@ -14,15 +17,25 @@ const templateGenerationLabel = "pod-template-generation"
 
 // NewPod returns the pod of revision rev for node: the template with the tolerations, affinity, labels and owner that
 // Kubernetes' controller adds. Equal arguments give an equal pod; n, a counter of the host, makes uid and name unique (see NameShare).
-// The pod has no defaults, status or creationTimestamp yet.
+// It has the override and the copied values that OriginFor selects. The pod has no defaults, status or creationTimestamp yet.
 func NewPod(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node *corev1.Node, n uint64) (*corev1.Pod, error) {
 	template, err := Template(rev)
 	if err != nil {
 		return nil, err
 	}
-	id := deriveUUID("Pod", string(ds.UID), node.Name, strconv.FormatUint(n, 10))
-	chooseSuffix(&id, ds.UID, node.Name, n)
+	return NewPodFrom(ds, rev, node.Name, OriginFor(template, node), n)
+}
+
+// NewPodFrom is NewPod for a given Origin.
+func NewPodFrom(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node string, origin Origin, n uint64) (*corev1.Pod, error) {
+	template, set, err := renderRevision(rev, origin.Override)
+	if err != nil {
+		return nil, err
+	}
+	id := deriveUUID("Pod", string(ds.UID), node, strconv.FormatUint(n, 10))
+	chooseSuffix(&id, ds.UID, node, n)
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	origin.record(&pod.ObjectMeta, set)
 	pod.Name = podName(ds.Name, id)
 	pod.GenerateName = ds.Name + "-"
 	pod.Namespace = ds.Namespace
@@ -36,9 +49,25 @@ func NewPod(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node *corev1.N
 		pod.Labels[templateGenerationLabel] = strconv.FormatInt(generation, 10)
 	}
 	pod.Spec.Tolerations = Tolerations(&pod.Spec)
-	pod.Spec.NodeName = node.Name
-	bindTo(&pod.Spec, node.Name)
+	pod.Spec.NodeName = node
+	bindTo(&pod.Spec, node)
 	return pod, nil
+}
+
+// renderRevision returns the template of a revision with one of its overrides.
+func renderRevision(rev *appsv1.ControllerRevision, override int) (*corev1.PodTemplateSpec, *overrides.Set, error) {
+	template, err := Template(rev)
+	if err != nil {
+		return nil, nil, err
+	}
+	set, err := overrides.Parse(template)
+	if err == nil && (set != nil || override != 0) {
+		template, err = set.Render(template, override)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("cannot render the pod template of revision %s: %w", rev.Name, err)
+	}
+	return template, set, nil
 }
 
 // bindTo replaces the pod's required node affinity by one for its host; preferences stay.

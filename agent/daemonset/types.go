@@ -104,6 +104,9 @@ type Pod struct {
 	ReadyContainers uint16
 	// Unstable: it has the condition PodUnstable. The planner only reports that.
 	Unstable bool
+	// Override is that of the pod's Origin. LabelsChanged: a new pod of its revision would have another Origin. The planner only reports them.
+	Override      uint8
+	LabelsChanged bool
 }
 
 // Warm is a pod that was created but not started, so that it can replace another pod at once. With ImagesOnly, only its images are pulled.
@@ -228,7 +231,9 @@ type Status struct {
 	LastRestart     time.Time
 	ReadyContainers uint16 // see Pod
 	Created         time.Time
-	Unstable        bool // see PodUnstable
+	Unstable        bool  // see PodUnstable
+	Override        uint8 // of Revision, see Pod
+	LabelsChanged   bool  // see Pod
 
 	Code   Code      // why not available or not updated
 	Detail string    // the subject of Code, cut to maxDetail bytes: a taint, a label, a time

@@ -7,6 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // Why describes a DaemonSet's rollout and the state of each host, as the responding host knows them. `picket why` prints it.
@@ -27,7 +29,7 @@ type Why struct {
 func (w *Why) OmitWell() {
 	all := len(w.Hosts)
 	w.Hosts = slices.DeleteFunc(w.Hosts, func(h WhyHost) bool {
-		return h.Placed && h.Current && h.State == HostAvailable && h.Reason == ""
+		return h.Placed && h.Current && h.State == HostAvailable && h.Reason == "" && !h.LabelsChanged
 	})
 	w.Omitted = all - len(w.Hosts)
 }
@@ -86,6 +88,13 @@ type WhyHost struct {
 	// Message is why the host is not available or not up to date. Reason is the host's code for that, such as CrashLoopBackOff.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
+	// Override is the number of the override in the revision of the host's pod, or of the override that a new pod would get; 0 for none.
+	// OverrideNodes is its selector. OverrideName is its name, or its selector if it has no name.
+	Override      int    `json:"override,omitempty"`
+	OverrideName  string `json:"overrideName,omitempty"`
+	OverrideNodes string `json:"overrideNodes,omitempty"`
+	// LabelsChanged: the pod was created for other labels. Another override matches now, or a value that was copied from the Node differs.
+	LabelsChanged bool `json:"labelsChanged,omitempty"`
 }
 
 // These are the states of a host.
@@ -108,7 +117,7 @@ func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses
 
 // NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
 func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
-	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course}
+	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {
@@ -128,6 +137,7 @@ type whyBuilder struct {
 	statuses []Status
 	nodes    map[string]*corev1.Node
 	course   WaveProgress
+	sets     map[string]*overrides.Set // by revision, see overridesOf
 }
 
 // currentRevision returns the revision that the pods should have; its hash is "" if there is none.
@@ -158,6 +168,7 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Current = w.Revision == current && (w.Updated || w.Unheard)
 		h.Revision = b.revisionNumber(w.Revision)
 	}
+	b.addOverride(&h, w, node)
 	since := w.Since
 	if w.Silent != "" {
 		since = w.SilentSince
@@ -171,6 +182,32 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Since = nil // the status has only the time of the last change of readiness
 	}
 	return h
+}
+
+func (b whyBuilder) addOverride(h *WhyHost, w Status, node *corev1.Node) {
+	var set *overrides.Set
+	if h.LabelsChanged = w.LabelsChanged; w.Override > 0 {
+		set, h.Override = b.overridesOf(w.Revision), int(w.Override)
+	} else if !w.HasPod && h.Placed && node != nil {
+		set = overrides.Of(&b.ds.Spec.Template)
+		h.Override = set.Match(node.Labels)
+	}
+	h.OverrideName, h.OverrideNodes = set.Name(h.Override), set.Selector(h.Override)
+}
+
+// overridesOf returns the overrides of a revision; nil if it is not in the history.
+func (b whyBuilder) overridesOf(hash string) *overrides.Set {
+	set, known := b.sets[hash]
+	if known {
+		return set
+	}
+	if i := slices.IndexFunc(b.history, func(r *appsv1.ControllerRevision) bool { return RevisionHash(r) == hash }); i >= 0 {
+		if template, err := Template(b.history[i]); err == nil {
+			set = overrides.Of(template)
+		}
+	}
+	b.sets[hash] = set
+	return set
 }
 
 // hostPlacement returns whether the DaemonSet is placed on the host, whether that is a guess, and which label or taint decides. For a host

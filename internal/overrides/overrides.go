@@ -46,7 +46,7 @@ func Parse(template *corev1.PodTemplateSpec) (*Set, error) {
 	if !Used(template.Annotations) {
 		return nil, nil
 	}
-	list, errs := parseList(template.Annotations[Annotation])
+	list, errs := parseListCached(template.Annotations[Annotation])
 	keys, keyErrs := parseFromNode(&template.ObjectMeta)
 	if errs = append(errs, keyErrs...); len(errs) > 0 {
 		return nil, errs
