@@ -43,6 +43,7 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			* a cordoned host
 			* a DaemonSet that matches no host
 			* an image that only one host has and no registry provides
+			* a pod that was created for other node labels (see picket.io/overrides and picket.io/from-node)
 			* objects that were removed from the manifests directory (a door lists them; see picket prune)`),
 		Example: templates.Examples(`
 			# Check the fleet
@@ -90,7 +91,7 @@ func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 	return list
 }
 
-// fetchStatus makes four requests if there are no problems, and a few more for each daemon set that has one.
+// fetchStatus makes four requests if there are no problems, and a few more for each daemon set that has one or depends on node labels.
 func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	namespace, given, err := f.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
@@ -136,7 +137,8 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 	return status, nil
 }
 
-// examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts.
+// examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets
+// that depend on node labels, it requests only the hosts that need attention.
 func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) ([]report.DaemonSet, error) {
 	examined := make([]report.DaemonSet, len(sets))
 	unsettled, unplaced := maxWhyRequests, maxWhyRequests // separate budgets, so that notes do not crowd out problems
@@ -146,13 +148,16 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 		if report.HasNoHosts(ds) {
 			budget = &unplaced
 		}
-		if (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0 {
+		var err error
+		switch name := (types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}); {
+		case (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0:
 			*budget--
-			why, err := fetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
-			if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count
-				return nil, err
-			}
-			examined[i].Why = why
+			examined[i].Why, err = fetchWhy(ctx, f, name)
+		case report.DependsOnLabels(ds):
+			examined[i].Why, err = decodeWhy(requestWhy(ctx, f, name, true))
+		}
+		if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count
+			return nil, err
 		}
 	}
 	return examined, nil

@@ -41,6 +41,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 		return err
 	}
 	printNotes(s, out)
+	printChangedLabels(s.LabelsChanged, out)
 	printFormats(s.Formats, out)
 	printDoors(s.Doors, out)
 	printImages(s.Images, out)
@@ -54,6 +55,15 @@ func printNotes(s *report.Status, out io.Writer) {
 		if d.Command != "" {
 			fmt.Fprintf(out, "%s/%s: %s\n    %s\n\n", d.Namespace, d.Name, d.Message, d.Command)
 		}
+	}
+}
+
+func printChangedLabels(list []report.ChangedLabels, out io.Writer) {
+	for _, c := range list[:min(len(list), maxProblems)] {
+		fmt.Fprintf(out, "%s: %s\n    %s\n\n", c.DaemonSet, c.Message, c.Command)
+	}
+	if more := len(list) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more DaemonSets have such pods. To list all, run: picket status -o yaml\n\n", more)
 	}
 }
 

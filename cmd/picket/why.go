@@ -42,6 +42,9 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			taint decides that, the pod with its revision and state, and what the host is waiting for. A question mark means that the
 			host has not reported yet, so the value is an estimate. The information comes from the host that picket is connected to.
 
+			If hosts have an override (picket.io/overrides), the column OVERRIDE shows its number, and its name or selector.
+			"labels changed" marks a pod that was created for other node labels.
+
 			In a fleet of more than 40 hosts, hosts in the same state are grouped in one line. Use -o wide to list each host.`),
 		Example: templates.Examples(`
 			# Explain the rollout of the DaemonSet web
@@ -57,7 +60,7 @@ func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			}
 			wide := *output.OutputFormat == "wide"
 			if output.OutputFlagSpecified() && !wide {
-				answer, err := fetchRawWhy(cmd.Context(), f, name)
+				answer, err := requestWhy(cmd.Context(), f, name, false)
 				if err != nil {
 					return suggestNamespace(cmd.Context(), f, name, err)
 				}
@@ -135,13 +138,18 @@ func completeDaemonSet(f cmdutil.Factory) cobra.CompletionFunc {
 	}
 }
 
-// fetchRawWhy returns the response unchanged, so that fields that a newer agent adds can be printed too.
-func fetchRawWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) ([]byte, error) {
+// requestWhy returns the response unchanged, so that fields that a newer agent adds can be printed too. With omitWell, it lacks the hosts
+// that need no attention.
+func requestWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, omitWell bool) ([]byte, error) {
 	client, err := f.RESTClient()
 	if err != nil {
 		return nil, err
 	}
-	result := client.Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "daemonsets", name.Name, "why").Do(ctx)
+	request := client.Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "daemonsets", name.Name, "why")
+	if omitWell {
+		request.Param("omit", "well")
+	}
+	result := request.Do(ctx)
 	if err := result.Error(); err != nil {
 		return nil, err
 	}
@@ -162,7 +170,10 @@ func fetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.Namesp
 }
 
 func fetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
-	answer, err := fetchRawWhy(ctx, f, name)
+	return decodeWhy(requestWhy(ctx, f, name, false))
+}
+
+func decodeWhy(answer []byte, err error) (*daemonset.Why, error) {
 	if err != nil {
 		return nil, err
 	}

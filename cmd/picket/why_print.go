@@ -37,10 +37,12 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	if len(why.Hosts) > report.ManyHosts && !wide {
 		return printGroups(why, now, out)
 	}
-	rows := []string{"HOST\tSHOULD-RUN\tDECIDED-BY\tPOD\tREVISION\tSTATE\tSINCE\tWHY"}
+	override := optionalColumn(report.HasOverrides(why.Hosts))
+	rows := []string{"HOST\tSHOULD-RUN\tDECIDED-BY\tPOD\tREVISION" + override.cell("OVERRIDE") + "\tSTATE\tSINCE\tWHY"}
 	for _, h := range why.Hosts {
 		rows = append(rows, strings.Join([]string{
-			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h), stateCell(h), sinceCell(h.Since, now), orNone(h.Message),
+			h.Host, placedCell(h), orNone(h.By), orNone(h.Pod), revisionCell(h) + override.cell(report.OverrideText(h)),
+			stateCell(h), sinceCell(h.Since, now), orNone(h.Message),
 		}, "\t"))
 	}
 	if err := printTable(out, rows...); err != nil {
@@ -48,6 +50,17 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	}
 	printGuessNote(why, out)
 	return nil
+}
+
+// optionalColumn is true if a table has the column.
+type optionalColumn bool
+
+// cell returns the text to append to the previous cell.
+func (c optionalColumn) cell(text string) string {
+	if c {
+		return "\t" + text
+	}
+	return ""
 }
 
 // printGuessNote explains the question mark of placedCell, if the table has one.
@@ -99,7 +112,8 @@ func sinceCell(since *metav1.Time, now time.Time) string {
 
 // printGroups prints a line for each group of hosts, and the command that prints one for each host.
 func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
-	rows := []string{"HOSTS\tSHOULD-RUN\tREVISION\tSTATE\tSINCE\tNAMES\tWHY"}
+	override := optionalColumn(report.HasOverrides(why.Hosts))
+	rows := []string{"HOSTS\tSHOULD-RUN\tREVISION" + override.cell("OVERRIDE") + "\tSTATE\tSINCE\tNAMES\tWHY"}
 	groups := report.GroupHosts(why.Hosts)
 	for _, g := range groups[:min(len(groups), maxProblems)] {
 		h := g.First
@@ -108,7 +122,8 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 			because = h.By
 		}
 		rows = append(rows, strings.Join([]string{
-			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h), stateCell(h), sinceCell(h.Since, now), daemonset.Named(g.Names), orNone(because),
+			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h) + override.cell(g.OverrideText()),
+			stateCell(h), sinceCell(h.Since, now), daemonset.Named(g.Names), orNone(because),
 		}, "\t"))
 	}
 	if err := printTable(out, rows...); err != nil {

@@ -114,11 +114,13 @@ func (u user) getPod(r *http.Request) (any, error) {
 }
 
 type daemonSetPage struct {
-	Why       *daemonset.Why  `json:"why"` // Hosts is omitted in a large fleet
-	Groups    []group         `json:"groups"`
-	Paused    bool            `json:"paused"`
-	Revisions []revision      `json:"revisions"` // the newest first
-	Events    json.RawMessage `json:"events"`
+	Why    *daemonset.Why `json:"why"` // Hosts is omitted in a large fleet
+	Groups []group        `json:"groups"`
+	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
+	Overrides map[string]string `json:"overrides,omitempty"`
+	Paused    bool              `json:"paused"`
+	Revisions []revision        `json:"revisions"` // the newest first
+	Events    json.RawMessage   `json:"events"`
 }
 
 // group holds hosts with the same state and reason.
@@ -127,6 +129,27 @@ type group struct {
 	Names    []string          `json:"names"` // at most maxListedHosts
 	Count    int               `json:"count"`
 	Troubled bool              `json:"troubled"`
+	Override string            `json:"override,omitempty"` // omitted if no host of any group has an override
+}
+
+// describeHosts derives Groups and Overrides from Why.
+func (p *daemonSetPage) describeHosts() {
+	hasOverrides := report.HasOverrides(p.Why.Hosts)
+	for _, g := range report.GroupHosts(p.Why.Hosts) {
+		row := group{First: g.First, Names: g.Names[:min(len(g.Names), maxListedHosts)], Count: len(g.Names), Troubled: report.HasProblem(g.First)}
+		if hasOverrides {
+			row.Override = g.OverrideText()
+		}
+		p.Groups = append(p.Groups, row)
+	}
+	if len(p.Why.Hosts) > report.ManyHosts {
+		p.Why.Hosts = nil
+	} else if hasOverrides {
+		p.Overrides = map[string]string{}
+		for _, h := range p.Why.Hosts {
+			p.Overrides[h.Host] = report.OverrideText(h)
+		}
+	}
 }
 
 func (u user) getDaemonSet(r *http.Request) (any, error) {
@@ -142,12 +165,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 		return nil, err
 	}
 	report.DiagnoseHosts(podReader(u), page.Why)
-	for _, g := range report.GroupHosts(page.Why.Hosts) {
-		page.Groups = append(page.Groups, group{First: g.First, Names: g.Names[:min(len(g.Names), maxListedHosts)], Count: len(g.Names), Troubled: report.HasProblem(g.First)})
-	}
-	if len(page.Why.Hosts) > report.ManyHosts {
-		page.Why.Hosts = nil
-	}
+	page.describeHosts()
 	page.Paused = daemonset.Paused(ds)
 	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {

@@ -28,6 +28,9 @@ func notesOf(status *report.Status) []note {
 			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})
 		}
 	}
+	for _, c := range status.LabelsChanged {
+		notes = append(notes, note{c.DaemonSet + ": " + c.Message, c.Command})
+	}
 	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
 		notes = append(notes, note{"Doors: " + status.Doors.Advice, status.Doors.Command})
 	}

@@ -49,12 +49,13 @@ func (d detail) belongsTo(p report.Problem) bool {
 	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
 }
 
-// onlyFailingHosts returns a copy of why that has only the hosts with a problem. Unlike in `picket status`, a starting pod is no problem.
+// onlyFailingHosts returns a copy of why that has only the hosts with a problem or with changed labels. Unlike in `picket status`, a
+// starting pod is no problem.
 func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
 	failing := *why
 	failing.Hosts = nil
 	for _, h := range why.Hosts {
-		if report.HasProblem(h) && cellOf(h, now) != cellChanging {
+		if bad := report.HasProblem(h); bad && cellOf(h, now) != cellChanging || !bad && h.LabelsChanged {
 			failing.Hosts = append(failing.Hosts, h)
 		}
 	}

@@ -64,3 +64,21 @@ func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
 		}
 	})
 }
+
+func TestChangedLabelsAreANote(t *testing.T) {
+	w := watcherOf(ready)
+	meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
+	why := &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{
+		{Host: "a", Pod: "web-a", Placed: true, Current: true, State: daemonset.HostAvailable, Override: 2, OverrideName: "role=db", LabelsChanged: true},
+	}}
+	w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
+	w.applyWhy(w.sets["default/web"], why)
+	if sum := w.buildSnapshot(t.Context()).Sum; !sum.OK || len(sum.Notes) != 1 || sum.Notes[0].Command != "picket delete pod web-a" {
+		t.Errorf("the summary is %+v", sum)
+	}
+	page := daemonSetPage{Why: why}
+	page.describeHosts()
+	if want := "2 (role=db), labels changed"; page.Overrides["a"] != want || page.Groups[0].Override != want {
+		t.Errorf("the page is %+v, want the override %q", page, want)
+	}
+}

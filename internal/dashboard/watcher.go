@@ -131,7 +131,8 @@ func (w *watcher) run(ctx context.Context) {
 			messages.charge(4 * time.Since(began)) // a large report takes at most a fifth of a processor
 		case <-resync.C:
 			for _, f := range w.sets {
-				f.stale = f.stale || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
+				// Changed node labels do not show in the status of a daemon set.
+				f.stale = f.stale || report.DependsOnLabels(f.ds) || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
 			}
 		}
 		w.refreshStale(ctx)
@@ -294,7 +295,7 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 		return false
 	}
 	hosts := w.currentHosts()
-	if strings.ContainsAny(hosts.letters, "sS") { // a host is unreachable
+	if strings.ContainsAny(hosts.letters, "sS") || report.DependsOnLabels(f.ds) { // a host is unreachable, or its labels may have changed
 		return false
 	}
 	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, report.DaemonSet{DaemonSet: f.ds}

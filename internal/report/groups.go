@@ -13,17 +13,32 @@ const ManyHosts = 40
 type HostGroup struct {
 	First daemonset.WhyHost // represents the group
 	Names []string
+	// Overrides are the numbers of the hosts' overrides in ascending order; 0 stands for no override.
+	Overrides []int
+}
+
+// OverrideText returns the overrides of the group's hosts, such as "2 (role=db)" or "none, 1, 2". It adds a remark if their pods were
+// created for other labels.
+func (g *HostGroup) OverrideText() string {
+	if len(g.Overrides) == 1 {
+		return OverrideText(g.First)
+	}
+	names := make([]string, len(g.Overrides))
+	for i, n := range g.Overrides {
+		names[i] = overrideNumber(n)
+	}
+	return daemonset.Named(names) + labelsRemark(g.First)
 }
 
 // GroupHosts groups hosts by state and reason. Groups with a problem come first, then the largest groups.
 func GroupHosts(hosts []daemonset.WhyHost) []*HostGroup {
 	type key struct {
-		placed, current bool
-		state, reason   string
+		placed, current, labelsChanged bool
+		state, reason                  string
 	}
 	groups, found := []*HostGroup{}, map[key]*HostGroup{}
 	for _, h := range hosts {
-		k := key{h.Placed, h.Current, h.State, ReasonOf(h)}
+		k := key{h.Placed, h.Current, h.LabelsChanged, h.State, ReasonOf(h)}
 		if !h.Placed {
 			k.reason = h.By
 		}
@@ -33,6 +48,9 @@ func GroupHosts(hosts []daemonset.WhyHost) []*HostGroup {
 			found[k], groups = g, append(groups, g)
 		}
 		g.Names = append(g.Names, h.Host)
+		if i, listed := slices.BinarySearch(g.Overrides, h.Override); !listed {
+			g.Overrides = slices.Insert(g.Overrides, i, h.Override)
+		}
 		if since := h.Since; since != nil && since.Before(g.First.Since) {
 			g.First.Since = since
 		}

@@ -28,7 +28,8 @@ type Input struct {
 // DaemonSet is a daemon set with the state of its hosts.
 type DaemonSet struct {
 	*appsv1.DaemonSet
-	// Why is worth requesting only if the daemon set is unsettled or has no hosts. If it is nil, the daemon set is judged by its conditions.
+	// Why is worth requesting only if the daemon set is unsettled, has no hosts or DependsOnLabels. If it is nil, the daemon set is judged
+	// by its conditions.
 	Why *daemonset.Why
 }
 
@@ -49,6 +50,7 @@ func Build(in Input) *Status {
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
 		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
+		s.addChangedLabels(ds)
 	}
 	return s
 }
@@ -67,6 +69,8 @@ type Status struct {
 	Doors *DoorStatus `json:"doors,omitempty"`
 	// Images lists the images that the fleet would lose with a single host.
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
+	// LabelsChanged lists the pods that were created for other node labels. It does not affect OK.
+	LabelsChanged []ChangedLabels `json:"labelsChanged,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.
 	Prune *prune.Result `json:"prune,omitempty"`
 }

@@ -136,7 +136,7 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, paused, revisions, events: happened }) => {
+  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
@@ -150,7 +150,7 @@ export function daemonSetView(main, namespace, name) {
       r.command && command(r.command),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
       why.waves?.length > 0 && h("section", {}, h("h2", {}, "Waves"), waveTable(why.waves)),
-      h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, namespace, key) : groupTable(groups)),
+      h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, overrides, namespace, key) : groupTable(groups)),
       revisionList(revisions, revisions.length > 1 && act("undo", "Undo")),
       events(happened),
       yaml("daemonset", namespace, name),
@@ -175,22 +175,24 @@ const mark = (letter) => h("span", { class: `mark cell-${letter === " " ? "-" : 
 
 const stateName = ({ state }) => (state === "Silent" ? "Unreachable" : state);
 
-function hostTable(hosts, namespace, key) {
-  return table(["Host", "Pod", "Revision", "State", "Since", "Message"], hosts.map((w) => ({
+function hostTable(hosts, overrides, namespace, key) {
+  return table(["Host", "Pod", "Revision", ...(overrides ? ["Override"] : []), "State", "Since", "Message"], hosts.map((w) => ({
     key: w.host,
     class: w.placed || w.pod ? "" : "quiet",
     cells: [
       [mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)], w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod),
-      w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, stateName(w), w.since && age(w.since), w.message || (!w.placed && w.by),
+      w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, ...(overrides ? [overrides[w.host]] : []),
+      stateName(w), w.since && age(w.since), w.message || (!w.placed && w.by),
     ],
   })));
 }
 
 function groupTable(groups) {
-  return table(["State", "Hosts", "Since", "Names", "Message"], groups.slice(0, 50).map(({ first, names, count, troubled }) => ({
+  const head = ["State", "Hosts", ...(groups[0]?.override ? ["Override"] : []), "Since", "Names", "Message"];
+  return table(head, groups.slice(0, 50).map(({ first, names, count, troubled, override }) => ({
     class: troubled ? "bad" : "",
     cells: [
-      [stateName(first), first.pod && !first.current && ", old revision"], many(count), first.since && age(first.since),
+      [stateName(first), first.pod && !first.current && ", old revision"], many(count), ...(override ? [override] : []), first.since && age(first.since),
       [names.slice(0, 5).map((name, i) => [i > 0 && ", ", h("a", { href: hostLink(name) }, name)]), count > 5 && ` and ${many(count - 5)} more`],
       first.message || (!first.placed && first.by),
     ],
