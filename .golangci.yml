@@ -90,6 +90,7 @@ linters:
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/overrides$
+            - github.com/picketd/picket/internal/overridecheck$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
@@ -115,6 +116,7 @@ linters:
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/overrides$
+            - github.com/picketd/picket/internal/overridecheck$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
         below-the-loop: # they may be used from any goroutine, or by any manager

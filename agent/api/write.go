@@ -145,7 +145,8 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		response.Warn(w, warnings)
 		return err
 	}
-	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj))
+	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj),
+		overrideWarnings(o.cache, nil, obj))
 	var written Object
 	local := func() (Object, error) {
 		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
@@ -252,7 +253,8 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 				return c.errForbidden(refused)
 			}
 		}
-		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after))
+		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
+			overrideWarnings(o.cache, before, after))
 		if isNoOpUpdate(before, after) {
 			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)
@@ -385,12 +387,8 @@ func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
 	if !ok || ds.Annotations[daemonset.AnnotationWaves] == "" {
 		return nil
 	}
-	var nodes []*corev1.Node
-	for _, node := range o.cache.List(corev1.Resource("nodes"), "", nil, nil) {
-		nodes = append(nodes, node.(*corev1.Node))
-	}
 	path := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves)
-	for _, w := range daemonset.HostsByWave(ds, nodes) {
+	for _, w := range daemonset.HostsByWave(ds, cachedNodes(o.cache)) {
 		if w.Doubt != "" {
 			warnings = append(warnings, path.String()+": "+w.Doubt)
 		}

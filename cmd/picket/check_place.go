@@ -71,6 +71,9 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 				if !isRefused(f.Errors, manifest.RefOf(ds)) {
 					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ds, t.nodes))
 					r.addWaves(i, ds, t)
+					if err := r.addOverrideWarnings(ctx, i, ds, t); err != nil {
+						return err
+					}
 				}
 				needed = append(needed, manifest.NeededConfigs(ds)...)
 				if account, ok := manifest.NeededAccount(ds); ok {

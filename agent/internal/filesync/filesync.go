@@ -49,6 +49,7 @@ func New(
 func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manifest.Object) (state.Contents, error) {
 	author := objects.FileAuthor + path
 	var changed []manifest.Object
+	var replacements []replacement
 	var doubtful []cluster.Object // versions that the file replaces, although it may be older
 	for _, object := range wanted {
 		ref := manifest.RefOf(object)
@@ -78,7 +79,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		case err != nil:
 			return nil, err
 		default:
-			changed = append(changed, merged)
+			changed, replacements = append(changed, merged), append(replacements, replacement{current, merged})
 			if objects.MayBeLate(previous, object, last.Older[objects.Key(ref)]) {
 				doubtful = append(doubtful, previous)
 			}
@@ -91,11 +92,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		now, _ := m.Store.Get(previous.Key)
 		m.conflicts.Overwrites.Add(overwritten.LossToFile(now, previous), m.Now())
 	}
-	var written []manifest.Ref
-	for _, object := range changed {
-		written = append(written, manifest.RefOf(object))
-	}
-	m.levels.WarnIfUnprotected(path, written)
+	m.warnAboutWrites(path, changed, replacements)
 	older := state.Contents{}
 	for _, object := range wanted {
 		key := objects.Key(manifest.RefOf(object))
@@ -104,6 +101,16 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		older[key] = past[:max(0, past.Index(object))]
 	}
 	return older, m.conflicts.Overwrites.Save()
+}
+
+// warnAboutWrites reports the warnings that the API would return for the objects that a file has written.
+func (m *Manager) warnAboutWrites(path string, changed []manifest.Object, replacements []replacement) {
+	var written []manifest.Ref
+	for _, object := range changed {
+		written = append(written, manifest.RefOf(object))
+	}
+	m.levels.WarnIfUnprotected(path, written)
+	m.warnAboutOverrides(path, replacements)
 }
 
 // mergeFile merges a file's object into the current one, with kubectl's three-way merge. merged is nil if nothing would change. The

@@ -1,0 +1,28 @@
+package api
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/overridecheck"
+)
+
+// overrideWarnings compares the overrides of a DaemonSet with the fleet's Nodes. before is nil on create.
+func overrideWarnings(cache *Cache, before, after Object) (warnings []string) {
+	old, _ := before.(*appsv1.DaemonSet)
+	ds, ok := after.(*appsv1.DaemonSet)
+	if !ok || !overridecheck.Applies(old, ds) {
+		return nil
+	}
+	for _, w := range overridecheck.Warnings(old, ds, cachedNodes(cache)) {
+		warnings = append(warnings, w.String())
+	}
+	return warnings
+}
+
+func cachedNodes(cache *Cache) (nodes []*corev1.Node) {
+	for _, node := range cache.List(corev1.Resource("nodes"), "", nil, nil) {
+		nodes = append(nodes, node.(*corev1.Node))
+	}
+	return nodes
+}
