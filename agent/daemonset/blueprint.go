@@ -76,7 +76,7 @@ func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
 
 // OfPod returns the status reduced to the fields that Blueprint.Pod reads. The result is unchanged by acknowledgements and wait reasons.
 func (s Status) OfPod() Status {
-	s.View, s.Tag, s.Generation = Digest{}, [4]byte{}, 0
+	s.View, s.Tag, s.Generation, s.Kept = Digest{}, [4]byte{}, 0, false
 	s.Placed, s.Updated, s.Updating, s.Aside, s.Stuck, s.OnlyConfig = false, false, false, false, false, false
 	s.LabelsChanged = false
 	if s.Ready {

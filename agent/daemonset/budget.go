@@ -21,6 +21,9 @@ const (
 	AnnotationUnreachable = "picket.io/unreachable"
 	// AnnotationRestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
 	AnnotationRestartOnConfig = "picket.io/restart-on-config"
+	// AnnotationRestartOnPlacement on a pod template, if "false", keeps the pods that a revision changes only in nodeSelector, affinity or
+	// tolerations.
+	AnnotationRestartOnPlacement = "picket.io/restart-on-placement"
 	// AnnotationConfig on a pod identifies the contents of its ConfigMaps and Secrets when the pod was created (View.Config).
 	AnnotationConfig = "picket.io/config"
 	// AnnotationRolledBack is written by an automatic rollback: the revision that failed, ">" and the one that replaced it.

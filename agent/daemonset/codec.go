@@ -108,11 +108,13 @@ const (
 	markUnstable = 1 << iota
 	markOverride // its number follows
 	markLabelsChanged
+	markKept
 	markUnknown // a byte with this or a higher bit has no marks
 )
 
 func (s *Status) marks() byte {
-	return byte(bitIf(s.Unstable, markUnstable) | bitIf(s.Override != 0, markOverride) | bitIf(s.LabelsChanged, markLabelsChanged))
+	return byte(bitIf(s.Unstable, markUnstable) | bitIf(s.Override != 0, markOverride) | bitIf(s.LabelsChanged, markLabelsChanged) |
+		bitIf(s.Kept, markKept))
 }
 
 func (s *Status) flagBits() uint16 {
@@ -206,7 +208,7 @@ func (r *reader) readPod(s *Status, bits uint16) {
 	s.ReadyContainers = binary.BigEndian.Uint16(r.readBytes(2))
 	s.Created, s.LastRestart = r.readTime(), r.readTime()
 	if marks := r.readBytes(1)[0]; marks < markUnknown {
-		s.Unstable, s.LabelsChanged = marks&markUnstable != 0, marks&markLabelsChanged != 0
+		s.Unstable, s.LabelsChanged, s.Kept = marks&markUnstable != 0, marks&markLabelsChanged != 0, marks&markKept != 0
 		if marks&markOverride != 0 {
 			s.Override = r.readBytes(1)[0]
 		}

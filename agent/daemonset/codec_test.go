@@ -50,10 +50,10 @@ func TestLargestStatus(t *testing.T) {
 
 func TestStatusWithAnOverride(t *testing.T) {
 	s := largest()
-	s.Unstable, s.Override, s.LabelsChanged = true, 250, true
+	s.Unstable, s.Override, s.LabelsChanged, s.Kept = true, 250, true, true
 	b := s.Encode()
 	got, err := DecodeStatus(b)
-	if err != nil || len(b) > maxStatus || !got.Unstable || got.Override != 250 || !got.LabelsChanged {
+	if err != nil || len(b) > maxStatus || !got.Unstable || got.Override != 250 || !got.LabelsChanged || !got.Kept {
 		t.Errorf("%d bytes decode to %+v, %v", len(b), got, err)
 	}
 }

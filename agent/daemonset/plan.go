@@ -73,6 +73,9 @@ func (v *View) isCurrent(pod Pod) bool {
 	return pod.Revision == v.Revision && (v.Config == "" || pod.Config == v.Config)
 }
 
+// isKept reports whether a pod is of the current revision because it was relabeled.
+func (v *View) isKept(pod Pod) bool { return pod.Kept && v.isCurrent(pod) }
+
 // oldestFirst sorts pods as Kubernetes' podByCreationTimestamp does. It omits pods that have ended, because they block no other pod.
 func oldestFirst(pods []Pod) []Pod {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(pod Pod) bool { return pod.Ended })
@@ -189,12 +192,15 @@ func surgeCause(newPod Pod) cause {
 
 // replacePod replaces old, the host's only live pod, if that is allowed. The other hosts matter only if old is available.
 func (p *planner) replacePod(old Pod, surging bool) {
-	if isOnDelete(p.view.DaemonSet) {
+	switch {
+	case isOnDelete(p.view.DaemonSet):
 		p.blocked = cause{code: CodeOnDelete}
 		return
-	}
-	if surging && !p.canSurge() {
+	case surging && !p.canSurge():
 		p.blocked = cause{code: CodeOthersHere}
+		return
+	case old.Undecided:
+		p.blocked = cause{code: CodePreparing}
 		return
 	}
 	next, onlyConfig := "revision "+p.view.Revision, old.Revision == p.view.Revision

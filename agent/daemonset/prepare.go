@@ -9,9 +9,10 @@ import (
 // prepareNextPod creates the next pod ahead of the host's turn, and discards preparations that are no longer needed.
 func (p *planner) prepareNextPod() {
 	ds := p.view.DaemonSet
-	next := p.own.Old && p.Placement.ShouldRun && !isOnDelete(ds) && len(p.livePods()) == 1
+	live := p.livePods()
+	next := p.own.Old && p.Placement.ShouldRun && !isOnDelete(ds) && len(live) == 1 && !live[0].Undecided
 	// The old pod is terminating, and the version may have changed since: prepare the next pod while waiting for the exit.
-	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(p.livePods()) == 0 && p.revisionToCreate() == p.view.Revision
+	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(live) == 0 && p.revisionToCreate() == p.view.Revision
 	p.turnIsNear = p.turnIsNear || ends
 	p.discardWarm(next || ends || p.Memory.Updating)
 	ahead := ends || next && !p.Memory.Updating && !Paused(ds)

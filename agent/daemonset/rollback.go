@@ -16,10 +16,11 @@ const (
 
 // revisionOutcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
 // that is not known. Failures after a change of ConfigMaps or Secrets only do not count. Unreachable hosts that do not run the template
-// are ignored only while they are a minority, because otherwise this host may be the one that is isolated.
+// are ignored only while they are a minority, because otherwise this host may be the one that is isolated. Relabeled pods have not
+// tried the template.
 func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) string {
 	everywhere, able, unable := true, false, false
-	available, reachable, missing := 0, 0, 0
+	available, kept, reachable, missing := 0, 0, 0, 0
 	for _, s := range normalizedCopy(ds, statuses, "") {
 		reachable += int(oneIf(s.Silent == ""))
 		switch {
@@ -27,6 +28,8 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 			return outcomeFailed
 		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
+		case s.Kept && s.Placed && !s.Updating && !isBehind(ds, &s):
+			everywhere, kept = everywhere && s.Available, kept+1
 		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
 			everywhere, able, unable = false, able || !s.Aside || s.hasSteppedAside(), unable || s.Aside && !s.isHeldByWave()
 		case s.Placed:
@@ -36,7 +39,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 	inWaves := !stage.isReleased() && (stage.Number > 0 || missing > 0)
 	switch {
 	case missing >= reachable:
-	case available > 0 && everywhere && !inWaves:
+	case (available > 0 || kept > 0 && missing == 0) && everywhere && !inWaves:
 		return outcomeAvailable
 	case available == 0 && !able && unable:
 		return outcomeFailed // no host can create the pod

@@ -67,6 +67,8 @@ func (p *planner) settleTurn() {
 	switch pod, alone := p.soleAvailablePod(); {
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
 		*m = m.afterTurn()
+	case m.Broken && !m.Updating && slices.ContainsFunc(p.livePods(), p.view.isKept):
+		*m = m.afterTurn() // no update broke the pod, and this revision does not change it
 	case m.Since.IsZero() && !m.Updating || !alone:
 	default:
 		m.Updating, m.Stuck = false, false
@@ -114,7 +116,7 @@ func (p *planner) ownState() SelfState {
 	ds := p.view.DaemonSet
 	own.Stuck = p.Memory.Stuck && !Paused(ds) && !(p.Memory.Broken && p.runsElsewhere())
 	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
-	if turn && !p.Memory.Updating {
+	if turn && !p.Memory.Updating && !live[0].Undecided {
 		own.Aside = p.prepareFailure().code != CodeNone
 		own.Wants = !own.Aside && !Paused(ds) && p.isPrepared()
 	}
@@ -125,10 +127,10 @@ func (p *planner) ownState() SelfState {
 }
 
 // runsElsewhere reports whether the current version is available on another host. If so, and this host's pod was broken before, the host is
-// the cause of the failure and not the update.
+// the cause of the failure and not the update. A relabeled pod does not show that.
 func (p *planner) runsElsewhere() bool {
 	for _, w := range p.view.Others {
-		if s := w.Status; w.Told && !w.Failed && !isBehind(p.view.DaemonSet, &s) && s.Updated && s.Available {
+		if s := w.Status; w.Told && !w.Failed && !isBehind(p.view.DaemonSet, &s) && s.Updated && s.Available && !s.Kept {
 			return true
 		}
 	}
@@ -202,6 +204,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
 		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet, SteppedAside: s.hasSteppedAside(),
+		Kept: s.Kept,
 	}
 }
 
@@ -318,12 +321,14 @@ func (p *planner) hasStuckHost() bool {
 
 // isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
 // host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
-// the network may be the cause, and the other hosts may run the revision.
+// the network may be the cause, and the other hosts may run the revision. Relabeled hosts do not try, but may be the only doors.
 func (p *planner) isUncreatable() bool {
-	if !p.own.Aside || Paused(p.view.DaemonSet) || p.prepareFailure().code == CodeNone {
+	kept := !p.Memory.Updating && slices.ContainsFunc(p.livePods(), p.view.isKept)
+	if Paused(p.view.DaemonSet) || !kept && (!p.own.Aside || p.prepareFailure().code == CodeNone) {
 		return false
 	}
-	limit, tried := progressDeadline(p.view.DaemonSet), !p.heldByWave
+	observes := kept || p.heldByWave
+	limit, tried := progressDeadline(p.view.DaemonSet), !observes
 	hosts, unreachable := 1, 0
 	for node, w := range p.view.Others {
 		hosts += int(oneIf(!w.Reaped))
@@ -331,15 +336,19 @@ func (p *planner) isUncreatable() bool {
 		case w.Reaped:
 		case w.Failed || !p.view.Common.isCounted(node):
 			unreachable++
+		case s.View == p.view.Digest && s.Kept && !s.Updating:
 		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside || s.hasSteppedAside():
 			return false // it may be able to create the pod, or has done so
 		case s.Code == CodeWave: // it does not try yet
-		case s.Aside && (p.heldByWave || orderByName(node, p.self.Node.Name)):
+		case s.Aside && (observes || orderByName(node, p.self.Node.Name)):
 			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.Code == CodeAside
 		}
 	}
 	if !tried || 2*unreachable >= hosts {
 		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
+	}
+	if kept {
+		return p.hasPassed(p.view.Received.Add(limit))
 	}
 	latest := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) })
 	return p.hasPassed(latest.Since.Add(limit))

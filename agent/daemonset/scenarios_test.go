@@ -27,6 +27,8 @@ import (
 //
 //	soak a       a has run its revision for the soak time   next a       a writes the next stage, if the present one is through
 //	zone a 1     a is moved to zone 1                       word a b     a hears what b tells of itself, and no more
+//
+// and with overrides, where group a moves host a to the other group.
 type scenario struct {
 	why     string
 	without mutant // the clause that it needs
@@ -36,7 +38,9 @@ type scenario struct {
 	percent bool
 	surge   bool
 	zones   string
+	groups  string // of each host: every revision changes the pod of group 1, and none that of group 0
 	hold    bool
+	second  bool // a user ends the second wave
 	script  string
 	starts  string // who takes its pod down, in order, with the rule as it is
 }
@@ -46,6 +50,12 @@ const updateA = "write a 1; hear b a; hear a b; start a; finish a; hear b a; "
 
 // firstWave is the beginning of an update in waves of a and b: the first one is open.
 const firstWave = "write a 1; hear b a; hear a b; next a; hear b a; hear a b; "
+
+// allOfThree lets a, b and c exchange their statuses. In relabeledB, b receives a revision that keeps its pod, and completes its soak time.
+const (
+	allOfThree = "hear b a; hear c a; hear a b; hear a c; hear b a; hear c a; "
+	relabeledB = "hear b a; soak b; " + allOfThree
+)
 
 // deadA is the beginning of an update of a, b and c, in which a dies in its turn.
 const deadA = "write a 1; hear b a; hear c a; hear a b; hear a c; start a; hear b a; hear c a; fail b a; fail c a; "
@@ -266,6 +276,34 @@ var scenarios = []scenario{
 		hosts: 3, budget: 2, starts: "a b",
 		script: "write a 1; hear b a; hear c a; hear a b; hear a c; start a; stick a; hear b a; start b; write b 2; hear a b; hear c b; hear b a; hear b c; start b",
 	}, {
+		why:     "the revision does not change the pod of a: it takes no turn, and b does not wait for it",
+		without: noKeep, hosts: 2, budget: 1, groups: "01", starts: "b",
+		script: "write a 1; hear b a; hear a b; start a; start b",
+	}, {
+		why:     "a got other labels after its pod was created: nothing restarts until the next revision, which replaces the pod",
+		without: noRunning, hosts: 2, budget: 1, groups: "10", starts: "a",
+		script: "group a; hear b a; hear a b; start a; write a 1; hear b a; hear a b; start a",
+	}, {
+		why:     "a is done and gets other labels while b starts: a stays done",
+		without: noOnce, hosts: 2, budget: 1, groups: "01", starts: "b",
+		script: "write a 1; hear b a; hear a b; group a; start a; start b",
+	}, {
+		why:     "the only canary whose pod changes cannot create it: the relabeled canary does not end the wave",
+		without: noCanary, hosts: 3, budget: 1, zones: "002", groups: "101", starts: "",
+		script: "write a 1; aside a; " + relabeledB + "next a; " + allOfThree + "next a; " + allOfThree + "next a; " + allOfThree + "start c",
+	}, {
+		why:   "nothing changes in the first wave: it ends, and the next wave begins",
+		hosts: 3, budget: 1, zones: "002", groups: "001", starts: "c",
+		script: "write a 1; soak a; " + relabeledB + "next a; " + allOfThree + "next a; " + allOfThree + "next a; " + allOfThree + "start c",
+	}, {
+		why:     "nothing changes in the second wave, which a user has to end: it is not skipped",
+		without: noKeptGate, hosts: 3, budget: 1, zones: "012", groups: "001", second: true, starts: "",
+		script: "write a 1; soak a; " + relabeledB + "next a; " + allOfThree + "next a; " + allOfThree + "next a; " + allOfThree + "start c",
+	}, {
+		why:     "b of a later wave is relabeled, and is lost: the update did not touch it, and continues",
+		without: noKeptLost, hosts: 3, budget: 1, zones: "022", groups: "101", starts: "a",
+		script: "write a 1; " + relabeledB + "next a; fail a b; fail c b; exclude a b; hear c a; hear a c; start a",
+	}, {
 		why:   "the way back is written on two hosts at once, and is one version",
 		hosts: 2, budget: 1, starts: "a a",
 		script: updateA + "write a 0; write b 0; hear a b; hear b a; start a",
@@ -282,7 +320,7 @@ type scenarioRun struct {
 }
 
 func (c scenario) content(revision int) simContent {
-	return simContent{revision: revision, budget: c.budget, percent: c.percent, surge: c.surge, waves: uint8(min(len(c.zones), 1)), hold: c.hold}
+	return simContent{revision: revision, budget: c.budget, percent: c.percent, surge: c.surge, waves: uint8(min(len(c.zones), 1)), hold: c.hold, holdSecond: c.second}
 }
 
 func (c scenario) play(t *testing.T, without mutant) scenarioRun {
@@ -292,6 +330,11 @@ func (c scenario) play(t *testing.T, without mutant) scenarioRun {
 	s.version(1, c.content(0))
 	for i := range c.hosts {
 		h := &simHost{exists: true, available: true, placed: true}
+		if c.groups != "" {
+			s.variants.pods = func(revision, group int) int { return group * (revision + 1) }
+			h.group = int(c.groups[i] - '0')
+			h.pod = s.podOf(0, h.group)
+		}
 		if c.zones != "" {
 			h.zone = int(c.zones[i] - '0')
 		}
@@ -345,6 +388,7 @@ var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
 	"soak":    func(r *scenarioRun, i, _ int) { r.soak(i) },
 	"next":    func(r *scenarioRun, i, _ int) { r.advance(i) },
 	"zone":    func(r *scenarioRun, i, zone int) { r.hosts[i].zone = int(uint8(zone) + 'a' - '0'); r.settle(i) },
+	"group":   func(r *scenarioRun, i, _ int) { r.regroup(i, 1-r.hosts[i].group) },
 	"word":    func(r *scenarioRun, i, j int) { r.hearWord(i, j, r.hosts[j].words) },
 	"stick":   func(r *scenarioRun, i, _ int) { r.stick(i) },
 	"fill":    func(r *scenarioRun, i, _ int) { r.fill(i) },

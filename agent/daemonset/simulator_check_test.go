@@ -102,8 +102,8 @@ func (s *simulation) heal(revive bool) {
 			h.down, h.common.blind = false, false
 			s.restart(i)
 		}
-		stirred := h.aside || h.stuck
-		h.aside, h.permit, h.stuck = false, nil, false
+		stirred := h.aside || h.stuck || h.lookingUp
+		h.aside, h.permit, h.stuck, h.lookingUp = false, nil, false, false
 		for j, o := range s.hosts {
 			dead := o.down && !revive
 			stirred = stirred || (h.failed[j] != dead || h.quiet[j] != dead) && s.stirs(i)

@@ -38,6 +38,7 @@ func (s *simulation) record(i int) {
 	}
 	h, revision := s.hosts[i], s.current(s.hosts[i].common)
 	h.excused = h.excused || h.aside || !s.places(i)
+	h.wasUnplaced = h.wasUnplaced || !s.places(i)
 	facts := s.facts[revision]
 	if h.runs == revision || h.runs == noPod && !s.places(i) {
 		facts.settled |= 1 << i
@@ -94,7 +95,7 @@ func (s *simulation) mayPass(c simCommon, wave uint) bool {
 		}
 		left := facts.settled&(1<<j) == 0 && !h.excused
 		tried = tried || facts.soaked&(1<<j) != 0
-		waiting = waiting || left
+		waiting = waiting || left || !s.late && h.kept && h.runs == s.current(c)
 		unreachable = unreachable || left && !c.isOut(j) && c.excluded(j)
 	}
 	if wave == 1 {

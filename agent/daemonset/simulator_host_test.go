@@ -7,6 +7,7 @@ import "slices"
 // say makes the host's own word, if it has changed, and rules on how it stands.
 func (s *simulation) say(i int) {
 	h := s.hosts[i]
+	s.keep(i)
 	s.record(i)
 	h.ruling = s.ask(i)
 	h.said, h.memory.Away, h.outbid = h.ruling.Said, h.ruling.Memory.Away, false
@@ -43,6 +44,7 @@ func (s *simulation) word(i int) Peer {
 		Aside:     h.aside || h.ruling.Abstain || s.isEarly(i) && s.without != noGate,
 		Available: h.available && (!updating || h.second), Updating: updating, Stuck: h.stuck,
 		Done: h.available && !updating && h.runs == s.current(h.common), SteppedAside: h.ruling.Abstain,
+		Kept: s.isKept(i),
 	}
 	if s.without == noUpdating && !word.Placed {
 		word.Updating = false
@@ -218,6 +220,7 @@ func (s *simulation) act(i int, r Ruling) {
 	}
 	s.note("%s STARTS under version %d, config %d, exclusions %v, roster %v", simNames[i], h.common.version, h.common.config, h.common.exclusions, h.common.roster)
 	s.witness(i)
+	s.checkChanged(i)
 	h.deadShare = s.placedDead(i)
 	h.updating, h.forgot, h.started, h.permit, h.memory = true, false, h.common, nil, r.Memory
 	h.second = s.versions[h.common.version].surge
@@ -229,7 +232,7 @@ func (s *simulation) finish(i, revision int) {
 	h := s.hosts[i]
 	s.finished += int(oneIf(h.updating))
 	h.runs, h.updating, h.second, h.forgot, h.stuck, h.available, h.memory.Updating = revision, false, false, false, false, true, false
-	h.soaked = 0
+	h.soaked, h.pod, h.kept = 0, s.podOf(revision, h.group), false
 
 	s.note("%s is available with revision %d", simNames[i], h.runs)
 	s.settle(i)

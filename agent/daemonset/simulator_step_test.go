@@ -29,6 +29,9 @@ func newSimulation(seed uint64, without mutant, tracing bool) *simulation {
 			s.hosts[i].zone = s.random.IntN(simZones)
 		}
 	}
+	if seed%2 == 0 && without == intact || slices.Contains(overrideMutants, without) {
+		s.addOverrides()
+	}
 	s.introduce()
 	for i, h := range s.hosts {
 		if h.exists {
@@ -102,6 +105,10 @@ func (s *simulation) step(at int) {
 	i := s.random.IntN(len(s.hosts))
 	if s.waved && s.chance(5) {
 		s.ripen(i)
+		return
+	}
+	if s.variants.pods != nil && s.chance(40) {
+		s.disturbOverrides(i)
 		return
 	}
 	switch p := s.random.IntN(1000); {

@@ -46,6 +46,10 @@ const (
 	noRemember  mutant = "a failed host whose status is lost no longer knows anybody"
 	noDeadShare mutant = "a percentage shrinks when a failed host cannot acknowledge a view"
 
+	noKeep    mutant = "a pod that the revision does not change takes a turn"
+	noRunning mutant = "a pod is compared as it would be created now, and not as it runs"
+	noOnce    mutant = "a pod is old again when the labels of its host change"
+
 	noGate  mutant = "a host starts though its wave is not open"
 	noWait  mutant = "a wave ends though some in it are not done"
 	noStage mutant = "a wave ends though some have not acknowledged its stage"
@@ -58,19 +62,27 @@ const (
 	noLeft  mutant = "an unreachable host is not left to update"
 	noSkip  mutant = "a wave whose hosts are unreachable counts as empty"
 	noHome  mutant = "a host of another wave can try the revision for the first wave"
+
+	noCanary   mutant = "a relabeled host can try the revision for its wave"
+	noKeptGate mutant = "a wave whose hosts are relabeled counts as empty"
+	noKeptLost mutant = "a relabeled host that is lost is waited for"
 )
 
 var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
 	noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
-	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome,
+	noKeep, noRunning, noOnce,
+	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noCanary, noKeptGate, noKeptLost,
 }
 
 // waveMutants are those of updates in waves.
 var waveMutants = mutants[slices.Index(mutants, noGate):]
 
 // stallMutants are safe, but stall an update.
-var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noLost}
+var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noLost, noKeptLost}
+
+// overrideMutants are those of DaemonSets with overrides.
+var overrideMutants = []mutant{noKeep, noRunning, noOnce, noCanary, noKeptGate, noKeptLost}
 
 const maxSimHosts = 8
 
@@ -139,6 +151,7 @@ const noPod = -1
 
 type simHost struct {
 	simState // common is on disk, words are in memory
+	simOverride
 	// On disk.
 	disk     simCommon // what noPersist falls back to
 	sequence uint64
@@ -213,6 +226,7 @@ type simulation struct {
 	facts    map[int]simFacts         // by revision
 	released map[simPlan]uint         // the last wave that may start
 	cuts     simCuts
+	variants simVariants
 	flaw     string
 	trace    []string
 	tracing  bool
@@ -375,6 +389,8 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		p.Stuck = false
 	case noLost:
 		p.Wave = 0
+	case noKeptLost:
+		p.Kept = p.Kept && !p.Failed
 	case noSkip:
 		if view.common.Excluded(simNames[j]) {
 			p.Home = 0
@@ -388,7 +404,7 @@ func (s *simulation) ask(i int) Ruling {
 	h, t := s.hosts[i], s.turn(i)
 	aside := h.aside || s.isEarly(i) && s.without != noGate
 	old := h.runs != s.current(h.common) && h.runs != noPod
-	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot), Stuck: h.stuck}
+	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot) && !s.isUndecided(i), Stuck: h.stuck}
 	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
 	own.LostDisk = h.lostDisk && h.outbid
 	memory, said := h.memory, s.mutateAcks(t, h.said)

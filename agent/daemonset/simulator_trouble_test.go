@@ -13,7 +13,7 @@ var simPowers = []struct {
 	{do: (*simulation).fail},
 	{do: (*simulation).taint, concerns: []mutant{noEntry, noDoubt, noUpdating, noOwnWord, noShare}},
 	{do: (*simulation).label},
-	{do: (*simulation).standAside, concerns: []mutant{noEntry}},
+	{do: (*simulation).standAside, concerns: []mutant{noEntry, noCanary}},
 	{do: (*simulation).arriveNew, concerns: []mutant{noAbstain, noWitness}},
 	{do: (*simulation).remove},
 	{do: (*simulation).leave},

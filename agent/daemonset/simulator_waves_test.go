@@ -104,6 +104,9 @@ func (s *simulation) soak(i int) bool {
 		return false
 	}
 	h.soaked, h.proved = h.runs+1, h.runs+1
+	if !h.kept {
+		h.tried = h.proved
+	}
 	s.note("%s has run its revision for the soak time", simNames[i])
 	s.settle(i)
 	return true
@@ -132,6 +135,8 @@ func (s *simulation) advance(i int) bool {
 			}
 		case noHome:
 			p.Home = 1
+		case noCanary, noKeptGate:
+			p.Kept = p.Kept && (p.Home == 1) == (s.without == noKeptGate)
 		}
 		t.Peers[name] = p
 	}
@@ -194,6 +199,9 @@ func (s *simulation) judge(i int, stage Stage) {
 		if knows && s.places(j) && !through && !o.aside && waves[o.zone] == wave && !s.late {
 			s.flaw = fmt.Sprintf("%s ends wave %d, and %s is not through", simNames[i], wave, simNames[j])
 		}
+	}
+	if wave == 1 {
+		s.checkCanary(i)
 	}
 	if !tried && wave == 1 {
 		s.flaw = fmt.Sprintf("%s ends the first wave, and nobody has tried the revision", simNames[i])

@@ -55,7 +55,11 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	wave, open := s.currentWave()
 	next, pending := s.Waves, false
 	for _, node := range t.View.sortedNames() {
-		switch p := t.peerOrSelf(node, self); {
+		p := t.peerOrSelf(node, self)
+		if p.Kept && p.Home >= wave && waves[p.Home-1].isGate() && t.isMember(node) {
+			next = min(next, p.Home) // clause p
+		}
+		switch {
 		case !t.View.isCounted(node):
 			if t.isMissing(node) && p.Home >= wave && waves[p.Home-1].isGate() {
 				next = min(next, p.Home) // clause m
@@ -90,22 +94,28 @@ func (t Turn) peerOrSelf(node string, self Peer) Peer {
 
 // isUntried reports whether the open wave needs one of its own hosts to run the revision for the soak time, and none has. The first wave
 // always needs that (clause f). A later wave needs it if the update continues without some of the wave's hosts (clause m).
+// A relabeled host counts only if no host of the wave is left that the revision may change (clause o).
 func (t Turn) isUntried(self Peer, waves []Wave) bool {
 	wave, open := t.View.Stage.currentWave()
 	if !open || t.View.Stage.isLast() {
 		return false
 	}
-	needed := wave == 1
+	needed, kept, left := wave == 1, false, false
 	for _, node := range t.View.sortedNames() {
 		switch p := t.peerOrSelf(node, self); {
 		case p.Home != wave:
 		case t.View.isCounted(node) && t.hasSoaked(p):
-			return false
+			if !p.Kept {
+				return false
+			}
+			kept = true
 		case !p.Reaped && t.isMissing(node), t.View.isCounted(node) && p.SteppedAside:
-			needed = needed || waves[wave-1].isGate()
+			needed, left = needed || waves[wave-1].isGate(), true
+		case t.View.isCounted(node) && p.Placed:
+			left = true
 		}
 	}
-	return needed
+	return needed && (left || !kept)
 }
 
 // isMissing reports whether the update continues without a host that may still need it: the host is excluded or reaped, and can return.
@@ -164,7 +174,8 @@ func (t Turn) isIsolated() bool {
 	return others
 }
 
-// isUntouched reports whether a host last reported that it is not placed or waits for its wave, so the update did not break it (clause i).
+// isUntouched reports whether a host last reported that it is not placed, waits for its wave, or is done without a new pod, so the update
+// did not break it (clauses i and q).
 func (t Turn) isUntouched(p Peer) bool {
-	return t.View.Stage.Waves > 0 && !p.Updating && (!p.Placed || p.Wave > 0)
+	return t.View.Stage.Waves > 0 && !p.Updating && (!p.Placed || p.Wave > 0 || p.Kept && p.Done && !p.Soaking)
 }

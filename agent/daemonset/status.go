@@ -34,6 +34,7 @@ func (p *planner) buildStatus() Status {
 // setPodFields sets the fields of the status that describe the pod.
 func (p *planner) setPodFields(s *Status, pod Pod) {
 	s.Revision, s.Updated = pod.Revision, p.isCurrent(pod)
+	s.Kept = p.view.isKept(pod)
 	s.PodUID, s.PodIPs, s.Phase = types.UID(pod.UID), statusIPs(pod.IPs), pod.Phase
 	s.Restarts, s.LastRestart, s.ReadyContainers = pod.Restarts, pod.LastRestart, pod.ReadyContainers
 	s.Created, s.Terminating, s.Unstable = pod.Created, p.isTerminating(pod), pod.Unstable

@@ -219,7 +219,7 @@ func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeFailed)
 	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
 	return func(s *Status) bool {
-		return pending && s.Silent != "" && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() || waitedFor(s))
+		return pending && s.Silent != "" && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() && !s.Kept || waitedFor(s))
 	}
 }
 

@@ -22,6 +22,7 @@ type Peer struct {
 	Updating  bool
 	Stuck     bool // it is in its turn, and the deadline has passed
 	Done      bool // its pod is of the current revision, and available
+	Kept      bool // it has relabeled its pod, which the revision does not change
 	Old       bool // it runs a pod of another revision than the one that is current here
 	Soaking   bool // its new pod has not been available for the soak time of its wave yet
 	Wave      uint // the closed wave that it last reported waiting for; 0 if none

@@ -52,8 +52,8 @@ func seeds(t testing.TB) (first, count uint64) {
 }
 
 // simTotals counts what happened in a campaign: updates of a host, those of them that ended a schedule beside dead hosts, and
-// partitions during a hold and during a soak.
-type simTotals struct{ updates, outlived, holdCuts, soakCuts atomic.Int64 }
+// partitions during a hold and during a soak; and the schedules with overrides, their relabeled pods and their changes of labels.
+type simTotals struct{ updates, outlived, holdCuts, soakCuts, overrides, kept, regrouped atomic.Int64 }
 
 // campaign runs schedules on all processors until one goes wrong; it returns the seed of that.
 func campaign(first, count uint64, without mutant, bad func(wrong string) bool) (seed uint64, found bool, totals *simTotals) {
@@ -70,6 +70,9 @@ func campaign(first, count uint64, without mutant, bad func(wrong string) bool) 
 				totals.outlived.Add(int64(s.outlived))
 				totals.holdCuts.Add(int64(s.cuts.hold))
 				totals.soakCuts.Add(int64(s.cuts.soak))
+				totals.overrides.Add(int64(oneIf(s.variants.pods != nil)))
+				totals.kept.Add(int64(s.variants.kept))
+				totals.regrouped.Add(int64(s.variants.regrouped))
 				if !bad(wrong) {
 					continue
 				}
@@ -100,6 +103,10 @@ func TestSimulatedRollouts(t *testing.T) {
 	hold, soak := totals.holdCuts.Load(), totals.soakCuts.Load()
 	t.Logf("%d updates of a host, %d partitions during a hold and %d during a soak in %d schedules", totals.updates.Load(), hold, soak, count)
 	t.Logf("%d updates beside hosts that stayed dead", totals.outlived.Load())
+	t.Logf("%d schedules with overrides: %d relabeled pods, %d changes of labels", totals.overrides.Load(), totals.kept.Load(), totals.regrouped.Load())
+	if !found && count >= 1000 && min(totals.kept.Load(), totals.regrouped.Load()) < int64(count) {
+		t.Error("too few schedules relabel pods or change labels")
+	}
 	if !found && count >= 1000 && totals.outlived.Load() < int64(count/20) {
 		t.Error("too few schedules end with dead hosts")
 	}
@@ -112,11 +119,14 @@ func TestSimulatedRollouts(t *testing.T) {
 func TestMutantsOfTheRule(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	for _, m := range mutants {
-		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember}, m) {
+		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember, noKeptLost}, m) {
 			continue // one schedule in tens of thousands, or none: its scenario has to do
 		}
 		t.Run(string(m), func(t *testing.T) {
 			seed, found, _ := campaign(0, simulated, m, func(wrong string) bool {
+				if m == noKeptGate {
+					return strings.Contains(wrong, "not released")
+				}
 				return wrong != "" && strings.HasPrefix(wrong, unfinished) == slices.Contains(stallMutants, m)
 			})
 			if !found {

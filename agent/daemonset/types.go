@@ -15,6 +15,8 @@ type View struct {
 	DaemonSet *appsv1.DaemonSet
 	// Generation is the version's generation. It becomes Status.ObservedGeneration once the host has acted on this view.
 	Generation int64
+	// Received is when this host received the version.
+	Received time.Time
 	// Revision is the hash of the current revision (see NextHistory). If it is empty, no pod is started or replaced.
 	Revision string
 	// Config identifies the contents of the ConfigMaps and Secrets that belong to the revision together with the template (see
@@ -107,6 +109,9 @@ type Pod struct {
 	// Override is that of the pod's Origin. LabelsChanged: a new pod of its revision would have another Origin. The planner only reports them.
 	Override      uint8
 	LabelsChanged bool
+	// Kept: the caller relabeled the pod for its revision, which does not change it. Undecided: the pod has an older revision, and the
+	// caller will relabel it if the current revision's tags resolve to the images that it runs.
+	Kept, Undecided bool
 }
 
 // Warm is a pod that was created but not started, so that it can replace another pod at once. With ImagesOnly, only its images are pulled.
@@ -219,6 +224,7 @@ type Status struct {
 	Ready     bool // never while the pod is being stopped
 	Available bool
 	Updated   bool // Revision was the current one in the view of this status
+	Kept      bool // the pod is updated because it was relabeled, so it is no evidence for or against the revision
 	Updating  bool // its pod was stopped for an update, or has a newer one beside it, and the host is not back to one available pod
 	// Terminating: the pod has been terminating since Since.
 	Terminating bool
