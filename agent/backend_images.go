@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/usage"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
@@ -122,7 +123,7 @@ func (b *backend) PullImage(ctx context.Context, ref, digest string) (pulled boo
 func (b *backend) allCredentials() (all []runtime.Credential) {
 	seen := map[types.NamespacedName]bool{}
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](b.loop.Env, objects.ResourceDaemonSets) {
-		for _, ref := range ds.Spec.Template.Spec.ImagePullSecrets {
+		for _, ref := range manifest.PullSecrets(&ds.Spec.Template) {
 			if name := (types.NamespacedName{Namespace: ds.Namespace, Name: ref.Name}); !seen[name] {
 				seen[name] = true
 				all = append(all, pod.Credentials(core.ConfigReader{Cache: b.loop.Cache}, ds.Namespace, []corev1.LocalObjectReference{ref}, func(string, string) {})...)

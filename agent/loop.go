@@ -100,6 +100,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 	l.loadObjects()
 	l.secrets.ReportStateKeys()
 	l.conflicts.LoadConflicts()
+	l.localPods.UpdateCopied()
 	l.hosts.SaveReport()
 	l.signer.ResignAfter(signer.ResignEvery)
 	l.StartedAt = l.Now()

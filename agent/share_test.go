@@ -176,6 +176,9 @@ type hostShare struct {
 	costs map[string]time.Duration // of the steps
 	sets  []types.NamespacedName
 	turns *turns
+
+	manifest  func(image string) string // of a DaemonSet named web
+	overrides int                       // in that manifest
 }
 
 // Steps that are compared.
@@ -194,7 +197,7 @@ type figures struct {
 }
 
 // newHostShare starts an agent with a number of DaemonSets. The other hosts have said nothing yet. The caller stops it.
-func newHostShare(t *testing.T, hosts, sets int) *hostShare {
+func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) *hostShare {
 	h := newTestHost(t)
 	s := &hostShare{testHost: h, otherHosts: newOtherHosts(t, defaultFleet, hosts-1), costs: map[string]time.Duration{}}
 	own, err := s.authority.IssueHost(pki.Host{Node: "host-01", Door: true}, time.Now())
@@ -206,10 +209,14 @@ func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 		s.must(err)
 		h.loop.rollout.ObservePlan = func(time.Duration) { s.plans++ }
 	})
+	s.manifest = func(image string) string { return webOf(image, "") }
+	for _, c := range configure {
+		c(s)
+	}
 	for i := range sets {
 		name := fmt.Sprintf("agent-%02d", i)
 		s.sets = append(s.sets, types.NamespacedName{Namespace: "default", Name: name})
-		h.apply(strings.ReplaceAll(webOf("busybox:1", ""), "web", name))
+		h.apply(strings.ReplaceAll(s.manifest("busybox:1"), "web", name))
 	}
 	h.after(time.Minute)
 	return s
@@ -217,9 +224,9 @@ func newHostShare(t *testing.T, hosts, sets int) *hostShare {
 
 // measureShare measures what the steps cost, or how long the loop's turns take in them. For the turns the loop has a thread of its own, and to
 // change between threads costs up to a fifth of a step.
-func measureShare(t *testing.T, hosts, sets int, inTurns bool) (f figures) {
+func measureShare(t *testing.T, hosts, sets int, inTurns bool, configure ...func(*hostShare)) (f figures) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newHostShare(t, hosts, sets)
+		s := newHostShare(t, hosts, sets, configure...)
 		s.turns = &turns{own: inTurns}
 		defer func() { s.stop() }() // of the last start
 		f.costs = s.costs
@@ -372,6 +379,9 @@ func (s *hostShare) measure(f *figures) {
 			own := l.specs.Entries[s.sets[set]].OwnStatus
 			uid[0] = byte(set)
 			own.PodUID, own.Restarts = types.UID(uid.String()), restarts
+			if s.overrides > 0 {
+				own.Override = uint8(1 + i%s.overrides)
+			}
 			return own.Encode()
 		}
 	}
@@ -422,7 +432,7 @@ func (s *hostShare) measure(f *figures) {
 	lost := min(few, 20)
 	f.loss = s.step("another host is lost", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], false) }) })
 	s.step("it is back", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], true) }) })
-	s.step("a DaemonSet is updated", 1, func(int) { s.apply(strings.ReplaceAll(webOf("busybox:2", ""), "web", s.sets[3].Name)) })
+	s.step("a DaemonSet is updated", 1, func(int) { s.apply(strings.ReplaceAll(s.manifest("busybox:2"), "web", s.sets[3].Name)) })
 	f.acknowledging = s.step("another host says something of it", few, func(i int) {
 		s.hear(later[i][1])
 		s.after(50 * time.Millisecond) // plans are batched, see core.BatchPause

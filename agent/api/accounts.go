@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/rbac"
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // serviceAccount is a caller whose permissions come from RBAC instead of a role. Only its requests for Leases leave this host.
@@ -114,14 +115,17 @@ func (a *accountAuthorizer) reach(account *serviceAccount) rbac.Reach {
 	return reach
 }
 
-// podSpecs returns the spec of the calling pod or, without one, the templates of the DaemonSets that use the account.
+// podSpecs returns the spec of the calling pod or, without one, the templates and overrides that use the account.
 func (a *accountAuthorizer) podSpecs(account *serviceAccount) (specs []corev1.PodSpec) {
 	if account.pod != nil {
 		return []corev1.PodSpec{account.pod.Spec}
 	}
 	for _, obj := range a.cache.List(appsv1.Resource("daemonsets"), account.namespace, nil, nil) {
-		if spec := &obj.(*appsv1.DaemonSet).Spec.Template.Spec; accountOf(spec) == account.name {
-			specs = append(specs, *spec)
+		template := &obj.(*appsv1.DaemonSet).Spec.Template
+		for part := range overrides.Parts(template) {
+			if cmp.Or(part.ServiceAccountName, part.DeprecatedServiceAccount, accountOf(&template.Spec)) == account.name {
+				specs = append(specs, template.Spec, *part)
+			}
 		}
 	}
 	return specs

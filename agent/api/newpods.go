@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // A bare pod is stored only on its host, so no single host can guarantee that its name is unique. Three things keep a repeated request from
@@ -32,6 +34,8 @@ import (
 type PodHosts interface {
 	// IsOutdated reports whether a host runs an earlier release.
 	IsOutdated(node string) bool
+	// StatusOf returns the status that a host reports for a DaemonSet; zero if there is none.
+	StatusOf(node string, ds *appsv1.DaemonSet) daemonset.Status
 	// RecentWrites returns the versions of the recently written objects that a pod uses.
 	RecentWrites(pod *corev1.Pod) []string
 	// AwaitWrites waits until this host has the RecentWrites of another host. The error names an object that has not arrived.
@@ -182,28 +186,47 @@ func (p *podCreator) hostNames() (names []string) {
 // placementFleet returns the fleet as this host knows it. The caller holds the lock while it uses the result.
 func (p *podCreator) placementFleet() placement.Fleet {
 	barePods := sync.OnceValue(p.barePodsByHost)
-	daemonSets := sync.OnceValue(func() map[*appsv1.DaemonSet]*corev1.Pod {
-		pods := map[*appsv1.DaemonSet]*corev1.Pod{}
-		for _, obj := range p.cache.Stored(appsv1.Resource("daemonsets")) {
-			ds := obj.(*appsv1.DaemonSet)
-			pods[ds] = &corev1.Pod{Spec: *ds.Spec.Template.Spec.DeepCopy()}
-			manifest.DefaultPod(pods[ds])
-		}
-		return pods
-	})
+	daemonSets := sync.OnceValue(func() []Object { return p.cache.Stored(appsv1.Resource("daemonsets")) })
+	rendered := variantPods{}
 	return placement.Fleet{
 		Node:     p.nodeNamed,
 		Outdated: func(host string) bool { return host != p.node && p.podHosts != nil && p.podHosts.IsOutdated(host) },
 		Pods: func(node *corev1.Node) []*corev1.Pod {
 			pods := barePods()[node.Name]
-			for ds, pod := range daemonSets() {
-				if daemonset.Place(ds, node).ShouldRun {
-					pods = append(pods, pod)
+			for _, obj := range daemonSets() {
+				if ds := obj.(*appsv1.DaemonSet); daemonset.Place(ds, node).ShouldRun {
+					pods = append(pods, rendered.get(ds, overrideOn(p.podHosts, ds, node)))
 				}
 			}
 			return pods
 		},
 	}
+}
+
+// overrideOn returns the override of a host's pod if that has the current template, and otherwise the override of its next pod.
+func overrideOn(hosts PodHosts, ds *appsv1.DaemonSet, node *corev1.Node) int {
+	set := overrides.Of(&ds.Spec.Template)
+	if set.Len() > 0 && hosts != nil {
+		if s := hosts.StatusOf(node.Name, ds); s.HasPod && s.Updated {
+			return int(s.Override)
+		}
+	}
+	return set.Match(node.Labels)
+}
+
+// variantPods has the defaulted pods of DaemonSets by override.
+type variantPods map[*appsv1.DaemonSet]map[int]*corev1.Pod
+
+func (v variantPods) get(ds *appsv1.DaemonSet, override int) *corev1.Pod {
+	if v[ds] == nil {
+		v[ds] = map[int]*corev1.Pod{}
+	}
+	if v[ds][override] == nil {
+		spec := cmp.Or(overrides.Spec(&ds.Spec.Template, override), &ds.Spec.Template.Spec)
+		v[ds][override] = &corev1.Pod{Spec: *spec.DeepCopy()}
+		manifest.DefaultPod(v[ds][override])
+	}
+	return v[ds][override]
 }
 
 // barePodsByHost returns the bare pods that are pending or have not ended. Terminating pods do not count, because a new pod cannot wait

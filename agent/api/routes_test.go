@@ -210,6 +210,8 @@ func TestOperatorChanges(t *testing.T) {
 		{"annotate ds web kubectl.kubernetes.io/last-applied-configuration={} --overwrite", false},
 		{`patch ds web -p {"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":"now"}},"spec":{"hostPID":true}}}}`, false},
 		{`patch ds web -p {"spec":{"template":{"metadata":{"annotations":{"other":"now"}}}}}`, false},
+		{`patch ds web -p {"spec":{"template":{"metadata":{"annotations":{"picket.io/overrides":"[{\"nodes\":\"a\",\"spec\":{\"hostPID\":true}}]"}}}}}`, false},
+		{`patch ds web -p {"spec":{"template":{"metadata":{"annotations":{"picket.io/from-node":"rack"}}}}}`, false},
 		{`patch ds web -p {"spec":{"minReadySeconds":5}}`, false},
 		{"taint node host-01 a=b:NoExecute", false},
 		{"delete node host-01", false},

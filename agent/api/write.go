@@ -369,16 +369,17 @@ func (o *objectWriter) unprotectedSecretWarnings(c *call, obj Object) []string {
 }
 
 // missingAccountWarnings warns about a DaemonSet whose ServiceAccount does not exist. A dry run has not stored the objects before it.
-func missingAccountWarnings(cache *Cache, c *call, obj Object) []string {
+func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []string) {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	if !ok || c.dryRun {
 		return nil
 	}
-	account, needed := manifest.NeededAccount(ds)
-	if _, exists := cache.Get(corev1.Resource("serviceaccounts"), account.Namespace, account.Name); exists || !needed {
-		return nil
+	for _, account := range manifest.NeededAccounts(ds) {
+		if _, exists := cache.Get(corev1.Resource("serviceaccounts"), account.Namespace, account.Name); !exists {
+			warnings = append(warnings, "spec.template.spec.serviceAccountName: "+account.String()+" does not exist yet: apply it with its roles, or the pods may lack permissions")
+		}
 	}
-	return []string{"spec.template.spec.serviceAccountName: " + account.String() + " does not exist yet: apply it with its roles, or the pods may lack permissions"}
+	return warnings
 }
 
 // emptyWaveWarnings returns warnings about waves of a DaemonSet's updates that no host belongs to.

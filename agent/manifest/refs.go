@@ -7,29 +7,68 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/internal/overrides"
 )
 
-// ConfigRefs returns the ConfigMaps and Secrets that the containers and volumes of a DaemonSet's template refer to, sorted, each
-// once.
-func ConfigRefs(ds *appsv1.DaemonSet) []Ref {
-	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, func(*bool) bool { return true })
+// ConfigRefs returns the ConfigMaps and Secrets that the containers and volumes of a DaemonSet's template and its overrides refer to,
+// sorted, each once.
+func ConfigRefs(ds *appsv1.DaemonSet) (refs []Ref) {
+	for part := range overrides.Parts(&ds.Spec.Template) {
+		refs = append(refs, PodConfigRefs(ds.Namespace, part)...)
+	}
+	return sortedRefs(refs)
 }
 
-// NeededConfigs returns the ConfigMaps and Secrets without which a DaemonSet's pods do not start.
-func NeededConfigs(ds *appsv1.DaemonSet) []Ref {
-	return podRefs(ds.Namespace, &ds.Spec.Template.Spec, func(optional *bool) bool { return !isTrue(optional) })
+// PodConfigRefs is ConfigRefs for one pod.
+func PodConfigRefs(namespace string, spec *corev1.PodSpec) []Ref {
+	return podRefs(namespace, spec, func(*bool) bool { return true })
 }
 
-// NeededAccount returns the ServiceAccount whose token a DaemonSet's pods get, unless it is the default one, which always exists.
-func NeededAccount(ds *appsv1.DaemonSet) (Ref, bool) {
-	spec := &ds.Spec.Template.Spec
-	name := cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")
-	return Ref{Kind: KindServiceAccount, Namespace: ds.Namespace, Name: name}, name != "default" && ptr.Deref(spec.AutomountServiceAccountToken, true)
+// NeededConfigs returns the ConfigMaps and Secrets without which some of a DaemonSet's pods do not start.
+func NeededConfigs(ds *appsv1.DaemonSet) (refs []Ref) {
+	for _, t := range overrides.Of(&ds.Spec.Template).Variants(&ds.Spec.Template) {
+		refs = append(refs, podRefs(ds.Namespace, &t.Spec, func(optional *bool) bool { return !isTrue(optional) })...)
+	}
+	return sortedRefs(refs)
+}
+
+// NeededAccounts returns the ServiceAccounts whose tokens a DaemonSet's pods get, except the default one, which always exists.
+func NeededAccounts(ds *appsv1.DaemonSet) (refs []Ref) {
+	for _, t := range overrides.Of(&ds.Spec.Template).Variants(&ds.Spec.Template) {
+		name := cmp.Or(t.Spec.ServiceAccountName, t.Spec.DeprecatedServiceAccount, "default")
+		if name != "default" && ptr.Deref(t.Spec.AutomountServiceAccountToken, true) {
+			refs = append(refs, Ref{Kind: KindServiceAccount, Namespace: ds.Namespace, Name: name})
+		}
+	}
+	return sortedRefs(refs)
+}
+
+// NeededClasses returns the RuntimeClasses of a DaemonSet's pods.
+func NeededClasses(ds *appsv1.DaemonSet) (refs []Ref) {
+	for part := range overrides.Parts(&ds.Spec.Template) {
+		if class := part.RuntimeClassName; class != nil {
+			refs = append(refs, Ref{Kind: KindRuntimeClass, Name: *class})
+		}
+	}
+	return sortedRefs(refs)
+}
+
+// PullSecrets returns the image pull Secrets of a template and its overrides, each once.
+func PullSecrets(template *corev1.PodTemplateSpec) (all []corev1.LocalObjectReference) {
+	for part := range overrides.Parts(template) {
+		for _, secret := range part.ImagePullSecrets {
+			if !slices.Contains(all, secret) {
+				all = append(all, secret)
+			}
+		}
+	}
+	return all
 }
 
 // PodRefs returns the ConfigMaps and Secrets that a pod of a namespace refers to, those for pulling its images included.
 func PodRefs(namespace string, spec *corev1.PodSpec) []Ref {
-	refs := podRefs(namespace, spec, func(*bool) bool { return true })
+	refs := PodConfigRefs(namespace, spec)
 	for _, s := range spec.ImagePullSecrets {
 		refs = append(refs, Ref{Kind: KindSecret, Namespace: namespace, Name: s.Name})
 	}
@@ -49,6 +88,10 @@ func podRefs(namespace string, spec *corev1.PodSpec, counts func(optional *bool)
 	for i := range spec.Volumes {
 		volumeRefs(&spec.Volumes[i], add)
 	}
+	return sortedRefs(refs)
+}
+
+func sortedRefs(refs []Ref) []Ref {
 	slices.SortFunc(refs, func(a, b Ref) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
 	return slices.Compact(refs)
 }

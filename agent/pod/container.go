@@ -170,6 +170,7 @@ func (r resolver) containerLabels(a action) map[string]string {
 	}
 	if revision := r.pod.Labels[appsv1.ControllerRevisionHashLabelKey]; revision != "" {
 		l[LabelRevision] = revision
+		addOriginLabels(l, r.pod.Annotations)
 	}
 	return l
 }

@@ -83,7 +83,7 @@ func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 // podResources returns the values of the pod's own cgroup. The requests are those of its containers together, by Kubernetes' formula. A
 // limit applies only if every container has that limit. spec.resources overrides both. The overhead of the pod's RuntimeClass is added.
 func podResources(pod *corev1.Pod) *runtime.Resources {
-	options := resourcehelper.PodResourcesOptions{ExcludeOverhead: pod.Annotations[annotationClassRequired] == ""} // not from a class
+	options := resourcehelper.PodResourcesOptions{ExcludeOverhead: pod.Annotations[AnnotationClassRequired] == ""} // not from a class
 	requests, limits := resourcehelper.PodRequests(pod, options), resourcehelper.PodLimits(pod, options)
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 		if !isLimited(pod, name) {

@@ -8,14 +8,14 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// annotationClassRequired marks a pod that may not start without its RuntimeClass. Earlier releases ignored runtimeClassName, and their
+// AnnotationClassRequired marks a pod that may not start without its RuntimeClass. Earlier releases ignored runtimeClassName, and their
 // pods must still restart after an upgrade.
-const annotationClassRequired = "picket.io/runtime-class-required"
+const AnnotationClassRequired = "picket.io/runtime-class-required"
 
 // RequireRuntimeClass makes a new pod wait for its RuntimeClass, if it has one.
 func RequireRuntimeClass(pod *corev1.Pod) {
 	if ptr.Deref(pod.Spec.RuntimeClassName, "") != "" {
-		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, annotationClassRequired, "true")
+		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, AnnotationClassRequired, "true")
 	}
 }
 
@@ -36,7 +36,7 @@ func (r resolver) runtimeHandler() (string, error) {
 			return handler, nil
 		}
 	}
-	if r.pod.Annotations[annotationClassRequired] == "" {
+	if r.pod.Annotations[AnnotationClassRequired] == "" {
 		return "", nil
 	}
 	return "", configError("RuntimeClass %q not found: create it with a handler from containerd's configuration, or remove runtimeClassName", class)

@@ -75,13 +75,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 						return err
 					}
 				}
-				needed = append(needed, manifest.NeededConfigs(ds)...)
-				if account, ok := manifest.NeededAccount(ds); ok {
-					needed = append(needed, account)
-				}
-				if class := ds.Spec.Template.Spec.RuntimeClassName; class != nil {
-					needed = append(needed, manifest.Ref{Kind: manifest.KindRuntimeClass, Name: *class})
-				}
+				needed = slices.Concat(needed, manifest.NeededConfigs(ds), manifest.NeededAccounts(ds), manifest.NeededClasses(ds))
 			}
 			for _, ref := range needed {
 				exists, err := t.objectExists(ctx, ref)

@@ -236,7 +236,7 @@ func (m *Manager) WaitForMergeUntil(d *specs.Entry) (until time.Time) {
 	}
 	refs := []manifest.Ref{manifest.RefOf(d.Object)}
 	if daemonset.RestartsOnConfig(d.Object) {
-		refs = append(refs, manifest.ConfigRefs(d.Object)...)
+		refs = append(refs, d.ConfigRefs()...)
 	}
 	for _, ref := range refs {
 		if lost := m.lost[objects.Key(ref)]; lost != nil && lost.since.Add(mergeWait).After(until) {

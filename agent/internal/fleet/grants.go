@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
@@ -17,12 +16,13 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/runtime"
 )
 
 // Grants decides which ConfigMaps, Secrets and images another host may have: those referenced by the DaemonSets that are placed on the
-// host, in the current template or in the template that the host still runs, and by the bare pods that a door has vouched
-// for. Safe for concurrent use.
+// host, in the current template with the host's override or in the pod that the host still runs, and by the bare pods that a door has
+// vouched for. Safe for concurrent use.
 type Grants struct {
 	Cache *api.Cache
 	Fleet *Connection
@@ -58,18 +58,23 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 	if !known {
 		return false
 	}
+	nodeLabels := n.GetLabels()
 	for _, o := range g.Cache.List(objects.ResourceDaemonSets, namespace, nil, nil) {
 		ds := o.(*appsv1.DaemonSet)
 		if !daemonset.Place(ds, nodes.ForPlacement(n.(*corev1.Node))).ShouldContinue {
 			continue
 		}
-		named := func(t *corev1.PodTemplateSpec) bool {
-			return names(labels.Merge(ds.Annotations, t.Annotations), &t.Spec)
+		named := func(t *corev1.PodTemplateSpec, override int) bool {
+			spec := overrides.Spec(t, override)
+			return spec != nil && names(labels.Merge(ds.Annotations, t.Annotations), spec)
 		}
-		if named(&ds.Spec.Template) {
+		if t := &ds.Spec.Template; named(t, overrides.Of(t).Match(nodeLabels)) {
 			return true
 		}
-		if old := g.runningTemplate(node, ds); old != nil && named(old) {
+		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.
+		status := PodHosts{g.Fleet}.StatusOf(node, ds)
+		t, claimed := g.templateOf(ds, status.Revision), int(status.Override)
+		if t != nil && overrides.Of(t).CanClaim(claimed, nodeLabels, nodes.IsTrustedLabel) && named(t, claimed) {
 			return true
 		}
 	}
@@ -86,19 +91,11 @@ func (g Grants) barePods(node string) []*corev1.Pod {
 	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })
 }
 
-// runningTemplate returns the template of the revision that a host reports as running; nil if it is not in the DaemonSet's history.
-func (g Grants) runningTemplate(node string, ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
-	st, ok := g.Fleet.Statuses.Get(node, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}.String())
-	if !ok {
-		return nil
-	}
-	status, err := daemonset.DecodeStatus(st.Body)
-	if err != nil {
-		return nil
-	}
+// templateOf returns the template of a revision; nil if it is not in the DaemonSet's history.
+func (g Grants) templateOf(ds *appsv1.DaemonSet, revision string) *corev1.PodTemplateSpec {
 	for _, o := range g.Cache.List(objects.ResourceRevisions, ds.Namespace, nil, nil) {
 		r := o.(*appsv1.ControllerRevision)
-		if r.Labels[appsv1.ControllerRevisionHashLabelKey] != status.Revision || !slices.ContainsFunc(r.OwnerReferences, func(of metav1.OwnerReference) bool { return of.UID == ds.UID }) {
+		if r.Labels[appsv1.ControllerRevisionHashLabelKey] != revision || !slices.ContainsFunc(r.OwnerReferences, func(of metav1.OwnerReference) bool { return of.UID == ds.UID }) {
 			continue
 		}
 		if template, err := daemonset.Template(r); err == nil {

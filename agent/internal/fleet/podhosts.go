@@ -10,9 +10,12 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -35,6 +38,14 @@ type PodHosts struct{ Fleet *Connection }
 func (h PodHosts) IsOutdated(node string) bool {
 	level, known := Confirmations(h).levelOf(node)
 	return known && fleetlevel.HostBelow7(level)
+}
+
+// StatusOf returns the status that a host reports for a DaemonSet; zero if there is none, or if it is unreadable.
+func (h PodHosts) StatusOf(node string, ds *appsv1.DaemonSet) (status daemonset.Status) {
+	if st, ok := h.Fleet.Statuses.Get(node, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}.String()); ok {
+		status, _ = daemonset.DecodeStatus(st.Body) // the loop reports the error
+	}
+	return status
 }
 
 // RecentWrites returns the latest writes of the objects that a pod uses. Each has the form "GENERATION KEY", followed by " deleted" for a

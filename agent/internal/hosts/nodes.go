@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"maps"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -8,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // NodeEntry returns the entry for a host, and creates it if there is none.
@@ -48,6 +50,12 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 	m.Cache.Set(nodes.Resource, n.Current.DeepCopy())
 	if !nodes.SameForPlacement(before, n.Current) {
 		m.listener.PlacementChanged()
+	} else if !maps.Equal(before.Annotations, n.Current.Annotations) {
+		for _, d := range m.specs.Entries {
+			if d.Object != nil && overrides.Used(d.Object.Spec.Template.Annotations) {
+				d.MarkDirty() // its pods may have copied an annotation
+			}
+		}
 	}
 }
 

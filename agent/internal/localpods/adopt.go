@@ -131,10 +131,11 @@ func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runt
 		hash = specs.CurrentRevision(d.Revisions)
 	}
 	revision, unknown := specs.RevisionNamed(d.Revisions, hash)
+	origin := daemonset.Origin{Override: daemonset.ParseOverride(containers[0].Labels[pod.LabelOverride]), Copied: pod.CopiedOf(containers[0].Labels)}
 	if unknown != nil {
-		revision = d.Revisions[len(d.Revisions)-1]
+		revision, origin.Override = d.Revisions[len(d.Revisions)-1], 0
 	}
-	p, err := daemonset.NewPod(d.Object, revision, m.Node.Current, 0)
+	p, err := daemonset.NewPodFrom(d.Object, revision, m.Node.Name, origin, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers.
@@ -60,6 +61,7 @@ func (m *Manager) createBare(w api.Write) error {
 		return apierrors.NewInvalid(p.GroupVersionKind().GroupKind(), p.Name, field.ErrorList{field.Invalid(field.NewPath("spec", "nodeName"), p.Spec.NodeName, place.Reason)})
 	}
 	p.UID = types.UID(uuid.NewString())
+	new(overrides.Set).CopyFromNode(&p.ObjectMeta, &m.Node.Current.ObjectMeta) // zone and region
 	manifest.DefaultPod(p)
 	pod.RequireRuntimeClass(p)
 	if m.Pods.IsNameOrUIDInUse(p) {
@@ -130,10 +132,10 @@ func (m *Manager) StopBarePods(namespace string) {
 	}
 }
 
-// ReportPods publishes changes of pods.Set.ExtraPods, and the unstable pods that no DaemonSet's status reports.
+// ReportPods publishes changes of pods.Set.ExtraPods and of copied values, and the unstable pods that no DaemonSet's status reports.
 func (m *Manager) ReportPods() {
 	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
-	if !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
+	if m.UpdateCopied() || !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
 		m.hosts.SaveReport()
 	}
 }

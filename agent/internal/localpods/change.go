@@ -3,6 +3,7 @@ package localpods
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/pod"
 )
 
 // changePod applies what clients may change in an existing pod: its labels, annotations and deadline, and new ephemeral containers.
@@ -34,9 +36,8 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	if err := m.checkOwnerLabels(h.Pod, wanted); err != nil {
 		return err
 	}
-	delete(wanted.Annotations, daemonset.AnnotationConfig) // clients do not see it, and may not write it
-	if config, ok := h.Pod.Annotations[daemonset.AnnotationConfig]; ok {
-		metav1.SetMetaDataAnnotation(&wanted.ObjectMeta, daemonset.AnnotationConfig, config)
+	if err := keepOwnAnnotations(h.Pod, wanted); err != nil {
+		return err
 	}
 	labelled := !maps.Equal(wanted.Labels, h.Pod.Labels) || !maps.Equal(wanted.Annotations, h.Pod.Annotations)
 	before := h.Record
@@ -64,6 +65,23 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 		h.Worker.Join(*c.DeepCopy()) // Join ignores known containers
 	}
 	h.Worker.Observe(h.Pod.Generation)
+	return nil
+}
+
+// keepOwnAnnotations protects the annotations that determine what a pod runs. It rejects a new value of a visible annotation, and restores
+// the annotations that the client has omitted or cannot see.
+func keepOwnAnnotations(p, wanted *corev1.Pod) error {
+	hidden := []string{daemonset.AnnotationConfig, daemonset.AnnotationCopied}
+	for _, key := range append(hidden, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode, pod.AnnotationClassRequired) {
+		value, had := p.Annotations[key]
+		if given, ok := wanted.Annotations[key]; ok && given != value && !slices.Contains(hidden, key) {
+			return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name, field.ErrorList{field.Forbidden(
+				field.NewPath("metadata", "annotations").Key(key), "is set by picket when it creates a pod, and cannot be changed")})
+		}
+		if delete(wanted.Annotations, key); had {
+			metav1.SetMetaDataAnnotation(&wanted.ObjectMeta, key, value)
+		}
+	}
 	return nil
 }
 

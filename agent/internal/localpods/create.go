@@ -21,27 +21,39 @@ import (
 // loses the pod's record, the planner creates another pod with another name.
 func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}
-	if h := m.Pods.ByUID.WarmOf(of, action.Revision, d.RestartConfig()); h != nil {
+	if h := m.warmOf(of, d, action.Revision); h != nil {
 		unusable := m.takenPort(h.Pod)
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
 			unusable = "the host's network settings changed after the pod's network was created"
 		}
 		if unusable == "" {
 			m.Pods.Release(h, now)
+			warnOfMissingKeys(m.Env, h.Pod)
 			return h.Pod.Name, nil
 		}
 		m.Pods.Discard(h.Pod.UID, unusable)
 	}
 	p, err := m.NewPod(d, action.Revision)
+	if err == nil {
+		err = m.startPod(p, now)
+	}
 	if err != nil {
 		return "", err
 	}
-	return p.Name, m.startPod(p, now)
+	warnOfMissingKeys(m.Env, p)
+	return p.Name, nil
+}
+
+// warmOf returns the warm pod of a revision; nil if there is none, or if a change of its ConfigMaps or Secrets would replace it.
+func (m *Manager) warmOf(name types.NamespacedName, d *specs.Entry, revision string) *pods.Pod {
+	return m.Pods.ByUID.WarmOf(name, revision, func(h *pods.Pod) bool {
+		return d.RestartConfig() == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == m.specs.ConfigOf(d, h.Pod)
+	})
 }
 
 // PreparePod creates the warm pod of a revision, or only pulls its images. It reuses an existing warm pod.
 func (m *Manager) PreparePod(name types.NamespacedName, d *specs.Entry, revision string, imagesOnly bool, now time.Time) error {
-	if h := m.Pods.ByUID.WarmOf(name, revision, d.RestartConfig()); h != nil {
+	if h := m.warmOf(name, d, revision); h != nil {
 		if !imagesOnly && h.ImagesOnly {
 			m.Pods.CompleteWarm(h, m.networkInputs(h.Pod), now)
 		}
@@ -84,7 +96,7 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 			manifest.DefaultPod(p)
 			pod.RequireRuntimeClass(p)
 			m.setOverhead(p)
-			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, d.Config)
+			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, m.specs.ConfigOf(d, p))
 			return p, nil
 		}
 	}

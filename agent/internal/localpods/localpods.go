@@ -26,6 +26,7 @@ type Manager struct {
 	AdoptionDone chan struct{}                           // closed when Adopted is set; for other goroutines
 	nextAdoption time.Time                               // when the next attempt to adopt them may begin
 	Strays       map[types.UID][]runtime.ContainerStatus // containers that ran then without a pod record, until their DaemonSet claims them
+	copied       map[types.NamespacedName]string         // the values in Report.Copied
 }
 
 // New returns a Manager.

@@ -60,6 +60,11 @@ const LabelEphemeral = "picket.io/ephemeral"
 // RestrictedPrefix is the prefix of the labels that Kubernetes does not let a kubelet set on its own Node.
 const RestrictedPrefix = corev1.LabelNamespaceNodeRestriction + "/"
 
+// IsTrustedLabel reports whether a compromised host cannot choose the value of a label on its Node.
+func IsTrustedLabel(key string) bool {
+	return strings.HasPrefix(key, RestrictedPrefix) || key == corev1.LabelHostname || key == LabelEphemeral
+}
+
 // RestrictedLabels returns the labels below RestrictedPrefix in the host's configuration.
 func (n *Node) RestrictedLabels() map[string]string {
 	labels := map[string]string{}
@@ -97,6 +102,8 @@ type Report struct {
 	Daemons DaemonFields `json:"daemons,omitzero"`
 	// HasDropped means that the manifest files of this door have stopped defining an existing object. It is written from fleet level 7 on.
 	HasDropped bool `json:"hasDropped,omitempty"`
+	// Copied has the values that the host's pods have copied from its Node, see EncodeCopied. It is written from fleet level 7 on.
+	Copied json.RawMessage `json:"copied,omitempty"`
 }
 
 // IsKnown reports whether the host's Report has arrived. Every release reports its architecture.
@@ -105,7 +112,9 @@ func (s Report) IsKnown() bool { return s.Info.Architecture != "" }
 // Brief returns the fields that the loop needs from the Reports of other hosts.
 func (s Report) Brief() Report {
 	info := corev1.NodeSystemInfo{KubeletVersion: s.Info.KubeletVersion, Architecture: s.Info.Architecture}
-	return Report{Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates, HasDropped: s.HasDropped}
+	return Report{
+		Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates, HasDropped: s.HasDropped, Copied: s.Copied,
+	}
 }
 
 // Conditions that a kubelet does not have. Like manifest.ConditionInvalid, they exist only while they are true.

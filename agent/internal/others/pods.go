@@ -52,6 +52,7 @@ type Host struct {
 	Since       time.Time
 	// Reported are the pods in the host's nodes.Report.
 	Reported []*corev1.Pod
+	Copied   []byte // see nodes.Report
 }
 
 type host struct {
@@ -65,8 +66,14 @@ type daemonSet struct {
 	unit       string // its name in statuses
 	object     *appsv1.DaemonSet
 	revisions  []*appsv1.ControllerRevision
-	blueprints map[string]*daemonset.Blueprint // by revision, for the cached pods; nil for an unreadable revision
-	former     map[string]*daemonset.Blueprint // the blueprints before the last change of object
+	blueprints map[variant]*daemonset.Blueprint // for the cached pods; nil for an unreadable revision
+	former     map[variant]*daemonset.Blueprint // the blueprints before the last change of object
+}
+
+// variant identifies the pods that share a Blueprint.
+type variant struct {
+	revision string
+	override uint8
 }
 
 // New returns the Supply of pods for a cache.
@@ -173,7 +180,7 @@ func (p *Pods) recipeFor(h *Host, d *daemonSet) *recipe {
 	if !ok {
 		return nil
 	}
-	blueprint := p.blueprintFor(d, status.Revision)
+	blueprint := p.blueprintFor(d, variant{status.Revision, status.Override})
 	if blueprint == nil {
 		return nil
 	}
@@ -196,26 +203,27 @@ func (p *Pods) podStatus(host string, d *daemonSet) (status daemonset.Status, se
 	return status, st.Body, err == nil && status.HasPod
 }
 
-// blueprintFor returns the fields that all pods of a revision share; nil if the revision is unknown.
-func (p *Pods) blueprintFor(d *daemonSet, revision string) *daemonset.Blueprint {
-	if b, known := d.blueprints[revision]; known {
+// blueprintFor returns the fields that all pods of a variant share; nil if the revision is unknown.
+func (p *Pods) blueprintFor(d *daemonSet, v variant) *daemonset.Blueprint {
+	if b, known := d.blueprints[v]; known {
 		return b
 	}
-	i := slices.IndexFunc(d.revisions, func(r *appsv1.ControllerRevision) bool { return daemonset.RevisionHash(r) == revision })
+	i := slices.IndexFunc(d.revisions, func(r *appsv1.ControllerRevision) bool { return daemonset.RevisionHash(r) == v.revision })
 	if i < 0 {
 		return nil
 	}
-	b, err := daemonset.NewBlueprint(d.object, d.revisions[i], manifest.DefaultPod, func(p *corev1.Pod) { p.Status.QOSClass = qos.ComputePodQOS(p) })
+	b, err := daemonset.NewOverrideBlueprint(d.object, d.revisions[i], int(v.override), manifest.DefaultPod,
+		func(p *corev1.Pod) { p.Status.QOSClass = qos.ComputePodQOS(p) })
 	if err != nil {
 		p.log.Warn("cannot list the pods of other hosts", "daemonset", d.unit, "error", err)
 	}
-	if before := d.former[revision]; before != nil && before.Equal(b) {
+	if before := d.former[v]; before != nil && before.Equal(b) {
 		b = before // the pods are the same
 	}
 	if d.blueprints == nil {
-		d.blueprints = map[string]*daemonset.Blueprint{}
+		d.blueprints = map[variant]*daemonset.Blueprint{}
 	}
-	d.blueprints[revision] = b
+	d.blueprints[v] = b
 	return b
 }
 

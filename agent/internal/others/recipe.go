@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
 )
@@ -36,19 +37,25 @@ func (r *recipe) Make() api.Object {
 	status.Silent, status.SilentSince = r.host.Unreachable, r.host.Since
 	p := r.blueprint.Pod(r.host.Name, r.host.Address, status)
 	p.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
+	p.Labels, p.Annotations = r.metadata()
 	observed := p.Generation
 	if reported := r.reported; reported != nil {
 		if reported.Generation > 0 { // earlier releases report none
 			p.Generation, observed = reported.Generation, reported.Status.ObservedGeneration
 		}
 		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = reported.Spec.EphemeralContainers, reported.Status.EphemeralContainerStatuses
-		if reported.Labels != nil { // never nil if they were changed: a DaemonSet's pod has labels
-			p.Labels, p.Annotations = reported.Labels, reported.Annotations
-		}
 	}
 	pods.SetObservedGeneration(p, observed)
 	pod.AddResourceStatuses(p)
 	return p
+}
+
+// metadata returns the pod's labels and annotations, which must not be changed.
+func (r *recipe) metadata() (podLabels, annotations map[string]string) {
+	if r.reported != nil && r.reported.Labels != nil { // never nil if they were changed: a DaemonSet's pod has labels
+		return r.reported.Labels, r.reported.Annotations
+	}
+	return r.blueprint.Metadata(nodes.CopiedBy(r.host.Copied, r.daemonSet.unit))
 }
 
 // Same implements api.Recipe.
@@ -66,17 +73,20 @@ func (r *recipe) ofPod() daemonset.Status {
 
 // samePod reports whether both hosts give the same pods.
 func (h *Host) samePod(o *Host) bool {
-	return h == o || h.Name == o.Name && h.Address == o.Address && h.Unreachable == o.Unreachable && h.Since.Equal(o.Since)
+	return h == o || h.Name == o.Name && h.Address == o.Address && h.Unreachable == o.Unreachable && h.Since.Equal(o.Since) &&
+		bytes.Equal(h.Copied, o.Copied)
 }
 
 // Excluded implements api.Recipe.
 func (r *recipe) Excluded(label labels.Selector, field fields.Selector) bool {
-	if node, one := field.RequiresExactMatch("spec.nodeName"); one && node != r.host.Name {
-		return true
+	if field != nil {
+		if node, one := field.RequiresExactMatch("spec.nodeName"); one && node != r.host.Name {
+			return true
+		}
 	}
-	of := r.blueprint.Labels()
-	if r.reported != nil && r.reported.Labels != nil {
-		of = r.reported.Labels
+	if label == nil || label.Empty() {
+		return false
 	}
+	of, _ := r.metadata()
 	return !label.Matches(labels.Set(of))
 }

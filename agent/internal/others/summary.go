@@ -34,20 +34,17 @@ func (p *Pods) Annotated(annotation string, own []*corev1.Pod) []Summary {
 			candidates = all
 		}
 		for _, d := range candidates {
-			if r := p.recipeFor(h.Host, d); r != nil && r.annotations()[annotation] != "" {
-				list = append(list, Summary{d.Namespace, d.Name, r.name, h.Name, r.annotations(), r.blueprint.Spec()})
+			r := p.recipeFor(h.Host, d)
+			if r == nil {
+				continue
+			}
+			if _, annotations := r.metadata(); annotations[annotation] != "" {
+				list = append(list, Summary{d.Namespace, d.Name, r.name, h.Name, annotations, r.blueprint.Spec()})
 			}
 		}
 		p.mu.Unlock()
 	}
 	return list
-}
-
-func (r *recipe) annotations() map[string]string {
-	if r.reported != nil && r.reported.Labels != nil {
-		return r.reported.Annotations
-	}
-	return r.blueprint.Annotations()
 }
 
 // summarize returns this host's annotated pods. Of two pods of one DaemonSet, it prefers one that is not terminating.

@@ -51,6 +51,7 @@ func (h *Pod) effectivePhase() corev1.PodPhase {
 // APIPod returns the pod as users see it.
 func (h *Pod) APIPod() *corev1.Pod {
 	p := h.Pod.DeepCopy()
+	delete(p.Annotations, daemonset.AnnotationCopied)
 	delete(p.Annotations, daemonset.AnnotationConfig) // it has a hash of Secrets, against which viewers could try passwords
 	if h.Stop != nil {                                // the worker does not report the deletion, because an additional status would delay the next pod
 		SetObservedGeneration(p, p.Generation)

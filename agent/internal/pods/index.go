@@ -6,7 +6,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
@@ -123,15 +122,15 @@ func (x Index) oldPodWrites(h *Pod) (paths []string) {
 	return paths
 }
 
-// allWarm returns the warm pods of a DaemonSet that are not being dropped.
-func (x Index) allWarm(name types.NamespacedName) []*Pod {
+// AllWarm returns the warm pods of a DaemonSet that are not being dropped.
+func (x Index) AllWarm(name types.NamespacedName) []*Pod {
 	return x.filter(func(h *Pod) bool { return h.Warm && !h.Dropped && Owner(h.Pod) == name })
 }
 
-// WarmOf returns the warm pod of a revision and a config (see daemonset.View); nil when there is none. A config of "" matches all.
-func (x Index) WarmOf(name types.NamespacedName, revision, config string) *Pod {
-	for _, h := range x.allWarm(name) {
-		if revisionOf(h.Pod) == revision && (config == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == config) {
+// WarmOf returns the warm pod of a revision that isUsable accepts; nil when there is none.
+func (x Index) WarmOf(name types.NamespacedName, revision string, isUsable func(*Pod) bool) *Pod {
+	for _, h := range x.AllWarm(name) {
+		if revisionOf(h.Pod) == revision && isUsable(h) {
 			return h
 		}
 	}
@@ -139,7 +138,7 @@ func (x Index) WarmOf(name types.NamespacedName, revision, config string) *Pod {
 }
 
 func (x Index) hasPreparedWarm(name types.NamespacedName) bool {
-	return slices.ContainsFunc(x.allWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
+	return slices.ContainsFunc(x.AllWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
 }
 
 // HasAny reports whether a DaemonSet has any pod here, including warm pods that are being dropped.

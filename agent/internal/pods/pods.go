@@ -281,13 +281,13 @@ func Owner(p *corev1.Pod) types.NamespacedName {
 
 // BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It
 // assumes that they have the current config.
-func (s *Set) BackfillConfig(name types.NamespacedName, config string) {
+func (s *Set) BackfillConfig(name types.NamespacedName, configOf func(*corev1.Pod) string) {
 	for _, h := range s.ByUID {
 		if _, marked := h.Pod.Annotations[daemonset.AnnotationConfig]; marked || Owner(h.Pod) != name {
 			continue
 		}
 		h.Pod = h.Pod.DeepCopy()
-		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
+		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, configOf(h.Pod))
 		if err := s.Records.Save(h.Record, false); err != nil {
 			s.log.Warn("cannot save the version of the pod's ConfigMaps and Secrets in its record", "pod", h.Pod.Name, "error", err)
 		}

@@ -27,7 +27,7 @@ func (m *Manager) PublishHost(n *nodes.Node) {
 		m.OtherPods.RemoveHost(n.Name)
 		return
 	}
-	host := &others.Host{Name: n.Name, Address: n.Address(), Reported: n.Report.Pods}
+	host := &others.Host{Name: n.Name, Address: n.Address(), Reported: n.Report.Pods, Copied: n.Report.Copied}
 	if member := m.hosts.Members[n.Name]; !member.Alive {
 		host.Unreachable, host.Since = hosts.UnreachableSince(member), member.Since
 	}

@@ -1,11 +1,6 @@
 package progress
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
-	"encoding/hex"
-
-	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -56,7 +51,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
 	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
 	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Fleet.Level()}
-	versions, changes, config := m.configsOf(d.Object)
+	versions, changes, config := m.specs.ConfigVersions(d.ConfigRefs())
 	if daemonset.RestartsOnConfig(d.Object) {
 		c.Configs, c.Changes = versions, changes
 	}
@@ -74,24 +69,4 @@ func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemons
 func (m *Manager) isObsolete(key string) bool {
 	o, ok := m.Store.Get(key)
 	return ok && m.Fleet.IsObsolete(o)
-}
-
-// configsOf returns the versions of the ConfigMaps and Secrets that a template refers to, how often they were written, and a short hash of
-// their contents. The versions include deleted objects, so that no host mistakes a later state for an earlier state.
-func (m *Manager) configsOf(ds *appsv1.DaemonSet) (versions []byte, changes uint64, contents string) {
-	sum := sha256.New()
-	for _, ref := range manifest.ConfigRefs(ds) {
-		o, ok := m.Store.Get(objects.Key(ref))
-		if !ok {
-			continue
-		}
-		changes += o.Version.Generation
-		versions = append(versions, o.Key...)
-		versions = binary.BigEndian.AppendUint64(append(versions, 0), o.Version.Generation)
-		versions = append(versions, o.Version.Hash[:]...)
-		if !o.Deleted {
-			sum.Write(append([]byte(o.Key), o.Version.Hash[:]...))
-		}
-	}
-	return versions, changes, hex.EncodeToString(sum.Sum(nil)[:5])
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -95,7 +96,7 @@ func (p *Pruner) listUses() (map[prune.Ref][]prune.Ref, error) {
 
 // usedByDaemonSet returns the objects that the template refers to, or a revision that a host still runs.
 func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) ([]prune.Ref, error) {
-	refs := usedByPod(ds.Namespace, &ds.Spec.Template.Spec)
+	refs := usedByTemplate(ds.Namespace, &ds.Spec.Template)
 	running := p.Progress.RevisionsOf(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 	for _, r := range revisions {
 		if !slices.Contains(running, r.Labels[appsv1.ControllerRevisionHashLabelKey]) {
@@ -105,9 +106,17 @@ func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.Contr
 		if err != nil {
 			return nil, fmt.Errorf("cannot read revision %d of %s: %w", r.Revision, manifest.RefOf(ds), err)
 		}
-		refs = append(refs, usedByPod(ds.Namespace, &template.Spec)...)
+		refs = append(refs, usedByTemplate(ds.Namespace, template)...)
 	}
 	return refs, nil
+}
+
+// usedByTemplate is usedByPod for a template and all its overrides.
+func usedByTemplate(namespace string, template *corev1.PodTemplateSpec) (refs []prune.Ref) {
+	for part := range overrides.Parts(template) {
+		refs = append(refs, usedByPod(namespace, part)...)
+	}
+	return refs
 }
 
 // usedByPod returns the ConfigMaps, the Secrets, the ServiceAccount and the RuntimeClass of a pod.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -67,7 +68,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.ByUID.HasActive(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
-	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
+	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
 		if now.Before(until) {
 			d.WakeUpBy(until)
 			return
@@ -84,9 +85,10 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	began := m.Now()
 	view := m.plannerView(name, d)
 	if d.Object != nil {
-		m.localPods.Pods.BackfillConfig(name, d.Config)
+		m.localPods.Pods.BackfillConfig(name, func(p *corev1.Pod) string { return m.specs.ConfigOf(d, p) })
+		m.localPods.DiscardOutdatedWarm(name, d)
 	}
-	observed := m.localPods.Pods.Observed(name)
+	observed := m.localPods.Observed(name, d)
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged
 	m.retryDisk(name, d, now)
 	d.Failed.MarkWarm(observed.Warm)
@@ -160,7 +162,14 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 
 // mustFlush reports whether a status must not be held back: this host is shutting down, or proxies send traffic to a pod that is not ready.
 func (m *Manager) mustFlush(d *specs.Entry, s daemonset.Status) bool {
-	return m.hosts.Status.GoingDown || d.InvalidatesEndpoint(s) && endpoints.AnySelects(m.Cache, d.Object.Namespace, d.Object.Spec.Template.Labels)
+	if m.hosts.Status.GoingDown || !d.InvalidatesEndpoint(s) {
+		return m.hosts.Status.GoingDown
+	}
+	podLabels := d.Object.Spec.Template.Labels
+	if h := m.localPods.Pods.ByUID[s.PodUID]; h != nil {
+		podLabels = labels.Merge(podLabels, h.Pod.Labels) // with those of its Node
+	}
+	return endpoints.AnySelects(m.Cache, d.Object.Namespace, podLabels)
 }
 
 // maxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a

@@ -28,7 +28,7 @@ func (m *Manager) UpdateNeeds() {
 	}
 	for name, d := range m.specs.Entries {
 		if d.Object != nil && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
-			add(name.Namespace, &d.Object.Spec.Template.Spec)
+			add(name.Namespace, d.SpecFor(m.Node.Current))
 		}
 	}
 	for _, h := range m.localPods.Pods.ByUID {
@@ -89,7 +89,7 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 	if d.Object == nil {
 		return until
 	}
-	missing := slices.DeleteFunc(manifest.PodRefs(d.Object.Namespace, &d.Object.Spec.Template.Spec), func(ref manifest.Ref) bool {
+	missing := slices.DeleteFunc(manifest.PodRefs(d.Object.Namespace, d.SpecFor(m.Node.Current)), func(ref manifest.Ref) bool {
 		o, _ := m.Store.Get(objects.Key(ref))
 		return !o.Withheld || o.Deleted
 	})

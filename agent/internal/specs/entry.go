@@ -33,6 +33,7 @@ type Entry struct {
 	wakeUp          time.Time // when it is planned at the latest; zero is never
 	confirmAt       time.Time // see ScheduleConfirmation; zero if none is scheduled
 	sender          statusSender
+	variants        variants
 
 	// Written by package rollout:
 	Memory         state.Memory
@@ -54,7 +55,7 @@ type Entry struct {
 	Common       daemonset.Common
 	Waves        []daemonset.Wave // see daemonset.WavesOf
 	Digest       daemonset.Digest
-	Config       string  // identifies the contents of the ConfigMaps and Secrets that the template refers to
+	Config       string  // identifies the contents of the ConfigMaps and Secrets that the template and its overrides refer to
 	ClassesStale bool    // all Classes must be recomputed
 	Classes      Classes // of the other hosts' statuses
 	Peers        PeerCache
@@ -64,7 +65,9 @@ type Entry struct {
 	ContentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here; zero if none are
 	ContentsMissingReported bool
 
-	Resolving Resolving // written by package tags
+	// Written by package tags:
+	Resolving Resolving
+	Tags      Tags
 }
 
 // SetObject records a new version of the DaemonSet. generation is the generation that users see.
@@ -73,7 +76,7 @@ func (d *Entry) SetObject(object *appsv1.DaemonSet, revisions []*appsv1.Controll
 		object.Status = d.Object.Status
 	}
 	d.Object, d.Revisions, d.ShownGeneration, d.ChangedAt, d.Known = object, revisions, generation, now, true
-	d.dirty, d.ViewStale, d.ClassesStale, d.ContentsMissingReported = true, true, true, false
+	d.dirty, d.ViewStale, d.ClassesStale, d.ContentsMissingReported, d.variants = true, true, true, false, variants{}
 }
 
 // SetDeleted records that the DaemonSet was deleted.

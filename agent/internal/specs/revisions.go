@@ -29,16 +29,16 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 func (m *Manager) PublishRevisions(d *Entry) {
 	for i, r := range d.Revisions {
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
-			r = m.withRestart(r, d.Object)
+			r = m.withRestart(r, d.ConfigRefs())
 		}
 		m.Cache.Set(objects.ResourceRevisions, r)
 	}
 }
 
 // withRestart returns a copy of a revision. Its change cause names the last change of a ConfigMap or Secret that restarted the pods.
-func (m *Manager) withRestart(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) *appsv1.ControllerRevision {
+func (m *Manager) withRestart(r *appsv1.ControllerRevision, refs []manifest.Ref) *appsv1.ControllerRevision {
 	var last cluster.Object
-	for _, ref := range manifest.ConfigRefs(ds) {
+	for _, ref := range refs {
 		o, ok := m.Store.Get(objects.Key(ref))
 		if changed := o.Version.Generation > o.Birth; ok && changed && o.Time.After(r.CreationTimestamp.Time) && o.Time.After(last.Time) {
 			last = o

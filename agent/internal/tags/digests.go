@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,7 +17,6 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -173,27 +171,6 @@ func (i *digestCache) localImage(ref string) runtime.ResolvedImage {
 }
 
 func hasDigest(ref string) bool { return strings.Contains(ref, "@") }
-
-// InTemplate returns the tags of a template with their pull policies. It omits policy Never, with which a host uses its local image.
-func InTemplate(template *corev1.PodTemplateSpec) map[string]corev1.PullPolicy {
-	template = template.DeepCopy()
-	manifest.DefaultTemplate(template)
-	tags := map[string]corev1.PullPolicy{}
-	add := func(ref string, policy corev1.PullPolicy) {
-		if ref != "" && !hasDigest(ref) && policy != corev1.PullNever && tags[ref] != corev1.PullAlways {
-			tags[ref] = policy
-		}
-	}
-	for _, c := range slices.Concat(template.Spec.InitContainers, template.Spec.Containers) {
-		add(c.Image, c.ImagePullPolicy)
-	}
-	for _, v := range template.Spec.Volumes {
-		if v.Image != nil {
-			add(v.Image.Reference, v.Image.PullPolicy)
-		}
-	}
-	return tags
-}
 
 // knownAtOnce returns the digests of a revision that need no lookup. unresolved is false if all its tags have been looked up before.
 func (i *digestCache) knownAtOnce(h imageHistory, revision string, template *corev1.PodTemplateSpec) (digests map[string]string, unresolved bool) {

@@ -20,6 +20,7 @@ type imageHistory struct {
 	revisions  []*appsv1.ControllerRevision // the current one is the last
 	generation int64
 	statuses   []daemonset.Status
+	users      map[string][]int // specs.Tags.Overrides of the current revision; nil without overrides
 }
 
 // NewImageHistory reads the history of a DaemonSet. d is nil for a DaemonSet that does not exist yet.
@@ -32,6 +33,9 @@ func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHis
 	}
 	if d != nil && d.Object != nil {
 		h.revisions, h.generation, h.statuses = d.Revisions, d.Object.Generation, m.progress.StatusesOf(d)
+		if d.HasOverrides() {
+			h.users = currentTags(d).Overrides
+		}
 	}
 	return h
 }
@@ -105,21 +109,51 @@ func failsUpdate(s daemonset.Status) bool {
 func (h imageHistory) untriedDigests() map[string]string {
 	worked := map[string]bool{} // by revision
 	for _, s := range h.statuses {
-		worked[s.Revision] = worked[s.Revision] || s.HasPod && s.Phase == corev1.PodRunning && !failsUpdate(s)
+		worked[s.Revision] = worked[s.Revision] || works(s)
 	}
 	for n, r := range h.revisions {
 		if _, ran := daemonset.Earlier(&appsv1.DaemonSet{}, h.revisions[:n+1]); ran {
 			worked[daemonset.RevisionHash(r)] = true
 		}
 	}
-	untried := map[string]string{}
-	for ref, digest := range h.images.Of(specs.CurrentRevision(h.revisions)) {
-		tried := slices.ContainsFunc(h.images.Revisions, func(r objects.RevisionImages) bool { return worked[r.Revision] && r.Digests[ref] == digest })
+	untried, current := map[string]string{}, specs.CurrentRevision(h.revisions)
+	awaited := h.awaitedTags(current)
+	for ref, digest := range h.images.Of(current) {
+		tried := slices.ContainsFunc(h.images.Revisions, func(r objects.RevisionImages) bool {
+			return worked[r.Revision] && r.Digests[ref] == digest && (r.Revision != current || !awaited[ref])
+		})
 		if objects.IsDigest(digest) && !tried && !h.isImported(ref, digest) {
 			untried[ref] = digest
 		}
 	}
 	return untried
+}
+
+func works(s daemonset.Status) bool {
+	return s.HasPod && s.Phase == corev1.PodRunning && !failsUpdate(s)
+}
+
+// awaitedTags returns the tags that only overrides without a working pod use, as long as the revision does not work on all hosts.
+func (h imageHistory) awaitedTags(current string) map[string]bool {
+	if h.users == nil {
+		return nil
+	}
+	if _, ran := daemonset.Earlier(&appsv1.DaemonSet{}, h.revisions); ran {
+		return nil
+	}
+	working, complete := map[int]bool{}, true
+	for _, s := range h.statuses {
+		if s.Revision == current && works(s) {
+			working[int(s.Override)] = true
+		} else if s.Placed {
+			complete = false
+		}
+	}
+	awaited := map[string]bool{}
+	for ref, users := range h.users {
+		awaited[ref] = !complete && !slices.ContainsFunc(users, func(override int) bool { return working[override] })
+	}
+	return awaited
 }
 
 // unusableDigests returns the digests of the current revision that hosts have failed to pull or to start, and that have worked on none.

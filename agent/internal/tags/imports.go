@@ -42,7 +42,7 @@ func (m *Manager) publishImport(image runtime.ImportedImage, author string) (tex
 		}
 		now, next := map[string]string{}, map[string]string{}
 		known := m.Digests.Get(name).Of(specs.CurrentRevision(d.Revisions))
-		for ref := range InTemplate(&d.Object.Spec.Template) {
+		for ref := range currentTags(d).Policies {
 			switch {
 			case runtime.NormalImage(ref) != image.Name || known[ref] == image.Digest:
 			case objects.IsDigest(known[ref]):

@@ -11,7 +11,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/imageshare"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
@@ -38,7 +37,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 	alike := slices.DeleteFunc(slices.Clone(h.Others), func(name string) bool {
 		return m.hosts.NodeEntry(name).Report.Info.Architecture != h.Arch // it lacks the layers for this host
 	})
-	slices.SortStableFunc(alike, func(a, b string) int {
+	slices.SortStableFunc(alike, func(a, b string) int { // nearest first; equally near hosts in random order
 		return cmp.Compare(imageshare.Distance(h.RoundTrips[a]), imageshare.Distance(h.RoundTrips[b]))
 	})
 	for _, i := range slices.Backward(m.Digests.Get(objects.Imports).Revisions) {
@@ -47,25 +46,27 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 		}
 	}
 	for _, d := range m.specs.Entries {
-		if d.Object == nil || !fleet.UsesRepository(&d.Object.Spec.Template.Spec, []string{repository}) {
-			continue
-		}
-		for _, name := range alike { // nearest first; equally near hosts in random order
-			if len(h.Running) >= maxImageHolders {
-				return h
-			}
-			if m.hasNewest(name, d) && !slices.Contains(h.Running, name) {
-				h.Running = append(h.Running, name)
-			}
+		if d.Object != nil {
+			h.Running = m.addHolders(h.Running, alike, d, repository)
 		}
 	}
 	return h
 }
 
-// hasNewest reports whether a host runs the newest revision of a DaemonSet, or has prepared its pod.
-func (m *Manager) hasNewest(name string, d *specs.Entry) bool {
-	s, ok := m.progress.ReportedStatus(d, name)
-	return ok && (s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn())
+// addHolders adds the first candidates that have an image from a repository for the newest revision of a DaemonSet.
+func (m *Manager) addHolders(holders, candidates []string, d *specs.Entry, repository string) []string {
+	uses := repositoryUsers(&d.Object.Spec.Template, repository)
+	for _, name := range candidates {
+		if uses == nil || len(holders) >= maxImageHolders {
+			break
+		}
+		s, ok := m.progress.ReportedStatus(d, name)
+		hasNewest := s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn()
+		if ok && hasNewest && uses(int(s.Override)) && !slices.Contains(holders, name) {
+			holders = append(holders, name)
+		}
+	}
+	return holders
 }
 
 // OnlyFromRegistry reports whether an annotation of the pod or its DaemonSet forbids images from other hosts. It is safe for concurrent

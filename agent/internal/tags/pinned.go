@@ -5,9 +5,12 @@ import (
 	"maps"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // ErrNotAdopted prevents a collection before the agent knows which containers run.
@@ -41,13 +44,21 @@ func (m *Manager) PinnedImages() ([]string, error) {
 			if err != nil {
 				return nil, err // unknown images may be needed
 			}
-			fleet.AddImages(pinned, &template.Spec)
-			for ref, digest := range m.Digests.Get(name).Of(daemonset.RevisionHash(r)) {
-				if objects.IsDigest(digest) {
-					pinned[ref+"@"+digest] = true
-				}
+			if spec := overrides.Spec(template, overrides.Of(template).Match(m.Node.Current.Labels)); spec != nil {
+				pinImages(pinned, spec, m.Digests.Get(name).Of(daemonset.RevisionHash(r)))
 			}
 		}
 	}
 	return slices.Sorted(maps.Keys(pinned)), nil
+}
+
+// pinImages adds the images of a pod to a set, also with their digests.
+func pinImages(pinned map[string]bool, spec *corev1.PodSpec, digests map[string]string) {
+	own := map[string]bool{}
+	fleet.AddImages(own, spec)
+	for ref := range own {
+		if pinned[ref] = true; objects.IsDigest(digests[ref]) {
+			pinned[ref+"@"+digests[ref]] = true
+		}
+	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
@@ -83,7 +84,7 @@ func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, 
 
 func (r tagResolver) tagStates() (list []tagState) {
 	revision, images := specs.CurrentRevision(r.d.Revisions), r.manager.Digests.Get(r.name)
-	for ref, policy := range InTemplate(&r.d.Object.Spec.Template) {
+	for ref, policy := range currentTags(r.d).Policies {
 		t := tagState{ref: ref, revision: revision, policy: policy}
 		t.doubted = policy == corev1.PullAlways && r.d.Resolving.Revision == revision && r.d.Resolving.Doubted[ref]
 		t.digest, t.stored = images.Of(revision)[ref]
@@ -210,7 +211,7 @@ func (r tagResolver) doorsBefore() (count int) {
 // startLookups runs the lookups outside the loop, and stores their results.
 func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 	m, state, h, running := r.manager, &r.d.Resolving, r.readHistory(), r.runningDigests()
-	revision, retry, secrets := state.Revision, !tags[0].isNew(), r.d.Object.Spec.Template.Spec.ImagePullSecrets
+	revision, retry, secrets := state.Revision, !tags[0].isNew(), manifest.PullSecrets(&r.d.Object.Spec.Template)
 	lookups := make([]tagLookup, len(tags))
 	for n, t := range tags {
 		lookups[n] = t.newLookup(h, running[t.ref])

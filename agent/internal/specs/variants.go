@@ -1,0 +1,111 @@
+package specs
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
+)
+
+// variants caches what is expensive to derive from a template with overrides. Its fields are set on demand.
+type variants struct {
+	configRefs []manifest.Ref // not nil once it is set
+
+	override int // of spec
+	spec     *corev1.PodSpec
+
+	earlierHash string // of earlier
+	earlier     *corev1.PodTemplateSpec
+}
+
+// Tags caches the tagged images of a revision with overrides.
+type Tags struct {
+	Revision  string
+	Policies  map[string]corev1.PullPolicy // by reference
+	Overrides map[string][]int             // those that use a reference, including 0
+}
+
+// HasOverrides reports whether the DaemonSet's template has the annotation picket.io/overrides.
+func (d *Entry) HasOverrides() bool {
+	return d.Object != nil && d.Object.Spec.Template.Annotations[overrides.Annotation] != ""
+}
+
+// ConfigRefs returns manifest.ConfigRefs of the DaemonSet. The caller must not change the result.
+func (d *Entry) ConfigRefs() []manifest.Ref {
+	if !d.HasOverrides() {
+		return manifest.ConfigRefs(d.Object)
+	}
+	if d.variants.configRefs == nil {
+		d.variants.configRefs = append([]manifest.Ref{}, manifest.ConfigRefs(d.Object)...)
+	}
+	return d.variants.configRefs
+}
+
+// SpecFor returns the spec that the current template gives a Node. It is empty if no pod can be rendered. The caller must not change it.
+func (d *Entry) SpecFor(node *corev1.Node) *corev1.PodSpec {
+	template, v := &d.Object.Spec.Template, &d.variants
+	if override := overrides.Of(template).Match(node.Labels); v.spec == nil || v.override != override {
+		if v.override, v.spec = override, overrides.Spec(template, override); v.spec == nil {
+			v.spec = &corev1.PodSpec{}
+		}
+	}
+	return v.spec
+}
+
+// VaryingTemplate returns the template of a revision if it has picket.io/overrides or picket.io/from-node, and otherwise nil.
+func (d *Entry) VaryingTemplate(hash string) *corev1.PodTemplateSpec {
+	if d.Object == nil {
+		return nil
+	}
+	template, v := &d.Object.Spec.Template, &d.variants
+	if hash != CurrentRevision(d.Revisions) {
+		if v.earlierHash != hash {
+			v.earlierHash, v.earlier = hash, nil
+			if r, err := RevisionNamed(d.Revisions, hash); err == nil && bytes.Contains(r.Data.Raw, []byte("picket.io/")) {
+				v.earlier, _ = daemonset.Template(r) // an unreadable revision is reported when a pod is created from it
+			}
+		}
+		template = v.earlier
+	}
+	if template == nil || !overrides.Used(template.Annotations) {
+		return nil
+	}
+	return template
+}
+
+// ConfigOf returns the value that daemonset.AnnotationConfig has on a pod with the current ConfigMaps and Secrets. With overrides it
+// covers only the objects of that pod, so that a change of an object restarts only the pods that use it.
+func (m *Manager) ConfigOf(d *Entry, p *corev1.Pod) string {
+	if !d.HasOverrides() {
+		return d.Config
+	}
+	_, _, contents := m.ConfigVersions(manifest.PodConfigRefs(p.Namespace, &p.Spec))
+	return contents
+}
+
+// ConfigVersions returns the versions of ConfigMaps and Secrets, how often they were written, and a short hash of their contents. The
+// versions include deleted objects, so that no host mistakes a later state for an earlier state.
+func (m *Manager) ConfigVersions(refs []manifest.Ref) (versions []byte, changes uint64, contents string) {
+	sum := sha256.New()
+	for _, ref := range refs {
+		o, ok := m.Store.Get(objects.Key(ref))
+		if !ok {
+			continue
+		}
+		changes += o.Version.Generation
+		versions = append(versions, o.Key...)
+		versions = binary.BigEndian.AppendUint64(append(versions, 0), o.Version.Generation)
+		versions = append(versions, o.Version.Hash[:]...)
+		if !o.Deleted {
+			sum.Write(append([]byte(o.Key), o.Version.Hash[:]...))
+		}
+	}
+	return versions, changes, hex.EncodeToString(sum.Sum(nil)[:5])
+}
