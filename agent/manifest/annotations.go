@@ -6,10 +6,13 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/typo"
 )
 
@@ -30,6 +33,21 @@ const AnnotationImageSource = annotationPrefix + "image-source"
 // OnlyFromRegistry reports whether the images of pods with these annotations may not come from other hosts.
 func OnlyFromRegistry(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationImageSource], "Registry")
+}
+
+const annotationRestartOnPlacement = annotationPrefix + "restart-on-placement"
+
+// templateAnnotations have an effect only on the pod template of a DaemonSet. Releases below fleet level 7 ignore them.
+var templateAnnotations = []string{overrides.Annotation, overrides.AnnotationFromNode, annotationRestartOnPlacement}
+
+// AnnotationNeedingUpgrade returns an annotation of the DaemonSet's template that releases below fleet level 7 ignore, or "".
+func AnnotationNeedingUpgrade(ds *appsv1.DaemonSet) string {
+	for _, key := range templateAnnotations {
+		if _, given := ds.Spec.Template.Annotations[key]; given {
+			return key
+		}
+	}
+	return ""
 }
 
 // rolloutAnnotations maps the annotations that control rollouts to their allowed values; nil means a number of seconds.
@@ -92,6 +110,9 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 			}
 		}
 	}
+	if value, given := ds.Spec.Template.Annotations[annotationRestartOnPlacement]; given && value != "true" && value != "false" {
+		errs = append(errs, field.NotSupported(templateAnnotationsPath.Key(annotationRestartOnPlacement), value, []string{"true", "false"}))
+	}
 	for _, key := range sortedKeys(waveAnnotations) {
 		if value, given := ds.Annotations[key]; given {
 			if err := waveAnnotations[key](value); err != nil {
@@ -119,28 +140,39 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
 	d.checkWaves(ds, path)
 	for _, key := range sortedKeys(ds.Annotations) {
-		known := isRolloutAnnotation(key)
-		switch {
-		case key == AnnotationBackOff:
+		if key == AnnotationBackOff || slices.Contains(templateAnnotations, key) {
 			d.warn(path.Key(key), "has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations")
-		case key == AnnotationImageSource:
-		case !known && strings.HasPrefix(key, annotationPrefix) && key != daemonset.AnnotationRolledBack:
-			d.warn(path.Key(key), "is not a known picket annotation%s", suggestAnnotation(key))
+		} else if key != daemonset.AnnotationRolledBack {
+			d.checkSpelling(key, path)
 		}
 	}
 	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
 		if isRolloutAnnotation(key) {
-			d.warn(field.NewPath("spec", "template", "metadata", "annotations").Key(key), "has no effect on the pod template: move it to the "+
-				"DaemonSet's metadata.annotations")
+			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: move it to the DaemonSet's metadata.annotations")
+		} else {
+			d.checkSpelling(key, templateAnnotationsPath)
 		}
 	}
 }
 
-// suggestAnnotation returns a hint if key is probably a typo of one of picket's annotations, and "" otherwise.
-func suggestAnnotation(key string) string {
-	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), []string{AnnotationBackOff, AnnotationImageSource})
-	if meant, ok := typo.Nearest(key, names, 2); ok {
-		return ": did you mean " + meant + "?"
+// checkPodAnnotations warns about the annotations of templates on a bare pod. A DaemonSet's pods inherit some of them.
+func (d *linter) checkPodAnnotations(pod *corev1.Pod) {
+	for _, key := range templateAnnotations {
+		if _, given := pod.Annotations[key]; given && (key == overrides.Annotation || metav1.GetControllerOfNoCopy(pod) == nil) {
+			d.warn(field.NewPath("metadata", "annotations").Key(key), "has no effect on a pod: set it in the pod template of a DaemonSet")
+		}
 	}
-	return ""
+}
+
+// checkSpelling warns about an unknown key that has picket's prefix or resembles one of picket's annotations.
+func (d *linter) checkSpelling(key string, path *field.Path) {
+	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations,
+		[]string{AnnotationBackOff, AnnotationImageSource})
+	switch meant, isSimilar := typo.Nearest(key, names, 3); {
+	case meant == key:
+	case isSimilar:
+		d.warn(path.Key(key), "is not a known picket annotation: did you mean %s?", meant)
+	case strings.HasPrefix(key, annotationPrefix):
+		d.warn(path.Key(key), "is not a known picket annotation")
+	}
 }

@@ -334,10 +334,11 @@ func (p *parser) validate() {
 		defaulted := obj.DeepCopyObject().(Object)
 		Default(defaulted)
 		for _, e := range Validate(defaulted, nil) {
-			p.addError(at.doc, at.tree().fieldLine(e.Field), ref, e.Field, e.ErrorBody())
+			line, text := at.tree().locate(e.Field, e.ErrorBody())
+			p.addError(at.doc, line, ref, e.Field, text)
 		}
 		for _, w := range addDroppedWarnings(append(Warnings(obj), Doubts(obj)...), obj) {
-			w.Line = at.tree().fieldLine(w.Field)
+			w.Line, w.Text = at.tree().locate(w.Field, w.Text)
 			p.file.Warnings = append(p.file.Warnings, w)
 		}
 	}

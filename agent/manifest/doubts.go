@@ -23,7 +23,9 @@ func Doubts(obj Object) []Warning {
 		d.checkAnnotations(o)
 		d.checkAppArmor(o.Spec.Template.Annotations, &o.Spec.Template.Spec, field.NewPath("spec", "template", "metadata", "annotations"))
 		d.checkPod(&o.Spec.Template.Spec, field.NewPath("spec", "template", "spec"))
+		d.checkOverrides(o)
 	case *corev1.Pod:
+		d.checkPodAnnotations(o)
 		d.checkAppArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
 		d.checkPod(&o.Spec, field.NewPath("spec"))
 	case *corev1.ConfigMap:

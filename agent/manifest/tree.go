@@ -46,8 +46,14 @@ func (t *tree) startLine() int {
 // fieldLine returns the line of a field ("spec.template.spec.containers[0].ports", "data[a.b]"), or of the deepest field above it that
 // exists.
 func (t *tree) fieldLine(field string) int {
+	_, line := t.find(field)
+	return line
+}
+
+// find is fieldLine, and also returns the field's value.
+func (t *tree) find(field string) (*yaml.Node, int) {
 	if t.node == nil {
-		return 0
+		return nil, 0
 	}
 	node, line := t.node, t.node.Line
 	for rest := field; rest != ""; {
@@ -57,7 +63,7 @@ func (t *tree) fieldLine(field string) int {
 		}
 		node, line, rest = resolveAlias(next), at, remaining
 	}
-	return line + t.offset
+	return node, line + t.offset
 }
 
 // followSegment follows the first segment of a field path.

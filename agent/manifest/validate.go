@@ -47,9 +47,8 @@ func Validate(obj, old Object) field.ErrorList {
 			errs = append(errs, apivalidation.ValidateImmutableField(o.Spec.Selector, was.Spec.Selector, field.NewPath("spec", "selector"))...)
 		}
 		errs = append(errs, validateAnnotations(o, metadata.Child("annotations"))...)
-		errs = append(errs, validateDaemonSet(o)...)
-		refused, _ := checkSupport(o)
-		errs = append(errs, refused...)
+		errs = append(errs, validateWithSupport(o)...)
+		errs = append(errs, ValidateOverrides(o)...)
 	case *corev1.ConfigMap:
 		errs = append(errs, validateConfigMap(o)...)
 		if was, ok := old.(*corev1.ConfigMap); ok && was != nil {

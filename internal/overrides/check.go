@@ -109,7 +109,7 @@ func withoutDirectives(value any) any {
 			case "$patch", "$retainKeys":
 			case "$setElementOrder", "$deleteFromPrimitiveList":
 				if _, given := v[list]; !given {
-					fields[list] = []any{} // so that the name of the list is checked
+					fields[list] = withoutDirectives(field) // the directive has items of that list
 				}
 			default:
 				fields[key] = withoutDirectives(field)

@@ -88,6 +88,9 @@ func (s *Set) Selector(i int) string {
 	return s.overrides[i-1].nodes
 }
 
+// Patch returns the JSON of the patch of override i, which must exist. The caller must not change it.
+func (s *Set) Patch(i int) []byte { return s.overrides[i-1].patch }
+
 // Error is a mistake in one of the two annotations.
 type Error struct {
 	Annotation string

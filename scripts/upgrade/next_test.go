@@ -17,7 +17,7 @@ import (
 // pod template, a field in what hosts say of a DaemonSet, and a kind of object.
 var nextChanges = []struct{ file, before, after string }{
 	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
-	{"agent/manifest/default.go", "func defaultPodSpec(spec *corev1.PodSpec) {\n", "func defaultPodSpec(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
+	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
 	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
 	{"agent/internal/rollout/plan.go", "d.StatusToSend(decision, m.hosts.Status.GoingDown, now).Encode()", "m.withLater(d.StatusToSend(decision, m.hosts.Status.GoingDown, now).Encode())"},
 	{"agent/internal/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
