@@ -49,6 +49,7 @@ func Build(in Input) *Status {
 		first := len(s.Problems)
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
 		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
+		s.addUncheckedAnnotations(ds.DaemonSet, in.Level)
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 		s.addChangedLabels(ds)
 	}

@@ -30,6 +30,9 @@ func TestUpgrade(t *testing.T) {
 			}
 			f.furnish()
 			f.deployClient(this)
+			if i == len(all)-1 {
+				f.checkOverrides(this)
+			}
 			f.upgrade(old, this)
 			f.raise(old, this)
 			if i == len(all)-1 {

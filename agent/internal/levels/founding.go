@@ -6,6 +6,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/secrets"
 	"github.com/picketd/picket/cluster"
@@ -33,7 +34,7 @@ func (f *founding) Ensure() error {
 		return nil
 	}
 	level := f.initialLevel()
-	for _, h := range levelHosts(m) {
+	for _, h := range hosts.Releases(m.hosts) {
 		// A host that has not reported yet would otherwise delay the protection by a day.
 		if m.hosts.NodeEntry(h.Name).Report.IsKnown() {
 			level = min(level, h.Level)

@@ -47,20 +47,9 @@ func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer
 
 const checkInterval = time.Minute // how often a host checks whether the fleet level can rise
 
-func levelHosts(m *Manager) []fleetlevel.Host {
-	hosts := []fleetlevel.Host{{Name: m.Node.Name, Release: m.Node.Report.Info.KubeletVersion, Level: m.KnownLevel}}
-	for name := range m.hosts.Members {
-		if name != m.Node.Name && m.hosts.InFleet(name) {
-			n := m.hosts.LatestEntry(name)
-			hosts = append(hosts, fleetlevel.Host{Name: name, Release: n.Report.Info.KubeletVersion, Level: n.Report.Level})
-		}
-	}
-	return hosts
-}
-
 // LevelStatus returns what this host knows about the fleet level.
 func (m *Manager) LevelStatus() fleetlevel.Status {
-	s := fleetlevel.Sum(m.Fleet.Level(), levelHosts(m))
+	s := fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts))
 	for _, name := range s.HeldBackBy {
 		if !m.hosts.NodeEntry(name).Report.IsKnown() {
 			s.Unreported = append(s.Unreported, name)

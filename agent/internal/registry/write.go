@@ -51,6 +51,9 @@ func (m *Manager) WriteObject(w api.Write) error {
 		if err := podranges.CheckClusterCIDR(m.hosts, object, true); err != nil {
 			return err
 		}
+		if err := m.checkLevel(manifest.RefOf(object), object); err != nil {
+			return err
+		}
 		write, err := m.PrepareWrite(w.Author, object)
 		if err != nil {
 			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
@@ -156,23 +159,6 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 		Key: objects.Key(ref), Body: bytes, Hash: m.versionHash(ref, previous, manifest.Hash(object)), Author: author,
 		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
 	}, nil
-}
-
-// checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
-// from a ServiceCIDR, and hosts would apply the pod's restart policy to all containers.
-func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
-	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		return nil
-	}
-	const unfinished = "the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"
-	switch ds, ok := object.(*appsv1.DaemonSet); {
-	case ref.Kind == manifest.KindServiceCIDR:
-		return apierrors.NewForbidden(objects.ResourceServiceCIDRs, ref.Name, errors.New(unfinished))
-	case ok && manifest.OverridesRestartPolicy(&ds.Spec.Template.Spec):
-		return apierrors.NewForbidden(objects.Resources[ref.Kind], ref.Name,
-			errors.New("containers cannot have their own restartPolicy or restartPolicyRules, because "+unfinished))
-	}
-	return nil
 }
 
 // addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's

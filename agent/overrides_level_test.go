@@ -1,0 +1,93 @@
+package agent
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/report"
+)
+
+// webAnnotatedWith returns the DaemonSet web with one annotation of its template.
+func webAnnotatedWith(key, value string) string {
+	const labels = "metadata: {labels: {app: web}"
+	return strings.Replace(webOf("busybox:1", ""), labels, labels+", annotations: {"+key+": '"+value+"'}", 1)
+}
+
+const overrideOfAllHosts = `[{nodes: "!none", spec: {containers: [{name: web, image: "busybox:2"}]}}]`
+
+func TestOverridesNeedAFinishedUpgrade(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one, two := f.hosts[0], f.hosts[1]
+		two.becomes(6)
+		f.within(time.Minute, "the older host has reported", func() bool { return len(one.levels().Outdated()) == 1 })
+		for key, value := range map[string]string{"overrides": overrideOfAllHosts, "from-node": "rack", "restart-on-placement": "false"} {
+			text := webAnnotatedWith("picket.io/"+key, value)
+			want := key + " cannot be used, because the fleet's upgrade is not finished: install this release on host-02, and run"
+			expectErrorText(t, one.tryApply(text), want)
+			_, err := one.write(api.Write{
+				Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: one.objects(text)[0], Create: true, DryRun: true,
+			})
+			expectErrorText(t, err, want)
+		}
+		two.becomes(fleetlevel.Known)
+		f.within(time.Minute, "all hosts are upgraded", func() bool { return one.levels().Next == fleetlevel.Known })
+		text := webAnnotatedWith("picket.io/overrides", overrideOfAllHosts)
+		expectErrorText(t, one.tryApply(text), "is not finished: run picket finish-upgrade")
+		expectErrorText(t, one.do(func() error {
+			_, err := one.loop.fileSync.WriteFile("/m/web.yaml", state.AppliedFile{}, one.objects(text))
+			return err
+		}), "run picket finish-upgrade")
+		if _, err := one.raiseLevel(); err != nil {
+			t.Fatal(err)
+		}
+		one.apply(text)
+	})
+}
+
+// An earlier release has stored the annotation without validation, and has created the pods from the template alone.
+func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
+	for value, want := range map[string]string{overrideOfAllHosts: "UpgradeRequired", "- nodes": "UpgradeRequired InvalidOverrides"} {
+		withFleet(t, 2, func(t *testing.T, f *testFleet) {
+			one := f.hosts[0]
+			one.apply(webAnnotatedWith("example.com/ignored", value))
+			f.within(time.Minute, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
+			ids := func() string { return one.running()[0].ID + " " + f.hosts[1].running()[0].ID }
+			before := ids()
+			if err := one.do(func() error {
+				o, _ := one.loop.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: "default", Name: "web"}))
+				body := bytes.ReplaceAll(o.Body, []byte("example.com/ignored"), []byte("picket.io/overrides"))
+				return one.loop.registry.Commit([]cluster.Write{{Key: o.Key, Body: body, Hash: [32]byte{1}, Author: "ana", Seen: true}})
+			}); err != nil {
+				t.Fatal(err)
+			}
+			f.hosts[1].becomes(fleetlevel.Known)
+			time.Sleep(time.Minute)
+			level := one.levels()
+			var reasons []string
+			for _, p := range report.Build(report.Input{Level: &level, DaemonSets: []report.DaemonSet{{DaemonSet: one.daemonSet("web")}}}).Problems {
+				reasons = append(reasons, p.Reason)
+			}
+			if got := strings.Join(reasons, " "); !strings.HasSuffix(got, want) {
+				t.Errorf("picket status reports %q, want %q", got, want)
+			}
+			if value == overrideOfAllHosts { // writes that keep the template are accepted
+				one.apply(strings.Replace(webAnnotatedWith("picket.io/overrides", value), "{name: web}", "{name: web, labels: {a: b}}", 1))
+			}
+			if _, err := one.raiseLevel(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if now := ids(); now != before {
+				t.Errorf("the containers %s were replaced by %s", before, now)
+			}
+		})
+	}
+}
