@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
@@ -15,6 +16,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -25,6 +27,7 @@ type checkCommand struct {
 	files      []string
 	recursive  bool
 	nodeLabels map[string]string
+	host       string
 	output     *genericclioptions.PrintFlags
 }
 
@@ -44,6 +47,9 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent. All
 			other checks also work offline.
 
+			If the pod template has the annotation picket.io/overrides, the output shows which hosts would get which override. With --host,
+			the command prints the pods of that host instead, and the errors and warnings go to stderr.
+
 			The exit code is 1 if there is an error. Warnings do not affect the exit code.`),
 		Example: templates.Examples(`
 			# Check a manifest and show where it would run
@@ -56,7 +62,13 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			picket kustomize overlays/prod | picket check -
 
 			# Check whether a host with these labels would run the DaemonSet
-			picket check web.yaml --node-labels=disktype=ssd,zone=a`),
+			picket check web.yaml --node-labels=disktype=ssd,zone=a
+
+			# Print the pod that a host of the fleet would run
+			picket check web.yaml --host db-07
+
+			# Print the pod of a host with these labels, without a fleet
+			picket check web.yaml --host gpu-01 --node-labels=gpu=true`),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			return []cobra.Completion{"yaml", "yml", "json"}, cobra.ShellCompDirectiveFilterFileExt
 		},
@@ -71,6 +83,7 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 	cmdutil.AddJsonFilenameFlag(cmd.Flags(), &c.files, "The manifest file or directory to check.")
 	cmd.Flags().BoolVarP(&c.recursive, "recursive", "R", false, "If true, also check the files in subdirectories.")
 	cmd.Flags().StringToStringVar(&c.nodeLabels, "node-labels", nil, "Check against a single host with these labels and no taints, instead of the hosts of the fleet.")
+	cmd.Flags().StringVar(&c.host, "host", "", "Print the pods that this host would run, by default as YAML. With --node-labels, this is the name of the host that has those labels.")
 	addOutput(cmd, c.output)
 	return cmd
 }
@@ -82,12 +95,23 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	}
 	report := newCheckReport(files)
 	target, targetErr := c.resolveTarget(cmd.Context())
-	if targetErr != nil {
+	if targetErr != nil && c.host != "" {
+		return fmt.Errorf("cannot get the labels of %s: %w. Without a fleet, give the labels with --node-labels", c.host, targetErr)
+	} else if targetErr != nil {
 		fmt.Fprintf(c.streams.ErrOut, "Warning: cannot check on which hosts the DaemonSets would run: %v\n", targetErr)
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
 	report.addCNINeeds(files, target)
+	if target != nil && target.client != nil {
+		level := sync.OnceValues(func() (*fleetlevel.Status, error) { return fetchLevel(cmd.Context(), c.factory) })
+		if err := report.addUpgradeNeeds(files, level); err != nil {
+			return err
+		}
+	}
+	if c.host != "" {
+		return c.printPods(report, files, target)
+	}
 	err = printResult(c.output, report, c.streams.Out, report.print)
 	if err == nil && report.Errors > 0 {
 		err = cmdutil.ErrExit

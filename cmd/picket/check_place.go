@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +39,12 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 		if goruntime.GOOS != "linux" { // this machine cannot be a host, so its processor says nothing about hosts
 			labels[corev1.LabelArchStable] = "amd64"
 		}
+		if c.host != "" {
+			labels[corev1.LabelHostname] = c.host
+		}
 		maps.Copy(labels, c.nodeLabels)
-		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "a host with these labels", Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
+		name := cmp.Or(c.host, "a host with these labels")
+		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
 	}
 	client, err := c.factory.KubernetesClientSet()
 	if err != nil {
@@ -99,7 +104,7 @@ func isRefused(errs manifest.Errors, ref manifest.Ref) bool {
 }
 
 func placementOf(ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
-	p := placement{Object: manifest.RefOf(ds).String(), Hosts: []string{}}
+	p := placement{Object: manifest.RefOf(ds).String(), Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
 	known := map[string]int{}
 	for i := range nodes {
 		name, here := nodes[i].Name, daemonset.Place(ds, &nodes[i])

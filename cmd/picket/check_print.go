@@ -83,6 +83,11 @@ func (p placement) String() string {
 	for _, o := range p.Others {
 		text += "    not on " + daemonset.Named(o.Hosts) + ": " + o.Reason + "\n"
 	}
+	if len(p.Hosts) > 0 {
+		for _, o := range p.Overrides {
+			text += "    " + o.String() + "\n"
+		}
+	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
 		text += "    rolls out in " + pluralize(len(p.Waves), "wave") + "\n"
 		for i, w := range p.Waves {

@@ -47,6 +47,8 @@ type placement struct {
 	Others []excludedHosts `json:"others,omitempty"`
 	// Waves are the groups of hosts in update order; empty without the annotation picket.io/waves.
 	Waves []checkedWave `json:"waves,omitempty"`
+	// Overrides groups Hosts by their override; empty without the annotation picket.io/overrides.
+	Overrides []checkedOverride `json:"overrides,omitempty"`
 }
 
 type checkedWave struct {
