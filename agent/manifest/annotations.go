@@ -35,10 +35,8 @@ func OnlyFromRegistry(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationImageSource], "Registry")
 }
 
-const annotationRestartOnPlacement = annotationPrefix + "restart-on-placement"
-
 // templateAnnotations have an effect only on the pod template of a DaemonSet. Releases below fleet level 7 ignore them.
-var templateAnnotations = []string{overrides.Annotation, overrides.AnnotationFromNode, annotationRestartOnPlacement}
+var templateAnnotations = []string{overrides.Annotation, overrides.AnnotationFromNode, daemonset.AnnotationRestartOnPlacement}
 
 // AnnotationNeedingUpgrade returns an annotation of the DaemonSet's template that releases below fleet level 7 ignore, or "".
 func AnnotationNeedingUpgrade(ds *appsv1.DaemonSet) string {
@@ -110,8 +108,9 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 			}
 		}
 	}
-	if value, given := ds.Spec.Template.Annotations[annotationRestartOnPlacement]; given && value != "true" && value != "false" {
-		errs = append(errs, field.NotSupported(templateAnnotationsPath.Key(annotationRestartOnPlacement), value, []string{"true", "false"}))
+	if value, given := ds.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement]; given && value != "true" && value != "false" {
+		at := templateAnnotationsPath.Key(daemonset.AnnotationRestartOnPlacement)
+		errs = append(errs, field.NotSupported(at, value, []string{"true", "false"}))
 	}
 	for _, key := range sortedKeys(waveAnnotations) {
 		if value, given := ds.Annotations[key]; given {

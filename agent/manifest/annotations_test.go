@@ -37,7 +37,11 @@ func TestAnnotationsOfUpdates(t *testing.T) {
 				`metadata.annotations[picket.io/wave]: is not a known picket annotation: did you mean picket.io/waves?`,
 			},
 		},
-		{template: `picket.io/back-off: kubernetes`},
+		{template: `picket.io/back-off: kubernetes, picket.io/restart-on-placement: "false"`},
+		{
+			template: `picket.io/restart-on-placement: "no"`,
+			errors:   []string{`spec.template.metadata.annotations[picket.io/restart-on-placement]: Unsupported value: "no": supported values: "true", "false"`},
+		},
 		{own: `picket.io/image-source: Registry`, template: `picket.io/image-source: registry`},
 		{
 			own: `picket.io/image-source: Peers`, template: `picket.io/image-source: ""`,
