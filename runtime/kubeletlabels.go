@@ -35,11 +35,7 @@ func (m *monitor) addKubeletLabels(ctx context.Context, records []containers.Con
 		if len(missing) == 0 {
 			continue
 		}
-		var paths []string
-		for key := range missing {
-			paths = append(paths, "labels."+key)
-		}
-		_, err := m.client.ContainerService().Update(ctx, containers.Container{ID: record.ID, Labels: missing}, paths...)
+		err := setLabels(ctx, m.client.ContainerService(), record.ID, missing)
 		if err != nil && !errdefs.IsNotFound(err) && ctx.Err() == nil {
 			m.log.Warn("cannot add the io.kubernetes labels to a container", "container", record.Labels[labelID], "error", err)
 		}

@@ -29,8 +29,9 @@ type TagLookups interface {
 type imagePuller struct {
 	cfg              *Config
 	pod              *corev1.Pod
-	startedAt        time.Time   // tagLookupTimeout counts from it
-	isWarm           func() bool // whether the pod may not run yet
+	latest           func() *corev1.Pod // the pod with its current revision, whose digests are kept
+	startedAt        time.Time          // tagLookupTimeout counts from it
+	isWarm           func() bool        // whether the pod may not run yet
 	onUnusableSecret func(secret, why string)
 
 	expedited    chan struct{} // closed by expeditePulls
@@ -42,18 +43,18 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 	if p.cfg.Tags == nil || r.Policy == runtime.PullNever {
 		return p.cfg.Runtime.EnsureImage(ctx, r)
 	}
-	digest, known := p.cfg.Tags.Digest(p.pod, r.Ref)
+	digest, known := p.cfg.Tags.Digest(p.latest(), r.Ref)
 	if !known {
 		if i, err := p.localCopy(ctx, r); err == nil && i.Imported || err != nil && !errors.Is(err, runtime.ErrImageNeverPull) {
 			return i, err // an image imported on this host takes precedence over the fleet's digest
 		}
 		ctx, cancel := context.WithDeadline(ctx, p.startedAt.Add(tagLookupTimeout))
-		digest = p.cfg.Tags.Await(ctx, p.pod, r.Ref)
+		digest = p.cfg.Tags.Await(ctx, p.latest(), r.Ref)
 		cancel()
 	}
 	if digest == "" {
 		i, err := p.ensureByPolicy(ctx, r)
-		if digest, _ = p.cfg.Tags.Digest(p.pod, r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
+		if digest, _ = p.cfg.Tags.Digest(p.latest(), r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
 			return i, err
 		}
 	}
@@ -76,7 +77,7 @@ func (p *imagePuller) localCopy(ctx context.Context, r runtime.ImageRequest) (ru
 func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	lookups, _ := p.cfg.Tags.(TagLookups)
 	if lookups != nil {
-		if throttled := lookups.Throttled(p.pod, r.Ref); throttled != nil {
+		if throttled := lookups.Throttled(p.latest(), r.Ref); throttled != nil {
 			if i, err := p.localCopy(ctx, r); err == nil && (i.Imported || r.Policy != runtime.PullAlways) {
 				return i, nil
 			}
@@ -89,7 +90,7 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 	case err != nil:
 	case i.Warning == "":
 		p.reportDigest(r.Ref, i)
-	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.pod, r.Ref)):
+	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref)):
 		cause, _, _ := strings.Cut(i.Warning, "; the image that is present")
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
 	}
@@ -99,7 +100,7 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 // reportDigest reports the digest that this host has resolved to the fleet, unless the image was imported from imagesDir.
 func (p *imagePuller) reportDigest(ref string, i runtime.Image) {
 	if !i.Imported {
-		p.cfg.Tags.Found(p.pod, ref, i.Digest)
+		p.cfg.Tags.Found(p.latest(), ref, i.Digest)
 	}
 }
 

@@ -54,6 +54,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	}
 	w.exec = &executor{cfg: cfg, pod: w.pod, dir: filepath.Join(cfg.Dir, string(pod.UID)), log: w.log, images: images, oldPodWrites: begin.OldPodWrites}
 	w.exec.latest.Store(w.pod)
+	images.latest = w.exec.latest.Load
 	m := newMachine(w.pod, cfg.LongIDs.Load(), now)
 	m.stage = begin.Stage
 	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
@@ -72,7 +73,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	all, cancel := context.WithCancel(context.Background())
 	starts, cancelStarts := context.WithCancel(all)
 	w.cancel, w.cancelStarts = cancel, cancelStarts
-	go w.run(all, starts, m)
+	go w.run(all, starts, m, newRelabeler(w, begin.Adopted))
 	return w
 }
 
@@ -118,7 +119,8 @@ func (w *Worker) ImagesChanged() {
 	})
 }
 
-// Label replaces the pod's labels and annotations, for downwardAPI volumes and new containers. Calls must not be concurrent.
+// Label replaces the pod's labels and annotations, for downwardAPI volumes and new containers. Existing containers get a new revision
+// in their labels. Calls must not be concurrent.
 func (w *Worker) Label(labels, annotations map[string]string) {
 	p := w.exec.latest.Load().DeepCopy()
 	p.Labels, p.Annotations = maps.Clone(labels), maps.Clone(annotations)
@@ -173,7 +175,7 @@ func (w *Worker) takeEvents() []event {
 }
 
 // run is the worker's goroutine. It returns when the pod is gone or abandoned and no action is in progress.
-func (w *Worker) run(all, starts context.Context, m *machine) {
+func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler) {
 	defer close(w.done)
 	defer w.cancel()
 	timer := time.NewTimer(time.Hour)
@@ -191,9 +193,10 @@ func (w *Worker) run(all, starts context.Context, m *machine) {
 				go w.runAction(all, starts, a, func() { inFlight-- })
 			}
 			probes.syncProbes(m.desiredProbes())
+			labels.sync(starts, m)
 			p.publish(m, now)
 		}
-		if inFlight == 0 && !p.saving && (m.gone || all.Err() != nil) {
+		if inFlight == 0 && !p.saving && !labels.busy && (m.gone || all.Err() != nil) {
 			p.saveFinal(m, now)
 			return
 		}

@@ -178,6 +178,25 @@ func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) e
 	return nil
 }
 
+// LabelContainer sets labels of a container. An empty value removes a label.
+func (f *Fake) LabelContainer(ctx context.Context, id string, labels map[string]string) error {
+	if err := f.recordCall(ctx, "label %s", ShortID(id)); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c, ok := f.containers[id]
+	if !ok {
+		return runtime.ErrNotFound
+	}
+	merged := map[string]string{}
+	maps.Copy(merged, c.Labels)
+	maps.Copy(merged, labels)
+	maps.DeleteFunc(merged, func(_, value string) bool { return value == "" })
+	c.Labels = merged
+	return nil
+}
+
 func (f *Fake) StartContainer(ctx context.Context, id string) error {
 	if err := f.recordCall(ctx, "start %s", ShortID(id)); err != nil {
 		return err

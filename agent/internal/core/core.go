@@ -81,6 +81,7 @@ func (e *Env) DefaultPodSubnets() (list []netip.Prefix) {
 // ContainerRuntime is the part of package runtime that the agent uses. The pods' workers use only pod.Runtime.
 type ContainerRuntime interface {
 	pod.Runtime
+	pod.ContainerLabeler
 	Containers(ctx context.Context) ([]runtime.ContainerStatus, error)
 	AllUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)
 	BasicUsage(ctx context.Context, ids []string) (map[string]runtime.Usage, error)

@@ -126,12 +126,15 @@ func (m *Manager) ClaimStrays(name types.NamespacedName, d *specs.Entry, now tim
 // rebuildRecord rebuilds a pod's record from its containers' labels and the DaemonSet's history. If the history lacks the pod's revision,
 // its template is unknown, and the pod is stopped as in an update.
 func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runtime.ContainerStatus, now time.Time) (*pods.Pod, error) {
-	hash, marked := containers[0].Labels[pod.LabelRevision]
+	// Only the current containers of a relabeled pod have its revision.
+	current := max(0, slices.IndexFunc(containers, func(c runtime.ContainerStatus) bool { return c.State.MayRun() }))
+	labels := containers[current].Labels
+	hash, marked := labels[pod.LabelRevision]
 	if !marked { // an older release created the container without this label
 		hash = specs.CurrentRevision(d.Revisions)
 	}
 	revision, unknown := specs.RevisionNamed(d.Revisions, hash)
-	origin := daemonset.Origin{Override: daemonset.ParseOverride(containers[0].Labels[pod.LabelOverride]), Copied: pod.CopiedOf(containers[0].Labels)}
+	origin := daemonset.Origin{Override: daemonset.ParseOverride(labels[pod.LabelOverride]), Copied: pod.CopiedOf(labels)}
 	if unknown != nil {
 		revision, origin.Override = d.Revisions[len(d.Revisions)-1], 0
 	}

@@ -54,6 +54,7 @@ type Pod struct {
 	Record
 	Worker   *pod.Worker // nil until containerd has listed the running containers
 	PortWait PortWait
+	Compared Comparison
 	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
 	ContentsDeadline time.Time
 	exited           bool // its last process has exited and its host ports are free, but its clean-up may still run
@@ -184,7 +185,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: revisionOf(h.Pod),
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			Phase:  h.effectivePhase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.isReplaceable(),
-			Unstable: s.UnstableInStatus && h.isUnstable(),
+			Unstable: s.UnstableInStatus && h.isUnstable(), Kept: h.Kept, Undecided: h.Compared.Undecided,
 		}
 		for _, c := range h.Pod.Status.Conditions {
 			switch {

@@ -36,6 +36,10 @@ type Record struct {
 	Evicted *Eviction `json:"evicted,omitempty"`
 	// Labelled is set when a user gave the pod labels or annotations that its template does not have.
 	Labelled bool `json:"labelled,omitempty"`
+	// Kept is set if the pod is older than the last change of its DaemonSet, which did not change the pod. SeenConfig is the
+	// daemonset.View.Config that this refers to, if the DaemonSet has overrides. Older releases ignore both.
+	Kept       bool   `json:"kept,omitempty"`
+	SeenConfig string `json:"seenConfig,omitempty"`
 	// Warm is set for a warm pod, which has never been started. It is not an API Pod.
 	Warm bool `json:"warm,omitempty"`
 	// Network is hostinfo.PodNetworkInputs from before a warm pod's network was created; "" with hostNetwork. Older releases ignore it.
