@@ -43,6 +43,10 @@ func daemonSet(image, fromNode string, entries ...string) *appsv1.DaemonSet {
 func TestWarnings(t *testing.T) {
 	const untested = "the first wave (canary=true) does not test this change: none of its pods changes, only those on db;"
 	base := daemonSet("web:1", "", "role=db db:1")
+	tolerant, tolerantInPlace := daemonSet("web:1", "", "role=db db:2"), daemonSet("web:1", "", "role=db db:2")
+	tolerant.Spec.Template.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
+	tolerantInPlace.Spec = *tolerant.Spec.DeepCopy()
+	tolerantInPlace.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement] = "false"
 	for name, c := range map[string]struct {
 		before, after *appsv1.DaemonSet
 		want          string
@@ -58,6 +62,8 @@ func TestWarnings(t *testing.T) {
 		"first override":            {daemonSet("web:1", ""), base, untested},
 		"key that the canary lacks": {base, daemonSet("web:1", "rack", "role=db db:1"), untested},
 		"canary changes too":        {base, daemonSet("web:2", "", "role=db db:2"), ""},
+		"placement restarts all":    {base, tolerant, ""},
+		"placement restarts none":   {base, tolerantInPlace, untested},
 		"no pod changes":            {base, daemonSet("web:1", "", "role=web web:1", "rack=a db:1"), ""},
 	} {
 		got := Warnings(c.before, c.after, nodes)

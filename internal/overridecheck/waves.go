@@ -18,7 +18,8 @@ func untouchedFirstWave(before, after *appsv1.DaemonSet, placed []*corev1.Node) 
 	if before == nil || waves == nil || equality.Semantic.DeepEqual(before.Spec.Template, after.Spec.Template) {
 		return nil
 	}
-	old, current := newVariants(before), newVariants(after)
+	ignorePlacement := ignoresPlacement(before) || ignoresPlacement(after)
+	old, current := newVariants(before, ignorePlacement), newVariants(after, ignorePlacement)
 	hasCanary, changed := false, []string{}
 	for _, node := range placed {
 		isCanary, existed := daemonset.WaveOf(waves, node.Labels) == 1, daemonset.Place(before, node).ShouldRun
@@ -39,6 +40,10 @@ func untouchedFirstWave(before, after *appsv1.DaemonSet, placed []*corev1.Node) 
 	return []Warning{{field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String(), text}}
 }
 
+func ignoresPlacement(ds *appsv1.DaemonSet) bool {
+	return ds.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement] == "false"
+}
+
 // variants renders each override of a template at most once.
 type variants struct {
 	template *corev1.PodTemplateSpec
@@ -46,8 +51,14 @@ type variants struct {
 	rendered map[int]*corev1.PodTemplateSpec
 }
 
-func newVariants(ds *appsv1.DaemonSet) *variants {
-	return &variants{template: &ds.Spec.Template, set: overrides.Of(&ds.Spec.Template), rendered: map[int]*corev1.PodTemplateSpec{}}
+func newVariants(ds *appsv1.DaemonSet, ignorePlacement bool) *variants {
+	template := ds.Spec.Template.DeepCopy()
+	delete(template.Annotations, overrides.AnnotationFromNode)
+	delete(template.Annotations, daemonset.AnnotationRestartOnPlacement)
+	if spec := &template.Spec; ignorePlacement {
+		spec.NodeSelector, spec.Affinity, spec.Tolerations, spec.NodeName = nil, nil, nil, ""
+	}
+	return &variants{template: template, set: overrides.Of(&ds.Spec.Template), rendered: map[int]*corev1.PodTemplateSpec{}}
 }
 
 // podOf returns a host's pod without the settings whose change restarts nothing.
@@ -56,9 +67,8 @@ func (v *variants) podOf(node *corev1.Node) corev1.PodTemplateSpec {
 	if v.rendered[i] == nil {
 		variant, err := v.set.Render(v.template, i)
 		if err != nil {
-			variant = v.template.DeepCopy()
+			variant = v.template // an earlier release has stored an invalid override
 		}
-		delete(variant.Annotations, overrides.AnnotationFromNode)
 		v.rendered[i] = variant
 	}
 	pod := corev1.PodTemplateSpec{ObjectMeta: *v.rendered[i].ObjectMeta.DeepCopy(), Spec: v.rendered[i].Spec}
