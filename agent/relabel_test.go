@@ -121,6 +121,25 @@ func TestAMovedTagChangesThePod(t *testing.T) {
 	})
 }
 
+func TestAConfigMapOfOneOverride(t *testing.T) {
+	withUpgradedWeb(t, func(t *testing.T, f *testFleet) {
+		const own = `picket.io/overrides: "[{nodes: kubernetes.io/hostname=host-02, spec: {containers: [{name: web, envFrom: [{configMapRef: {name: own}}]}]}}]"`
+		restarting := func(image string) string {
+			return withPodAnnotations(webUpdating(image, "1", `picket.io/restart-on-config: "true"`), own)
+		}
+		f.hosts[0].apply(namedConfigMap("own", "a"))
+		f.expectRestarts(f.applying(restarting("busybox:1")), "host-02")
+		f.expectRestarts(f.applying(restarting("busybox:2")), "host-01", "host-02", "host-03")
+		if f.hosts[0].own().Kept {
+			t.Error("a new pod counts as kept")
+		}
+		f.expectRestarts(f.applying(namedConfigMap("own", "b")), "host-02")
+		if !f.hosts[0].own().Kept || f.hosts[1].own().Kept {
+			t.Error("the wrong pod counts as a trial of the ConfigMap")
+		}
+	})
+}
+
 func TestRelabelingInWaves(t *testing.T) {
 	withUpgradedWeb(t, func(t *testing.T, f *testFleet) {
 		f.expectRestarts(f.applying(withPodAnnotations(canaryFirst("busybox:1", "1m", ""), imagesByHost("host-03", "busybox:2"))), "host-03")
