@@ -437,6 +437,9 @@ func (s *hostShare) measure(f *figures) {
 		s.hear(later[i][1])
 		s.after(50 * time.Millisecond) // plans are batched, see core.BatchPause
 	})
+	plan := func(set int) func(int) { return func(int) { s.inLoop(l.specs.Entries[s.sets[set]].MarkDirty) } }
+	s.step("a plan during that update", few, plan(3))
+	s.step("a plan of another DaemonSet", 30*few, plan(0))
 }
 
 // restart starts the agent again. It has the roster and what all hosts are on its disk, and hears all statuses anew.

@@ -1,6 +1,7 @@
 package overrides
 
 import (
+	"bytes"
 	"encoding/json"
 	"iter"
 
@@ -56,6 +57,11 @@ func Spec(template *corev1.PodTemplateSpec, i int) *corev1.PodSpec {
 		return nil
 	}
 	return &variant.Spec
+}
+
+// MayChangeImages reports whether override i may set an image or a pull policy.
+func (s *Set) MayChangeImages(i int) bool {
+	return i > 0 && bytes.Contains(s.overrides[i-1].patch, []byte(`"image`))
 }
 
 // CanClaim reports whether a host could make Match return i by changing its labels, except those for which isFixed is true.

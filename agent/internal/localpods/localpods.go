@@ -27,6 +27,7 @@ type Manager struct {
 	nextAdoption time.Time                               // when the next attempt to adopt them may begin
 	Strays       map[types.UID][]runtime.ContainerStatus // containers that ran then without a pod record, until their DaemonSet claims them
 	copied       map[types.NamespacedName]string         // the values in Report.Copied
+	copiedAt     uint64                                  // pods.Set.Changes when they were collected
 }
 
 // New returns a Manager.

@@ -29,7 +29,7 @@ const (
 
 // AwaitNode returns until when a DaemonSet without a pod waits for this host's first sync. A pod would keep an outdated Origin.
 func (m *Manager) AwaitNode(name types.NamespacedName, d *specs.Entry, now time.Time) (until time.Time) {
-	if d.VaryingTemplate(specs.CurrentRevision(d.Revisions)) == nil || now.Sub(d.ChangedAt) >= nodeTimeout ||
+	if _, varies := d.OriginFor(specs.CurrentRevision(d.Revisions), m.Node.Current); !varies || now.Sub(d.ChangedAt) >= nodeTimeout ||
 		len(m.hosts.Roster) < 2 || m.Fleet.CatchUp.Has(cluster.InitialSync) || m.Pods.ByUID.HasAny(name) {
 		return until
 	}
@@ -56,9 +56,8 @@ func (m *Manager) Observed(name types.NamespacedName, d *specs.Entry) daemonset.
 		if o.Override = uint8(origin.Override); o.Config == m.specs.ConfigOf(d, p) {
 			o.Config = d.Config
 		}
-		if template := d.VaryingTemplate(o.Revision); template != nil {
-			o.LabelsChanged = origin != daemonset.OriginFor(template, m.Node.Current)
-		}
+		next, varies := d.OriginFor(o.Revision, m.Node.Current)
+		o.LabelsChanged = varies && origin != next
 	}
 	for i := range observed.Warm {
 		if w := &observed.Warm[i]; w.Config == m.specs.ConfigOf(d, m.Pods.ByUID[types.UID(w.UID)].Pod) {
@@ -79,7 +78,10 @@ func warnOfMissingKeys(env *core.Env, p *corev1.Pod) {
 
 // UpdateCopied updates Report.Copied, and reports whether the copied values have changed.
 func (m *Manager) UpdateCopied() bool {
-	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) || m.Node.Report.Copied == nil && !hasCopies(m.Pods.ByUID) {
+	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) || m.copiedAt == m.Pods.Changes {
+		return false
+	}
+	if m.copiedAt = m.Pods.Changes; m.Node.Report.Copied == nil && !hasCopies(m.Pods.ByUID) {
 		return false
 	}
 	copied := map[types.NamespacedName]string{}

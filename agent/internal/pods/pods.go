@@ -36,6 +36,8 @@ type Set struct {
 	ByUID   Index
 	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
 	UnstableInStatus bool
+	// Changes counts how often a pod was published or removed.
+	Changes uint64
 
 	saveAt  time.Time // when to retry the records that could not be saved; zero if there are none
 	reports reports
@@ -165,12 +167,14 @@ func (s *Set) removePod(h *Pod) {
 		s.log.Warn("cannot remove the pod's record", "pod", h.Pod.Name, "error", err)
 	}
 	delete(s.ByUID, h.Pod.UID)
+	s.Changes++
 	s.cache.Delete(Resource, h.Pod.Namespace, h.Pod.Name)
 }
 
 // Publish puts a pod into the cache, unless it is warm.
 func (s *Set) Publish(h *Pod) {
 	if !h.Warm {
+		s.Changes++
 		p := h.APIPod()
 		pod.AddStatusDetails(p)
 		s.cache.Set(Resource, p)

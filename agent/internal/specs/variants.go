@@ -1,7 +1,6 @@
 package specs
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -21,8 +20,15 @@ type variants struct {
 	override int // of spec
 	spec     *corev1.PodSpec
 
-	earlierHash string // of earlier
-	earlier     *corev1.PodTemplateSpec
+	current, earlier knownOrigin
+}
+
+// knownOrigin is a result of Entry.OriginFor. A Node is replaced when it changes, so its address identifies its version.
+type knownOrigin struct {
+	revision string
+	node     *corev1.Node
+	origin   daemonset.Origin
+	varies   bool
 }
 
 // Tags caches the tagged images of a revision with overrides.
@@ -50,32 +56,38 @@ func (d *Entry) ConfigRefs() []manifest.Ref {
 
 // SpecFor returns the spec that the current template gives a Node. It is empty if no pod can be rendered. The caller must not change it.
 func (d *Entry) SpecFor(node *corev1.Node) *corev1.PodSpec {
-	template, v := &d.Object.Spec.Template, &d.variants
-	if override := overrides.Of(template).Match(node.Labels); v.spec == nil || v.override != override {
-		if v.override, v.spec = override, overrides.Spec(template, override); v.spec == nil {
+	origin, _ := d.OriginFor(CurrentRevision(d.Revisions), node)
+	v := &d.variants
+	if v.spec == nil || v.override != origin.Override {
+		if v.override, v.spec = origin.Override, overrides.Spec(&d.Object.Spec.Template, origin.Override); v.spec == nil {
 			v.spec = &corev1.PodSpec{}
 		}
 	}
 	return v.spec
 }
 
-// VaryingTemplate returns the template of a revision if it has picket.io/overrides or picket.io/from-node, and otherwise nil.
-func (d *Entry) VaryingTemplate(hash string) *corev1.PodTemplateSpec {
-	if d.Object == nil {
-		return nil
+// OriginFor returns the Origin of a new pod of a revision, if the revision has picket.io/overrides or picket.io/from-node.
+func (d *Entry) OriginFor(revision string, node *corev1.Node) (origin daemonset.Origin, varies bool) {
+	known := &d.variants.earlier
+	if revision == CurrentRevision(d.Revisions) {
+		known = &d.variants.current
 	}
-	template, v := &d.Object.Spec.Template, &d.variants
-	if hash != CurrentRevision(d.Revisions) {
-		if v.earlierHash != hash {
-			v.earlierHash, v.earlier = hash, nil
-			if r, err := RevisionNamed(d.Revisions, hash); err == nil && bytes.Contains(r.Data.Raw, []byte("picket.io/")) {
-				v.earlier, _ = daemonset.Template(r) // an unreadable revision is reported when a pod is created from it
-			}
+	if known.revision != revision || known.node != node {
+		*known = knownOrigin{revision: revision, node: node}
+		if template := d.templateOf(revision); template != nil && overrides.Used(template.Annotations) {
+			known.origin, known.varies = daemonset.OriginFor(template, node), true
 		}
-		template = v.earlier
 	}
-	if template == nil || !overrides.Used(template.Annotations) {
-		return nil
+	return known.origin, known.varies
+}
+
+// templateOf returns the template of a revision; nil if it is unknown or unreadable.
+func (d *Entry) templateOf(revision string) (template *corev1.PodTemplateSpec) {
+	if d.Object != nil && revision == CurrentRevision(d.Revisions) {
+		return &d.Object.Spec.Template
+	}
+	if r, err := RevisionNamed(d.Revisions, revision); err == nil {
+		template, _ = daemonset.Template(r) // the error is reported when a pod is created from the revision
 	}
 	return template
 }

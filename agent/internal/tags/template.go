@@ -1,6 +1,7 @@
 package tags
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,7 +34,12 @@ func readTags(template *corev1.PodTemplateSpec) specs.Tags {
 	tags := specs.Tags{Policies: map[string]corev1.PullPolicy{}, Overrides: map[string][]int{}}
 	template = template.DeepCopy()
 	manifest.DefaultTemplate(template)
-	for override, variant := range overrides.Of(template).Variants(template) {
+	set := overrides.Of(template)
+	for override := range set.Len() + 1 {
+		spec := &template.Spec
+		if set.MayChangeImages(override) {
+			spec = cmp.Or(overrides.Spec(template, override), &corev1.PodSpec{})
+		}
 		add := func(ref string, policy corev1.PullPolicy) {
 			if ref == "" || hasDigest(ref) || policy == corev1.PullNever {
 				return
@@ -42,10 +48,10 @@ func readTags(template *corev1.PodTemplateSpec) specs.Tags {
 				tags.Policies[ref] = policy
 			}
 		}
-		for _, c := range slices.Concat(variant.Spec.InitContainers, variant.Spec.Containers) {
+		for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 			add(c.Image, c.ImagePullPolicy)
 		}
-		for _, v := range variant.Spec.Volumes {
+		for _, v := range spec.Volumes {
 			if v.Image != nil {
 				add(v.Image.Reference, v.Image.PullPolicy)
 			}
