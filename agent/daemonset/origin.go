@@ -1,13 +1,13 @@
 package daemonset
 
 import (
-	"encoding/json"
 	"maps"
 	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/picketd/picket/internal/overrides"
 )

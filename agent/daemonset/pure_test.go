@@ -21,7 +21,7 @@ var allowedImports = map[string][]string{
 	"fmt":             {"Sprintf", "Sprint", "Errorf"},
 	"hash/fnv":        nil,
 	"crypto/sha256":   {"Sum256"},
-	"maps":            {"Clone"}, // not Keys or Values: their order is random
+	"maps":            {"Clone", "DeleteFunc"}, // not Keys or Values: their order is random
 	"math":            nil,
 	"net/netip":       nil,
 	"slices":          nil,
@@ -29,12 +29,13 @@ var allowedImports = map[string][]string{
 	"strings":         nil,
 	"time":            {"Time", "Duration", "Millisecond", "Second", "Minute", "RFC3339", "Unix", "ParseDuration", "Parse", "TimeOnly"},
 
-	"github.com/google/uuid": {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
+	"github.com/google/uuid":                       {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
+	"github.com/picketd/picket/internal/overrides": nil,
 
 	"k8s.io/api/apps/v1":                                      nil,
 	"k8s.io/api/core/v1":                                      nil,
 	"k8s.io/apimachinery/pkg/api/equality":                    nil,
-	"k8s.io/apimachinery/pkg/apis/meta/v1":                    {"NamespaceDefault", "ObjectMeta", "OwnerReference", "NewControllerRef", "NewTime", "ObjectNameField", "Time", "TypeMeta"},
+	"k8s.io/apimachinery/pkg/apis/meta/v1":                    {"NamespaceDefault", "ObjectMeta", "OwnerReference", "NewControllerRef", "NewTime", "ObjectNameField", "Time", "TypeMeta", "HasLabel", "HasAnnotation", "SetMetaDataAnnotation"},
 	"k8s.io/apimachinery/pkg/labels":                          nil,
 	"k8s.io/apimachinery/pkg/runtime":                         {"RawExtension"},
 	"k8s.io/apimachinery/pkg/selection":                       nil,
