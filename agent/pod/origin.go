@@ -1,7 +1,7 @@
 package pod
 
 import (
-	"strconv"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 )
@@ -42,5 +42,5 @@ func copiedKey(part int) string {
 	if part == 0 {
 		return labelCopied
 	}
-	return labelCopied + "." + strconv.Itoa(part)
+	return fmt.Sprintf("%s.%d", labelCopied, part)
 }
