@@ -222,6 +222,10 @@ var scenarios = []scenario{
 		script: "write a 1; hear b a; hear c a; hear a b; hear a c; next a; hear b a; hear c a; hear a b; hear a c; start a; finish a; soak a; fail a c; fail b c; next a;" +
 			"hear b a; hear a b; exclude a c; hear b a; hear a b; next a; hear b a; hear a b; hear b a; start b",
 	}, {
+		why:     "the limit of clause i: doors that are cut apart before their wave each begin it with the whole budget",
+		without: intact, hosts: 2, budget: 1, zones: "00", starts: "a b",
+		script: "write a 1; hear b a; hear a b; fail a b; fail b a; exclude a b; exclude b a; next a; next b; start a; start b",
+	}, {
 		why:     "a, the held canary, is isolated and excludes b: b is still left to update",
 		without: noLeft, hosts: 2, budget: 1, zones: "01", hold: true, starts: "a",
 		script: firstWave + "start a; finish a; soak a; fail a b; exclude a b; next a; heal a b; hear b a; hear a b; hear b a; start b",

@@ -29,7 +29,9 @@ func (s *simulation) say(i int) {
 		view.placed |= 1 << i
 	}
 	for j := range s.hosts {
-		if j == i || !h.failed[j] || s.turn(i).mayHaveApplied(h.words[j].peer) {
+		// The guarantee does not cover a host that is excluded while it waits for its wave (clause i).
+		peer := h.words[j].peer
+		if j == i || !h.failed[j] || s.turn(i).mayHaveApplied(peer) && (peer.Wave == 0 || peer.Updating) {
 			view.heard |= 1 << j
 		}
 	}
