@@ -62,6 +62,17 @@ func CopiedLabels(copied string) string {
 	return copiedValues{Labels: decodeCopied(copied).Labels}.encode()
 }
 
+// CopiedFor returns a value of Origin.Copied without the zone and the region if a running pod lacks these labels.
+func CopiedFor(running *corev1.Pod, copied string) string {
+	c := decodeCopied(copied)
+	for _, key := range []string{corev1.LabelTopologyZone, corev1.LabelTopologyRegion} {
+		if !metav1.HasLabel(running.ObjectMeta, key) {
+			delete(c.Labels, key)
+		}
+	}
+	return c.encode()
+}
+
 func (c copiedValues) encode() string {
 	if len(c.Labels)+len(c.Annotations) == 0 {
 		return ""

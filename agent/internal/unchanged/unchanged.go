@@ -56,11 +56,15 @@ func Next(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision, running *co
 	return next, nil
 }
 
-// Relabeled returns a copy of a running pod with the revision and the placement of next, which is a result of Next.
+// Relabeled returns a copy of a running pod with the revision, the origin and the placement of next, which is a result of Next.
 func Relabeled(running, next *corev1.Pod) *corev1.Pod {
 	p := running.DeepCopy()
 	p.Labels = withKeys(p.Labels, next.Labels, revisionLabels...)
 	p.Annotations = withKeys(p.Annotations, next.Annotations, revisionAnnotations...)
+	delete(p.Annotations, daemonset.AnnotationCopied)
+	if copied := daemonset.CopiedFor(running, daemonset.OriginOf(next).Copied); copied != "" {
+		p.Annotations[daemonset.AnnotationCopied] = copied
+	}
 	if !samePlacement(&p.Spec, &next.Spec) {
 		copyPlacement(&p.Spec, &next.Spec)
 		p.Generation++

@@ -2,6 +2,7 @@ package unchanged
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -18,6 +19,7 @@ const (
 	db       = `picket.io/overrides: "[{nodes: db, spec: {hostIPC: true}}]"`
 	both     = `picket.io/overrides: "[{nodes: db, spec: {hostIPC: true}}, {nodes: gpu, spec: {hostPID: true}}]"`
 	rack     = `picket.io/from-node: rack`
+	ownRack  = `own: rack` // stands for a template with the label rack=r1 and no annotations
 	optIn    = `picket.io/restart-on-placement: "false"`
 	selector = `nodeSelector: {rack: r1}`
 	affinity = `affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: gpu, operator: Exists}]}]}}}`
@@ -34,6 +36,9 @@ func (c template) revision(t *testing.T) (*appsv1.DaemonSet, *appsv1.ControllerR
 	text := "{metadata: {annotations: {" + c.annotations + "}}, spec: {containers: [{name: web, image: web}], " + c.spec + "}}"
 	if err := yaml.UnmarshalStrict([]byte(text), &ds.Spec.Template); err != nil {
 		t.Fatal(err)
+	}
+	if strings.Contains(c.annotations, ownRack) {
+		ds.Spec.Template.Labels, ds.Spec.Template.Annotations = map[string]string{"rack": "r1"}, nil
 	}
 	manifest.Default(ds)
 	return ds, daemonset.NextHistory(nil, ds, nil)[0]
@@ -116,5 +121,19 @@ func TestRelabeled(t *testing.T) {
 	}
 	if p.UID != running.UID || p.Spec.NodeSelector["rack"] != "r1" || p.Generation != 2 || daemonset.OriginOf(running).Override != 1 {
 		t.Errorf("%+v", p)
+	}
+}
+
+func TestRelabeledUpdatesTheCopiedValues(t *testing.T) {
+	for _, c := range []struct{ from, to, want string }{{ownRack, rack, `{"labels":{"rack":"r1"}}`}, {rack, ownRack, ""}} {
+		running, next := compare(t, template{annotations: c.from}, template{annotations: c.to}, func(_ *corev1.Pod, n *corev1.Node) {
+			n.Labels[zone] = "a" // which the pod lacks
+		})
+		if next == nil {
+			t.Fatalf("to %s: the pod is not kept", c.to)
+		}
+		if got := daemonset.OriginOf(Relabeled(running, next)).Copied; got != c.want {
+			t.Errorf("to %s: got %q, want %q", c.to, got, c.want)
+		}
 	}
 }
