@@ -74,10 +74,15 @@ func TestAKeptDoorRollsBackWhatNoHostCanCreate(t *testing.T) {
 	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03")
 	u.o.Pods, u.o.Warm, u.view.Received = []Pod{makePod(1, revB, ready, keptPod)}, nil, t0
 	u.hear("host-02", keptHost)
-	u.hear("host-03", tells(func(s *Status) { s.Aside, s.Code = true, CodeAside }))
-	d := u.plan()
-	if d.Rollback || !d.WakeUp.Equal(t0.Add(defaultDeadline+rollbackDelay)) {
-		t.Fatalf("rollback %t, wake-up at %v", d.Rollback, d.WakeUp)
+	var d Decision
+	for range 2 { // the deadline starts with each failure, however old the revision is
+		u.hear("host-03", tells(func(s *Status) { s.Aside, s.Code = false, CodePreparing }))
+		u.plan()
+		u.now = u.now.Add(24 * time.Hour)
+		u.hear("host-03", tells(func(s *Status) { s.Aside, s.Code = true, CodeAside }))
+		if d = u.plan(); d.Rollback || !d.WakeUp.Equal(u.now.Add(defaultDeadline+rollbackDelay)) {
+			t.Fatalf("rollback %t, wake-up at %v", d.Rollback, d.WakeUp)
+		}
 	}
 	if u.now = d.WakeUp; !u.plan().Rollback {
 		t.Error("no rollback at the deadline")
@@ -109,5 +114,55 @@ func TestOutcomeWithKeptPods(t *testing.T) {
 		if got := revisionOutcome(makeDS(), c.statuses, Stage{}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestRollbackDoesNotUndoWhatKeptPodsRun(t *testing.T) {
+	kept := Status{Node: "a", Generation: 1, Placed: true, HasPod: true, Available: true, Updated: true, Kept: true, Revision: revB}
+	unable := Status{Node: "b", Generation: 1, Placed: true, HasPod: true, Available: true, Aside: true, Code: CodeAside, Revision: revA}
+	stuck := Status{Node: "b", Generation: 1, Placed: true, HasPod: true, Updated: true, Stuck: true, Revision: revB}
+	keptStuck := stuck
+	keptStuck.Kept = true
+	const refused = "a return to revision 1 would also undo revision 2 on hosts whose pods are available and unchanged"
+	for name, c := range map[string]struct {
+		previous string // the outcome of revision 2
+		other    Status
+		want     string // the image, or why not
+	}{
+		"a host cannot create its pod":        {"", unable, refused},
+		"a host is stuck":                     {"", stuck, refused},
+		"the previous revision has failed":    {outcomeFailed, unable, refused},
+		"the previous revision was available": {outcomeAvailable, unable, "b"},
+		"the previous revision broke a pod":   {"", keptStuck, "a"},
+	} {
+		history := after("a", "b", "c")
+		setAnnotation(&history[0].Annotations, AnnotationOutcome, outcomeAvailable)
+		setAnnotation(&history[1].Annotations, AnnotationOutcome, c.previous)
+		back, _, got := Rollback(makeDS(image("c")), history, []Status{kept, c.other})
+		if back != nil {
+			got = back.Spec.Template.Spec.Containers[0].Image
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAKeptPodDoesNotOpenTheGate(t *testing.T) {
+	u := newGated(t)
+	u.hear("host-03", keptHost)
+	u.o.Pods, u.o.Memory.Last = []Pod{makePod(1, revB, ready, keptPod)}, revA
+	u.plan()
+	u.o.Pods = nil
+	if got := created(u.plan()); got != revA {
+		t.Errorf("a host whose kept pod was deleted creates %q", got)
+	}
+
+	u = newGated(t)
+	u.hear("host-02", keptHost)
+	u.hear("host-03", keptHost)
+	u.o.Pods, u.view.Common.Stage.Number, u.view.Fallback = nil, 0, revA
+	if got := created(u.plan()); got != revA {
+		t.Errorf("a host that joins creates %q", got)
 	}
 }

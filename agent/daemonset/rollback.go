@@ -105,8 +105,9 @@ func setAnnotation(annotations *map[string]string, key, value string) {
 }
 
 // Rollback returns ds with the template of the newest revision that was available on all hosts, else of the newest that has not failed.
-// from is the current revision's hash. If there is no such revision, or if the current revision was available everywhere before, back is
-// nil and whyNot explains. history is sorted, see NextHistory; statuses are those of all hosts. Concurrent rollbacks create equal objects.
+// from is the current revision's hash. If there is no such revision, if the current revision was available everywhere before, or if the
+// rollback would skip a revision that relabeled pods may come from, back is nil and whyNot explains.
+// history is sorted, see NextHistory; statuses are those of all hosts. Concurrent rollbacks create equal objects.
 func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status) (back *appsv1.DaemonSet, from, whyNot string) {
 	last := len(history) - 1
 	if last < 1 {
@@ -128,6 +129,10 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 			to = r // later ones are newer
 		}
 	}
+	if to != history[last-1] && reliesOnPrevious(ds, statuses) {
+		return nil, from, fmt.Sprintf("a return to revision %d would also undo revision %d on hosts whose pods are available and unchanged",
+			to.Revision, history[last-1].Revision)
+	}
 	template, err := Template(to)
 	if err != nil {
 		return nil, from, err.Error()
@@ -136,4 +141,19 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	back.Spec.Template = *template
 	setAnnotation(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
 	return back, from, ""
+}
+
+// reliesOnPrevious reports whether relabeled pods are available and none is stuck. The failure then says nothing against the revisions that
+// these pods come from.
+func reliesOnPrevious(ds *appsv1.DaemonSet, statuses []Status) (available bool) {
+	for _, s := range statuses {
+		if !s.Kept || isBehind(ds, &s) {
+			continue
+		}
+		if isStuck(ds, &s) {
+			return false
+		}
+		available = available || s.Available
+	}
+	return available
 }

@@ -50,6 +50,7 @@ func (p *planner) applyRule() {
 		p.Next = slices.DeleteFunc(p.Next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
 		p.Next = p.Next[:min(len(p.Next), maxDirectRecipients)]
 	}
+	p.recordOthersUnable()
 	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable())
 }
 
@@ -319,6 +320,24 @@ func (p *planner) hasStuckHost() bool {
 	return false
 }
 
+// recordOthersUnable maintains Memory.OthersUnable. It ignores views, so that hosts that join or leave do not restart the deadline.
+func (p *planner) recordOthersUnable() {
+	ds, since := p.view.DaemonSet, p.Memory.OthersUnable
+	p.Memory.OthersUnable = time.Time{}
+	if !rollsBack(ds) || !slices.ContainsFunc(p.pods, p.view.isKept) {
+		return
+	}
+	if since.IsZero() || since.Before(p.view.Received) || since.After(p.now) {
+		since = p.now
+	}
+	for _, w := range p.view.Others {
+		if s := w.Status; s.Aside && s.Code == CodeAside && !w.Failed && !w.Reaped && !isBehind(ds, &s) {
+			p.Memory.OthersUnable = since
+			return
+		}
+	}
+}
+
 // isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
 // host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
 // the network may be the cause, and the other hosts may run the revision. Relabeled hosts do not try, but may be the only doors.
@@ -348,7 +367,7 @@ func (p *planner) isUncreatable() bool {
 		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
 	}
 	if kept {
-		return p.hasPassed(p.view.Received.Add(limit))
+		return !p.Memory.OthersUnable.IsZero() && p.hasPassed(p.Memory.OthersUnable.Add(limit))
 	}
 	latest := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) })
 	return p.hasPassed(latest.Since.Add(limit))

@@ -80,10 +80,12 @@ type Memory struct {
 	OnlyConfig bool
 	// Anew: the host's pod did not recover, so the host gets the new revision although its wave, which is next, is not open yet.
 	Anew bool `json:",omitempty"`
-	// Last is the revision of the host's last available pod, if the DaemonSet has waves.
+	// Last is the revision of the host's last available pod that was not relabeled, if the DaemonSet has waves.
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`
+	// OthersUnable is since when this host, whose pod is relabeled, has known of a host that cannot create the pod of this version.
+	OthersUnable time.Time `json:",omitzero"`
 	// Away is the view under which the host last abstained (clause 10). With a full disk it may be unsaved: see StartupState.
 	Away Digest
 }

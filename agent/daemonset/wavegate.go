@@ -74,7 +74,7 @@ func (p *planner) recordSoakState() {
 		return
 	}
 	pod, alone := p.soleAvailablePod()
-	if alone {
+	if alone && !pod.Kept { // with other labels, the host could get a part of that revision that no host has tried
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
@@ -132,6 +132,7 @@ func (p *planner) steadyRevision() (revision string) {
 		case !s.HasPod || w.Reaped:
 		case s.Revision != p.view.Revision:
 			return ""
+		case s.Kept: // the revision may change only this host
 		case s.OnlyConfig || p.view.Common.Stage.Number == 0:
 			revision = s.Revision
 		}

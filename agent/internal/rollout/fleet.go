@@ -82,7 +82,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.DecisiveStatuses(d))
+	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.StatusesOf(d)) // any host may have a relabeled pod
 	if back == nil {
 		if text := fmt.Sprintf("revision %s did not become available within its progress deadline, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
 			d.NoRollback = text
