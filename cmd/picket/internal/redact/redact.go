@@ -161,7 +161,8 @@ func emptyAnnotations(annotations map[string]any) {
 	for name := range annotations {
 		domain, _, _ := strings.Cut(name, "/")
 		harmless := slices.Contains(harmlessAnnotations, domain) || slices.Contains(harmlessAnnotations, name)
-		if !harmless || name == "picket.io/config" { // it has hashes of Secrets
+		// picket.io/config has hashes of Secrets, and picket.io/overrides has environment variables, arguments and headers.
+		if !harmless || name == "picket.io/config" || name == "picket.io/overrides" {
 			annotations[name] = Mark
 		}
 	}

@@ -56,3 +56,15 @@ func TestKnownValues(t *testing.T) {
 		t.Errorf("got %s", text)
 	}
 }
+
+func TestOverridesAreRemoved(t *testing.T) {
+	annotations := map[string]any{
+		"picket.io/overrides": "- {nodes: gpu, spec: {containers: [{name: a, env: [{name: LICENSE, value: hunter2}]}]}}",
+		"picket.io/from-node": "rack",
+	}
+	template := map[string]any{"metadata": map[string]any{"annotations": annotations}}
+	New().Object(map[string]any{"kind": "ControllerRevision", "data": map[string]any{"spec": map[string]any{"template": template}}})
+	if annotations["picket.io/overrides"] != Mark || annotations["picket.io/from-node"] != "rack" {
+		t.Errorf("the annotations became %v", annotations)
+	}
+}
