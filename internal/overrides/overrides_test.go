@@ -88,3 +88,25 @@ func TestCopyFromNode(t *testing.T) {
 		t.Errorf("got %v and %v", pod.Labels, pod.Annotations)
 	}
 }
+
+func TestUnquotedNegationIsRejected(t *testing.T) {
+	for selector, valid := range map[string]bool{"!gpu, rack=r1": false, "! gpu": false, "!gpu": false, `"!gpu"`: true, "a,!gpu": true, "!!str a": true} {
+		_, err := Parse(templateOf(t, "{}", map[string]string{Annotation: "- spec: {}\n  nodes: " + selector + "\n"}))
+		if valid != (err == nil) || !valid && (!strings.Contains(err.Error(), "line 2") || !strings.Contains(err.Error(), "put quotes around it")) {
+			t.Errorf("%s: %v", selector, err)
+		}
+	}
+}
+
+func TestEitherFieldSetsTheServiceAccount(t *testing.T) {
+	for patch, want := range map[string]string{
+		"serviceAccountName: null": "", "serviceAccount: null": "", "serviceAccount: other": "other", "serviceAccountName: other": "other",
+		"hostPID: true": "robot",
+	} {
+		template := templateOf(t, "{serviceAccountName: robot, containers: [{name: a, image: a}]}",
+			map[string]string{Annotation: "- {nodes: gpu, spec: {" + patch + "}}"})
+		if spec := mustRender(t, template, 1).Spec; spec.ServiceAccountName != want || spec.DeprecatedServiceAccount != want {
+			t.Errorf("%s: got %q and %q, want %q", patch, spec.ServiceAccountName, spec.DeprecatedServiceAccount, want)
+		}
+	}
+}

@@ -125,6 +125,13 @@ func decodeYAML(text string) (entries []json.RawMessage, errs Errors) {
 		errs.add("", "is larger than %d KiB with its aliases expanded; use fewer aliases", maxExpanded>>10)
 		return nil, errs
 	}
+	var lines [][]rune
+	for line := range strings.Lines(text) {
+		lines = append(lines, []rune(line))
+	}
+	if node := findTag(&root, lines); node != nil {
+		return nil, Errors{{Annotation: Annotation, Line: node.Line, Text: `YAML reads a value that begins with ! as a tag; put quotes around it, as in "!gpu"`}}
+	}
 	raw, err := yaml.YAMLToJSONStrict([]byte(text))
 	if err != nil {
 		return nil, syntaxErrors(err)
@@ -133,6 +140,26 @@ func decodeYAML(text string) (entries []json.RawMessage, errs Errors) {
 		errs.add("", "must be a list of overrides, as in %s", example)
 	}
 	return entries, errs
+}
+
+// findTag returns the first node with a tag other than the standard ones, such as !!str. The conversion to JSON would drop the tag.
+func findTag(node *yamlv3.Node, lines [][]rune) *yamlv3.Node {
+	if node.Style&yamlv3.TaggedStyle != 0 {
+		if !strings.HasPrefix(node.Tag, "!!") {
+			return node
+		}
+	} else if node.Kind == yamlv3.ScalarNode && node.Line >= 1 && node.Line <= len(lines) {
+		// The parser does not record a lone !, as in "! gpu".
+		if line := lines[node.Line-1]; node.Column >= 1 && node.Column <= len(line) && line[node.Column-1] == '!' {
+			return node
+		}
+	}
+	for _, child := range node.Content {
+		if found := findTag(child, lines); found != nil {
+			return found
+		}
+	}
+	return nil
 }
 
 // spend subtracts the approximate size of a node from budget, and stops when the result is negative. An alias may contain itself.

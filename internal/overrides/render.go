@@ -76,6 +76,10 @@ func (r *renderer) render(patch []byte) *corev1.PodSpec {
 	if len(r.errs) > 0 {
 		return nil
 	}
+	_, setsName := r.patch["serviceAccountName"]
+	if _, setsAlias := r.patch["serviceAccount"]; setsName || setsAlias { // otherwise defaulting restores one field from the other
+		r.base.ServiceAccountName, r.base.DeprecatedServiceAccount = "", ""
+	}
 	spec, err := merge(r.base, patch)
 	if err != nil {
 		r.errs.add(r.path, "cannot apply the patch: %v; write a strategic merge patch, as for kubectl patch", err)
