@@ -3,6 +3,8 @@ package localpods
 import (
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -57,7 +59,7 @@ func (m *Manager) Observed(name types.NamespacedName, d *specs.Entry) daemonset.
 			o.Config = d.Config
 		}
 		next, varies := d.OriginFor(o.Revision, m.Node.Current)
-		o.LabelsChanged = varies && origin != next
+		o.LabelsChanged = varies && origin != next && !lacksOnlyTopology(p, next)
 	}
 	for i := range observed.Warm {
 		if w := &observed.Warm[i]; w.Config == m.specs.ConfigOf(d, m.Pods.ByUID[types.UID(w.UID)].Pod) {
@@ -65,6 +67,23 @@ func (m *Manager) Observed(name types.NamespacedName, d *specs.Entry) daemonset.
 		}
 	}
 	return observed
+}
+
+// lacksOnlyTopology reports whether a pod differs from next only by a zone and a region that it does not use. Earlier releases did not
+// copy them, and a rollout keeps such a pod.
+func lacksOnlyTopology(p *corev1.Pod, next daemonset.Origin) bool {
+	// Each key of picket.io/from-node is either copied or listed as missing.
+	if daemonset.OriginOf(p) != (daemonset.Origin{Override: next.Override}) || p.Annotations[daemonset.AnnotationNotOnNode] != "" {
+		return false
+	}
+	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+		for _, e := range c.Env {
+			if from := e.ValueFrom; from != nil && from.FieldRef != nil && strings.Contains(from.FieldRef.FieldPath, "'topology.kubernetes.io/") {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // warnOfMissingKeys reports the keys of picket.io/from-node that a new pod lacks.
