@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -88,6 +89,69 @@ func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 			if now := ids(); now != before {
 				t.Errorf("the containers %s were replaced by %s", before, now)
 			}
+		})
+	}
+}
+
+func TestUnusedZoneIsNotAChangeOfLabels(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.finishUpgrade()
+		h.apply(webAnnotatedWith("picket.io/overrides", overrideOfAllHosts))
+		h.after(time.Minute)
+		h.labelNode(map[string]string{"topology.kubernetes.io/zone": "z1"})
+		if h.after(time.Minute); h.entries()[webName].OwnStatus.LabelsChanged {
+			t.Error("the pod is reported, although it lacks only the zone")
+		}
+		h.labelNode(map[string]string{"none": "true"})
+		if h.after(time.Minute); !h.entries()[webName].OwnStatus.LabelsChanged {
+			t.Error("the pod is not reported, although its override no longer matches")
+		}
+	})
+}
+
+// secretForRole is web with the Secret other in an override for one selector.
+func secretForRole(annotations, selector string) string {
+	return variedWeb("busybox:1", annotations, overrideOf(selector, "envFrom: [{secretRef: {name: other}}]"))
+}
+
+func TestSecretMovedIntoAnOverride(t *testing.T) {
+	const role = "node-restriction.kubernetes.io/role"
+	rotated := strings.ReplaceAll(otherLogin, "abracadabra", "rotated")
+	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+		door, plain, db := f.hosts[0], f.hosts[2], f.hosts[3]
+		onDelete := func(text string) string {
+			return strings.Replace(text, "\nspec:\n", "\nspec:\n  updateStrategy: {type: OnDelete}\n", 1)
+		}
+		f.labelHost("host-04", role, "db")
+		door.apply(otherLogin + "\n---\n" + onDelete(secretForRole("", "!none")))
+		f.awaitWeb("web runs", func() bool { return true })
+		door.apply(onDelete(secretForRole("", role+"=db")))
+		door.after(time.Minute)
+		door.apply(rotated)
+		door.after(5 * time.Minute)
+		plain.crashContainer("web")
+		db.crashContainer("web")
+		door.after(time.Minute)
+		plain.expectContainer("on a host that is no longer selected", "busybox:1", "password=abracadabra")
+		db.expectContainer("on the selected host", "busybox:1", "password=rotated")
+	})
+	for _, annotations := range []string{"", `picket.io/restart-on-config: "true"`} {
+		withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+			door, plain := f.hosts[0], f.hosts[2]
+			f.labelHost("host-04", role, "db")
+			door.apply(otherLogin + "\n---\n" + secretForRole(annotations, "!none"))
+			f.awaitWeb("web runs", func() bool { return true })
+			door.apply(secretForRole(annotations, role+"=db") + "\n---\n" + rotated)
+			door.after(10 * time.Minute)
+			for _, p := range door.pods() {
+				// The host lacks the new version, so its view differs until it no longer needs the Secret.
+				if annotations != "" && p.Spec.NodeName == "host-03" {
+					if err := plain.delete(pods.Resource, "default", p.Name); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			f.awaitWeb("the rollout has finished with {"+annotations+"}", func() bool { return plain.own().Override == 0 })
 		})
 	}
 }

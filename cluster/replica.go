@@ -181,7 +181,8 @@ func (o objectReplica) mergeOne(object Object, objects *[]Object, m *mergeResult
 		m.lacking = append(m.lacking, object)
 	}
 	if waits {
-		m.addNotStored(o.store.versionKey(object.Key), "no host has sent its content; check that a door is reachable and has the object")
+		m.addNotStored(o.store.versionKey(object.Key), "no host has sent its content; check that a door is reachable and has the object, "+
+			"or, if it now belongs to an override for other hosts, delete the pod that still uses it")
 	} else {
 		*objects = append(*objects, object)
 	}

@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -68,17 +69,44 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 			spec := overrides.Spec(t, override)
 			return spec != nil && names(labels.Merge(ds.Annotations, t.Annotations), spec)
 		}
-		if t := &ds.Spec.Template; named(t, overrides.Of(t).Match(nodeLabels)) {
+		current := &ds.Spec.Template
+		set := overrides.Of(current)
+		matched := set.Match(nodeLabels)
+		if named(current, matched) {
 			return true
 		}
 		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.
 		status := PodHosts{g.Fleet}.StatusOf(node, ds)
 		t, claimed := g.templateOf(ds, status.Revision), int(status.Override)
-		if t != nil && overrides.Of(t).CanClaim(claimed, nodeLabels, nodes.IsTrustedLabel) && named(t, claimed) {
+		isCurrent := set.Len() > 0 && equality.Semantic.DeepEqual(t, current)
+		if t == nil || isCurrent && claimed == matched || !overrides.Of(t).CanClaim(claimed, nodeLabels, nodes.IsTrustedLabel) {
+			continue
+		}
+		inCurrent := func(spec *corev1.PodSpec) bool { return names(labels.Merge(ds.Annotations, current.Annotations), spec) }
+		if named(t, claimed) && (isCurrent || !reservedForOthers(current, nodeLabels, inCurrent)) {
 			return true
 		}
 	}
 	return false
+}
+
+// reservedForOthers reports whether names is true for some variants of a template, but for none that a host can claim. The host must not
+// get around this by reporting an earlier revision.
+func reservedForOthers(t *corev1.PodTemplateSpec, nodeLabels map[string]string, names func(*corev1.PodSpec) bool) (reserved bool) {
+	set := overrides.Of(t)
+	if set.Len() == 0 || !slices.ContainsFunc(slices.Collect(overrides.Parts(t)), names) { // avoids rendering
+		return false
+	}
+	for i, variant := range set.Variants(t) {
+		if !names(&variant.Spec) {
+			continue
+		}
+		if set.CanClaim(i, nodeLabels, nodes.IsTrustedLabel) {
+			return false
+		}
+		reserved = true
+	}
+	return reserved
 }
 
 // barePods returns the bare pods in a host's report.
