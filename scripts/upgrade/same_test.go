@@ -85,7 +85,7 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 					o.SetCreationTimestamp(metav1.Time{})
 				}
 				if r.Kind == "Pod" {
-					deleteGenerations(o.Object)
+					deleteNewPodFields(o.Object)
 				}
 				objects[o.GetNamespace()+"/"+o.GetName()] = alike(o.Object)
 			}
@@ -95,8 +95,9 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 	return all, nil
 }
 
-// deleteGenerations deletes the generations of a pod, which no earlier release shows.
-func deleteGenerations(pod map[string]any) {
+// deleteNewPodFields deletes the generations and the zone of a pod, which no earlier release shows.
+func deleteNewPodFields(pod map[string]any) {
+	unstructured.RemoveNestedField(pod, "metadata", "labels", corev1.LabelTopologyZone)
 	unstructured.RemoveNestedField(pod, "metadata", "generation")
 	status, _ := pod["status"].(map[string]any)
 	delete(status, "observedGeneration")
