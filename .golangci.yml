@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -32,6 +32,7 @@ linters:
           allow:
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
+            - github.com/picketd/picket/internal/podreason$
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
@@ -73,6 +74,7 @@ linters:
           allow:
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/file$
+            - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/runtime$
         api: # it reaches the agent only through its Backend interface
           list-mode: lax

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/podreason"
 )
 
 // maxDetail limits the detail of a reason that is sent to other hosts, in bytes.
@@ -114,7 +116,7 @@ func withPrefix(before, text string) string {
 // WaitingReason returns why a pod is not ready, in the form of Pod.Reason; "" if neither a container nor the pod has a reason.
 func WaitingReason(p *corev1.Pod) string {
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" && w.Reason != ReasonRestartingAll {
+		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" && w.Reason != podreason.RestartingAll {
 			if last := c.LastTerminationState.Terminated; last != nil && last.Reason == "StartError" { // the container has no log that shows the error
 				return w.Reason + withPrefix(": ", last.Message)
 			}
@@ -128,9 +130,6 @@ func WaitingReason(p *corev1.Pod) string {
 	}
 	return p.Status.Message
 }
-
-// ReasonRestartingAll is the kubelet's reason of a container that was stopped, and waits, because a restart rule restarts all containers.
-const ReasonRestartingAll = "RestartingAllContainers"
 
 // maxExplained limits the text of ExplainPod in bytes, because a probe may print pages.
 const maxExplained = 1024

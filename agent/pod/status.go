@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/qos"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podreason"
 )
 
 // idScheme is the prefix of a container's id in a pod's status.
@@ -177,7 +177,7 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
 	case b.awaitsRestartOfAll(c):
-		return &corev1.ContainerStateWaiting{Reason: daemonset.ReasonRestartingAll, Message: "a restart rule restarts all containers of the pod"}
+		return &corev1.ContainerStateWaiting{Reason: podreason.RestartingAll, Message: "a restart rule restarts all containers of the pod"}
 	}
 	return nil
 }

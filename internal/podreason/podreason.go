@@ -1,0 +1,5 @@
+// Package podreason has the reasons in a pod's status that the pod's worker writes and the planner reads.
+package podreason
+
+// RestartingAll is the kubelet's reason of a container that was stopped, and waits, because a restart rule restarts all containers.
+const RestartingAll = "RestartingAllContainers"
