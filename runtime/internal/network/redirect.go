@@ -72,8 +72,14 @@ func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint1
 	if err := netlink.RouteAdd(r.localRoute(want.Address)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("cannot add the local route to %s: %w", want.Address, err)
 	}
-	if err := r.ensureRules(ctx, want); err != nil || r.cfg.NoTestPackets {
+	if err := r.ensureRules(ctx, want); err != nil {
 		return err
+	}
+	if err := r.checkNewPods(want.Address); err != nil {
+		return fmt.Errorf("%w: %w", ErrPodsCannotConnect, err)
+	}
+	if r.cfg.NoTestPackets {
+		return nil
 	}
 	if err := r.reach.run(ctx, from); err != nil {
 		return fmt.Errorf("%w: %w; %s", ErrPodsCannotConnect, err, r.advice(append([]uint16{toPort}, openPorts...)))
@@ -252,17 +258,35 @@ func (r *Redirect) checkPodNetwork(address netip.Addr) error {
 	if r.cfg.CNIConf != "" {
 		return nil
 	}
-	hasIPv4 := false
 	for _, subnet := range r.cfg.activeSubnets() {
 		if subnet.Contains(address) {
 			return fmt.Errorf("%s is in %s %s: choose an unused address outside it", address, r.cfg.subnetSource(), subnet)
 		}
-		hasIPv4 = hasIPv4 || subnet.Addr().Is4()
 	}
-	if !hasIPv4 {
-		return fmt.Errorf("pods have no IPv4 address to reach %s from: add an IPv4 subnet to runtime.podCIDR, or to the ClusterCIDR if the fleet has one", address)
+	if err := r.checkNewPods(address); err != nil && !r.hasIPv4Pod() { // running pods keep the redirect, and Ensure returns the error
+		return err
 	}
 	return nil
+}
+
+// checkNewPods returns an error if new pods on the built-in network get no IPv4 address.
+func (r *Redirect) checkNewPods(address netip.Addr) error {
+	if r.cfg.CNIConf != "" || len(inFamily("iptables", r.cfg.podSubnets())) > 0 {
+		return nil
+	}
+	return fmt.Errorf("new pods have no IPv4 address to reach %s from: add an IPv4 subnet to runtime.podCIDR, or to the ClusterCIDR if the fleet has one", address)
+}
+
+// hasIPv4Pod reports whether a pod is on an IPv4 subnet of the bridge.
+func (r *Redirect) hasIPv4Pod() bool {
+	subnets := inFamily("iptables", bridgeSubnets(r.cfg.Bridge))
+	links, _ := r.reach.pods.listAll() // the next check finds them
+	for _, link := range links {
+		if slices.ContainsFunc(link.subnets, func(s netip.Prefix) bool { return slices.Contains(subnets, s) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // usedRouteBits is the prefix length from which a route shows that its addresses are in use. Shorter ones, such as 10.0.0.0/8, are
