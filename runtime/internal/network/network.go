@@ -160,7 +160,7 @@ func (n *Network) Attach(ctx context.Context, p Pod) (addresses []string, err er
 		err = n.backup.save(p.UID)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot set up the pod's network: %w", n.cfg.cniError(err))
+		return nil, n.cfg.cniError(err)
 	}
 	return addressesIn(result), nil
 }
