@@ -84,4 +84,5 @@ func TestBridgeYieldsItsRangeToTheCNI(t *testing.T) {
 	serve(t, h.path(onPlugin.UID, "net"), ":80", "web")
 	in(t, ownNetwork, func() error { return expect("10.244.1.9:80", "web") })
 	h.tearDown(onPlugin.UID)
+	h.expectCleanUninstall()
 }

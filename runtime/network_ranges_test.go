@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +18,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/internal/namespace"
+	"github.com/picketd/picket/runtime/internal/network"
 )
 
 // rangeHost is a netHost whose ranges change while it runs.
@@ -168,6 +171,8 @@ func TestPodRangeChangesWhilePodsRun(t *testing.T) {
 	if err := containsRules(run(t, "iptables-save"), "-d 10.92.2.0/24 -o"); err != nil {
 		t.Error(err)
 	}
+	h.setRanges("fd92:2::/64", "")
+	h.expectRedirectForOldPods()
 	h.setRanges("", "")
 	h.tearDown(second.UID)
 	h.awaitBridge("192.168.50.1/24")
@@ -177,6 +182,40 @@ func TestPodRangeChangesWhilePodsRun(t *testing.T) {
 		}
 		return nil
 	})
+	h.expectCleanUninstall()
+}
+
+// expectRedirectForOldPods checks that a host with an IPv6-only range keeps the redirect for its IPv4 pods, and reports that new pods
+// cannot use it.
+func (h *rangeHost) expectRedirectForOldPods() {
+	h.t.Helper()
+	redirect, from := h.config.NewRedirect(), netip.MustParseAddrPort("10.87.0.1:443")
+	if err := redirect.Check(from.Addr()); err != nil {
+		h.t.Error(err)
+	}
+	err := redirect.Ensure(h.t.Context(), from, 9749)
+	if !errors.Is(err, runtime.ErrPodsCannotConnect) || !strings.Contains(err.Error(), "add an IPv4 subnet") {
+		h.t.Errorf("got %v, want the advice to add an IPv4 subnet", err)
+	}
+}
+
+// expectCleanUninstall uninstalls the network, and checks that nothing of it remains. Runtime.Uninstall would also remove the parent
+// cgroup, which other tests use.
+func (h *rangeHost) expectCleanUninstall() {
+	h.t.Helper()
+	c := h.config
+	cfg := network.Config{Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, CNIConf: c.CNIConf, Dir: filepath.Join(c.DataDir, "cni"), Log: c.Log}
+	n := network.New(cfg, namespace.NewDir(c.RunDir))
+	defer n.Close()
+	if err := errors.Join(h.Close(), n.Uninstall(h.t.Context())); err != nil {
+		h.t.Fatal(err)
+	}
+	left := run(h.t, "sh", "-ec", `iptables-save; ip6tables-save; ip -brief link; ip route show table local; ls "$0"`, c.RunDir)
+	for _, trace := range []string{cfg.Bridge, "10.87.0.1", "gateways"} {
+		if strings.Contains(left, trace) {
+			h.t.Errorf("%s remains:\n%s", trace, left)
+		}
+	}
 }
 
 func containsRules(rules string, parts ...string) error {

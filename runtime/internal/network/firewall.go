@@ -140,18 +140,21 @@ func (f *firewall) trustBridge(ctx context.Context) {
 	}
 }
 
-// Uninstall removes the copies of records, the built-in network's bridge, the rules that allowForwarding has added, and the Redirect.
+// Uninstall removes the Redirect, the network's files in runDir, and the built-in network's bridge with its rules.
 func (n *Network) Uninstall(ctx context.Context) error {
 	if err := NewRedirect(n.cfg, n.namespaces).Remove(ctx); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(string(n.backup.copies)); err != nil || n.cfg.CNIConf != "" {
+	if err := errors.Join(os.RemoveAll(string(n.backup.copies)), os.RemoveAll(n.gateways.dir)); err != nil {
 		return err
+	}
+	if n.cfg.CNIConf != "" && !n.hasUsedBridge() { // a bridge of that name belongs to another agent
+		return nil
 	}
 	if n.mayHaveRules() {
 		_ = n.rangeRules.sync(ctx, Ranges{}) // a rule that remains has no effect without the bridge
 	}
-	for _, iptables := range n.cfg.iptablesCommands() {
+	for _, iptables := range []string{"iptables", "ip6tables"} { // the host's range may have had a family that PodCIDR lacks
 		for _, rule := range n.cfg.forwardRules() {
 			// It fails when there is no such rule any more.
 			for exec.CommandContext(ctx, iptables, append([]string{"--wait", "--delete"}, rule...)...).Run() == nil {

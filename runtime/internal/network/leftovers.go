@@ -14,8 +14,13 @@ import (
 // mayHaveRules reports whether pods may have left rules: the bridge or the network's directory exists.
 func (n *Network) mayHaveRules() bool {
 	_, noBridge := net.InterfaceByName(n.cfg.Bridge)
-	_, noDir := os.Stat(filepath.Join(n.cfg.Dir, n.cfg.Bridge))
-	return noBridge == nil || noDir == nil
+	return noBridge == nil || n.hasUsedBridge()
+}
+
+// hasUsedBridge reports whether a pod has ever had an address of the built-in network.
+func (n *Network) hasUsedBridge() bool {
+	_, err := os.Stat(filepath.Join(n.cfg.Dir, n.cfg.Bridge))
+	return err == nil
 }
 
 // bridgeLink returns a pod's interface if it is on the built-in network's bridge and has its addresses, and otherwise nil. A pod with only
