@@ -163,6 +163,7 @@ func TestDoorsAssignPodRanges(t *testing.T) {
 		f.add("fourth", false)
 		t.Logf("a new host has its range after %s", f.within(15*time.Second, "it has a range", func() bool { return f.hosts[3].ownNode().Spec.PodCIDR != "" }))
 		fifth := f.add("fifth", false)
+		f.within(5*time.Second, "it reports the cause", func() bool { return conditionOf(fifth.ownNode(), podranges.Condition).Reason != "" })
 		f.within(time.Minute, "all are ready", f.allReady)
 		if message := f.expectRangeProblem("fifth", "PodRangesExhausted"); !strings.Contains(message, "create another ClusterCIDR") || f.hosts[0].podReport().OK {
 			t.Errorf("the status is OK, or the message is %q", message)

@@ -29,6 +29,8 @@ const (
 	reasonOutside    = "PodRangeOutsideClusterCIDR"
 
 	checkInterval = 10 * time.Second
+	// waitingCheckInterval replaces checkInterval when a host has just begun to wait for a range.
+	waitingCheckInterval = time.Second
 	// doorsNeed is how long a host leaves a missing or overlapping range to the doors before it reports that they do not act.
 	doorsNeed = 90 * time.Second
 )
@@ -101,6 +103,9 @@ func (m *Manager) checkAssignment(pools []*clustercidr.ClusterCIDR, now time.Tim
 	}
 	if m.own.waitingSince.IsZero() {
 		m.own.waitingSince = now
+	}
+	if now.Sub(m.own.waitingSince) < checkInterval { // pods are pending, so report exhausted ClusterCIDRs without delay
+		m.nextCheck = now.Add(waitingCheckInterval)
 	}
 	const fix = "check that a door is running, reachable and synced with its peers"
 	switch waited := now.Sub(m.own.waitingSince); {

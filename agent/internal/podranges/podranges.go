@@ -99,10 +99,11 @@ func (m *Manager) RunDue(now time.Time) time.Duration {
 		m.nextCheck = now.Add(checkInterval)
 		m.checkOwn(now)
 	}
+	sleep := min(m.nextCheck.Sub(now), core.Tick)
 	if m.nextPass.IsZero() {
-		return core.Tick
+		return sleep
 	}
-	return max(m.nextPass.Sub(now), 0)
+	return min(max(m.nextPass.Sub(now), 0), sleep)
 }
 
 // ClusterCIDRs returns the fleet's ClusterCIDRs in the order of their use, the oldest first. The caller must not change them.
