@@ -23,6 +23,8 @@ var replacements = []struct {
 	{regexp.MustCompile(`-[bcdfghjklmnpqrstvwxz2456789]{5}\b`), "-POD"},
 	{regexp.MustCompile(`-POD\.[0-9a-f]{16}\b`), "-POD.EVENT"},
 	{regexp.MustCompile(`(-|=|revision |hash: )[bcdfghjklmnpqrstvwxz2456789]{6,10}\b`), "${1}HASH"},
+	// Since Kubernetes 1.35, a pod has the zone label of its Node. The pods in the recorded sessions lack it.
+	{regexp.MustCompile(`(controller-revision-hash(?:=|: )HASH)(?:,|\n +)topology\.kubernetes\.io/zone(?:=|: )\w+`), "$1"},
 	// Ages in table cells; applied twice, because adjacent cells share a separator.
 	{age, "${1}AGE${4}"},
 	{age, "${1}AGE${4}"},
