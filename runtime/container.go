@@ -52,6 +52,9 @@ func containerKey(id string) string {
 func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error {
 	key := containerKey(c.ID)
 	img, err := r.images.Local.Unpacked(ctx, c.Image)
+	if err == nil && image.IsHost(c.Image) {
+		c, err = onHost(c)
+	}
 	if err != nil {
 		return err
 	}

@@ -78,6 +78,7 @@ func validateContainer(c *corev1.Container, spec *corev1.PodSpec, volumes map[st
 	errs = append(errs, validateLifecycle(c.Lifecycle, path.Child("lifecycle"))...)
 	errs = append(errs, validateProbes(c, path)...)
 	errs = append(errs, validateRestartPolicy(c, path)...)
+	errs = append(errs, validateHostImage(c, spec, path)...)
 	return append(errs, validateSecurityContext(c.SecurityContext, path.Child("securityContext"))...)
 }
 

@@ -9,6 +9,9 @@ import (
 	"k8s.io/utils/ptr"
 )
 
+// HostImage is picket's built-in image, whose command runs on the host itself. Package runtime implements it.
+const HostImage = "localhost/picket-host"
+
 // Set sets the defaults in place, and is idempotent.
 func Set(spec *corev1.PodSpec) {
 	setIfZero(&spec.DNSPolicy, corev1.DNSClusterFirst)
@@ -67,8 +70,11 @@ func defaultContainer(c *corev1.Container) {
 	}
 }
 
-// pullPolicy returns Always for the tag latest, also if no tag is given, else IfNotPresent.
+// pullPolicy returns Always for the tag latest, also if no tag is given, else IfNotPresent. HostImage is never pulled.
 func pullPolicy(image string) corev1.PullPolicy {
+	if image == HostImage {
+		return corev1.PullNever
+	}
 	if named, err := reference.ParseNormalizedNamed(image); err == nil {
 		if tagged, ok := reference.TagNameOnly(named).(reference.Tagged); ok && tagged.Tag() == "latest" {
 			return corev1.PullAlways

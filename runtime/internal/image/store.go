@@ -75,6 +75,9 @@ func (s *Store) Traffic() (peers, registries int64) {
 // Ensure makes the image present and unpacked, following the pull policy. Equal calls share one pull. Its error is ErrInvalidName,
 // ErrNeverPull, containerd.ErrUnavailable, or one with the registry's answer in plain text.
 func (s *Store) Ensure(ctx context.Context, ref, policy string, logins []Credential) (Image, error) {
+	if IsHost(ref) {
+		return hostImage(), nil
+	}
 	image, err := s.ensureImage(ctx, ref, policy, logins)
 	if err == nil {
 		s.GC.uses.markUsed(digest.Digest(image.Digest))

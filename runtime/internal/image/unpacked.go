@@ -34,6 +34,9 @@ type Unpacked struct {
 
 // Unpacked reads an image that Ensure made present. Ensure calls it too, so that the first start finds it cached.
 func (l *Local) Unpacked(ctx context.Context, ref string) (*Unpacked, error) {
+	if IsHost(ref) {
+		return unpackedHostImage(), nil
+	}
 	if i, ok := l.cache.Load(ref); ok {
 		return i.(*Unpacked), nil
 	}
