@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/hostinfo"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/podapi"
+	"github.com/picketd/picket/agent/internal/reboot"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
@@ -68,6 +69,8 @@ type Config struct {
 	otherRelease *uint `yaml:"-"`
 	// configuredFleet is cluster.name as it was configured. openStateFile sets it, and puts the name that is in effect into Cluster.Name.
 	configuredFleet string `yaml:"-"`
+	// machine replaces the machine that a Job reboots; nil except in tests.
+	machine reboot.Machine `yaml:"-"`
 	// newTransport replaces the network before the host joins its fleet; nil except in tests.
 	newTransport func() memberlist.NodeAwareTransport `yaml:"-"`
 }
@@ -271,6 +274,13 @@ func (c Config) imageUploadRate() int64 {
 }
 
 func (c Config) knownLevel() uint { return ptr.Deref(c.otherRelease, fleetlevel.Known) }
+
+func (c Config) machineToReboot() reboot.Machine {
+	if c.machine != nil {
+		return c.machine
+	}
+	return reboot.ThisMachine()
+}
 
 // hostReport returns this host's initial Report. created is when its state file was created.
 func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {

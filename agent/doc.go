@@ -8,6 +8,7 @@
 //	specs        one Entry for each DaemonSet
 //	hosts        members, Nodes, this host's status and conditions
 //	ownnode      conditions and annotations that pods write on this host's Node
+//	reboot       the reboot of this host; which hosts reboot on purpose
 //	podranges    the pod range of each host
 //	localpods    this host's pods and host ports
 //	progress     what other hosts report; the status of a DaemonSet

@@ -33,6 +33,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/progress"
+	"github.com/picketd/picket/agent/internal/reboot"
 	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/internal/revocations"
 	"github.com/picketd/picket/agent/internal/rollout"
@@ -53,6 +54,7 @@ type loop struct {
 	specs       *specs.Manager
 	hosts       *hosts.Manager
 	ownNode     *ownnode.Manager
+	reboot      *reboot.Manager
 	podRanges   *podranges.Manager
 	localPods   *localpods.Manager
 	progress    *progress.Manager
@@ -138,6 +140,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.tags.AddCondition(ds, revision) })
 	l.hosts = hosts.New(env, l.specs, l, set.ExtraPods, thresholds)
 	l.ownNode = ownnode.New(env, l.hosts)
+	l.reboot = reboot.New(env, l.hosts, cfg.machineToReboot())
 	l.podRanges = podranges.New(env, l.hosts, set.DiscardNetworked)
 	l.localPods = localpods.New(env, l.specs, l.hosts, set)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
@@ -263,6 +266,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
 	sleep = min(sleep, l.podRanges.RunDue(now))
 	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.progress.AggregateStale(now))
+	sleep = min(sleep, l.reboot.RunDue(now))
 	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
 		return 0
 	}
@@ -284,6 +288,7 @@ func (l *loop) MembersChanged() {
 
 // HostChanged implements hosts.Listener.
 func (l *loop) HostChanged(n *nodes.Node, moved bool) {
+	l.reboot.HostChanged(n)
 	if l.progress.PublishHost(n); moved {
 		l.progress.ReclassifyHost(n.Name)
 	}

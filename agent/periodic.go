@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podranges"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/pruner"
+	"github.com/picketd/picket/agent/internal/reboot"
 	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
@@ -49,6 +50,9 @@ func (a *Agent) periodicTasks() []periodicTask {
 	}
 	if a.cfg.Runtime.CNIConf != "" {
 		tasks = append(tasks, k.cniTask())
+	}
+	if a.loop.reboot.HasMachine() {
+		tasks = append(tasks, periodicTask{interval: reboot.InspectInterval, run: a.loop.reboot.Inspect})
 	}
 	if a.trust.managed {
 		tasks = append(tasks, a.followTask())

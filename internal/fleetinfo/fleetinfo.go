@@ -1,4 +1,4 @@
-// Package fleetinfo defines the API response that tells clients the name of a fleet and the addresses of its doors.
+// Package fleetinfo defines what agents report to clients about a fleet: its name, the addresses of its doors, and the reboots of hosts.
 package fleetinfo
 
 // Path is the API path of Info. Earlier releases respond with 404.

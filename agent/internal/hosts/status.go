@@ -103,7 +103,7 @@ func (m *Manager) SaveReport() {
 	m.nextReport, m.ReportErr, m.Node.Report.Pods = time.Time{}, nil, m.extraPods()
 	report := m.Node.Report
 	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		report.CNI = nil
+		report.CNI, report.Reboot = nil, nodes.RebootReport{}
 	}
 	w, err := report.Write(m.Node.Name)
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/cnisetup"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Certificates describes the certificates that a host uses. Authorities are identified by their fingerprints.
@@ -42,6 +43,10 @@ func (n *Node) ownAnnotations() map[string]string {
 
 		cnisetup.AnnotationConf: cni.Conf,
 		cnisetup.AnnotationBin:  strings.Join(cni.Bin, ":"),
+
+		fleetinfo.AnnotationRebooting:      n.Rebooting.Annotation(),
+		fleetinfo.AnnotationCanReboot:      string(n.Report.Reboot.Support),
+		fleetinfo.AnnotationRebootRequired: string(n.Report.Reboot.Need),
 	}
 }
 

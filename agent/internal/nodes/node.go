@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Resource is the name of nodes in the API.
@@ -46,6 +47,8 @@ type Node struct {
 	DoorSince time.Time
 	// Ephemeral means that the host leaves the fleet when it shuts down or vanishes, and is forgotten later.
 	Ephemeral bool
+	// Rebooting is zero unless the host reboots for a Job, or has not returned from such a reboot.
+	Rebooting fleetinfo.Reboot
 }
 
 // Health is a host's Status, or Unknown. Equal values give equal conditions.
@@ -104,6 +107,8 @@ type Report struct {
 	HasDropped bool `json:"hasDropped,omitempty"`
 	// Copied has the values that the host's pods have copied from its Node, see EncodeCopied. It is written from fleet level 7 on.
 	Copied json.RawMessage `json:"copied,omitempty"`
+	// Reboot is written from fleet level 7 on.
+	Reboot RebootReport `json:"reboot,omitzero"`
 }
 
 // IsKnown reports whether the host's Report has arrived. Every release reports its architecture.
@@ -114,6 +119,7 @@ func (s Report) Brief() Report {
 	info := corev1.NodeSystemInfo{KubeletVersion: s.Info.KubeletVersion, Architecture: s.Info.Architecture}
 	return Report{
 		Addresses: s.Addresses, Info: info, Pods: s.Pods, Level: s.Level, Certificates: s.Certificates, HasDropped: s.HasDropped, Copied: s.Copied,
+		Reboot: s.Reboot,
 	}
 }
 

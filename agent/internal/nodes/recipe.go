@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Recipe builds the Node of another host on demand, from its stored Report and the state that this host has observed. It is immutable.
@@ -24,19 +25,23 @@ type Recipe struct {
 	guarded   bool
 	door      bool
 	ephemeral bool
+	rebooting fleetinfo.Reboot
 }
 
 // Recipe returns the recipe for the present Node. report is the host's encoded Report; nil if it has sent none.
 func (n *Node) Recipe(report []byte) *Recipe {
 	return &Recipe{
 		name: n.Name, report: report, written: n.Written, podRange: n.Range, health: n.Health, conflict: n.Conflict,
-		guarded: n.Guarded, door: n.Door, ephemeral: n.Ephemeral,
+		guarded: n.Guarded, door: n.Door, ephemeral: n.Ephemeral, rebooting: n.Rebooting,
 	}
 }
 
 // Node returns the host's Node with its whole Report.
 func (r *Recipe) Node() *Node {
-	n := &Node{Name: r.name, Written: r.written, Range: r.podRange, Health: r.health, Conflict: r.conflict, Guarded: r.guarded, Door: r.door, Ephemeral: r.ephemeral}
+	n := &Node{
+		Name: r.name, Written: r.written, Range: r.podRange, Health: r.health, Conflict: r.conflict,
+		Guarded: r.guarded, Door: r.door, Ephemeral: r.ephemeral, Rebooting: r.rebooting,
+	}
 	if len(r.report) > 0 {
 		_ = decodelimit.Collection.Unmarshal(r.report, &n.Report) // the loop has reported the error
 	}
@@ -58,7 +63,7 @@ func (r *Recipe) Make() api.Object { return r.Node().Compose() }
 // Same implements api.Recipe. A Report has fields that its Node does not show, so different Reports may give the same Node.
 func (r *Recipe) Same(other api.Recipe) bool {
 	o, ok := other.(*Recipe)
-	if !ok || r.guarded != o.guarded || r.door != o.door || r.ephemeral != o.ephemeral || r.health != o.health ||
+	if !ok || r.guarded != o.guarded || r.door != o.door || r.ephemeral != o.ephemeral || r.health != o.health || r.rebooting != o.rebooting ||
 		!slices.Equal(r.podRange.Prefixes(), o.podRange.Prefixes()) ||
 		!equality.Semantic.DeepEqual(r.conflict, o.conflict) || !equality.Semantic.DeepEqual(r.written, o.written) {
 		return false
