@@ -31,6 +31,8 @@ var smallestObjects = map[string]string{
 	"Event": `involvedObject: {kind: Pod, name: a, namespace: default}`,
 	"events.k8s.io/Event": `{regarding: {kind: Pod, name: a, namespace: default}, eventTime: "2000-01-01T00:00:00.000000Z", action: a, reason: a,
   type: Normal, reportingController: a, reportingInstance: a}`,
+	"Job": `{metadata: {annotations: {picket.io/run-on: EveryHost}},
+  spec: {template: {spec: {nodeSelector: {a: b}, containers: [{name: a, image: "web:1"}]}}}}`,
 	"Pod":          `spec: {nodeName: host-01, containers: [{name: a, image: "web:1"}]}`,
 	"RoleBinding":  `roleRef: {kind: Role, name: a}`,
 	"RuntimeClass": `handler: a`,
@@ -64,7 +66,7 @@ func TestNoFieldIsDroppedInSilence(t *testing.T) {
 		for _, list := range lists {
 			gv, _ := schema.ParseGroupVersion(list.GroupVersion)
 			for _, r := range list.APIResources {
-				if slices.Contains(r.Verbs, "update") && !strings.Contains(r.Name, "/") && r.Kind != "Job" { // all Jobs are rejected
+				if slices.Contains(r.Verbs, "update") && !strings.Contains(r.Name, "/") {
 					(&kindWalk{rawClient: newRawClient(t, f), gv: gv, resource: r, outcomes: map[string]int{}}).run()
 				}
 			}
@@ -144,9 +146,17 @@ func (k *kindWalk) goType() reflect.Type {
 func (k *kindWalk) newObject() (object map[string]any, name string) {
 	k.count++
 	name = fmt.Sprintf("walk-%d-%d", len(k.gv.Group), k.count) // Events are served in two groups
-	object = runtime.DeepCopyJSON(k.smallest)
-	object["metadata"] = map[string]any{"name": name}
-	return object, name
+	return k.smallestNamed(name), name
+}
+
+func (k *kindWalk) smallestNamed(name string) map[string]any {
+	object := runtime.DeepCopyJSON(k.smallest)
+	metadata := map[string]any{"name": name}
+	if required, ok := object["metadata"].(map[string]any); ok {
+		maps.Copy(metadata, required)
+	}
+	object["metadata"] = metadata
+	return object
 }
 
 func (k *kindWalk) createSmallest() {
@@ -205,8 +215,7 @@ func (k *kindWalk) request(field walkedField, verb string, before []byte) (query
 	case byJSONPatch:
 		return "", []byte("[" + string(encodeMap(map[string]any{"op": "add", "path": "/" + top, "value": object[top]})) + "]")
 	case byApply:
-		object = runtime.DeepCopyJSON(k.smallest)
-		object["metadata"] = map[string]any{"name": k.name}
+		object = k.smallestNamed(k.name)
 		field.set(object)
 		return applyQuery, encodeMap(object)
 	}

@@ -46,6 +46,7 @@ clusterrolebindings      get list watch                                  viewer
 clusterrolebindings      create delete deletecollection patch update     admin
 jobs                     get list watch                                  viewer
 jobs                     create delete deletecollection patch update     admin
+jobs/status              get                                             viewer
 networkpolicies          get list watch                                  viewer
 networkpolicies          create delete deletecollection patch update     admin
 servicecidrs             get list watch                                  viewer

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -120,8 +121,10 @@ func (a *accountAuthorizer) podSpecs(account *serviceAccount) (specs []corev1.Po
 	if account.pod != nil {
 		return []corev1.PodSpec{account.pod.Spec}
 	}
-	for _, obj := range a.cache.List(appsv1.Resource("daemonsets"), account.namespace, nil, nil) {
-		template := &obj.(*appsv1.DaemonSet).Spec.Template
+	daemonSets := a.cache.List(appsv1.Resource("daemonsets"), account.namespace, nil, nil)
+	for _, obj := range slices.Concat(daemonSets, a.cache.List(batchv1.Resource("jobs"), account.namespace, nil, nil)) {
+		workload, _ := manifest.Workload(obj)
+		template := &workload.Spec.Template
 		for part := range overrides.Parts(template) {
 			if cmp.Or(part.ServiceAccountName, part.DeprecatedServiceAccount, accountOf(&template.Spec)) == account.name {
 				specs = append(specs, template.Spec, *part)

@@ -38,7 +38,7 @@ type Write struct {
 	UID             types.UID
 	// GracePeriodSeconds of a pod's deletion; nil uses the pod's own.
 	GracePeriodSeconds *int64
-	// Foreground keeps a deleted DaemonSet in the cache, as terminating, until its pods are gone.
+	// Foreground keeps a deleted DaemonSet or Job in the cache, as terminating, until its pods are gone.
 	Foreground bool
 	// Author is the name in the client's certificate or "unix-socket", for the audit log.
 	Author string

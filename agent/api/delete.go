@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -17,6 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/manifest"
 )
 
 func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
@@ -95,15 +95,21 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 	return last, false, nil
 }
 
-// refuseOrphan refuses to delete a DaemonSet without its pods, which would be left unmanaged.
+// orphanRefusals explains, by kind, why an object cannot be deleted without its pods, which would be left unmanaged.
+var orphanRefusals = map[string]string{
+	manifest.KindDaemonSet: "the pods of a DaemonSet cannot be orphaned: delete the DaemonSet with its pods, or keep it and set " +
+		"spec.updateStrategy.type to OnDelete to leave the pods unchanged",
+	manifest.KindJob: "the pods of a Job cannot be orphaned: delete the Job with its pods, or keep it and set spec.suspend so that no " +
+		"more hosts start",
+}
+
 func refuseOrphan(c *call, opts metav1.DeleteOptions) error {
 	orphan := ptr.Deref(opts.PropagationPolicy, "") == metav1.DeletePropagationOrphan || ptr.Deref(opts.OrphanDependents, false)
-	if !orphan || c.resource.GroupVersionKind() != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
+	why, hasPods := orphanRefusals[c.resource.Kind]
+	if !orphan || !hasPods {
 		return nil
 	}
-	return errInvalid(c, c.name, field.ErrorList{field.Invalid(field.NewPath("propagationPolicy"), string(metav1.DeletePropagationOrphan),
-		"the pods of a DaemonSet cannot be orphaned: delete the DaemonSet with its pods, or keep it and set spec.updateStrategy.type to OnDelete to "+
-			"leave the pods unchanged")})
+	return errInvalid(c, c.name, field.ErrorList{field.Invalid(field.NewPath("propagationPolicy"), string(metav1.DeletePropagationOrphan), why)})
 }
 
 func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {

@@ -1,16 +1,16 @@
 package api
 
 import (
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overridecheck"
 )
 
-// overrideWarnings compares the overrides of a DaemonSet with the fleet's Nodes. before is nil on create.
+// overrideWarnings compares the overrides of a DaemonSet or Job with the fleet's Nodes. before is nil on create.
 func overrideWarnings(cache *Cache, before, after Object) (warnings []string) {
-	old, _ := before.(*appsv1.DaemonSet)
-	ds, ok := after.(*appsv1.DaemonSet)
+	old, _ := manifest.Workload(before)
+	ds, ok := manifest.Workload(after)
 	if !ok || !overridecheck.Applies(old, ds) {
 		return nil
 	}

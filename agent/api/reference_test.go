@@ -24,6 +24,6 @@ func TestReferenceOfResources(t *testing.T) {
 	for _, r := range emptyResources {
 		empty = append(empty, r.Name)
 	}
-	reference.CheckPart(t, "kinds.md", 2, page+"\n"+reference.Prose("Jobs are served only so that the API can explain why it rejects them. Clients can also list and watch "+reference.Code(empty...)+
+	reference.CheckPart(t, "kinds.md", 2, page+"\n"+reference.Prose("Clients can also list and watch "+reference.Code(empty...)+
 		". These lists are always empty. They exist for log shippers, which look up the owners of pods."))
 }

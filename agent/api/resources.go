@@ -159,8 +159,11 @@ var resources = []*resource{
 		GroupVersion: authorizationv1.SchemeGroupVersion, Name: "subjectaccessreviews", Singular: "subjectaccessreview", Kind: "SubjectAccessReview",
 		Verbs: []string{verbCreate},
 	},
-	{ // served only so that manifest.Validate can explain why Jobs are refused
-		GroupVersion: batchv1.SchemeGroupVersion, Name: "jobs", Singular: "job", Kind: "Job", Namespaced: true, Verbs: allVerbs, Table: &table.Plain,
+	{
+		GroupVersion: batchv1.SchemeGroupVersion, Name: "jobs", Singular: "job", Kind: "Job", Categories: []string{"all"},
+		Namespaced: true, Verbs: allVerbs,
+		Subresources: []subresource{{Name: "status", Kind: "Job", Verbs: []string{verbGet}, Role: viewer}},
+		Table:        &table.Jobs,
 	},
 	{ // for leader election among clients (keeper.go)
 		GroupVersion: coordinationv1.SchemeGroupVersion, Name: "leases", Singular: "lease", Kind: "Lease",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -107,7 +108,7 @@ func clearServerFields(obj Object) {
 	obj.SetDeletionGracePeriodSeconds(nil)
 	obj.SetSelfLink("")
 	switch obj.(type) {
-	case *appsv1.DaemonSet, *corev1.Pod:
+	case *appsv1.DaemonSet, *batchv1.Job, *corev1.Pod:
 		obj.SetGeneration(1)
 	default:
 		obj.SetGeneration(0)
@@ -146,7 +147,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		return err
 	}
 	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj),
-		overrideWarnings(o.cache, nil, obj))
+		overrideWarnings(o.cache, nil, obj), jobHostWarnings(o.cache, obj))
 	var written Object
 	local := func() (Object, error) {
 		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
@@ -306,6 +307,11 @@ func copyStatus(to, from Object) {
 		if from, ok := from.(*appsv1.DaemonSet); ok {
 			to.Status = from.Status
 		}
+	case *batchv1.Job:
+		to.Status = batchv1.JobStatus{}
+		if from, ok := from.(*batchv1.Job); ok {
+			to.Status = from.Status
+		}
 	case *corev1.Pod:
 		to.Status = corev1.PodStatus{}
 		if from, ok := from.(*corev1.Pod); ok {
@@ -328,13 +334,10 @@ func copyStatus(to, from Object) {
 func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
 	manifest.Default(obj)
 	manifest.KeepAddresses(obj, before)
-	specUnchanged := false // if true, the warnings about the spec were already sent
-	if ds, ok := obj.(*appsv1.DaemonSet); ok {
-		if was, ok := before.(*appsv1.DaemonSet); ok && apiequality.Semantic.DeepEqual(was.Spec, ds.Spec) {
-			specUnchanged = true
-		} else if ok {
-			ds.Generation++
-		}
+	manifest.KeepJobSelector(obj, before)
+	specUnchanged := manifest.SameSpec(before, obj) // if true, the warnings about the spec were already sent
+	if _, hasGeneration := manifest.Workload(before); hasGeneration && !specUnchanged {
+		obj.SetGeneration(obj.GetGeneration() + 1)
 	}
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
 		// Ephemeral containers may be added only through the subresource, which needs a higher role.
@@ -368,9 +371,9 @@ func (o *objectWriter) unprotectedSecretWarnings(c *call, obj Object) []string {
 	return nil
 }
 
-// missingAccountWarnings warns about a DaemonSet whose ServiceAccount does not exist. A dry run has not stored the objects before it.
+// missingAccountWarnings warns about a workload whose ServiceAccount does not exist. A dry run has not stored the objects before it.
 func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []string) {
-	ds, ok := obj.(*appsv1.DaemonSet)
+	ds, ok := manifest.Workload(obj)
 	if !ok || c.dryRun {
 		return nil
 	}
@@ -382,9 +385,9 @@ func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []strin
 	return warnings
 }
 
-// emptyWaveWarnings returns warnings about waves of a DaemonSet's updates that no host belongs to.
+// emptyWaveWarnings returns warnings about the waves of a DaemonSet or Job that no host belongs to.
 func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
-	ds, ok := obj.(*appsv1.DaemonSet)
+	ds, ok := manifest.Workload(obj)
 	if !ok || ds.Annotations[daemonset.AnnotationWaves] == "" {
 		return nil
 	}

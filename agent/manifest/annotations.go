@@ -76,6 +76,8 @@ func isRolloutAnnotation(key string) bool {
 	return own || waveAnnotations[key] != nil
 }
 
+func isJobOnlyAnnotation(key string) bool { return key == annotationRunOn || key == annotationReboot }
+
 // validatePodAnnotations refuses unsupported values of picket's pod annotations, which would have no effect.
 func validatePodAnnotations(annotations map[string]string, path *field.Path) field.ErrorList {
 	errs := validateImageSource(annotations, path)
@@ -94,10 +96,20 @@ func validateImageSource(annotations map[string]string, path *field.Path) field.
 
 // validateAnnotations refuses invalid values, which would otherwise be treated like the default.
 func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList {
-	errs := validateImageSource(ds.Annotations, path)
-	for _, key := range sortedKeys(rolloutAnnotations) {
-		value, given := ds.Annotations[key]
-		values := rolloutAnnotations[key]
+	errs := validateAnnotationValues(ds.Annotations, rolloutAnnotations, path)
+	if value, given := ds.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement]; given && value != "true" && value != "false" {
+		at := templateAnnotationsPath.Key(daemonset.AnnotationRestartOnPlacement)
+		errs = append(errs, field.NotSupported(at, value, []string{"true", "false"}))
+	}
+	return append(errs, validateWaveAnnotations(ds.Annotations, path)...)
+}
+
+// validateAnnotationValues checks the image source, and the annotations of a table such as rolloutAnnotations.
+func validateAnnotationValues(annotations map[string]string, allowed map[string][]string, path *field.Path) field.ErrorList {
+	errs := validateImageSource(annotations, path)
+	for _, key := range sortedKeys(allowed) {
+		value, given := annotations[key]
+		values := allowed[key]
 		switch {
 		case !given:
 		case values != nil && !slices.ContainsFunc(values, func(v string) bool { return strings.EqualFold(v, value) }):
@@ -108,12 +120,12 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 			}
 		}
 	}
-	if value, given := ds.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement]; given && value != "true" && value != "false" {
-		at := templateAnnotationsPath.Key(daemonset.AnnotationRestartOnPlacement)
-		errs = append(errs, field.NotSupported(at, value, []string{"true", "false"}))
-	}
+	return errs
+}
+
+func validateWaveAnnotations(annotations map[string]string, path *field.Path) (errs field.ErrorList) {
 	for _, key := range sortedKeys(waveAnnotations) {
-		if value, given := ds.Annotations[key]; given {
+		if value, given := annotations[key]; given {
 			if err := waveAnnotations[key](value); err != nil {
 				errs = append(errs, field.Invalid(path.Key(key), value, err.Error()))
 			}
@@ -140,14 +152,18 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	d.checkWaves(ds, path)
 	for _, key := range sortedKeys(ds.Annotations) {
 		if key == AnnotationBackOff || slices.Contains(templateAnnotations, key) {
-			d.warn(path.Key(key), "has no effect on the DaemonSet itself: move it to spec.template.metadata.annotations")
+			d.warn(path.Key(key), "has no effect on the %s itself: move it to spec.template.metadata.annotations", d.ref.Kind)
+		} else if isJobOnlyAnnotation(key) && d.ref.Kind != KindJob {
+			d.warn(path.Key(key), "has an effect only on a Job")
 		} else if key != daemonset.AnnotationRolledBack {
 			d.checkSpelling(key, path)
 		}
 	}
 	for _, key := range sortedKeys(ds.Spec.Template.Annotations) {
-		if isRolloutAnnotation(key) {
-			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: move it to the DaemonSet's metadata.annotations")
+		if isJobOnlyAnnotation(key) {
+			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: set it in the metadata.annotations of a Job")
+		} else if isRolloutAnnotation(key) {
+			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: move it to the %s's metadata.annotations", d.ref.Kind)
 		} else {
 			d.checkSpelling(key, templateAnnotationsPath)
 		}
@@ -166,7 +182,7 @@ func (d *linter) checkPodAnnotations(pod *corev1.Pod) {
 // checkSpelling warns about an unknown key that has picket's prefix or resembles one of picket's annotations.
 func (d *linter) checkSpelling(key string, path *field.Path) {
 	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations,
-		[]string{AnnotationBackOff, AnnotationImageSource})
+		[]string{AnnotationBackOff, AnnotationImageSource, annotationRunOn, annotationReboot})
 	switch meant, isSimilar := typo.Nearest(key, names, 3); {
 	case meant == key:
 	case isSimilar:

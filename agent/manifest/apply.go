@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -45,6 +46,7 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	copyServerFields(merged, current)
 	Default(merged)
 	KeepAddresses(merged, current)
+	KeepJobSelector(merged, current)
 	before := current.DeepCopyObject().(Object)
 	Default(before)
 	before.GetObjectKind().SetGroupVersionKind(merged.GetObjectKind().GroupVersionKind())
@@ -64,6 +66,8 @@ func copyServerFields(obj, current Object) {
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
 		current.(*appsv1.DaemonSet).Status.DeepCopyInto(&o.Status)
+	case *batchv1.Job:
+		current.(*batchv1.Job).Status.DeepCopyInto(&o.Status)
 	case *corev1.Namespace:
 		current.(*corev1.Namespace).Status.DeepCopyInto(&o.Status)
 	case *corev1.Node:

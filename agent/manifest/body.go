@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	kjson "sigs.k8s.io/json"
 )
@@ -132,4 +135,15 @@ func ensureMap(parent map[string]any, key string) map[string]any {
 		parent[key] = m
 	}
 	return m
+}
+
+// SameSpec reports whether two versions of a DaemonSet or Job have the same spec.
+func SameSpec(a, b Object) bool {
+	if was, ok := a.(*batchv1.Job); ok {
+		is, both := b.(*batchv1.Job)
+		return both && apiequality.Semantic.DeepEqual(was.Spec, is.Spec)
+	}
+	was, ok := a.(*appsv1.DaemonSet)
+	is, both := b.(*appsv1.DaemonSet)
+	return ok && both && apiequality.Semantic.DeepEqual(was.Spec, is.Spec)
 }

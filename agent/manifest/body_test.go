@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
@@ -43,6 +44,8 @@ func objects() *rapid.Generator[Object] {
 		switch o := obj.(type) {
 		case *appsv1.DaemonSet:
 			o.Spec = daemonSetSpec(t)
+		case *batchv1.Job:
+			o.Annotations["picket.io/run-on"], o.Spec.Template = "EveryHost", daemonSetSpec(t).Template
 		case *corev1.ConfigMap:
 			o.Data = rapid.MapOfN(word, text, 1, 4).Draw(t, "data")
 		case *corev1.Secret:

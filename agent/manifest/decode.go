@@ -186,6 +186,11 @@ func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKi
 		p.parseList(at, raw, duplicates, itemKind)
 		return
 	}
+	skipped := Skipped{Document: at.doc.number, Line: at.doc.line, APIVersion: h.APIVersion, Kind: h.Kind, Name: h.Metadata.Name}
+	if isForeignJob(h, raw) {
+		p.file.Skipped = append(p.file.Skipped, skipped)
+		return
+	}
 	k, known, err := lookupKind(h.APIVersion, h.Kind)
 	if err != nil {
 		p.addError(at.doc, at.tree().fieldLine("apiVersion"), ref, "apiVersion", err.Error())
@@ -196,9 +201,7 @@ func (p *parser) parseObject(at location, raw []byte, duplicates bool, defaultKi
 	} else if meant := suggestKind(h.APIVersion, h.Kind); meant != "" {
 		p.addError(at.doc, at.tree().fieldLine("kind"), ref, "kind", notServed(h.Kind, meant))
 	} else {
-		p.file.Skipped = append(p.file.Skipped, Skipped{
-			Document: at.doc.number, Line: at.doc.line, APIVersion: h.APIVersion, Kind: h.Kind, Name: h.Metadata.Name,
-		})
+		p.file.Skipped = append(p.file.Skipped, skipped)
 	}
 }
 

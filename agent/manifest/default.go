@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,6 +23,8 @@ func Default(obj Object) {
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
 		defaultDaemonSet(o)
+	case *batchv1.Job:
+		defaultJob(o)
 	case *corev1.Pod:
 		poddefaults.Set(&o.Spec)
 	case *corev1.Secret:

@@ -260,6 +260,9 @@ func (d *Directory) applyFile(ctx context.Context, path string, was fileStamp) e
 	if err != nil {
 		return err
 	}
+	if errs := jobFileErrors(path, file); len(errs) > 0 {
+		return errs
+	}
 	hash := sha256.Sum256(data)
 	applied, known := d.Consumer.Applied(path)
 	if known && applied == hash {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/distribution/reference"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -21,9 +22,10 @@ func Doubts(obj Object) []Warning {
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
 		d.checkAnnotations(o)
-		d.checkAppArmor(o.Spec.Template.Annotations, &o.Spec.Template.Spec, field.NewPath("spec", "template", "metadata", "annotations"))
-		d.checkPod(&o.Spec.Template.Spec, field.NewPath("spec", "template", "spec"))
-		d.checkOverrides(o)
+		d.checkTemplate(o)
+	case *batchv1.Job:
+		d.checkAnnotations(templateOfJob(o))
+		d.checkTemplate(templateOfJob(o))
 	case *corev1.Pod:
 		d.checkPodAnnotations(o)
 		d.checkAppArmor(o.Annotations, &o.Spec, field.NewPath("metadata", "annotations"))
@@ -56,6 +58,12 @@ type knownPort struct {
 
 func (d *linter) warn(at *field.Path, format string, args ...any) {
 	d.warnings = append(d.warnings, Warning{Ref: d.ref, Field: at.String(), Text: fmt.Sprintf(format, args...)})
+}
+
+func (d *linter) checkTemplate(ds *appsv1.DaemonSet) {
+	d.checkAppArmor(ds.Spec.Template.Annotations, &ds.Spec.Template.Spec, templateAnnotationsPath)
+	d.checkPod(&ds.Spec.Template.Spec, field.NewPath("spec", "template", "spec"))
+	d.checkOverrides(ds)
 }
 
 // checkAppArmor warns about AppArmor annotations that no field replaces.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
@@ -21,6 +22,8 @@ func Warnings(obj Object) []Warning {
 	case *appsv1.DaemonSet:
 		_, warnings = checkSupport(o)
 		return warnings
+	case *batchv1.Job:
+		return jobWarnings(o)
 	case *corev1.Pod:
 		_, warnings = checkPodSupport(o)
 		return warnings

@@ -16,7 +16,9 @@ func buildHints() map[string]string {
 		{"Pod", "a standalone pod cannot be in the manifests directory: create it with picket apply or Helm, or convert it to a DaemonSet"},
 		{"Deployment StatefulSet ReplicaSet ReplicationController", "picket runs only DaemonSets: convert it to a DaemonSet, and select its hosts " +
 			"with a nodeSelector"},
-		{"Job CronJob", "picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"},
+		{"Job", "picket runs a Job only if it has the annotation picket.io/run-on: EveryHost, which runs it once on each matching host. " +
+			"If the Job must run only once in the fleet, also select one host with a nodeSelector"},
+		{"CronJob", "picket does not run Jobs on a schedule: use a systemd timer on the hosts, or a timer that runs picket each"},
 		{"PersistentVolume PersistentVolumeClaim StorageClass CSIDriver CSINode VolumeSnapshotClass", "volumes are not provisioned: mount a directory of the host with hostPath"},
 		{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", "picket's API cannot be extended: a program that " +
 			"depends on this object will not work"},

@@ -105,7 +105,6 @@ var invalidInert = []struct {
 	{"v1", "Service", "spec: {clusterIP: 10.0.0.1, ipFamilies: [IPv6], sessionAffinity: ClientIP, sessionAffinityConfig: {clientIP: {timeoutSeconds: 0}}}", []string{
 		"spec.sessionAffinityConfig.clientIP.timeoutSeconds: Invalid value", "spec.clusterIP: Invalid value",
 	}},
-	{"batch/v1", "Job", "spec: {template: {}}", []string{"kind: Forbidden: picket does not run jobs"}},
 	{"v1", "Service", "spec: {type: ExternalName}", []string{"spec.externalName: Invalid value"}},
 	{"policy/v1", "PodDisruptionBudget", "spec: {minAvailable: 1, maxUnavailable: x}", []string{"spec: Invalid value", "spec.maxUnavailable: Invalid value"}},
 	{networking, "NetworkPolicy", "spec: {podSelector: {}, policyTypes: [X], ingress: [{from: [{}, {ipBlock: {cidr: x}}, {ipBlock: {cidr: x}, podSelector: {}}]}]}", []string{

@@ -34,6 +34,7 @@ type kind struct {
 
 var kinds = []kind{
 	{KindDaemonSet, appsv1.SchemeGroupVersion, true, &appsv1.DaemonSet{}, false},
+	{KindJob, batchv1.SchemeGroupVersion, true, &batchv1.Job{}, false},
 	{KindConfigMap, corev1.SchemeGroupVersion, true, &corev1.ConfigMap{}, false},
 	{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false},
 	{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false},
@@ -50,7 +51,6 @@ var kinds = []kind{
 	{"PodDisruptionBudget", policyv1.SchemeGroupVersion, true, &policyv1.PodDisruptionBudget{}, true},
 	{"NetworkPolicy", networkingv1.SchemeGroupVersion, true, &networkingv1.NetworkPolicy{}, true},
 	{"PriorityClass", schedulingv1.SchemeGroupVersion, false, &schedulingv1.PriorityClass{}, true},
-	{"Job", batchv1.SchemeGroupVersion, true, &batchv1.Job{}, true}, // never stored: validateInert refuses Jobs with an explanation
 }
 
 // Resources returns the API resource of every kind, by the kind's name.

@@ -24,13 +24,13 @@ func describeKinds() string {
 	for _, k := range kinds {
 		if !k.inert {
 			active += reference.Row(k.name, reference.Code(k.gv.String()))
-		} else if k.name != "Job" { // see validateInert
+		} else {
 			inert += reference.Row(k.name, reference.Code(k.gv.String()), hints[k.name])
 		}
 	}
 	unsupported := map[string][]string{}
 	for _, name := range sortedKeys(hints) {
-		if _, stored := kindNamed(name); !stored || name == "Job" {
+		if _, stored := kindNamed(name); !stored {
 			unsupported[hints[name]] = append(unsupported[hints[name]], name)
 		}
 	}
@@ -39,7 +39,9 @@ func describeKinds() string {
 		rows = append(rows, reference.Row(strings.Join(names, ", "), hint))
 	}
 	slices.Sort(rows)
-	return "\n## Kinds\n\n### Supported kinds\n\n" + active + "\n### Kinds without an effect\n\n" +
+	return "\n## Kinds\n\n### Supported kinds\n\n" + active + "\n" +
+		reference.Prose("A Job needs the annotation `picket.io/run-on: EveryHost`, and cannot be in the manifests directory. See "+
+			"[Run once on every host](../jobs.md).") + "\n### Kinds without an effect\n\n" +
 		reference.Prose("The API stores these kinds with a warning, so that published manifests and charts can be applied unchanged. "+
 			"picketd skips them in its manifests directory.") + "\n" + inert + "\n### Unsupported kinds\n\n" +
 		reference.Prose("The API rejects these and all other kinds, and picketd skips them in its manifests directory. The other objects of "+

@@ -20,6 +20,7 @@ const (
 	KindNamespace = "Namespace"
 	KindNode      = "Node"
 
+	KindJob            = "Job"
 	KindRuntimeClass   = "RuntimeClass"
 	KindService        = "Service"
 	KindServiceAccount = "ServiceAccount"

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -49,6 +50,9 @@ func Validate(obj, old Object) field.ErrorList {
 		errs = append(errs, validateAnnotations(o, metadata.Child("annotations"))...)
 		errs = append(errs, validateWithSupport(o)...)
 		errs = append(errs, ValidateOverrides(o)...)
+	case *batchv1.Job:
+		was, _ := old.(*batchv1.Job)
+		errs = append(errs, validateJob(o, was)...)
 	case *corev1.ConfigMap:
 		errs = append(errs, validateConfigMap(o)...)
 		if was, ok := old.(*corev1.ConfigMap); ok && was != nil {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -26,8 +25,6 @@ func validateInert(obj, old Object) field.ErrorList {
 	}
 	spec := field.NewPath("spec")
 	switch o := obj.(type) {
-	case *batchv1.Job:
-		return field.ErrorList{field.Forbidden(field.NewPath("kind"), hints["Job"]+" (to install a chart without its hook Jobs, use helm --no-hooks)")}
 	case *corev1.Service:
 		return validateService(o, old == nil)
 	case *policyv1.PodDisruptionBudget:

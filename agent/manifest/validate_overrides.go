@@ -24,18 +24,23 @@ var (
 // ValidateOverrides checks the annotations picket.io/overrides and picket.io/from-node of a defaulted DaemonSet, and the pod of each
 // override. Validate includes it. The path of an error continues inside the annotation, as in "...[picket.io/overrides][0].spec.volumes".
 func ValidateOverrides(ds *appsv1.DaemonSet) field.ErrorList {
+	return validateOverrides(ds, validateWithSupport)
+}
+
+// validateOverrides is ValidateOverrides with the rules that each pod template must pass.
+func validateOverrides(ds *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) field.ErrorList) field.ErrorList {
 	if !overrides.Used(ds.Spec.Template.Annotations) {
 		return nil
 	}
 	set, errs := parseOverrides(&ds.Spec.Template)
 	errs = append(errs, validateFromNode(ds, set)...)
-	isBaseValid := len(validateWithSupport(ds)) == 0 // otherwise each override would repeat the errors of the template
+	isBaseValid := len(validate(ds)) == 0 // otherwise each override would repeat the errors of the template
 	for i := 1; i <= set.Len() && len(errs) <= maxErrors; i++ {
 		v, renderErrs := renderVariant(ds, set, i)
 		if errs = append(errs, renderErrs...); v == nil || !isBaseValid {
 			continue
 		}
-		for _, e := range validateWithSupport(v.ds) {
+		for _, e := range validate(v.ds) {
 			if strings.Contains(e.Detail, "more than 1 volume type") || strings.Contains(e.Detail, "`value` is not empty") {
 				e.Detail += "; the patch is merged with the template, so set the field that it replaces to null"
 			}

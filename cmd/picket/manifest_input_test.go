@@ -6,7 +6,7 @@ import "testing"
 func TestWhyApplyLeavesObjectsOut(t *testing.T) {
 	const others = "Objects that require Kubernetes are skipped; all other objects are applied. "
 	const old = `apiVersion: "extensions/v1beta1" is not served: use apiVersion: apps/v1 for a DaemonSet (which requires spec.selector)` + "\n"
-	const gadget, job = "Gadget: picket does not support this kind", "CronJob: picket does not run jobs: use an init container of a DaemonSet, or a systemd timer"
+	const gadget, job = "Gadget: picket does not support this kind", "CronJob: picket does not run Jobs on a schedule: use a systemd timer on the hosts, or a timer that runs picket each"
 	for err, want := range map[string]string{
 		"connection refused": "",
 		`no matches for kind "DaemonSet" in version "extensions/v1beta1"`:                                                           old,

@@ -42,7 +42,7 @@ func TestRealHelm(t *testing.T) {
 				}
 			}
 			out, err := h.try("install", version, "testdata/chart", "--create-namespace", "--atomic", "--set=hook=true")
-			if err == nil || !strings.Contains(out, "picket does not run jobs") {
+			if err == nil || !strings.Contains(out, "picket runs a Job only if it has the annotation picket.io/run-on") {
 				t.Errorf("a chart with a Job: %v\n%s", err, out)
 			}
 			h.run("install", version, "testdata/chart", "--atomic", "--set=hook=true", "--no-hooks")

@@ -116,7 +116,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 		m.ReportFailure("NotEncrypted", err)
 	}
 	for _, o := range store.All() {
-		if objects.IsUserObject(o) {
+		if objects.IsRestorable(o) {
 			a.keys = append(a.keys, o.Key)
 		}
 	}
@@ -209,7 +209,7 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 	var writes []cluster.Write
 	for _, o := range list {
 		_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
-		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsUserObject(o) || o.Withheld {
+		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsRestorable(o) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage

@@ -13,10 +13,16 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-var errNoCommonBase = errors.New("the versions have no common base to merge from")
+var (
+	errNoCommonBase  = errors.New("the versions have no common base to merge from")
+	errJobsNotMerged = errors.New("versions of a Job are never merged, because the result could run what nobody has requested")
+)
 
 // mergeVersions returns the winner with the changes of the loser. After an error, elsewhere reports that another host may be able to merge.
 func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult, elsewhere bool, err error) {
+	if objects.IsJobKey(winner.Key) {
+		return p, false, errJobsNotMerged
+	}
 	if winner.Deleted || loser.Deleted {
 		return p, false, errNoCommonBase
 	}

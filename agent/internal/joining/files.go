@@ -100,7 +100,7 @@ func (h *Host) commit(k kit, id *pki.Identity, fleet string) (join.Membership, e
 	}
 	_ = os.RemoveAll(h.Scratch) // a reboot removes it too
 	h.Log.Info("this host has joined a fleet", "fleet", fleet, "door", id.Door())
-	local := slices.DeleteFunc(h.Fleet.Store.All(), func(o cluster.Object) bool { return !objects.IsUserObject(o) })
+	local := slices.DeleteFunc(h.Fleet.Store.All(), func(o cluster.Object) bool { return !objects.IsRestorable(o) })
 	return join.Membership{Host: id.Node(), Fleet: fleet, Door: id.Door(), Changed: true, LocalObjects: len(local)}, nil
 }
 

@@ -17,6 +17,7 @@ var Resources = manifest.Resources()
 var (
 	ResourceRevisions  = schema.GroupResource{Group: "apps", Resource: "controllerrevisions"}
 	ResourceDaemonSets = Resources[manifest.KindDaemonSet]
+	ResourceJobs       = Resources[manifest.KindJob]
 	ResourceConfigMaps = Resources[manifest.KindConfigMap]
 	ResourceSecrets    = Resources[manifest.KindSecret]
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -20,11 +19,13 @@ import (
 // Body is an object's content in the replicated store. Package cluster does not interpret it.
 type Body struct {
 	Created metav1.Time `json:"created"`
-	// Since is the generation in which a DaemonSet's spec last changed; 0 means this version's. Users see it as metadata.generation. Every
-	// write creates a version, but in Kubernetes a change of labels or annotations does not increment the generation.
+	// Since is the generation in which the spec of a DaemonSet or Job last changed; 0 means this version's. Users see it as
+	// metadata.generation. Every write creates a version, but in Kubernetes a change of metadata does not increment the generation.
 	Since     uint64                       `json:"since,omitempty"`
 	Object    json.RawMessage              `json:"object"`
 	Revisions []*appsv1.ControllerRevision `json:"revisions,omitempty"`
+	// Excluded has the hosts that could not run a Job when it was created, with their roster entries. It never changes.
+	Excluded map[string]uint64 `json:"excluded,omitempty"`
 }
 
 // Key returns the store's key of an object.
@@ -56,7 +57,7 @@ func Read(o cluster.Object) (manifest.Object, Body, error) {
 	manifest.DefaultStored(object) // the release that wrote it may have had fewer defaults
 	object.SetUID(daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth))
 	object.SetCreationTimestamp(b.Created)
-	if ref.Kind == manifest.KindDaemonSet {
+	if ref.Kind == manifest.KindDaemonSet || ref.Kind == manifest.KindJob {
 		object.SetGeneration(int64(o.Version.Generation))
 	}
 	if b.Since == 0 {
@@ -69,7 +70,8 @@ func Read(o cluster.Object) (manifest.Object, Body, error) {
 // unknown fields.
 func SameGeneration(o cluster.Object) []byte {
 	var all map[string]json.RawMessage
-	if !strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") || json.Unmarshal(o.Body, &all) != nil || all["since"] != nil {
+	hasGeneration := strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") || IsJobKey(o.Key)
+	if !hasGeneration || json.Unmarshal(o.Body, &all) != nil || all["since"] != nil {
 		return o.Body
 	}
 	all["since"] = strconv.AppendUint(nil, o.Version.Generation, 10)
@@ -86,11 +88,4 @@ func UnknownFields(o cluster.Object) []string {
 		return nil
 	}
 	return manifest.UnknownFields(b.Object)
-}
-
-// SameSpec reports whether two versions of a DaemonSet have the same spec.
-func SameSpec(a, b manifest.Object) bool {
-	was, ok := a.(*appsv1.DaemonSet)
-	is, both := b.(*appsv1.DaemonSet)
-	return ok && both && apiequality.Semantic.DeepEqual(was.Spec, is.Spec)
 }

@@ -29,6 +29,12 @@ func FieldLoss(winner, lost, writer cluster.Object, clash api.Clash) Loss {
 // WholeVersion is the loss of a version that cannot be merged. writer is that version, or an ancestor that the winner does not know either.
 func WholeVersion(winner, lost, writer cluster.Object) Loss {
 	ref, _ := objects.RefOf(lost.Key)
+	if ref.Kind == manifest.KindJob {
+		return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
+			"%s was %s and concurrently %s. The second version was kept, because versions of a Job are never merged. Some hosts may have run "+
+				"the first version: check them before you create the Job again",
+			ref, writtenBy(writer), writtenBy(winner))}
+	}
 	if winner.Origin == "" { // rebuilt from a deletion list
 		return Loss{Lost: lost, Winner: winner, Text: fmt.Sprintf(
 			"%s was %s, and was deleted on another host, possibly without knowledge of that version. If you need the object, apply it again",

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -74,6 +75,11 @@ func (p *Pruner) listUses() (map[prune.Ref][]prune.Ref, error) {
 		ds := object.(*appsv1.DaemonSet)
 		if uses[prune.Ref(manifest.RefOf(ds))], err = p.usedByDaemonSet(ds, body.Revisions); err != nil {
 			return nil, err
+		}
+	}
+	for _, j := range core.ListCached[*batchv1.Job](p.Env, objects.ResourceJobs) {
+		if !manifest.IsJobFinished(j) {
+			uses[prune.Ref(manifest.RefOf(j))] = usedByTemplate(j.Namespace, &j.Spec.Template)
 		}
 	}
 	for _, s := range core.ListCached[*corev1.Service](p.Env, objects.ResourceServices) {

@@ -29,7 +29,7 @@ import (
 // maxGeneration limits the generation of an object in a backup. Other hosts refuse a higher generation for an object that is new to them.
 const maxGeneration = 1 << 32
 
-// CreateBackup returns all user objects and pod ranges on this host, and the reasons why any are missing.
+// CreateBackup returns the pod ranges and all user objects except Jobs, and the reasons why any are missing on this host.
 func (m *Manager) CreateBackup() backup.File {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
 	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
@@ -40,7 +40,7 @@ func (m *Manager) CreateBackup() backup.File {
 	}
 	withheld := 0
 	for _, o := range m.Store.All() {
-		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsUserObject(o) {
+		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) {
 			continue
 		}
 		if o.Withheld {
@@ -112,11 +112,8 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 		return podranges.Restore(m.hosts, name, o, options)
 	}
 	ref, _ := objects.RefOf(o.Key)
-	if _, kept := objects.Resources[ref.Kind]; !kept {
-		return w, "", fmt.Errorf("picketd %s does not support this kind: restore it on a host with a newer release", m.Fleet.Settings.Version)
-	}
-	if o.Birth == 0 || o.Birth > o.Generation || o.Generation > maxGeneration || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size {
-		return w, "", errors.New("the generation, birth, hash or content field is invalid: the backup was modified or is damaged")
+	if err := checkBackupEntry(ref, o, m.Fleet.Settings.Version); err != nil {
+		return w, "", err
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
 	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object)); err != nil {
@@ -152,6 +149,19 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 	}
 	w, err = restoreMissing(previous, o, b)
 	return w, backup.Restored, err
+}
+
+// checkBackupEntry checks the kind and the version of an object in a backup. release is that of this picketd.
+func checkBackupEntry(ref manifest.Ref, o backup.Object, release string) error {
+	switch _, kept := objects.Resources[ref.Kind]; {
+	case !kept:
+		return fmt.Errorf("picketd %s does not support this kind: restore it on a host with a newer release", release)
+	case ref.Kind == manifest.KindJob:
+		return errors.New("a Job is never restored, because it would run again: to run it, create it with picket apply")
+	case o.Birth == 0 || o.Birth > o.Generation || o.Generation > maxGeneration || len(o.Hash) != sha256.Size || len(o.Content) != sha256.Size:
+		return errors.New("the generation, birth, hash or content field is invalid: the backup was modified or is damaged")
+	}
+	return nil
 }
 
 // restoreMissing returns the write of a missing object. It keeps unknown fields and the stored version, so that a host that returns with

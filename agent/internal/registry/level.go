@@ -15,7 +15,8 @@ import (
 )
 
 // checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
-// from a ServiceCIDR, and hosts would apply the pod's restart policy to all containers, or run a template without its overrides.
+// from a ServiceCIDR, and hosts would not run a Job, would apply the pod's restart policy to all containers, or would run a template
+// without its overrides.
 func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return nil
@@ -23,6 +24,8 @@ func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	var subject string
 	switch ds, ok := object.(*appsv1.DaemonSet); {
 	case ref.Kind == manifest.KindServiceCIDR:
+	case ref.Kind == manifest.KindJob:
+		subject = "Jobs cannot be created, because "
 	case !ok:
 		return nil
 	case manifest.OverridesRestartPolicy(&ds.Spec.Template.Spec):

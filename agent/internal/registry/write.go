@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,7 +53,7 @@ func (m *Manager) WriteObject(w api.Write) error {
 		if err := podranges.CheckClusterCIDR(m.hosts, object, true); err != nil {
 			return err
 		}
-		if err := m.checkLevel(manifest.RefOf(object), object); err != nil {
+		if err := cmp.Or(m.checkLevel(manifest.RefOf(object), object), checkJob(m.Env, object)); err != nil {
 			return err
 		}
 		write, err := m.PrepareWrite(w.Author, object)
@@ -82,9 +84,10 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 	var writes []cluster.Write
 	for _, ref := range refs { // a namespace that was never stored gets a tombstone too, because other hosts show it as well
 		previous, _ := m.Store.Get(objects.Key(ref))
-		writes = append(writes, cluster.Write{Key: objects.Key(ref), Deleted: true, Author: w.Author, Past: objects.HistoryOf(previous), Seen: true})
+		previous.Key = objects.Key(ref)
+		writes = append(writes, objects.Tombstone(previous, w.Author))
 	}
-	if w.Foreground && kind == manifest.KindDaemonSet {
+	if w.Foreground && (kind == manifest.KindDaemonSet || kind == manifest.KindJob) {
 		m.terminating[refs[0]] = true
 	}
 	return m.Commit(writes)
@@ -127,18 +130,21 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 // backup are added.
 func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
 	ref := manifest.RefOf(object)
-	if err := m.checkLevel(ref, object); err != nil {
+	if err := cmp.Or(m.checkLevel(ref, object), checkJob(m.Env, object)); err != nil {
 		return cluster.Write{}, err
 	}
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.Now())}, error(nil)
+	if j, ok := object.(*batchv1.Job); ok {
+		object, b.Excluded = completeJob(m.Env, j), hostsToExclude(m.hosts)
+	}
 	if exists && !previous.Deleted {
 		if fields := objects.UnknownFields(previous); len(fields) > 0 {
 			return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
 		}
 		if was, old, err := objects.Read(previous); err == nil {
-			b.Created, b.Revisions = old.Created, withEarlier(old.Revisions, earlier)
-			if objects.SameSpec(was, object) {
+			b.Created, b.Revisions, b.Excluded = old.Created, withEarlier(old.Revisions, earlier), old.Excluded
+			if manifest.SameSpec(was, object) {
 				b.Since = old.Since
 			}
 		}
@@ -155,8 +161,9 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	if err != nil {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
+	hash := m.versionHash(ref, previous, hashWithExclusions(manifest.Hash(object), b.Excluded))
 	return cluster.Write{
-		Key: objects.Key(ref), Body: bytes, Hash: m.versionHash(ref, previous, manifest.Hash(object)), Author: author,
+		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
 		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
 	}, nil
 }

@@ -41,7 +41,7 @@ var builtIn = []*rbacv1.ClusterRole{
 		Rules: []rbacv1.PolicyRule{
 			rule(read, "", "configmaps endpoints events namespaces namespaces/status pods pods/log pods/status serviceaccounts services"),
 			rule(read, "apps", "controllerrevisions daemonsets daemonsets/status deployments replicasets statefulsets"),
-			rule(read, "batch", "cronjobs jobs"),
+			rule(read, "batch", "cronjobs jobs jobs/status"),
 			rule(read, "discovery.k8s.io", "endpointslices"),
 			rule(read, "events.k8s.io", "events"),
 			rule(read, "networking.k8s.io", "networkpolicies"),

@@ -17,6 +17,7 @@ var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "apps", "controllerrevisions daemonsets deployments replicasets statefulsets"),
 	rule("get", "apps", "daemonsets/status"),
 	rule(read, "batch", "cronjobs jobs"),
+	rule("get", "batch", "jobs/status"),
 	rule(read, "discovery.k8s.io", "endpointslices"),
 	rule(read, "events.k8s.io", "events"),
 	rule(read, "networking.k8s.io", "networkpolicies servicecidrs"),

@@ -1,0 +1,44 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// jobHostWarnings warns if a new Job matches no host, or matches hosts that it will skip.
+func jobHostWarnings(cache *Cache, obj Object) []string {
+	if _, ok := obj.(*batchv1.Job); !ok {
+		return nil
+	}
+	workload, _ := manifest.Workload(obj)
+	placed, notReady := 0, []string(nil)
+	for _, node := range cachedNodes(cache) {
+		if !daemonset.Place(workload, node).ShouldRun {
+			continue
+		}
+		placed++
+		isDown := func(c corev1.NodeCondition) bool {
+			return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue
+		}
+		if slices.ContainsFunc(node.Status.Conditions, isDown) {
+			notReady = append(notReady, node.Name)
+		}
+	}
+	const maxNamed = 5
+	switch {
+	case placed == 0:
+		return []string{"spec.template.spec: no host matches the Job, so it runs nowhere: check its nodeSelector, affinity and tolerations"}
+	case len(notReady) == 0:
+		return nil
+	case len(notReady) > maxNamed:
+		notReady = append(notReady[:maxNamed], fmt.Sprintf("and %d more", len(notReady)-maxNamed))
+	}
+	return []string{"hosts that are not ready run the Job only if they return before it finishes: " + strings.Join(notReady, ", ")}
+}
