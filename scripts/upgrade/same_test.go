@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
@@ -78,7 +79,7 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 			}
 			objects := map[string]any{}
 			for _, o := range list.Items {
-				if isHostsOwn(r.Kind, o.GetName()) {
+				if isHostsOwn(r.Kind, o.GetName()) || listsOnlyLocalPods(&o) {
 					continue
 				}
 				if r.Kind == "Namespace" { // those that every fleet has are as old as the host that shows them
@@ -95,8 +96,10 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 	return all, nil
 }
 
-// deleteNewPodFields deletes the generations and the zone of a pod, which no earlier release shows.
+// deleteNewPodFields deletes the generations and the zone of a pod, which no earlier release shows. It also deletes the annotation that
+// records the zone: this source hides it, but a host that went back to an earlier release shows it for the pods that it has kept.
 func deleteNewPodFields(pod map[string]any) {
+	unstructured.RemoveNestedField(pod, "metadata", "annotations", daemonset.AnnotationCopied)
 	unstructured.RemoveNestedField(pod, "metadata", "labels", corev1.LabelTopologyZone)
 	unstructured.RemoveNestedField(pod, "metadata", "generation")
 	status, _ := pod["status"].(map[string]any)
@@ -111,6 +114,36 @@ func deleteNewPodFields(pod map[string]any) {
 // isHostsOwn reports whether each host publishes the object itself. No earlier release does.
 func isHostsOwn(kind, name string) bool {
 	return kind == "ServiceAccount" && name == "default" || kind == "ConfigMap" && name == "kube-root-ca.crt"
+}
+
+// listsOnlyLocalPods reports whether an object has the endpoints of the Service inert. Its pods are on the pod network and the fleet has no
+// pod ranges, so each host lists only its own pod (docs/services.md). checkEndpoints verifies that.
+func listsOnlyLocalPods(o *unstructured.Unstructured) bool {
+	return o.GetKind() == "Endpoints" && o.GetName() == "inert" || o.GetLabels()[discoveryv1.LabelServiceName] == "inert"
+}
+
+// checkEndpoints checks the hosts that serve endpoints: they list the pods with hostNetwork of all hosts, whatever release these hosts run,
+// and only their own pod on the pod network.
+func (f *fleet) checkEndpoints() {
+	f.t.Helper()
+	var all []string
+	for _, h := range f.Hosts {
+		all = append(all, h.Name)
+	}
+	for _, h := range f.Hosts {
+		if f.runs[h].released {
+			continue
+		}
+		for service, want := range map[string][]string{"inert": {h.Name}, "config": all} {
+			f.eventually("a host lists the wrong endpoints", func() error {
+				out, err := f.try(h, "", "get", "endpoints", service, "-o", "jsonpath={.subsets[*].addresses[*].nodeName}")
+				if got := slices.Sorted(strings.FieldsSeq(out)); err == nil && !slices.Equal(got, want) {
+					err = fmt.Errorf("%s lists the pods on %s for Service %s, want %s", h.Name, got, service, want)
+				}
+				return err
+			})
+		}
+	}
 }
 
 // own are the fields that hosts may show differently, wherever they are.

@@ -77,6 +77,7 @@ func (f *fleet) upgrade(from, to build) {
 		}
 		f.updates(step.doors[i%2], step.doors[1-i%2]) // written through either build in turn
 		f.reachEachOther()
+		f.checkEndpoints()
 		if step.host == two {
 			f.checkClient()
 		}

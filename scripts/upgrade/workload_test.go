@@ -68,6 +68,11 @@ kind: Service
 metadata: {name: inert}
 spec: {type: ClusterIP, selector: {app: web}, ports: [{port: 80, protocol: TCP, targetPort: 80}]}
 ---
+apiVersion: v1
+kind: Service
+metadata: {name: config}
+spec: {type: ClusterIP, selector: {app: config}, ports: [{port: 80, protocol: TCP, targetPort: 80}]}
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: inert}
