@@ -265,8 +265,8 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	}
 	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
 	sleep = min(sleep, l.podRanges.RunDue(now))
-	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.progress.AggregateStale(now))
-	sleep = min(sleep, l.reboot.RunDue(now))
+	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now))
+	sleep = min(sleep, l.reboot.RunDue(now), l.progress.AggregateStale(now)) // a changed mark makes the statuses stale
 	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
 		return 0
 	}

@@ -210,7 +210,7 @@ func onlyConfig(statuses []Status, match func(*Status) bool) bool {
 }
 
 // isLate reports whether a host is reachable but has not acted on the current version in time.
-func isLate(s *Status) bool { return s.Late && s.Unheard }
+func isLate(s *Status) bool { return s.Late && s.Unheard && !s.HostRebooting }
 
 // lostHosts returns a predicate for unreachable hosts that the update waits for: the update may have caused the failure, or other hosts
 // report waiting for them. Hosts that failed before their wave are skipped. No host matches if no pod is left to replace: a host that has
@@ -219,14 +219,14 @@ func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeFailed)
 	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
 	return func(s *Status) bool {
-		return pending && s.Silent != "" && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() && !s.Kept || waitedFor(s))
+		return pending && s.Silent != "" && !s.HostRebooting && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() && !s.Kept || waitedFor(s))
 	}
 }
 
 // failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for.
 func failingHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeUnavailable)
-	return func(s *Status) bool { return s.Late && !s.Unheard && waitedFor(s) }
+	return func(s *Status) bool { return s.Late && !s.Unheard && !s.HostRebooting && waitedFor(s) }
 }
 
 // awaitedHosts returns a predicate for hosts that other hosts wait for with the code. A status lists only the first awaited host.

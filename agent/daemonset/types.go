@@ -257,4 +257,7 @@ type Status struct {
 	Unheard bool
 	// Late: the host is reachable, but has been Unheard or without an available pod for longer than expected.
 	Late bool
+	// HostRebooting: the host reboots on purpose and is expected back, so its absence and the state of its pod need no user. It affects only
+	// what is reported, never a plan.
+	HostRebooting bool
 }

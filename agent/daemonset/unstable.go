@@ -33,8 +33,10 @@ func Instability(p *corev1.Pod) *corev1.PodCondition {
 	return nil
 }
 
-// isUnstable reports whether a host has an unstable pod now. The last status of an unreachable host does not count.
-func (s *Status) isUnstable() bool { return s.Unstable && s.Silent == "" && !s.Terminating }
+// isUnstable reports whether a host has an unstable pod now. The status of an unreachable or rebooting host does not count.
+func (s *Status) isUnstable() bool {
+	return s.Unstable && s.Silent == "" && !s.Terminating && !s.HostRebooting
+}
 
 // failsRepeatedly is all that other hosts know about the cause.
 const failsRepeatedly = "it fails repeatedly"

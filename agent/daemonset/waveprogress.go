@@ -127,13 +127,25 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	case !p.Until.IsZero():
 		p.State = WaveSoaking
 	case c.Untried, wave == 1 && !tried:
-		p.State = WaveStuck
+		p.State, p.WaitsFor = untriedWave(ds, statuses)
 	case c.Waves[wave-1].Hold:
 		p.State = WaveHeld
 	default:
 		p.State = WaveOpen // a door is about to end it
 	}
 	return p
+}
+
+// untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
+// may belong to the wave, and may still try it.
+func untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
+	state = WaveStuck
+	for i := range statuses {
+		if s := &statuses[i]; s.HostRebooting && isBehind(ds, s) {
+			state, waitsFor = WaveOpen, append(waitsFor, s.Node)
+		}
+	}
+	return state, waitsFor
 }
 
 // waitsFor reports whether a host keeps the current stage from ending. It mirrors Turn.allowsStageEnd as far as statuses allow.

@@ -55,7 +55,8 @@ const (
 	RolloutHeld        = "Held" // a user decides whether the next wave begins
 	RolloutPaused      = "Paused"
 	RolloutOnDelete    = "WaitingForDelete"
-	RolloutNoHosts     = "NoHosts" // no host runs the DaemonSet; that is not a failure
+	RolloutNoHosts     = "NoHosts"          // no host runs the DaemonSet; that is not a failure
+	RolloutRebooting   = "WaitingForReboot" // it is complete on all hosts except those that reboot on purpose
 )
 
 // WhyImage is the digest that all hosts use for a tag.
@@ -108,6 +109,7 @@ const (
 	HostSilent      = "Silent" // it is unreachable; its pods continue to run
 	HostNoPod       = "NoPod"
 	HostNotPlaced   = "NotPlaced"
+	HostRebooting   = "Rebooting" // it reboots on purpose, and its pod is not available yet
 )
 
 // NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
@@ -262,6 +264,8 @@ func chosenBy(spec *corev1.PodSpec, node *corev1.Node) string {
 
 func stateOf(w Status) string {
 	switch {
+	case w.isAwayForReboot():
+		return HostRebooting
 	case w.Silent != "":
 		return HostSilent
 	case w.Stuck:
@@ -282,14 +286,25 @@ func stateOf(w Status) string {
 	return HostNotReady
 }
 
+// isAwayForReboot reports whether a reboot explains why a host is unreachable or has no available pod.
+func (s *Status) isAwayForReboot() bool {
+	return s.HostRebooting && !s.Stuck && (s.Silent != "" || s.Unheard || (s.Placed || s.HasPod) && !s.Available)
+}
+
 // newPodFails reports whether the pod of the current revision fails to start. A slow start is not a failure.
 func (s Status) newPodFails() bool {
 	return s.HasPod && s.Updated && !s.Unheard && !s.Terminating && !s.Ready && (s.Code.isError() || s.Restarts > 0)
 }
 
+const rebootingMessage = "the host is rebooting"
+
 // hostReason returns why the host is not available or not up to date, and which hosts it waits for.
 func (b whyBuilder) hostReason(w Status) (reason, message string) {
 	switch {
+	case w.isAwayForReboot() && (w.Silent != "" || w.Unheard):
+		return "", rebootingMessage
+	case w.isAwayForReboot():
+		return "", rebootingMessage + withPrefix("; ", w.Explain(b.ds.Name))
 	case w.Silent != "":
 		return "", w.Silent
 	case isBehind(b.ds, &w):

@@ -30,6 +30,8 @@ func (b whyBuilder) describeRollout() WhyRollout {
 		r.State, r.Message, r.Command = RolloutHeld, "held: "+counted+"; "+why, command
 	case why != "":
 		r.State, r.Message, r.Command = RolloutBlocked, "blocked: "+counted+"; "+why, command
+	case b.waitsOnlyForReboots():
+		r.State, r.Message = RolloutRebooting, fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
 	case reason == "WaitingForDelete":
 		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
 	default:
@@ -37,12 +39,24 @@ func (b whyBuilder) describeRollout() WhyRollout {
 		if wave == "" {
 			r.Message += b.describeProgress()
 		}
+		r.Message += b.describeReboots()
 	}
 	if unstable := b.matchingHosts((*Status).isUnstable); len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
 	r.Message += b.rolledBack()
 	return r
+}
+
+// waitsOnlyForReboots reports whether hosts are rebooting, and all other hosts are up to date and available.
+func (b whyBuilder) waitsOnlyForReboots() bool {
+	return anyStatus(b.statuses, (*Status).isAwayForReboot) && !anyStatus(b.statuses, func(w *Status) bool {
+		return !w.isAwayForReboot() && (isBehind(b.ds, w) || w.Placed && (!w.Updated || !w.Available || w.Silent != ""))
+	})
+}
+
+func (b whyBuilder) describeReboots() string {
+	return withPrefix("; rebooting: ", Named(b.matchingHosts((*Status).isAwayForReboot)))
 }
 
 // rolledBack returns a text if an automatic rollback made the current revision current.

@@ -112,7 +112,7 @@ func (w *Why) PromotionWarning() string {
 	for _, h := range w.Hosts {
 		switch {
 		case h.Wave == 0 || h.Wave > wave || h.Wave == wave && state == WaveWaiting:
-		case h.State == HostSilent:
+		case h.State == HostSilent, h.State == HostRebooting:
 			unreachable = append(unreachable, h.Host)
 		case h.State != HostAvailable:
 			failing = append(failing, h.Host)

@@ -24,6 +24,7 @@ type Manager struct {
 	extraPods         func() []*corev1.Pod
 	DiskPressureBegan chan struct{}          // signals that unused images should be removed
 	Nodes             map[string]*nodes.Node // all known hosts, see ForgetObsolete
+	Reboots           nodes.Reboots          // of the hosts in the fleet
 	Status            nodes.Status           // the status that this host reports about itself
 	shortages         nodes.Shortages        // when memory, disk and PIDs were last low
 	Members           map[string]Member

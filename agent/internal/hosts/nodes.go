@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/overrides"
 )
 
@@ -31,8 +32,14 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 		n.Written = nil // the store forgets it later
 	}
 	if !m.InFleet(n.Name) {
+		m.Reboots.Set(n.Name, fleetinfo.Reboot{})
 		m.Cache.Delete(nodes.Resource, "", n.Name)
 		return
+	}
+	if m.Reboots.Set(n.Name, n.Rebooting) {
+		for _, d := range m.specs.Entries {
+			d.StatusStale = true // the host's pod counts differently
+		}
 	}
 	n.Health, n.Conflict, n.Ephemeral = m.healthOf(n), nil, m.Fleet.Roster.IsEphemeral(n.Name)
 	if door := m.Fleet.IsDoor(n.Name); door != n.Door {

@@ -143,6 +143,14 @@ func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 
 // statusOf returns a host's status for a DaemonSet, with what this host knows about that host.
 func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
+	status := m.lastStatus(d, name)
+	if n, ok := m.hosts.Nodes[name]; ok {
+		status.HostRebooting = n.Rebooting.Job != "" && !n.Rebooting.Overdue
+	}
+	return status
+}
+
+func (m *Manager) lastStatus(d *specs.Entry, name string) daemonset.Status {
 	if name == m.Node.Name {
 		if !m.localPods.Adopted {
 			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer on this host", SilentSince: m.hosts.Status.Since}
