@@ -32,7 +32,7 @@ func newSupportBundleCommand(f cmdutil.Factory, streams genericiooptions.IOStrea
 		Use:   "support-bundle [FILE | -]",
 		Short: "Collect an archive for troubleshooting, without Secrets or keys",
 		Long: templates.LongDesc(`
-			Write a tar.gz archive with the fleet's status, versions, Nodes, DaemonSets, pods and events. For doors and for hosts with
+			Write a tar.gz archive with the fleet's status, versions, Nodes, DaemonSets, Jobs, pods and events. For doors and hosts with
 			problems, the archive also contains picketd's configuration, log and profiles; collecting these requires the admin role.
 
 			The archive contains no Secrets, ConfigMaps, keys, or values of environment variables. The command reads Secrets only to

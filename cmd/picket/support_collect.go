@@ -12,6 +12,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -61,6 +62,7 @@ func (c *collector) collect(ctx context.Context) error {
 		return fmt.Errorf("cannot read the Secrets and ConfigMaps to remove their values from the archive: %w", err)
 	}
 	c.addList(ctx, "daemonsets.json", "/apis/apps/v1/daemonsets", nil)
+	c.addJobs(ctx)
 	status := c.fetchStatus(ctx, nodes)
 	hosts := c.chooseHosts(nodes, status)
 	isSmall := len(nodes) <= smallFleet
@@ -130,8 +132,19 @@ func (c *collector) addVersions(nodes []corev1.Node) {
 	}
 }
 
+// addJobs adds nothing if the agent is of an earlier release, which has no Jobs.
+func (c *collector) addJobs(ctx context.Context) {
+	if items, err := listAll[json.RawMessage](ctx, c, "jobs.json", "/apis/batch/v1/jobs", nil); !apierrors.IsNotFound(err) {
+		c.addItems("jobs.json", items, err)
+	}
+}
+
 func (c *collector) addList(ctx context.Context, name, path string, query url.Values) {
 	items, err := listAll[json.RawMessage](ctx, c, name, path, query)
+	c.addItems(name, items, err)
+}
+
+func (c *collector) addItems(name string, items []json.RawMessage, err error) {
 	if !c.bundle.failed(name, err) {
 		c.bundle.addJSON(name, map[string]any{"apiVersion": "v1", "kind": "List", "items": items})
 	}
