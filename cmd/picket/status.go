@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -30,17 +31,20 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 		Long: templates.LongDesc(`
 			Show the health of the fleet and list its problems.
 
-			The output counts the hosts, and lists the DaemonSets of all namespaces unless you pass --namespace. Then it lists each
-			problem with the affected hosts, the cause, and a command that fixes the problem or shows details. The information comes
-			from the host that picket is connected to.
+			The output counts the hosts, and lists the DaemonSets and unfinished Jobs of all namespaces unless you pass --namespace. Then
+			it lists each problem with the affected hosts, the cause, and a command that fixes the problem or shows details. The
+			information comes from the host that picket is connected to.
 
 			The exit code is 0 if every host is ready and can read its manifests, every DaemonSet is available and up to date on all its
-			hosts, and no pod fails repeatedly. Otherwise, or if the agent does not respond, the exit code is 1.
+			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts or is blocked. Otherwise, or if the agent does not
+			respond, the exit code is 1. A failed Job remains a problem until you delete it.
 
 			The following do not affect the exit code:
 
 			* a rollout that is paused, or waits for you to delete pods (OnDelete)
 			* a cordoned host
+			* a Job that is running, is suspended, or waits for picket rollout promote
+			* a host that a Job reboots, until the host has to be back
 			* a DaemonSet that matches no host
 			* an image that only one host has and no registry provides
 			* a pod that was created for other node labels (see picket.io/overrides and picket.io/from-node)
@@ -126,7 +130,7 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 		in.Prune = fetchPrunable(ctx, f)
 	}
 	in.ImagesAtRisk = fetchImagesAtRisk(ctx, f, sets.Items)
-	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items); err != nil {
+	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items, nodes); err != nil {
 		return nil, err
 	}
 	status := report.Build(in)
@@ -138,8 +142,10 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 }
 
 // examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets
-// that depend on node labels, it requests only the hosts that need attention.
-func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) ([]report.DaemonSet, error) {
+// that depend on node labels, it requests only the hosts that need attention. It does the same while a host reboots, because the conditions
+// of a daemon set do not show whether the reboot explains its missing pods.
+func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet, nodes []corev1.Node) ([]report.DaemonSet, error) {
+	rebooting := slices.ContainsFunc(nodes, func(n corev1.Node) bool { return report.IsRebooting(&n) })
 	examined := make([]report.DaemonSet, len(sets))
 	unsettled, unplaced := maxWhyRequests, maxWhyRequests // separate budgets, so that notes do not crowd out problems
 	for i := range sets {
@@ -153,7 +159,7 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 		case (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0:
 			*budget--
 			examined[i].Why, err = fetchWhy(ctx, f, name)
-		case report.DependsOnLabels(ds):
+		case report.DependsOnLabels(ds), rebooting && !report.IsSettled(ds):
 			examined[i].Why, err = decodeWhy(requestWhy(ctx, f, name, true))
 		}
 		if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count

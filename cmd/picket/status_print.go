@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,9 +24,9 @@ func printStatus(s *report.Status, out io.Writer) error {
 	if s.Fleet != "" {
 		fmt.Fprintf(out, "Fleet: %s\n\n", s.Fleet)
 	}
-	h := s.Hosts
-	err := printTable(out, "HOSTS\tREADY\tNOT READY\tUNREACHABLE\tPRESSURE\tCORDONED",
-		fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d", h.Total, h.Ready, h.NotReady, h.NotHeard, h.Pressure, h.Cordoned), "")
+	h, rebooting := s.Hosts, optionalColumn(s.Hosts.Rebooting > 0)
+	err := printTable(out, "HOSTS\tREADY\tNOT READY\tUNREACHABLE\tPRESSURE\tCORDONED"+rebooting.cell("REBOOTING"),
+		fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d", h.Total, h.Ready, h.NotReady, h.NotHeard, h.Pressure, h.Cordoned)+rebooting.cell(strconv.Itoa(h.Rebooting)), "")
 	if err == nil && len(s.DaemonSets) > 0 {
 		rows := []string{"NAMESPACE\tDAEMONSET\tDESIRED\tUP-TO-DATE\tAVAILABLE\tROLLOUT"}
 		shown := visibleDaemonSets(s.DaemonSets)
@@ -39,6 +40,9 @@ func printStatus(s *report.Status, out io.Writer) error {
 	}
 	if err != nil {
 		return err
+	}
+	if note := s.RebootNote(); note != "" {
+		fmt.Fprintf(out, "%s\n\n", note)
 	}
 	printNotes(s, out)
 	printChangedLabels(s.LabelsChanged, out)

@@ -72,10 +72,11 @@ func (u user) getUsage(r *http.Request) (any, error) {
 }
 
 type hostPage struct {
-	Node    *corev1.Node                                        `json:"node"`
-	Daemons map[corev1.NodeConditionType]report.DaemonCondition `json:"daemons,omitempty"`
-	Pods    json.RawMessage                                     `json:"pods"`
-	Events  json.RawMessage                                     `json:"events"`
+	Node      *corev1.Node                                        `json:"node"`
+	Daemons   map[corev1.NodeConditionType]report.DaemonCondition `json:"daemons,omitempty"`
+	Rebooting bool                                                `json:"rebooting,omitempty"`
+	Pods      json.RawMessage                                     `json:"pods"`
+	Events    json.RawMessage                                     `json:"events"`
 }
 
 func (u user) getHost(r *http.Request) (any, error) {
@@ -87,7 +88,7 @@ func (u user) getHost(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, pathNodes+"/"+name, nil, page.Node); err != nil {
 		return nil, err
 	}
-	page.Daemons = report.DaemonConditions(page.Node)
+	page.Daemons, page.Rebooting = report.DaemonConditions(page.Node), report.IsRebooting(page.Node)
 	page.Pods = u.getTable(ctx, "/api/v1/pods", "spec.nodeName="+name)
 	page.Events = u.getTable(ctx, "/api/v1/events", "involvedObject.kind=Node,involvedObject.name="+name)
 	return page, nil

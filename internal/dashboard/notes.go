@@ -23,6 +23,9 @@ type note struct {
 // notesOf returns the notes of a report, except those about rollouts, which the rows of the DaemonSets show.
 func notesOf(status *report.Status) []note {
 	notes := []note{}
+	if rebooting := status.RebootNote(); rebooting != "" {
+		notes = append(notes, note{Message: rebooting})
+	}
 	for _, d := range status.DaemonSets {
 		if d.Message != "" && d.Rollout != daemonset.RolloutHeld && d.Rollout != daemonset.RolloutNoHosts {
 			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})

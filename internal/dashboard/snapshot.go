@@ -17,7 +17,7 @@ import (
 type snapshot struct {
 	Hosts  []string         `json:"hosts"` // sorted; null, like Sum, until the first lists have arrived
 	Labels map[string]label `json:"labels"`
-	// Nodes has a letter for each host: r(eady), n(ot ready) or s(ilent); in upper case if it is cordoned.
+	// Nodes has a letter for each host: r(eady), n(ot ready), s(ilent) or (re)b(ooting); in upper case if it is cordoned.
 	Nodes string          `json:"nodes"`
 	Sets  []*daemonSetRow `json:"sets"` // sorted
 	Sum   *summary        `json:"sum"`
@@ -75,6 +75,7 @@ const (
 	cellChanging  = 'u' // starting, stopping or updating
 	cellFailing   = 'f'
 	cellSilent    = 's' // the host is unreachable
+	cellRebooting = 'b' // the host reboots on purpose
 )
 
 // settleTime is how long a starting pod may be unready before it counts as failing.
@@ -89,6 +90,8 @@ func cellOf(h daemonset.WhyHost, now time.Time) byte {
 		return cellSilent
 	case h.Pod == "" && !h.Placed:
 		return cellNone
+	case h.State == daemonset.HostRebooting:
+		return cellRebooting
 	case report.HasProblem(h):
 		if h.State != daemonset.HostFailed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settleTime) {
 			return cellChanging
@@ -141,10 +144,12 @@ func readyCondition(n *corev1.Node) corev1.NodeCondition {
 // nodeLetter returns the letter of a host in snapshot.Nodes.
 func nodeLetter(n *corev1.Node) byte {
 	letter := byte('s')
-	switch readyCondition(n).Status {
-	case corev1.ConditionTrue:
+	switch ready := readyCondition(n).Status; {
+	case report.IsRebooting(n):
+		letter = 'b'
+	case ready == corev1.ConditionTrue:
 		letter = 'r'
-	case corev1.ConditionFalse:
+	case ready == corev1.ConditionFalse:
 		letter = 'n'
 	}
 	if n.Spec.Unschedulable {

@@ -37,10 +37,11 @@ var daemonSetTitles = map[string]string{
 
 // hostTitles has the titles for the reasons of hosts that are unclear as words.
 var hostTitles = map[string]string{
-	"OtherGossipKeys":    "Gossip keys differ",
-	"OtherAuthorities":   "CA bundle differs",
-	"PIDPressure":        "PID pressure",
-	"PodRequestsRefused": "Pod API requests are rejected",
+	"OtherGossipKeys":          "Gossip keys differ",
+	"OtherAuthorities":         "CA bundle differs",
+	report.ReasonRebootOverdue: "Host has not returned from its reboot",
+	"PIDPressure":              "PID pressure",
+	"PodRequestsRefused":       "Pod API requests are rejected",
 }
 
 // titleOf returns the heading of a problem. It depends first on what has the problem, so an unknown reason, such as one from a newer

@@ -184,14 +184,14 @@ func (w *watcher) replaceNodes(nodes []corev1.Node) {
 }
 
 func (w *watcher) nodeChanged(n *corev1.Node, deleted bool) {
-	_, known := w.nodes[n.Name]
+	old, known := w.nodes[n.Name]
 	if deleted {
 		delete(w.nodes, n.Name)
 	} else {
 		w.nodes[n.Name] = trimNode(n)
 	}
 	w.hosts = nil
-	if known == deleted { // a host was added or removed
+	if known == deleted || report.IsRebooting(&old) != report.IsRebooting(n) { // a host was added or removed, or its pods count differently
 		w.markAllStale()
 	}
 }

@@ -21,12 +21,14 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		if n.Spec.Unschedulable {
 			s.Hosts.Cordoned++
 		}
-		pressure, daemons := false, DaemonConditions(n)
+		pressure, daemons, rebooting := false, DaemonConditions(n), IsRebooting(n)
 		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "no status reported yet"}
 		for _, c := range n.Status.Conditions {
 			switch d, fromDaemon := daemons[c.Type]; {
 			case c.Type == corev1.NodeReady:
 				ready = c
+			case rebooting && (fromDaemon || slices.Contains(bootConditions, c.Type)):
+			case c.Type == "NotJoined" && len(s.Rebooting) > 0 && len(s.Rebooting) == len(nodes)-1: // all other hosts are rebooting
 			case fromDaemon:
 				if d.Bad {
 					s.add(daemonProblem(n.Name, d.Daemon, c))
@@ -45,7 +47,7 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		if pressure {
 			s.Hosts.Pressure++
 		}
-		s.addReady(n.Name, ready)
+		s.addAvailability(n, ready)
 	}
 }
 
@@ -91,7 +93,8 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 	message = cmp.Or(plainMessages[message], message)
 	suspect, rest, found := strings.Cut(message, ": ")
 	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
-		if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }) {
+		listed := func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }
+		if s.isRebooting(suspect) || slices.ContainsFunc(s.Problems, listed) {
 			return
 		}
 		if message = rest; suspect != host {

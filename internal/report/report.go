@@ -40,6 +40,7 @@ func Build(in Input) *Status {
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetStatus"},
 		OK:       true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{}, Formats: in.Level, Fleet: in.Fleet,
 	}
+	s.addRebooting(in.Nodes)
 	s.addHosts(in.Nodes)
 	s.addKeys(in.Nodes)
 	s.addDoors(in.Nodes, in.Host)
@@ -64,6 +65,8 @@ type Status struct {
 	Hosts           HostCounts      `json:"hosts"`
 	DaemonSets      []DaemonSetLine `json:"daemonSets"`
 	Problems        []Problem       `json:"problems"`
+	// Rebooting lists the hosts that reboot on purpose. It does not affect OK.
+	Rebooting []RebootingHost `json:"rebooting,omitempty"`
 	// Formats are the releases of picketd in the fleet and the level of formats that they share.
 	Formats *fleetlevel.Status `json:"formats,omitempty"`
 	// Doors is nil if the agent is of an earlier release, which does not report doors.
@@ -76,14 +79,15 @@ type Status struct {
 	Prune *prune.Result `json:"prune,omitempty"`
 }
 
-// HostCounts counts hosts. Each host is ready, not ready or unreachable (NotHeard); it may also be cordoned or under pressure.
+// HostCounts counts hosts. Each host is ready, not ready, unreachable (NotHeard) or rebooting; it may also be cordoned or under pressure.
 type HostCounts struct {
-	Total    int `json:"total"`
-	Ready    int `json:"ready"`
-	NotReady int `json:"notReady"`
-	NotHeard int `json:"notHeard"`
-	Pressure int `json:"pressure"`
-	Cordoned int `json:"cordoned"`
+	Total     int `json:"total"`
+	Ready     int `json:"ready"`
+	NotReady  int `json:"notReady"`
+	NotHeard  int `json:"notHeard"`
+	Pressure  int `json:"pressure"`
+	Cordoned  int `json:"cordoned"`
+	Rebooting int `json:"rebooting,omitempty"`
 }
 
 // DaemonSetLine has the counts of a daemon set.

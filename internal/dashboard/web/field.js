@@ -16,7 +16,7 @@ let colors;
 // readColors takes the colors from the style sheet, which knows whether it is dark.
 export function readColors() {
   const style = getComputedStyle(document.documentElement);
-  colors = Object.fromEntries(["a", "o", "u", "f", "s", "c", "-", " "].map((l) => [l, style.getPropertyValue(`--cell-${{ "-": "none", " ": "none" }[l] ?? l}`).trim()]));
+  colors = Object.fromEntries(["a", "o", "u", "f", "s", "c", "b", "-", " "].map((l) => [l, style.getPropertyValue(`--cell-${{ "-": "none", " ": "none" }[l] ?? l}`).trim()]));
   colors.mark = style.getPropertyValue("--cell-mark").trim();
 }
 
@@ -47,7 +47,7 @@ export function paint(canvas, hosts, sets, size, width) {
       const end = Math.min(row.length, (Math.floor(from / perBand) + 1) * perBand);
       for (to = from + 1; to < end && row[to] === row[from]; ) to++;
       const [x, y] = [(from % perBand) * size, Math.floor(from / perBand) * band + r * size];
-      if (row[from] === "a" || (size < 7 && "ouc".includes(row[from]))) {
+      if (row[from] === "a" || (size < 7 && "oucb".includes(row[from]))) {
         g.fillStyle = colors[row[from]];
         g.fillRect(x, y, (to - from) * size, size);
       } else for (let k = 0; k < to - from; k++) above.push([row[from], x + k * size, y]);
@@ -86,6 +86,7 @@ function cell(g, letter, x, y, size) {
     g.stroke();
   } else if (letter === "s") g.fillRect(x + third * 0.7, y + third * 0.7, size - third * 1.4, size - third * 1.4);
   else if (letter === "u") g.fillRect(x, y + third, size, third);
+  else if (letter === "b") g.fillRect(x + third, y, third, size);
   else if (letter === "c") for (const bar of [0.7, 1.8]) g.fillRect(x + third * bar, y + third * 0.7, third / 2, size - third * 1.4);
   else g.fillRect(x + third, y + third, third, third);
   g.restore();

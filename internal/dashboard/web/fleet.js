@@ -56,7 +56,8 @@ export function fleetView(main, address, go) {
 function verdict() {
   const { hosts } = fleet.sum;
   const parts = [
-    [hosts.notReady, "not ready"], [hosts.notHeard, "unreachable"], [hosts.pressure, "under pressure"], [hosts.cordoned, "cordoned"],
+    [hosts.notReady, "not ready"], [hosts.notHeard, "unreachable"], [hosts.rebooting, "rebooting"], [hosts.pressure, "under pressure"],
+    [hosts.cordoned, "cordoned"],
   ].filter(([n]) => n > 0).map(([n, what]) => `, ${many(n)} ${what}`);
   const [state, title] = headline();
   return h("section", { class: `verdict ${state}` },
@@ -79,13 +80,13 @@ function headline() {
  * @param {string} cells
  */
 export function toneOf({ state, desired, available }, cells) {
-  if (state === "Blocked" || cells.includes("f") || (desired > 0 && available === 0)) return "bad";
+  if (state === "Blocked" || cells.includes("f") || (desired > 0 && available === 0 && state !== "WaitingForReboot")) return "bad";
   return state === "Complete" ? "good" : "busy";
 }
 
 // bar shows how many hosts are in which state.
 export function bar(n) {
-  const shown = ["a", "o", "u", "f", "s"].filter((l) => n[l]);
+  const shown = ["a", "o", "u", "b", "f", "s"].filter((l) => n[l]);
   const total = shown.reduce((sum, l) => sum + n[l], 0) || 1;
   const widths = shown.map((l) => Math.max(3, (n[l] / total) * 100)); // a single host among thousands stays visible
   let x = 0;
@@ -169,7 +170,7 @@ function largeGroups(groups, sets, group) {
   return groups.map((g) => {
     const [n, self] = [{}, cellsOf(own, g.hosts).n];
     for (const s of sets) for (const [l, k] of Object.entries(cellsOf(s, g.hosts).n)) n[l] = (n[l] ?? 0) + k;
-    const said = [count(g.hosts.length, "host"), ...[[self.s, "unreachable"], [self.f, "not ready"], [self.c, "cordoned"], [n.f, "failing"], [n.u, stateOf.u.name], [n.o, "old revision"]]
+    const said = [count(g.hosts.length, "host"), ...[[self.s, "unreachable"], [self.f, "not ready"], [self.b, "rebooting"], [self.c, "cordoned"], [n.f, "failing"], [n.u, stateOf.u.name], [n.o, "old revision"]]
       .filter(([k]) => k).map(([k, what]) => `${many(k)} ${what}`)].join(", ");
     const unwell = g.hosts.filter((i) => failing[i] || "sf".includes(own.cells[i]));
     return h("section", { class: "group", "data-key": `${group}=${g.value}` },
@@ -200,7 +201,7 @@ function matrix(groups, sets, group) {
       const state = hostStates[fleet.nodes[i].toLowerCase()];
       const cordoned = fleet.nodes[i] !== fleet.nodes[i].toLowerCase();
       return h("tr", { "data-key": fleet.hosts[i] },
-        h("th", { scope: "row", class: state === "ready" ? "" : "wrong" }, h("a", { href: hostLink(fleet.hosts[i]), title: fleet.hosts[i] }, fleet.hosts[i]),
+        h("th", { scope: "row", class: ["ready", "rebooting"].includes(state) ? "" : "wrong" }, h("a", { href: hostLink(fleet.hosts[i]), title: fleet.hosts[i] }, fleet.hosts[i]),
           state !== "ready" && h("span", { class: "note" }, ` ${state}`), cordoned && h("span", { class: "note" }, " cordoned")),
         sets.map((s) => {
           const at = stateOf[s.cells[i]];

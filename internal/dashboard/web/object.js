@@ -110,13 +110,14 @@ export function hostView(main, name) {
     const i = fleet.hosts?.indexOf(name) ?? -1;
     return i < 0 ? "" : fleet.nodes[i] + fleet.sets.map((s) => s.cells[i]).join("");
   };
-  return page(main, "host", { name }, ({ node, daemons, pods, events: happened }, usage) => {
+  return page(main, "host", { name }, ({ node, daemons, rebooting, pods, events: happened }, usage) => {
     const ready = node.status.conditions?.find((c) => c.type === "Ready") ?? { status: "Unknown" };
-    const state = hostStates[{ True: "r", False: "n" }[ready.status] ?? "s"];
+    const state = hostStates[rebooting ? "b" : { True: "r", False: "n" }[ready.status] ?? "s"];
+    const tone = { ready: "good", rebooting: "busy" }[state] ?? "bad";
     const info = node.status.nodeInfo ?? {};
     const address = node.status.addresses?.filter((a) => a.type === "InternalIP").map((a) => a.address).join(", ");
     return [
-      top(name, h("p", { class: `badge ${state === "ready" ? "good" : "bad"}` }, state, state !== "ready" && `: ${ready.message}`, node.spec.unschedulable && ", cordoned"),
+      top(name, h("p", { class: `badge ${tone}` }, state, tone === "bad" && `: ${ready.message}`, node.spec.unschedulable && ", cordoned"),
         node.spec.unschedulable ? button("uncordon", "Uncordon", "", name) : button("cordon", "Cordon", "", name)),
       facts([
         ["IP address", address], ["CPU", used(usage?.usage?.cpu, node.status.capacity?.cpu, cores)], ["Memory", used(usage?.usage?.memory, node.status.capacity?.memory, bytes)],

@@ -5,6 +5,7 @@ export const states = [
   { letter: "f", name: "failing", mark: "✕" },
   { letter: "s", name: "unreachable", mark: "?" },
   { letter: "c", name: "cordoned", mark: "‖" },
+  { letter: "b", name: "rebooting", mark: "↓" },
   { letter: "u", name: "starting or stopping", mark: "↻" },
   { letter: "o", name: "old revision", mark: "◦" },
   { letter: "a", name: "available", mark: "✓" },
@@ -13,10 +14,10 @@ export const states = [
 ];
 export const stateOf = Object.fromEntries(states.map((s) => [s.letter, s]));
 
-export const hostStates = { r: "ready", n: "not ready", s: "unreachable" };
+export const hostStates = { r: "ready", n: "not ready", s: "unreachable", b: "rebooting" };
 
 // hostCells has the states of hosts as letters of states.
-export const hostCells = (nodes) => nodes.replaceAll("r", "a").replaceAll("R", "c").replaceAll(/n/gi, "f").replaceAll("S", "s");
+export const hostCells = (nodes) => nodes.replaceAll("r", "a").replaceAll("R", "c").replaceAll(/n/gi, "f").replaceAll("S", "s").replaceAll("B", "b");
 
 export const many = new Intl.NumberFormat("en").format;
 export const count = (n, one) => `${many(n)} ${one}${n === 1 ? "" : "s"}`;
