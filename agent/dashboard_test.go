@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/scripts/promtest"
 )
 
@@ -95,6 +96,8 @@ func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 			}
 			return first.scrape("kube_pod_container_status_waiting_reason") != ""
 		})
+		first.agent().loop.hosts.Reboots.Set("host-08", fleetinfo.Reboot{Job: "default/kernel"})
+		first.agent().loop.hosts.Reboots.Set("host-09", fleetinfo.Reboot{Job: "default/kernel", Overdue: true})
 		for _, h := range f.hosts {
 			target := `{job="picket",instance="` + h.cfg.Node.Name + `"`
 			up := "1"

@@ -70,8 +70,9 @@ func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 		DaemonSets: func() []*appsv1.DaemonSet {
 			return core.ListCached[*appsv1.DaemonSet](l.Env, objects.ResourceDaemonSets)
 		},
-		Waves: l.progress.WavePositions.List,
-		Nodes: func() []*corev1.Node { return core.ListCached[*corev1.Node](l.Env, nodes.Resource) },
+		Waves:   l.progress.WavePositions.List,
+		Reboots: l.hosts.Reboots.All,
+		Nodes:   func() []*corev1.Node { return core.ListCached[*corev1.Node](l.Env, nodes.Resource) },
 		Namespaces: func() []*corev1.Namespace {
 			return core.ListCached[*corev1.Namespace](l.Env, corev1.Resource("namespaces"))
 		},

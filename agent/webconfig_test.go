@@ -18,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -50,6 +51,7 @@ basic_auth_users: {prometheus: %s}
 		Metrics: prometheus.NewRegistry(), Node: func(string) *corev1.Node { return nil },
 		Kubernetes: metrics.Kubernetes{
 			Pods: func() []*corev1.Pod { return nil }, DaemonSets: func() []*appsv1.DaemonSet { return nil }, Waves: func() []metrics.Wave { return nil },
+			Reboots: new(nodes.Reboots).All,
 		},
 	}
 	a := &Agent{cfg: cfg, log: log, metricsListener: listener, metricsServer: metrics.NewServer(empty, log)}

@@ -11,6 +11,10 @@ groups:
 
   - name: picket
     rules:
+      # The hosts that a Job is rebooting, as any host reports them. The alerts about such a host wait until it is back or overdue.
+      - record: job_instance:picket_host_rebooting:max
+        expr: max by (job, instance) (label_replace(picket_host_rebooting{job=~"picket.*"}, "instance", "$1", "node", "(.+)"))
+
       - alert: PicketNotScraped
         expr: absent(up{job=~"picket.*"} == 1)
         for: 5m
@@ -21,7 +25,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketnotscraped
 
       - alert: PicketHostDown
-        expr: up{job=~"picket.*"} == 0
+        expr: up{job=~"picket.*"} == 0 unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -30,7 +34,9 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#pickethostdown
 
       - alert: PicketHostNotReady
-        expr: kube_node_status_condition{job=~"picket.*", condition="Ready", status="true"} == 0
+        expr: |
+          kube_node_status_condition{job=~"picket.*", condition="Ready", status="true"} == 0
+            unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -41,10 +47,11 @@ groups:
       - alert: PicketHostCondition
         # A daemon's condition such as GPUHealthy is a problem unless it is true. Other conditions, such as UpdateAvailable, are a problem if true.
         expr: |
-          kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
+          (kube_node_status_condition{job=~"picket.*", condition!~".*(Ready|Healthy|Available)|NameTakenTwice|PodsUnstable", status="true"} == 1
           or kube_node_status_condition{job=~"picket.*", condition=~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 1
           or kube_node_status_condition{job=~"picket.*", condition=~".+(Ready|Healthy|Available)",
-            condition!~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 0
+            condition!~".*(Not|Updates?|Upgrades?)(Ready|Healthy|Available)", status="true"} == 0)
+          unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -73,6 +80,7 @@ groups:
         expr: |
           (sum without (condition) (kube_pod_status_ready{job=~"picket.*", condition="true"}) == 0)
             + on (job, namespace, pod, uid) group_left (owner_name) kube_pod_owner{job=~"picket.*", owner_kind="DaemonSet"}
+            unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -81,7 +89,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodnotready
 
       - alert: PicketPodUnstable
-        expr: picket_pod_unstable == 1
+        expr: picket_pod_unstable == 1 unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -98,10 +106,27 @@ groups:
           description: The rollout cannot continue. Hosts that it has not reached keep their old pods.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrolloutblocked
 
+      - alert: PicketJobFailed
+        expr: max by (job, namespace, job_name) (kube_job_failed{job=~"picket.*", condition="true"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed"
+          description: The Job starts on no further host. The alert resolves when you delete the Job.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketjobfailed
+
+      - alert: PicketRebootOverdue
+        expr: max by (job, node) (picket_host_reboot_overdue{job=~"picket.*"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} has not returned from its reboot"
+          description: The host is still down, or its daemons are not available again. No further host reboots.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrebootoverdue
+
       - alert: PicketHostUnheard
         expr: |
           max by (job) (picket_cluster_members{state="failed"})
-            > sum by (job) (up{job=~"picket.*"} == bool 0)
+            > sum by (job) (up{job=~"picket.*"} == bool 0 or on (job, instance) job_instance:picket_host_rebooting:max)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -119,7 +144,9 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrostersdiffer
 
       - alert: PicketStoresDiffer
-        expr: max by (job, set) (picket_replication_elements) != min by (job, set) (picket_replication_elements)
+        expr: |
+          max by (job, set) (picket_replication_elements unless on (job, instance) job_instance:picket_host_rebooting:max)
+            != min by (job, set) (picket_replication_elements unless on (job, instance) job_instance:picket_host_rebooting:max)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -128,7 +155,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketstoresdiffer
 
       - alert: PicketHostBehind
-        expr: picket_replication_behind_objects > 0
+        expr: picket_replication_behind_objects > 0 unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -192,7 +219,9 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketgossipkeysdiffer
 
       - alert: PicketGossipUnhealthy
-        expr: picket_gossip_health_score > 0 or picket_gossip_overload_delay_seconds > 0
+        expr: |
+          (picket_gossip_health_score > 0 or picket_gossip_overload_delay_seconds > 0)
+            unless on (job, instance) job_instance:picket_host_rebooting:max
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -20,6 +20,9 @@ tests:
       - {series: 'up{job="picket", instance="host-01"}', values: '1x30'}
       - {series: 'up{job="picket", instance="host-02"}', values: '1x9 0x20'}
       - {series: 'up{job="pods", instance="host-01"}', values: '0x30'}
+      - {series: 'up{job="picket", instance="host-09"}', values: '0x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x19 stale'}
+      - {series: 'picket_host_rebooting{job="picket-b", instance="host-01", node="host-02"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketHostDown", alertstate="firing"})
         eval_time: 11m
@@ -27,6 +30,11 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{instance="host-02"}', value: 1}
+      - expr: count by (instance) (ALERTS{alertname="PicketHostDown", alertstate="firing"})
+        eval_time: 22m # host-09 has been overdue for 2 minutes
+        exp_samples:
+          - {labels: '{instance="host-02"}', value: 1}
+          - {labels: '{instance="host-09"}', value: 1}
 
   - name: PicketHostNotReady
     interval: 1m
@@ -35,6 +43,8 @@ tests:
       - {series: 'kube_node_status_condition{job="picket", instance="host-01", node="host-01", condition="Ready", status="false"}', values: '0x30'}
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="Ready", status="true"}', values: '1x9 0x20'}
       - {series: 'kube_node_status_condition{job="kube-state-metrics", node="other", condition="Ready", status="true"}', values: '0x30'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-09", node="host-09", condition="Ready", status="true"}', values: '0x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketHostNotReady", alertstate="firing"})
         eval_time: 14m
@@ -56,6 +66,9 @@ tests:
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="GPUHealthy", status="true"}', values: '1x9 0x30'}
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="UpdateAvailable", status="true"}', values: '0x9 1x30'}
       - {series: 'kube_node_status_condition{job="picket", instance="host-02", node="host-02", condition="Ready", status="true"}', values: '0x40'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-09", node="host-09", condition="NotJoined", status="true"}', values: '1x40'}
+      - {series: 'kube_node_status_condition{job="picket", instance="host-09", node="host-09", condition="GPUHealthy", status="true"}', values: '0x40'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (condition, instance) (ALERTS{alertname="PicketHostCondition", alertstate="firing"})
         eval_time: 24m
@@ -103,6 +116,11 @@ tests:
       - {series: 'kube_pod_owner{job="picket", instance="host-01", namespace="default", pod="web-2", uid="web-2", owner_kind="DaemonSet", owner_name="web"}', values: '1x60'}
       - {series: 'kube_pod_status_ready{job="picket", instance="host-01", namespace="default", pod="of-no-daemonset", uid="of-no-daemonset", condition="true"}', values: '0x60'}
       - {series: 'kube_pod_owner{job="picket", instance="host-01", namespace="default", pod="of-no-daemonset", uid="of-no-daemonset", owner_kind="Node", owner_name="host-01"}', values: '1x60'}
+      - {series: 'kube_pod_status_ready{job="picket", instance="host-09", namespace="default", pod="web-9", uid="web-9", condition="true"}', values: '0x60'}
+      - {series: 'kube_pod_owner{job="picket", instance="host-09", namespace="default", pod="web-9", uid="web-9", owner_kind="DaemonSet", owner_name="web"}', values: '1x60'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
+      - {series: 'kube_pod_status_ready{job="picket", instance="host-01", namespace="default", pod="once-1", uid="once-1", condition="true"}', values: '0x60'}
+      - {series: 'kube_pod_owner{job="picket", instance="host-01", namespace="default", pod="once-1", uid="once-1", owner_kind="Job", owner_name="once"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (owner_name, pod) (ALERTS{alertname="PicketPodNotReady", alertstate="firing"})
         eval_time: 24m
@@ -116,6 +134,8 @@ tests:
     input_series:
       - {series: 'picket_pod_unstable{job="picket", instance="host-01", namespace="default", pod="web-1"}', values: '0x9 1x20'}
       - {series: 'picket_pod_unstable{job="picket", instance="host-02", namespace="default", pod="web-2"}', values: '0x9 1 0x20'}
+      - {series: 'picket_pod_unstable{job="picket", instance="host-09", namespace="default", pod="web-9"}', values: '1x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (pod) (ALERTS{alertname="PicketPodUnstable", alertstate="firing"})
         eval_time: 14m
@@ -139,6 +159,36 @@ tests:
         exp_samples:
           - {labels: '{daemonset="web", reason="HostLost"}', value: 1}
 
+  - name: PicketJobFailed
+    interval: 1m
+    input_series:
+      - {series: 'kube_job_failed{job="picket", instance="host-01", namespace="default", job_name="once", condition="true"}', values: '_x10 1x20'}
+      - {series: 'kube_job_failed{job="picket", instance="host-02", namespace="default", job_name="once", condition="true"}', values: '_x10 1x20'}
+      - {series: 'kube_job_failed{job="picket", instance="host-01", namespace="default", job_name="once", condition="false"}', values: '_x10 0x20'}
+      - {series: 'kube_job_failed{job="picket", instance="host-01", namespace="default", job_name="deleted", condition="true"}', values: '_x10 1 stale'}
+      - {series: 'kube_job_failed{job="kube-state-metrics", namespace="default", job_name="other", condition="true"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job_name) (ALERTS{alertname="PicketJobFailed", alertstate="firing"})
+        eval_time: 14m
+      - expr: count by (job_name) (ALERTS{alertname="PicketJobFailed", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{job_name="once"}', value: 1}
+
+  - name: PicketRebootOverdue
+    interval: 1m
+    input_series:
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x9 stale'}
+      - {series: 'picket_host_reboot_overdue{job="picket", instance="host-01", node="host-09"}', values: '_x10 1x20'}
+      - {series: 'picket_host_reboot_overdue{job="picket", instance="host-02", node="host-09"}', values: '_x10 1x20'}
+    promql_expr_test:
+      - expr: count by (node) (ALERTS{alertname="PicketRebootOverdue", alertstate="firing"})
+        eval_time: 9m
+      - expr: count by (node) (ALERTS{alertname="PicketRebootOverdue", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{node="host-09"}', value: 1}
+
   - name: PicketHostUnheard
     interval: 1m
     input_series:
@@ -149,6 +199,11 @@ tests:
       - {series: 'up{job="picket-b", instance="host-01"}', values: '1x30'}
       - {series: 'up{job="picket-b", instance="host-02"}', values: '0x30'}
       - {series: 'picket_cluster_members{job="picket-b", instance="host-01", state="failed"}', values: '1x30'}
+      - {series: 'picket_host_rebooting{job="picket-b", instance="host-01", node="host-02"}', values: '1x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-02"}', values: '1x30'}
+      - {series: 'up{job="picket-c", instance="host-01"}', values: '1x30'}
+      - {series: 'picket_cluster_members{job="picket-c", instance="host-01", state="failed"}', values: '1x30'}
+      - {series: 'picket_host_rebooting{job="picket-c", instance="host-01", node="not-scraped"}', values: '1x30'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="PicketHostUnheard", alertstate="firing"})
         eval_time: 14m
@@ -179,6 +234,8 @@ tests:
       - {series: 'picket_replication_elements{job="picket", instance="host-01", set="statuses"}', values: '9x30'}
       - {series: 'picket_replication_elements{job="picket", instance="host-02", set="statuses"}', values: '9x30'}
       - {series: 'picket_replication_elements{job="picket-b", instance="host-01", set="objects"}', values: '5x30'}
+      - {series: 'picket_replication_elements{job="picket", instance="host-09", set="statuses"}', values: '2x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (job, set) (ALERTS{alertname="PicketStoresDiffer", alertstate="firing"})
         eval_time: 19m
@@ -192,6 +249,8 @@ tests:
     input_series:
       - {series: 'picket_replication_behind_objects{job="picket", instance="host-01"}', values: '0x30'}
       - {series: 'picket_replication_behind_objects{job="picket", instance="host-02"}', values: '0x9 2x20'}
+      - {series: 'picket_replication_behind_objects{job="picket", instance="host-09"}', values: '2x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketHostBehind", alertstate="firing"})
         eval_time: 14m
@@ -297,6 +356,8 @@ tests:
     input_series:
       - {series: 'picket_gossip_health_score{job="picket", instance="host-01"}', values: '0x30'}
       - {series: 'picket_gossip_health_score{job="picket", instance="host-02"}', values: '0x9 1x20'}
+      - {series: 'picket_gossip_health_score{job="picket", instance="host-09"}', values: '1x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketGossipUnhealthy", alertstate="firing"})
         eval_time: 19m

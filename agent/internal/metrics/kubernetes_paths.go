@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Kubernetes holds the data sources of the metrics that imitate Kubernetes' exporters. The returned objects are read-only.
@@ -21,7 +22,8 @@ type Kubernetes struct {
 	Evictions  func() uint64                              // of this host's pods, since the agent started
 	Expiry     func() time.Duration                       // how long this host's certificate is valid
 	DaemonSets func() []*appsv1.DaemonSet
-	Waves      func() []Wave // of the updates in progress
+	Waves      func() []Wave                      // of the updates in progress
+	Reboots    func() map[string]fleetinfo.Reboot // by host
 	Nodes      func() []*corev1.Node
 	Namespaces func() []*corev1.Namespace
 }
@@ -32,6 +34,7 @@ func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	collect(out, sets, daemonSetFamilies...)
 	collect(out, sets, blockedFamily)
 	collect(out, k.Waves(), waveFamilies...)
+	newFamilySet(rebootFamilies).send(out, k.Reboots())
 	collectDaemonSetLabels(out, sets)
 	pods := k.Pods()
 	collect(out, pods, podFamilies...)
@@ -48,6 +51,7 @@ func (k Kubernetes) collectFleet(out sender) {
 	collect(out, sets, daemonSetFamilies...)
 	collectDaemonSetLabels(out, sets)
 	collect(out, k.Nodes(), nodeFamilies...)
+	newFamilySet(rebootFamilies).send(out, k.Reboots())
 	collect(out, k.Namespaces(), namespaceFamilies...)
 }
 

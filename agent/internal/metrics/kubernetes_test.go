@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/internal/nodes"
 )
 
 // TestKubeStateMetrics pins names and labels to kube-state-metrics': alerts and dashboards are written against them.
@@ -92,14 +94,15 @@ func BenchmarkFleet(b *testing.B) {
 	for _, kind := range []corev1.NodeConditionType{corev1.NodeReady, corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure} {
 		status.Conditions = append(status.Conditions, corev1.NodeCondition{Type: kind, Status: corev1.ConditionFalse})
 	}
-	var nodes []*corev1.Node
+	var hosts []*corev1.Node
 	for i := range 5000 {
-		nodes = append(nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("host-", i)}, Status: status})
+		hosts = append(hosts, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("host-", i)}, Status: status})
 	}
 	mux := newHealthMux(Content{Kubernetes: Kubernetes{
-		Nodes:      func() []*corev1.Node { return nodes },
+		Nodes:      func() []*corev1.Node { return hosts },
 		DaemonSets: func() []*appsv1.DaemonSet { return nil },
 		Namespaces: func() []*corev1.Namespace { return nil },
+		Reboots:    new(nodes.Reboots).All,
 	}})
 	request := httptest.NewRequest(http.MethodGet, "/metrics/fleet", nil)
 	request.Header.Set("Accept-Encoding", "gzip")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -25,6 +26,7 @@ type testHost struct {
 	Snapshot
 	DaemonSets []*appsv1.DaemonSet
 	Waves      []Wave
+	Reboots    map[string]fleetinfo.Reboot
 	Node       *corev1.Node // nil while it is not known
 }
 
@@ -63,6 +65,7 @@ func newTestHost() testHost {
 		ManifestErrors: map[string]int{"web.yaml": 0, "bad.yaml": 2}, Objects: map[string]int{"DaemonSet": 1, "Secret": 3},
 		Events: map[string]uint64{"SuccessfulCreate": 5}, Certificates: map[string]time.Time{"host": time.Unix(1800000000, 0), "authority": time.Unix(1900000000, 0)},
 	}}
+	h.Reboots = map[string]fleetinfo.Reboot{"host-02": {Job: "default/kernel"}, "host-03": {Job: "default/kernel", Overdue: true}}
 	h.ImagesReceived = []runtime.ReceivedImage{{Name: "app:1", FromHosts: 5, FromRegistries: 1}, {Name: "web", FromHosts: 7}, {Name: "web", FromRegistries: 8}}
 	h.ImageTraffic.FromHosts, h.ImageTraffic.FromRegistries, h.ImageTraffic.ToHosts = 3000, 1000, 6000
 	return h
@@ -85,7 +88,7 @@ func (h testHost) content() (Content, *Metrics) {
 	m := New(reg, "v1.2.3", func() Snapshot { return h.Snapshot })
 	k := Kubernetes{
 		Node: "host-01", Pods: func() []*corev1.Pod { return h.Pods }, DaemonSets: func() []*appsv1.DaemonSet { return h.DaemonSets },
-		Waves: func() []Wave { return h.Waves },
+		Waves: func() []Wave { return h.Waves }, Reboots: func() map[string]fleetinfo.Reboot { return h.Reboots },
 	}
 	return Content{Metrics: reg, Kubernetes: k, Node: func(string) *corev1.Node { return h.Node }}, m
 }
@@ -151,6 +154,8 @@ picket_container_restarts_total{container="d",daemonset="web",namespace="default
 picket_container_restarts_total{container="side",daemonset="web",namespace="default",pod="web-abcde"} 1
 picket_containerd_up 1
 picket_events_total{reason="SuccessfulCreate"} 5
+picket_host_reboot_overdue{node="host-03"} 1
+picket_host_rebooting{node="host-02"} 1
 picket_image_bytes 4096
 picket_image_gc_freed_bytes_total 4096
 picket_image_gc_removed_images_total 2

@@ -68,9 +68,11 @@ func TestReferenceOfMetrics(t *testing.T) {
 		return text
 	}
 	rollouts, members, replication, gossip := take("picket_rollout_"), take("picket_cluster_"), take("picket_replication_"), take("picket_gossip_")
+	reboots := take("picket_host_reboot")
 	for _, section := range []struct{ title, paths, rows string }{
 		{"This host", "`/metrics`", take("picket_")},
 		{"Rollouts", "`/metrics`", rollouts},
+		{"Reboots", "`/metrics` and `/metrics/fleet`", reboots},
 		{"Fleet membership", "`/metrics`", members},
 		{"Replication", "`/metrics`", replication},
 		{"Gossip", "`/metrics`", gossip},
