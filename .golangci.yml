@@ -33,6 +33,12 @@ linters:
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/podreason$
+        job: # the planner of Jobs
+          list-mode: lax
+          files: ["**/internal/job/*.go", "!$test"]
+          deny: *picket
+          allow:
+            - github.com/picketd/picket/agent/daemonset$
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
@@ -64,6 +70,7 @@ linters:
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/job$
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/typo$
@@ -91,6 +98,7 @@ linters:
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
+            - github.com/picketd/picket/internal/job$
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/overridecheck$
             - github.com/picketd/picket/internal/prune$
@@ -117,6 +125,7 @@ linters:
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$
+            - github.com/picketd/picket/internal/job$
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/overridecheck$
             - github.com/picketd/picket/internal/prune$
@@ -150,7 +159,7 @@ linters:
             - github.com/picketd/picket/internal/typo$
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/internal/{job,overrides}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax
@@ -188,7 +197,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - {path-except: agent/daemonset/, linters: [forbidigo]}
+      - {path-except: (agent/daemonset|internal/job)/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
       - {linters: [staticcheck], text: 'SA1019: \(k8s\.io/(api|apimachinery)/'}

@@ -60,7 +60,8 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //
 //	format 1, view 12, tag 4, bits 2, generation 1-9, code 1, detail 1+24, since 4,
 //	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
-//	marks 0-1, override 0-1
+//	marks 0-1, override 0-1,
+//	and of a Job: 14
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
 	if excess := len(b) - maxStatus; excess > 0 {
@@ -79,9 +80,13 @@ func (s *Status) appendTo(b []byte) []byte {
 	b = append(b, byte(s.Code))
 	b = appendText(b, shortenText(s.Detail, maxDetail))
 	b = appendTime(b, s.Since)
-	if !s.HasPod {
-		return b
+	if s.HasPod {
+		b = s.appendPod(b)
 	}
+	return s.Job.appendTo(b)
+}
+
+func (s *Status) appendPod(b []byte) []byte {
 	id, _ := uuid.Parse(string(s.PodUID)) // every pod has one, see NewPod
 	b = append(b, id[:]...)
 	for _, ip := range statusIPs(s.PodIPs[:]) {
@@ -92,7 +97,7 @@ func (s *Status) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
-	if marks := s.marks(); marks != 0 {
+	if marks := s.marks(); marks != 0 || s.Job.State != 0 {
 		b = append(b, marks)
 	}
 	if s.Override != 0 {
@@ -184,6 +189,7 @@ func (r *reader) readStatus() Status {
 	if s.HasPod {
 		r.readPod(&s, bits)
 	}
+	s.Job = r.readJob()
 	return s
 }
 

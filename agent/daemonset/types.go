@@ -246,6 +246,8 @@ type Status struct {
 	Reason string    // Code and Detail as a complete text; not encoded, see Explain
 	Since  time.Time // when the state of the pod began, as far as is known
 
+	Job JobStatus
+
 	// The receiver of a status sets the following fields. They are not encoded.
 
 	// Silent is the reason ("unreachable since 12:03:10") if the host is unreachable, so that its status is unreliable. SilentSince is when

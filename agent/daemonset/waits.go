@@ -82,7 +82,7 @@ func (s Status) IsUrgentAfter(earlier Status) bool {
 	if s.Updating {
 		now.Old = before.Old
 	}
-	return now != before
+	return now != before || s.Job != earlier.Job
 }
 
 // isAckUnused reports whether no host can use this host's acknowledgment of the view: no host may start, and the stage cannot end. A change

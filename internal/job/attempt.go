@@ -1,0 +1,147 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+const (
+	// The delay before the next attempt doubles from firstBackoff to maxBackoff, as in Kubernetes.
+	firstBackoff = 10 * time.Second
+	maxBackoff   = 6 * time.Minute
+	// startPatience is how long after its creation a pod may have an error such as ErrImagePull. It allows for one more try.
+	startPatience = 20 * time.Second
+)
+
+// createPod begins an attempt. The record is saved first, so no attempt is ever forgotten (clause 3).
+func (p *planner) createPod() {
+	r := &p.Record
+	r.Attempts++
+	r.Next, r.Cause, r.Detail, r.ExitCode, p.Save = time.Time{}, causeNone, "", nil, true
+	message := fmt.Sprintf("attempt %d of %d on this host", r.Attempts, p.BackoffLimit+1)
+	p.Actions = append(p.Actions, daemonset.Action{Kind: daemonset.Create, Revision: p.Revision, Reason: daemonset.ReasonCreate, Message: message})
+}
+
+// observeAttempt records the end of the current attempt, and stops its pod if it must not continue.
+func (p *planner) observeAttempt() {
+	i := slices.IndexFunc(p.observed.Pods, func(pod Pod) bool { return !pod.Ended })
+	switch {
+	case i < 0 && p.observed.CreateError != "":
+		p.failAttempt(causeNotStarted, p.observed.CreateError)
+		return
+	case i < 0:
+		p.failAttempt(causePodLost, "")
+		return
+	}
+	switch pod := p.observed.Pods[i]; {
+	case pod.Terminating: // its exit code is no result, because it was told to stop
+	case pod.Phase == corev1.PodSucceeded:
+		p.Record.ExitCode = pod.ExitCode
+		p.succeedAttempt()
+	case pod.Phase == corev1.PodFailed:
+		p.Record.ExitCode = pod.ExitCode
+		p.failAttempt(causePodFailed, pod.Failure)
+	case p.isPastDeadline():
+		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
+	case p.placement.Evicts:
+		p.end(Failed, causeStopped, cmp.Or(p.placement.Reason, "evicted"))
+	case p.cannotStart(pod):
+		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, ReasonStalled))
+	}
+}
+
+// cannotStart reports whether a pod has waited too long for a container to start (clause 11).
+func (p *planner) cannotStart(pod Pod) bool {
+	switch {
+	case pod.Phase == corev1.PodRunning:
+		return false
+	case !pod.Started && pod.HasError():
+		return p.hasPassed(pod.Created.Add(min(startPatience, p.Deadline)))
+	}
+	return (!pod.Started || pod.HasError()) && p.hasPassed(pod.Created.Add(p.Deadline))
+}
+
+func (p *planner) succeedAttempt() {
+	switch {
+	case !p.Reboots():
+		p.end(Succeeded, causeNone, "")
+	case p.Record.NewState:
+		p.end(Interrupted, causeNewState, "") // clause 4
+	default:
+		p.Record.Next, p.Save = p.now, true
+	}
+}
+
+// failAttempt schedules the next attempt, or records the failure if there is none (clause 3). The host keeps its turn meanwhile.
+func (p *planner) failAttempt(why Cause, detail string) {
+	r := &p.Record
+	r.Cause, r.Detail, p.Save = why, detail[:min(len(detail), maxDetail)], true
+	if r.Attempts > p.BackoffLimit {
+		p.giveUp()
+		return
+	}
+	r.Next = p.now.Add(min(firstBackoff<<min(r.Attempts-1, 6), maxBackoff))
+}
+
+// giveUp ends a turn that cannot be completed.
+func (p *planner) giveUp() {
+	switch r := &p.Record; r.Cause {
+	case causeNone:
+		p.end(Failed, causeNotRebooted, "")
+	case causePodLost:
+		p.end(Interrupted, r.Cause, r.Detail)
+	default:
+		p.end(Failed, r.Cause, r.Detail)
+	}
+}
+
+// continueTurn starts the next attempt or the reboot, as soon as it may.
+func (p *planner) continueTurn() {
+	r := &p.Record
+	p.stopPods("the attempt has failed")
+	switch {
+	case p.View.Finish != nil, p.placement.Evicts:
+		p.giveUp()
+		return
+	case !p.hasPassed(r.Next), !p.mayStart():
+	case r.Cause == causeNone:
+		p.reboot()
+	case p.removePods():
+		p.createPod()
+	}
+	if r.State == Running && !r.Next.IsZero() && !p.Suspended && p.hasPassed(later(r.Next, p.Scope.Resumed).Add(p.Deadline)) {
+		p.giveUp()
+	}
+}
+
+// stopPods stops the pods that may still run.
+func (p *planner) stopPods(why string) {
+	for _, pod := range p.observed.Pods {
+		if pod.isActive() && !pod.Terminating {
+			p.deletePod(pod, cmp.Or(p.Record.Cause.text(p.Record.Detail), why))
+		}
+	}
+}
+
+// removePods deletes the finished pods, so that the next pod is the only one. It reports whether all pods have ended.
+func (p *planner) removePods() (gone bool) {
+	gone = true
+	for _, pod := range p.observed.Pods {
+		gone = gone && pod.Ended
+		if !pod.Ended && !pod.isActive() && !pod.Terminating {
+			p.deletePod(pod, "the next attempt replaces it")
+		}
+	}
+	return gone
+}
+
+func (p *planner) deletePod(pod Pod, why string) {
+	message := fmt.Sprintf("deleting pod %s: %s", pod.Name, why)
+	p.Actions = append(p.Actions, daemonset.Action{Kind: daemonset.Delete, UID: pod.UID, Reason: daemonset.ReasonDelete, Message: message})
+}

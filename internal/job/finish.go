@@ -1,0 +1,180 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// These are the reasons for which a Job finishes. Only with the first two is it complete.
+const (
+	ReasonCompleted   = batchv1.JobReasonCompletionsReached
+	ReasonHostsMissed = "HostsMissed"
+
+	ReasonBackoffLimitExceeded = batchv1.JobReasonBackoffLimitExceeded
+	ReasonDeadlineExceeded     = batchv1.JobReasonDeadlineExceeded
+	ReasonStalled              = "ProgressDeadlineExceeded"
+	ReasonHostLost             = "HostLost"
+	ReasonRebootFailed         = "RebootFailed"
+	ReasonNoHosts              = "NoHosts"
+)
+
+const (
+	// maxFinishHosts limits Finish.Hosts.
+	maxFinishHosts = 100
+	// syncGrace is how long a door that has just synced waits for the statuses of other hosts before a timer fails the Job.
+	syncGrace = 10 * time.Second
+)
+
+// Finish is the end of a Job. Any door writes it. If doors do so concurrently, any one of their versions may win.
+type Finish struct {
+	Reason  string      `json:"reason"`
+	Message string      `json:"message"`
+	Time    metav1.Time `json:"time"`
+	// Hosts are the hosts that had not succeeded, those that failed first. Omitted is the number of further such hosts.
+	Hosts   []Host `json:"hosts,omitempty"`
+	Omitted int    `json:"omitted,omitempty"`
+}
+
+// IsComplete reports whether the Job has succeeded. It may have missed hosts.
+func (f *Finish) IsComplete() bool {
+	return f.Reason == ReasonCompleted || f.Reason == ReasonHostsMissed
+}
+
+// coordinate does the work of a door.
+func (p *planner) coordinate() {
+	if p.host.Synced.IsZero() {
+		return
+	}
+	if p.View.Finish != nil {
+		p.Delete = p.hasExpired()
+		return
+	}
+	reason, message := p.outcome()
+	if reason == "" {
+		reason, message = p.failure()
+		if (reason == ReasonStalled || reason == ReasonHostLost) && !p.hasPassed(p.host.Synced.Add(min(syncGrace, p.Deadline))) {
+			return
+		}
+	}
+	if reason == "" {
+		p.Stage = p.nextStage()
+		return
+	}
+	p.Decision.Finish = p.newFinish(reason, message)
+}
+
+// hasExpired reports whether ttlSecondsAfterFinished has passed. A Job is not deleted under a reachable host that is in its turn.
+func (p *planner) hasExpired() bool {
+	ttl := p.Job.Spec.TTLSecondsAfterFinished
+	return ttl != nil && p.hasPassed(p.View.Finish.Time.Add(seconds(int64(*ttl)))) &&
+		!slices.ContainsFunc(p.hosts, func(h host) bool { return h.state.isInTurn() && !h.failed })
+}
+
+// outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".
+func (p *planner) outcome() (reason, message string) {
+	if slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && !h.removed }) {
+		return "", ""
+	}
+	if reason, message = p.hostFailure(true); reason != "" {
+		return reason, message
+	}
+	succeeded := len(p.names(func(h *host) bool { return h.state == Succeeded }))
+	missed := p.names(func(h *host) bool { return h.state != Succeeded && h.state != NotPlaced })
+	switch {
+	case succeeded == 0 && len(missed) == 0:
+		return ReasonNoHosts, "no host fits the Job's node selector, affinity and tolerations"
+	case succeeded == 0:
+		return ReasonNoHosts, "no host ran the Job; it missed " + daemonset.Named(missed)
+	case len(missed) > 0:
+		return ReasonHostsMissed, fmt.Sprintf("succeeded on %s, but missed %s", countHosts(succeeded), daemonset.Named(missed))
+	}
+	return ReasonCompleted, "succeeded on " + countHosts(succeeded)
+}
+
+// failure returns why the Job must not continue; "" if it may. Hosts obey it before a door has written the finish (clause 8).
+func (p *planner) failure() (reason, message string) {
+	if reason, message = p.hostFailure(!p.Continue); reason != "" {
+		return reason, message
+	}
+	if p.isPastDeadline() {
+		return ReasonDeadlineExceeded, "the Job was active for longer than activeDeadlineSeconds"
+	}
+	t := &p.Record.Timers
+	lost := p.names(func(h *host) bool {
+		since, listed := t.Lost[h.name]
+		return listed && p.hasPassed(since.Add(p.Deadline)) && (h.state.isInTurn() || !p.isPaused())
+	})
+	if len(lost) > 0 {
+		return ReasonHostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
+	}
+	if !t.Idle.IsZero() && p.hasPassed(t.Idle.Add(p.Deadline)) {
+		return ReasonStalled, joinReason(fmt.Sprintf("no host could start within the progress deadline of %s", p.Deadline), p.obstacle().message)
+	}
+	return "", ""
+}
+
+// hostFailure returns why a host fails the Job; "" if none does. Unless strict is set, only failures of reboots count.
+func (f *fleet) hostFailure(strict bool) (reason, message string) {
+	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() && h.cause().isFailedReboot() }); len(nodes) > 0 {
+		return ReasonRebootFailed, f.failedOn(nodes)
+	}
+	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() }); len(nodes) > 0 && (strict || f.Reboots()) {
+		return ReasonHostLost, daemonset.Named(nodes) + " left the member list without a result"
+	}
+	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() }); len(nodes) > 0 && strict {
+		if slices.ContainsFunc(f.hosts, func(h host) bool {
+			return h.cause() == causeStopped && f.statusOf(h.name).Status.Detail == ReasonDeadlineExceeded
+		}) {
+			return ReasonDeadlineExceeded, f.failedOn(nodes)
+		}
+		return ReasonBackoffLimitExceeded, f.failedOn(nodes)
+	}
+	return "", ""
+}
+
+// failedOn lists hosts that have failed, with the reason of the first.
+func (f *fleet) failedOn(nodes []string) string {
+	first := f.hostOf(nodes[0])
+	why := f.describe(&first).Message
+	if len(nodes) > 1 {
+		why = nodes[0] + ": " + why
+	}
+	return fmt.Sprintf("failed on %s (%s)", daemonset.Named(nodes), why)
+}
+
+// isPastDeadline reports whether activeDeadlineSeconds has passed, by this host's clock or by that of a door.
+func (p *planner) isPastDeadline() bool {
+	if finish := p.View.Finish; finish != nil && finish.Reason == ReasonDeadlineExceeded {
+		return true
+	}
+	limit := p.Job.Spec.ActiveDeadlineSeconds
+	return limit != nil && (p.Job.Spec.Suspend == nil || !*p.Job.Spec.Suspend) && p.hasPassed(p.startTime().Add(seconds(*limit)))
+}
+
+func (p *planner) newFinish(reason, message string) *Finish {
+	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(p.now.Truncate(time.Second))}
+	for i := range p.hosts {
+		if h := &p.hosts[i]; h.state != Succeeded {
+			f.Hosts = append(f.Hosts, p.describe(h).afterFinish())
+		}
+	}
+	rank := map[State]int{Missed: 1, NotPlaced: 2}
+	slices.SortStableFunc(f.Hosts, func(a, b Host) int { return cmp.Compare(rank[a.State], rank[b.State]) })
+	f.Omitted = max(len(f.Hosts)-maxFinishHosts, 0)
+	f.Hosts = slices.Clip(f.Hosts[:len(f.Hosts)-f.Omitted])
+	return f
+}
+
+func countHosts(n int) string {
+	if n == 1 {
+		return "1 host"
+	}
+	return fmt.Sprint(n, " hosts")
+}

@@ -1,0 +1,206 @@
+package job
+
+import (
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// fleet is the state of all hosts of a Job, as one host knows it.
+type fleet struct {
+	*View
+	Options
+	id   id
+	self string
+	// common is the view that the hosts agree on. Its roster has exactly the hosts of the scope, and none of them is out (clause 1).
+	common daemonset.Common
+	digest daemonset.Digest
+	own    daemonset.Status
+	hosts  []host // in the order of the scope; see survey
+}
+
+// host is one host's last status for the Job, and what is known about the host.
+type host struct {
+	name            string
+	state           State // Waiting if it has sent no status
+	job             daemonset.JobStatus
+	view            daemonset.Digest
+	since           time.Time
+	wave            uint // by its labels
+	reported        bool
+	updating, aside bool
+	failed, quiet   bool
+	removed         bool // it is out of the roster
+	excluded        bool // it was absent at the creation of the Job, and has not raised its entry since
+}
+
+func newFleet(v *View, self string) fleet {
+	c := daemonset.Common{
+		Generation: v.Common.Generation, Hash: v.Common.Hash, Stage: v.Common.Stage,
+		Names: v.Scope.Hosts, Roster: make(map[string]daemonset.Entry, len(v.Scope.Hosts)),
+	}
+	for _, node := range v.Scope.Hosts {
+		c.Roster[node] = daemonset.Entry{Number: v.Common.Roster[node].Number}
+	}
+	if len(v.Scope.Absent) > 0 {
+		c.Exclusions = make(map[string]daemonset.Exclusion, len(v.Scope.Absent))
+		for node, entry := range v.Scope.Absent {
+			c.Exclusions[node] = daemonset.Exclusion{Entry: entry}
+		}
+	}
+	return fleet{View: v, Options: OptionsOf(v.Job), id: idOf(v.Job), self: self, common: c, digest: c.Digest()}
+}
+
+// survey reads the statuses of all hosts. own is this host's status, and wave its wave.
+func (f *fleet) survey(own daemonset.Status, wave uint) {
+	f.own = own
+	if f.hosts == nil {
+		f.hosts = make([]host, len(f.Scope.Hosts))
+	}
+	for i, node := range f.Scope.Hosts {
+		if f.hosts[i].name == "" || node == f.self {
+			f.hosts[i] = f.hostOf(node)
+		}
+		if node == f.self {
+			f.hosts[i].wave = wave
+		}
+	}
+}
+
+// statusOf returns a host's last status for this Job (clause 2).
+func (f *fleet) statusOf(node string) daemonset.PeerStatus {
+	w, listed := f.Others[node]
+	if node == f.self {
+		w, listed = daemonset.PeerStatus{Status: f.own, Told: true}, true
+	}
+	if !w.Told || w.Status.Job.State == 0 || w.Status.Job.ID != f.id {
+		w.Status, w.Told = daemonset.Status{}, false
+	}
+	w.Failed = w.Failed || !listed
+	return w
+}
+
+func (f *fleet) hostOf(node string) host {
+	w := f.statusOf(node)
+	s := &w.Status
+	h := host{
+		name: node, state: Waiting, job: s.Job, view: s.View, since: s.Since, wave: w.Wave, reported: w.Told, updating: s.Updating,
+		aside: s.Aside, quiet: w.Quiet, removed: f.Common.Roster[node].Out, excluded: f.common.Excluded(node),
+	}
+	h.failed = w.Failed || h.removed
+	if h.reported {
+		h.state = stateOf(s.Job)
+	}
+	return h
+}
+
+func (h *host) cause() Cause { return Cause(h.job.Cause) }
+
+// isAway reports whether the Job continues without the host, because the host was absent from the start.
+func (h *host) isAway() bool { return h.excluded && h.state == Waiting && (h.failed || !h.reported) }
+
+// isSettled reports whether the Job needs nothing more from the host.
+func (h *host) isSettled() bool { return h.state.isFinal() || h.state == NotPlaced || h.isAway() }
+
+// peerOf translates a host for the rule of rolling updates: a host that has not run the Job has an old and available pod.
+func (f *fleet) peerOf(h *host) daemonset.Peer {
+	if h.excluded {
+		return daemonset.Peer{Failed: true, Home: h.wave} // it does not start before it has raised its entry, even if it is reachable
+	}
+	p := daemonset.Peer{
+		Told: h.reported, View: h.view, Placed: h.state != NotPlaced, Aside: h.aside, Available: !h.job.Unavailable, Updating: h.updating,
+		Done: h.state.isFinal() && !h.updating, Old: !h.state.isFinal() && h.state != NotPlaced, Soaking: h.cause() == causeSoaking,
+		Wave: uint(h.job.Wave), Home: h.wave, Failed: h.failed, Quiet: h.quiet,
+	}
+	switch {
+	case f.Reboots():
+		p.Aside = p.Aside && !h.failed && !h.quiet // clause 14
+	case p.Done && !p.Soaking:
+		p.Aside = true // a host with a result does not count, even if it has failed since
+		if f.isAtMostOnce() {
+			p.View = f.digest // clause 6
+		}
+	}
+	return p
+}
+
+// newTurn returns the arguments of the rule for all hosts of the Job.
+func (f *fleet) newTurn() daemonset.Turn {
+	peers, budget := make(map[string]daemonset.Peer, len(f.hosts)), f.Parallelism
+	for i := range f.hosts {
+		h := &f.hosts[i]
+		peers[h.name] = f.peerOf(h)
+		if f.Reboots() && h.isAway() {
+			budget-- // clause 14
+		}
+	}
+	return daemonset.Turn{Self: f.self, View: f.common, Digest: f.digest, Peers: peers, Before: byName, Budget: func(int) int { return budget }}
+}
+
+func byName(a, b string) bool { return a < b }
+
+// nextStage returns the next stage, or 0 if the current one is not complete.
+func (f *fleet) nextStage() uint {
+	if len(f.Waves) == 0 || f.Suspended {
+		return 0
+	}
+	return f.newTurn().NextStage(f.Waves)
+}
+
+// isHeld reports whether the hosts of the open wave have their results, and the next wave waits for a soak time or a promotion.
+func (f *fleet) isHeld() bool {
+	stage := f.common.Stage
+	if stage.Number%2 == 0 || stage.Admits(stage.Waves) {
+		return false
+	}
+	for i := range f.hosts {
+		if h := &f.hosts[i]; !h.isSettled() && (h.cause() != causeWave || stage.Admits(uint(h.job.Wave))) {
+			return false
+		}
+	}
+	if f.Waves[stage.Number/2].Hold {
+		return true
+	}
+	// Without Hold, the wave is either soaking, or ends as soon as all hosts have acknowledged the view, or was not tried by any host.
+	for i := range f.hosts {
+		if h := &f.hosts[i]; h.cause() == causeSoaking && !h.failed {
+			return true
+		}
+	}
+	return len(f.unresponsive()) == 0 && f.nextStage() == 0
+}
+
+// unresponsive returns the hosts that count against the budget because they are unreachable or have not acknowledged the view.
+func (f *fleet) unresponsive() (nodes []string) {
+	for i := range f.hosts {
+		h := &f.hosts[i]
+		p := f.peerOf(h)
+		if !h.isAway() && (p.View != f.digest || p.Failed && p.Placed && !p.Aside) {
+			nodes = append(nodes, h.name)
+		}
+	}
+	return nodes
+}
+
+// isPaused reports whether the Job waits on purpose.
+func (f *fleet) isPaused() bool { return f.Suspended || f.Reboots() && f.Older != "" || f.isHeld() }
+
+// names returns the hosts that match.
+func (f *fleet) names(match func(*host) bool) (nodes []string) {
+	for i := range f.hosts {
+		if match(&f.hosts[i]) {
+			nodes = append(nodes, f.hosts[i].name)
+		}
+	}
+	return nodes
+}
+
+// startTime returns when the active deadline began.
+func (v *View) startTime() time.Time { return later(v.Job.CreationTimestamp.Time, v.Scope.Resumed) }
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,220 @@
+package job
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// maxNext limits Decision.Next.
+const maxNext = 64
+
+// Plan decides what this host does for one Job. It is pure, and does not change its arguments. The caller executes the Decision, and calls
+// Plan again after a change or at WakeUp.
+func Plan(v View, self Self, o Observed, now time.Time) Decision {
+	name := self.Node.Name
+	p := planner{host: self, observed: o, now: now, inScope: v.Scope.Has(name), isDoor: slices.Contains(v.Doors, name)}
+	if p.Record = o.Record; p.Record.UID != v.Job.UID {
+		p.Record = Record{UID: v.Job.UID}
+	}
+	if !p.inScope && !p.isDoor {
+		return p.Decision
+	}
+	p.fleet = newFleet(&v, name)
+	p.wave = daemonset.WaveOf(v.Waves, self.Node.Labels)
+	acts := p.inScope && !o.PodsUnknown
+	if acts {
+		p.place()
+		p.observe()
+	}
+	if p.isDoor || !o.Record.State.isFinal() || !p.Record.State.isFinal() {
+		p.survey(p.buildStatus(), p.wave)
+		p.runTimers()
+	}
+	if acts {
+		p.act()
+	}
+	p.Status, p.Send = p.buildStatus(), acts || !p.inScope && p.Reboots()
+	if p.isDoor {
+		p.survey(p.Status, p.wave)
+		p.coordinate()
+	}
+	p.Next = p.nextHosts()
+	p.saveTimers()
+	return p.Decision
+}
+
+// planner is the state of one call of Plan.
+type planner struct {
+	fleet
+	Decision
+	host     Self
+	observed Observed
+	now      time.Time
+
+	inScope, isDoor bool
+	wave            uint
+	placement       daemonset.TimedPlacement
+	// cause and detail are what the host waits for, if the record does not show it.
+	cause  Cause
+	detail string
+}
+
+func (p *planner) place() {
+	p.placement = daemonset.PlaceAt(p.DaemonSet, p.host.Node, p.Record.Evictions, p.now)
+	p.wakeAt(p.placement.WakeUp)
+	if !maps.Equal(p.Record.Evictions, p.placement.Evictions) {
+		p.Record.Evictions, p.Save = p.placement.Evictions, true
+	}
+}
+
+// observe updates the record with what has happened on this host. It starts nothing.
+func (p *planner) observe() {
+	r := &p.Record
+	if r.State == "" && len(p.observed.Pods) > 0 { // clause 4
+		p.enter(Running)
+		r.Attempts, r.NewState = 1, true
+	}
+	switch {
+	case r.State == "" && p.host.NewState && p.isAtMostOnce():
+		p.end(Missed, causeNewState, "") // clause 4
+	case r.State == "" && p.View.Finish == nil && p.placement.ShouldRun && p.Reboots() && p.host.Machine.Unable != "":
+		p.end(Failed, causeCannotReboot, p.host.Machine.Unable) // in its first status, so that no other host starts
+	case r.State == Running && r.Next.IsZero():
+		p.observeAttempt()
+	case r.State == Rebooting:
+		p.observeReboot()
+	}
+}
+
+// act takes the next step of the host's turn, if it may.
+func (p *planner) act() {
+	switch r := &p.Record; {
+	case r.State == "":
+		p.awaitTurn()
+	case r.State == Running && !r.Next.IsZero():
+		p.continueTurn()
+	case r.State.isFinal():
+		p.stopPods("the host has its result")
+	}
+}
+
+// enter changes the state in the record.
+func (p *planner) enter(s State) {
+	r := &p.Record
+	r.State, r.Since, r.Next, r.Cause, r.Detail, p.Save = s, p.now, time.Time{}, causeNone, "", true
+}
+
+// maxDetail limits Record.Detail in bytes.
+const maxDetail = 1024
+
+// end records the host's result.
+func (p *planner) end(s State, why Cause, detail string) {
+	p.enter(s)
+	p.Record.Cause, p.Record.Detail = why, detail[:min(len(detail), maxDetail)]
+}
+
+// mayStart reports whether a pod or a reboot may start now, apart from the rule (clauses 7 and 8).
+func (p *planner) mayStart() bool {
+	if p.View.Finish != nil || p.Suspended || p.host.ShuttingDown {
+		return false
+	}
+	if p.host.Synced.IsZero() || p.Common.Roster[p.self].Out {
+		p.cause = causeNotSynced
+		return false
+	}
+	reason, _ := p.failure()
+	return reason == ""
+}
+
+// buildStatus returns this host's status.
+func (p *planner) buildStatus() daemonset.Status {
+	r := &p.Record
+	s := daemonset.StatusOf(p.placement.Placement, p.reportedPod())
+	s.Node, s.Tag, s.Generation, s.Since = p.self, p.Common.Version().Tag, p.DaemonSet.Generation, r.Since
+	state, why, detail := cmp.Or(r.State, Waiting), r.Cause, r.Detail
+	switch {
+	case r.State == "" && (!p.inScope || !p.observed.PodsUnknown && !s.Placed):
+		state = NotPlaced
+	case r.State == "" && !p.Common.Stage.Admits(p.wave):
+		s.Aside, why, s.Job.Wave = true, causeWave, uint8(p.awaitedWave())
+	case r.State == "" && p.yields():
+		why = causeOtherJob
+	case p.isSoaking():
+		why, detail = causeSoaking, p.soakEnd().UTC().Format(time.RFC3339)
+	case p.cause != causeNone:
+		why, detail = p.cause, p.detail
+	}
+	if r.State != "" && !s.HasPod {
+		s.Code, s.Detail, s.Reason = daemonset.CodeNone, "", "" // the placement no longer matters
+	}
+	if why != causeNone {
+		s.Detail, s.Reason = why.shortDetail(detail), why.text(detail)
+	}
+	// Clause 9: a host that knows the finish withdraws its acknowledgment.
+	if p.View.Finish == nil && !(p.inScope && p.observed.PodsUnknown) && (r.State != "" || !p.common.Excluded(p.self)) {
+		s.View = p.digest
+	}
+	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive)
+	s.Job.ID, s.Job.State, s.Job.Cause, s.Job.Attempts = p.id, state.encode(), uint8(why), uint16(r.Attempts)
+	s.Job.Unavailable = p.Reboots() && (p.yields() || !p.host.Machine.Ready || p.host.ShuttingDown)
+	if r.ExitCode != nil {
+		s.Job.Exited, s.Job.ExitCode = true, uint8(*r.ExitCode)
+	}
+	return s
+}
+
+// reportedPod returns the newest pod that has not ended; nil if there is none.
+func (p *planner) reportedPod() (newest *daemonset.Pod) {
+	for i := range p.observed.Pods {
+		if pod := &p.observed.Pods[i].Pod; !pod.Ended && (newest == nil || pod.Created.After(newest.Created)) {
+			newest = pod
+		}
+	}
+	return newest
+}
+
+// awaitedWave returns the wave in which this host runs. A host that has missed its wave runs in the last one.
+func (p *planner) awaitedWave() uint {
+	if stage := p.Common.Stage; 2*p.wave-1 < stage.Number {
+		return stage.Waves
+	}
+	return p.wave
+}
+
+// isSoaking reports whether the host has succeeded, and its wave waits for the soak time after that.
+func (p *planner) isSoaking() bool {
+	stage := p.Common.Stage
+	return p.Record.State == Succeeded && p.View.Finish == nil && !stage.Admits(stage.Waves) && stage.Admits(p.wave) && !p.hasPassed(p.soakEnd())
+}
+
+func (p *planner) soakEnd() time.Time { return p.Record.Since.Add(p.Waves[p.wave-1].Soak) }
+
+// nextHosts returns the first other hosts that wait for their turn.
+func (p *planner) nextHosts() (next []string) {
+	for i := 0; i < len(p.hosts) && len(next) < min(2*p.Parallelism, maxNext); i++ {
+		if h := &p.hosts[i]; h.name != p.self && h.state == Waiting && !h.aside && !h.failed {
+			next = append(next, h.name)
+		}
+	}
+	return next
+}
+
+// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
+func (p *planner) hasPassed(t time.Time) bool {
+	if p.now.Before(t) {
+		p.wakeAt(t)
+		return false
+	}
+	return true
+}
+
+// wakeAt requests another call of Plan by t. The zero time has no effect.
+func (p *planner) wakeAt(t time.Time) {
+	if !t.IsZero() && (p.WakeUp.IsZero() || t.Before(p.WakeUp)) {
+		p.WakeUp = t
+	}
+}

@@ -1,0 +1,283 @@
+package job
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// Report is the state of a Job on all its hosts, for users.
+type Report struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"` // namespace, name, uid, generation and creation time of the Job
+	// State is one of the Job constants. Reason is one word, and Message one sentence.
+	State   string `json:"state"`
+	Reason  string `json:"reason,omitempty"`
+	Message string `json:"message"`
+	// Command is a command that lets the Job continue, if there is one.
+	Command string `json:"command,omitempty"`
+	// Reboot is the value of AnnotationReboot; "" if the Job does not reboot.
+	Reboot   string       `json:"reboot,omitempty"`
+	Started  metav1.Time  `json:"started"`
+	Finished *metav1.Time `json:"finished,omitempty"`
+	Counts   Counts       `json:"counts"`
+	// Waves: Updated is the number of hosts with a result, Available of those that succeeded.
+	Waves []daemonset.WhyWave `json:"waves,omitempty"`
+	Hosts []Host              `json:"hosts"` // the hosts of the Job's scope, sorted
+}
+
+// These are the states of a Job.
+const (
+	JobRunning   = "Running"
+	JobSuspended = "Suspended"
+	JobHeld      = "Held"    // a wave waits for a promotion
+	JobBlocked   = "Blocked" // it waits for a host or another Job
+	JobFailing   = "Failing" // a host has failed, and no door has written the finish yet
+	JobComplete  = "Complete"
+	JobFailed    = "Failed"
+)
+
+// ConditionBlocked is the condition of a Job that is JobHeld or JobBlocked.
+const ConditionBlocked batchv1.JobConditionType = "Blocked"
+
+// These are the reasons of ConditionBlocked.
+const (
+	ReasonHeld            = "WaveHeld"
+	ReasonHostUnreachable = "HostUnreachable"
+	ReasonHostNotReady    = "HostNotReady"
+	ReasonOtherReboot     = "OtherReboot"
+)
+
+// Counts are the numbers of hosts by state. Desired is the sum of the others; it excludes hosts that no longer fit.
+type Counts struct {
+	Desired   int32 `json:"desired"`
+	Waiting   int32 `json:"waiting"`
+	Running   int32 `json:"running"` // or rebooting
+	Succeeded int32 `json:"succeeded"`
+	Failed    int32 `json:"failed"` // or interrupted
+	Missed    int32 `json:"missed"`
+}
+
+func (c *Counts) add(s State) {
+	switch {
+	case s == NotPlaced:
+		return
+	case s == Succeeded:
+		c.Succeeded++
+	case s == Missed:
+		c.Missed++
+	case s.IsFailure():
+		c.Failed++
+	case s.isInTurn():
+		c.Running++
+	default:
+		c.Waiting++
+	}
+	c.Desired++
+}
+
+// Summarize returns the report of a Job. self is this host's Node, and own the status of its last Decision, if there was one.
+func Summarize(v View, self *corev1.Node, own daemonset.Status) *Report {
+	f := newFleet(&v, self.Name)
+	f.survey(own, daemonset.WaveOf(v.Waves, self.Labels))
+	j := v.Job
+	r := &Report{
+		TypeMeta:   metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "JobReport"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: j.Namespace, Name: j.Name, UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp},
+		Reboot:     f.Reboot, Started: metav1.NewTime(v.startTime().Truncate(time.Second)), Hosts: make([]Host, len(f.hosts)),
+	}
+	for i := range f.hosts {
+		r.Hosts[i] = f.describe(&f.hosts[i])
+		if v.Finish != nil {
+			r.Hosts[i] = v.Finish.amend(r.Hosts[i])
+		}
+		r.Counts.add(r.Hosts[i].State)
+	}
+	f.setState(r)
+	r.Waves = f.reportWaves(r)
+	return r
+}
+
+// amend returns the state of a host in the finished Job. The finish has the results that are in no status any more.
+func (f *Finish) amend(h Host) Host {
+	if h.State != Waiting && h.State != Missed && !(h.State.isInTurn() && h.Unreachable) {
+		return h
+	}
+	if i := slices.IndexFunc(f.Hosts, func(listed Host) bool { return listed.Node == h.Node }); i >= 0 {
+		if listed := f.Hosts[i]; listed.State.isFinal() && (!h.State.isInTurn() || listed.State != Missed) || listed.State == NotPlaced {
+			listed.Unreachable = h.Unreachable
+			return listed
+		}
+	} else if f.Omitted == 0 {
+		return Host{Node: h.Node, State: Succeeded, Wave: h.Wave, Unreachable: h.Unreachable}
+	}
+	if h.State == Rebooting && f.Reason != ReasonHostLost {
+		return h // the Job has ended for another reason, and the host may be on time
+	}
+	return h.afterFinish()
+}
+
+func (f *fleet) setState(r *Report) {
+	if finish := f.Finish; finish != nil {
+		r.State, r.Reason, r.Message, r.Finished = JobFailed, finish.Reason, finish.Message, finish.Time.DeepCopy()
+		if finish.IsComplete() {
+			r.State = JobComplete
+		}
+		return
+	}
+	if r.Reason, r.Message = f.hostFailure(!f.Continue); r.Reason != "" {
+		r.State = JobFailing
+		return
+	}
+	target := fmt.Sprintf("job/%s -n %s", r.Name, r.Namespace)
+	r.State, r.Message = JobRunning, fmt.Sprintf("succeeded on %d of %s", r.Counts.Succeeded, countHosts(int(r.Counts.Desired)))
+	switch why := f.obstacle(); {
+	case f.Parallelism == 0:
+		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because parallelism is 0"
+	case f.Suspended:
+		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because the Job is suspended"
+		r.Command = fmt.Sprintf(`picket patch %s -p '{"spec":{"suspend":false}}'`, target)
+	case f.Reboots() && f.Older != "":
+		r.State, r.Reason, r.Message = JobBlocked, ReasonOtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts"
+	case f.isHeld():
+		wave := f.common.Stage.Number / 2
+		title := fmt.Sprintf("wave %d of %d (%s)", wave+1, len(f.Waves), f.Waves[wave].Selector)
+		if !f.soakEnd().IsZero() {
+			r.Message += fmt.Sprintf("; %s ends at %s", title, f.soakEnd().Format(time.RFC3339))
+			return
+		}
+		r.State, r.Reason, r.Message, r.Command = JobHeld, ReasonHeld, title+" is finished and awaits promotion", "picket promote "+target
+		if !f.Waves[wave].Hold {
+			r.Message = "no host in " + title + " has run the Job"
+		}
+	case why.reason != "":
+		r.State, r.Reason, r.Message = JobBlocked, why.reason, why.message
+	}
+}
+
+// obstacle is what keeps a Job from continuing. Without a reason, it is usually over within moments.
+type obstacle struct{ reason, message string }
+
+// obstacle returns what the Job waits for, apart from hosts that are in their turn.
+func (f *fleet) obstacle() obstacle {
+	if nodes := f.names(func(h *host) bool { return h.failed && h.state != Rebooting && (f.isLost(h) || !h.isSettled()) }); len(nodes) > 0 {
+		return obstacle{ReasonHostUnreachable, "waiting for unreachable hosts: " + daemonset.Named(nodes)}
+	}
+	if slices.ContainsFunc(f.hosts, func(h host) bool { return h.state == Rebooting }) {
+		return obstacle{}
+	}
+	if nodes := f.names((*host).isAway); f.Reboots() && len(nodes) >= f.Parallelism {
+		return obstacle{ReasonHostUnreachable, "hosts that are already down use up the parallelism: " + daemonset.Named(nodes)}
+	}
+	for i := range f.hosts {
+		if h := &f.hosts[i]; h.cause() == causeDoorDown {
+			return obstacle{ReasonHostUnreachable, h.name + ": " + f.describe(h).Message}
+		}
+	}
+	if nodes := f.names(func(h *host) bool { return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced }); len(nodes) > 0 {
+		return obstacle{ReasonHostNotReady, "waiting for hosts that are not ready or not synced: " + daemonset.Named(nodes)}
+	}
+	if nodes := f.unresponsive(); len(nodes) > 0 {
+		return obstacle{message: "waiting for the acknowledgment of " + daemonset.Named(nodes)}
+	}
+	return obstacle{}
+}
+
+// soakEnd returns when the open wave has soaked; zero if no host is soaking.
+func (f *fleet) soakEnd() (end time.Time) {
+	for _, node := range f.names(func(h *host) bool { return h.cause() == causeSoaking }) {
+		at, _ := time.Parse(time.RFC3339, f.statusOf(node).Status.Detail)
+		end = later(end, at)
+	}
+	return end
+}
+
+func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
+	stage := f.common.Stage
+	for i, w := range f.Waves {
+		wave := daemonset.WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: daemonset.WaveOpen}
+		switch open := uint(2*i + 1); {
+		case stage.Number > open, r.State == JobComplete:
+			wave.State = daemonset.WaveDone
+		case stage.Number < open:
+			wave.State = daemonset.WaveWaiting
+		case r.State == JobHeld && w.Hold:
+			wave.State = daemonset.WaveHeld
+		case r.State == JobHeld, r.State == JobFailed:
+			wave.State = daemonset.WaveStuck
+		case f.isHeld() && !f.soakEnd().IsZero():
+			wave.State, wave.Until = daemonset.WaveSoaking, &metav1.Time{Time: f.soakEnd()}
+		}
+		waves = append(waves, wave)
+	}
+	for _, h := range r.Hosts {
+		if h.Wave == 0 || h.Wave > len(waves) || h.State == NotPlaced {
+			continue
+		}
+		w := &waves[h.Wave-1]
+		w.Hosts++
+		if h.State == Succeeded || h.State.IsFailure() {
+			w.Updated++
+		}
+		if h.State == Succeeded {
+			w.Available++
+		}
+	}
+	return waves
+}
+
+// ApplyTo sets the status of the Job that the API serves, and the annotations that Desired and MissedHosts read. It replaces the map of
+// annotations. A condition that j already has keeps its time.
+func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
+	j.Annotations = maps.Clone(j.Annotations)
+	metav1.SetMetaDataAnnotation(&j.ObjectMeta, AnnotationHosts, strconv.Itoa(int(r.Counts.Desired)))
+	if delete(j.Annotations, AnnotationMissed); r.Counts.Missed > 0 {
+		j.Annotations[AnnotationMissed] = strconv.Itoa(int(r.Counts.Missed))
+	}
+	s := batchv1.JobStatus{StartTime: r.Started.DeepCopy(), Active: r.Counts.Running, Succeeded: r.Counts.Succeeded, Failed: r.Counts.Failed}
+	if r.State == JobComplete {
+		s.CompletionTime = r.Finished.DeepCopy()
+	}
+	for _, kind := range conditionsByState[r.State] {
+		since := metav1.NewTime(now.Truncate(time.Second))
+		if i := slices.IndexFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == kind }); i >= 0 {
+			since = j.Status.Conditions[i].LastTransitionTime
+		}
+		if r.Finished != nil {
+			since = *r.Finished
+		}
+		s.Conditions = append(s.Conditions, batchv1.JobCondition{
+			Type: kind, Status: corev1.ConditionTrue, Reason: r.Reason, Message: r.Message, LastProbeTime: since, LastTransitionTime: since,
+		})
+	}
+	j.Status = s
+}
+
+var conditionsByState = map[string][]batchv1.JobConditionType{
+	JobSuspended: {batchv1.JobSuspended},
+	JobHeld:      {ConditionBlocked},
+	JobBlocked:   {ConditionBlocked},
+	JobFailing:   {batchv1.JobFailureTarget},
+	JobFailed:    {batchv1.JobFailureTarget, batchv1.JobFailed},
+	JobComplete:  {batchv1.JobSuccessCriteriaMet, batchv1.JobComplete},
+}
+
+// Desired returns the number of hosts of a Job that the API has served.
+func Desired(j *batchv1.Job) int {
+	n, _ := strconv.Atoi(j.Annotations[AnnotationHosts])
+	return n
+}
+
+// MissedHosts returns the number of hosts that a Job has missed, if the API has served it.
+func MissedHosts(j *batchv1.Job) int {
+	n, _ := strconv.Atoi(j.Annotations[AnnotationMissed])
+	return n
+}

@@ -1,0 +1,118 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// State is how far a host is with a Job.
+type State string
+
+// These are the states of a host.
+const (
+	Waiting     State = "Waiting"
+	Running     State = "Running" // also between two attempts
+	Rebooting   State = "Rebooting"
+	Succeeded   State = "Succeeded"
+	Failed      State = "Failed"
+	Interrupted State = "Interrupted" // the host began the Job, and the result is not known
+	Missed      State = "Missed"      // the host did not run the Job, and will not
+	NotPlaced   State = "NotPlaced"   // the host no longer fits
+)
+
+// states are indexed by daemonset.JobStatus.State. The meaning of a number never changes.
+var states = [...]State{1: Waiting, Running, Rebooting, Succeeded, Failed, Interrupted, Missed, NotPlaced}
+
+func (s State) encode() uint8 { return uint8(slices.Index(states[:], s)) }
+
+// stateOf returns the state in a status. An unknown state counts as Running, so that other hosts wait for the host.
+func stateOf(s daemonset.JobStatus) State {
+	if int(s.State) < len(states) {
+		return states[s.State]
+	}
+	return Running
+}
+
+func (s State) isInTurn() bool { return s == Running || s == Rebooting }
+
+// IsFailure reports whether the host has used up its attempts without success.
+func (s State) IsFailure() bool { return s == Failed || s == Interrupted }
+
+// isFinal reports whether the state is a result, which does not change.
+func (s State) isFinal() bool { return s == Succeeded || s == Missed || s.IsFailure() }
+
+// Cause is why a host is in its state. The meaning of a number never changes.
+type Cause uint8
+
+const (
+	causeNone Cause = iota
+	causeWave
+	causeNotSynced
+	causeOtherJob
+	causeDoorDown
+	causeNewState
+	causePodFailed
+	causeNotStarted
+	causePodLost
+	causeStopped
+	causeNotRequired
+	causeSoaking
+	causeCannotReboot
+	causeNotRebooted
+	causeGoingDown
+	causeRecovering
+	causeNoReboot
+	causeNotRecovered
+)
+
+// causes has a word and a text for each cause. The text is followed by the detail, if there is one.
+var causes = [...]struct{ word, text string }{
+	causeWave:         {"Wave", "waiting for its wave"},
+	causeNotSynced:    {"NotSynced", "waiting until it reaches a door and has synced with its peers"},
+	causeOtherJob:     {"OtherReboot", "waiting for another Job that reboots hosts"},
+	causeDoorDown:     {"DoorUnreachable", "this door does not reboot while another door is unreachable"},
+	causeNewState:     {"NewState", "the host's state is newer than the Job, so the host cannot tell whether it has already run the Job"},
+	causePodFailed:    {"PodFailed", "the pod failed"},
+	causeNotStarted:   {"PodNotStarted", "the pod could not start"},
+	causePodLost:      {"PodLost", "the pod was deleted, or lost in a crash or shutdown, before it had a result"},
+	causeStopped:      {"PodStopped", "the pod was stopped"},
+	causeNotRequired:  {"RebootNotRequired", "no reboot was required"},
+	causeSoaking:      {"Soaking", "its wave lasts at least until"},
+	causeCannotReboot: {"CannotReboot", "the host cannot reboot"},
+	causeNotRebooted:  {"NotRebooted", "the host was not rebooted, because the Job could not continue"},
+	causeGoingDown:    {"RebootRequested", "the reboot was requested"},
+	causeRecovering:   {"Recovering", "the host has rebooted, and is waiting for"},
+	causeNoReboot:     {"RebootFailed", "the reboot was requested, but did not happen"},
+	causeNotRecovered: {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
+}
+
+func (c Cause) word() string {
+	if int(c) < len(causes) {
+		return causes[c].word
+	}
+	return "Unknown"
+}
+
+func (c Cause) text(detail string) string {
+	switch {
+	case int(c) >= len(causes):
+		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)
+	case c == causeSoaking, c == causeRecovering, c == causeNotRecovered:
+		return causes[c].text + " " + detail
+	}
+	return joinReason(causes[c].text, detail)
+}
+
+// shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason.
+func (c Cause) shortDetail(detail string) string {
+	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted) && !strings.Contains(reason, " ") {
+		return reason
+	}
+	return detail
+}
+
+// isFailedReboot reports whether the host did not return to service from its reboot, or may still go down.
+func (c Cause) isFailedReboot() bool { return c == causeNoReboot || c == causeNotRecovered }

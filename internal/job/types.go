@@ -1,0 +1,172 @@
+package job
+
+import (
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// View is what this host knows about one Job.
+type View struct {
+	Job   *batchv1.Job
+	Scope Scope
+	// DaemonSet is the result of AsDaemonSet, Waves that of daemonset.WavesOf for it, and Revision the hash of its only revision.
+	DaemonSet *appsv1.DaemonSet
+	Waves     []daemonset.Wave
+	Revision  string
+	// Common is as for a DaemonSet, with the whole roster. Only Generation, Hash, Roster and Stage are read.
+	Common daemonset.Common
+	// Others are the other hosts, by name. A missing host is unreachable. Statuses of earlier Jobs of the same name are ignored.
+	Others map[string]daemonset.PeerStatus
+	// Doors are the members of the fleet that are doors, reachable or not, including this host. They are sorted.
+	Doors []string
+	// Finish is the stored finish of the Job with this uid; nil if there is none.
+	Finish *Finish
+	// Older is the namespace and name of an unfinished Job that reboots and is older (see Compare); "" if there is none.
+	Older string
+}
+
+// Self describes this host.
+type Self struct {
+	Node *corev1.Node // with its present labels and taints
+	// Synced is since when the host has been up to date with the fleet; zero if it is not. That requires that it reaches a door, and has
+	// compared its objects with another host since its agent started, since it was reaped, and since it last reached no door.
+	Synced time.Time
+	// NewState is set if the host's state file may be newer than the Job, so that the host may have run the Job and forgotten it.
+	NewState bool
+	// ShuttingDown is set while the host shuts down. It then starts nothing.
+	ShuttingDown bool
+	Machine      Machine // only needed if the Job reboots
+}
+
+// Machine is what a Job that reboots needs to know about this host.
+type Machine struct {
+	BootID string
+	Ready  bool
+	// Daemons has the DaemonSets that are placed on the host, and whether their pods are available. It must be complete if Ready is set.
+	Daemons map[string]bool
+	// Unable is why the host cannot reboot, cannot tell whether it has to, or was refused a reboot; "" if none of these applies.
+	Unable string
+	// Required is whether the host needs a reboot; nil if that is not known. See Decision.CheckRequired.
+	Required *bool
+	// OtherTurn is set if the record of another Job that reboots is in its turn, or a reboot was requested for another Job in this boot.
+	OtherTurn bool
+}
+
+// Observed is the state of the Job on this host.
+type Observed struct {
+	// Record is that of the previous Decision, or the saved one after a restart. A record of another uid is ignored.
+	Record Record
+	// Pods are the pods of the Job's uid. A pod must be listed from the moment of its creation.
+	Pods []Pod
+	// PodsUnknown is set while the host has not listed its containers. It then does only the work of a door.
+	PodsUnknown bool
+	// CreateError is why the pod of the previous Decision could not be created; "" if there was no error.
+	CreateError string
+}
+
+// Pod is one attempt on this host.
+type Pod struct {
+	daemonset.Pod
+	// Started is set if a container has started.
+	Started bool
+	// ExitCode is that of the first container that failed, or 0 if the pod succeeded; nil if there is none.
+	ExitCode *int32
+	// Failure is the reason of a failed pod or its container, such as OOMKilled, with details after ": ". It may be empty.
+	Failure string
+}
+
+// PodOf adds the result of an attempt to what the planner of DaemonSets reads of a pod.
+func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
+	p := Pod{Pod: base, Failure: joinReason(pod.Status.Reason, pod.Status.Message)}
+	if pod.Status.Phase == corev1.PodSucceeded {
+		p.Started, p.ExitCode = true, new(int32)
+		return p
+	}
+	// Init containers come last, because a sidecar is stopped after the failure that ends the pod.
+	for _, c := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
+		end := c.State.Terminated
+		p.Started = p.Started || c.State.Running != nil || end != nil || c.RestartCount > 0
+		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
+			continue
+		}
+		p.ExitCode = &end.ExitCode
+		if p.Failure == "" && end.Reason != "Error" {
+			p.Failure = joinReason(end.Reason, end.Message)
+		}
+	}
+	return p
+}
+
+func joinReason(reason, message string) string {
+	if reason == "" || message == "" {
+		return reason + message
+	}
+	return reason + ": " + message
+}
+
+// isActive reports whether a process of the pod may run, now or later.
+func (p Pod) isActive() bool {
+	return !p.Ended && p.Phase != corev1.PodSucceeded && p.Phase != corev1.PodFailed
+}
+
+// Record is a host's persistent state of one Job. It outlives the pods, and is removed only with the Job.
+type Record struct {
+	UID   types.UID `json:"uid"`
+	State State     `json:"state,omitempty"` // "" until the host's turn begins
+	// Since is when State began.
+	Since time.Time `json:"since,omitzero"`
+	// Cause and Detail are why the last attempt failed, or why the host has its result.
+	Cause    Cause  `json:"cause,omitempty"`
+	Detail   string `json:"detail,omitempty"`
+	Attempts int    `json:"attempts,omitempty"`
+	ExitCode *int32 `json:"exitCode,omitempty"`
+	// Next is set while the host is between two steps of its turn. It is the earliest time of the next attempt or, if Cause is 0, of the reboot.
+	Next time.Time `json:"next,omitzero"`
+	// BootID and Daemons are the boot ID and the available DaemonSets before the reboot.
+	BootID  string   `json:"bootID,omitempty"`
+	Daemons []string `json:"daemons,omitempty"`
+	// NewState is set if an earlier record may have been lost.
+	NewState bool `json:"newState,omitempty"`
+	// Away is the view under which the host last abstained. Stale is the highest roster entry with which it must not begin its turn.
+	Away      daemonset.Digest              `json:"away,omitzero"`
+	Stale     uint64                        `json:"stale,omitempty"`
+	Evictions map[string]daemonset.Eviction `json:"evictions,omitempty"`
+	Timers    Timers                        `json:"timers,omitzero"`
+}
+
+// InTurn reports whether the host has begun the Job and has no result yet.
+func (r Record) InTurn() bool { return r.State.isInTurn() }
+
+// Decision is the result of Plan. The caller executes it in the order of the fields.
+type Decision struct {
+	// Record is passed to the next Plan. With Save, it must be synced to disk first. If that fails, the caller drops the whole decision.
+	Record Record
+	Save   bool
+	// Status is this host's status. It is sent only with Send. Next are the hosts whose turn comes first.
+	Status daemonset.Status
+	Send   bool
+	Next   []string
+	// Actions create and delete pods. A Create is executed once, and never repeated after an error: see Observed.CreateError.
+	Actions []daemonset.Action
+	// CheckRequired: the caller must find out Machine.Required now. It must not use a result from before the first such decision.
+	CheckRequired bool
+	// Reboot: the caller must request the reboot. Only one decision for a Job has it.
+	Reboot bool
+	// Raise: this host must raise its roster entry.
+	Raise bool
+	// Blockers are the hosts that this host waits for.
+	Blockers []daemonset.Blocker
+	// Stage, Finish and Delete are set only on doors: write the next stage, write the finish, and delete the Job after its TTL.
+	Stage  uint
+	Finish *Finish
+	Delete bool
+	// WakeUp is when to call Plan again even if nothing has changed; zero: never.
+	WakeUp time.Time
+}
