@@ -143,8 +143,8 @@ func (f *fleet) setState(r *Report) {
 	case f.Parallelism == 0:
 		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because parallelism is 0"
 	case f.Suspended:
-		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because the Job is suspended"
-		r.Command = fmt.Sprintf(`picket patch %s -p '{"spec":{"suspend":false}}'`, target)
+		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because spec.suspend is true"
+		r.Command = "picket edit " + target
 	case f.Reboots() && f.Older != "":
 		r.State, r.Reason, r.Message = JobBlocked, ReasonOtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts"
 	case f.isHeld():
