@@ -20,7 +20,9 @@ func jobHostWarnings(cache *Cache, obj Object) []string {
 	workload, _ := manifest.Workload(obj)
 	placed, notReady := 0, []string(nil)
 	for _, node := range cachedNodes(cache) {
-		if !daemonset.Place(workload, node).ShouldRun {
+		reachable := *node // an unreachable host still belongs to the Job
+		reachable.Spec.Taints = slices.DeleteFunc(slices.Clone(node.Spec.Taints), func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeUnreachable })
+		if !daemonset.Place(workload, &reachable).ShouldRun {
 			continue
 		}
 		placed++
@@ -34,7 +36,7 @@ func jobHostWarnings(cache *Cache, obj Object) []string {
 	const maxNamed = 5
 	switch {
 	case placed == 0:
-		return []string{"spec.template.spec: no host matches the Job, so it runs nowhere: check its nodeSelector, affinity and tolerations"}
+		return []string{"spec.template.spec: no host matches the Job, so it fails: check its nodeSelector, affinity and tolerations"}
 	case len(notReady) == 0:
 		return nil
 	case len(notReady) > maxNamed:

@@ -308,10 +308,8 @@ func copyStatus(to, from Object) {
 			to.Status = from.Status
 		}
 	case *batchv1.Job:
-		to.Status = batchv1.JobStatus{}
-		if from, ok := from.(*batchv1.Job); ok {
-			to.Status = from.Status
-		}
+		from, _ := from.(*batchv1.Job)
+		manifest.CopyJobStatus(to, from)
 	case *corev1.Pod:
 		to.Status = corev1.PodStatus{}
 		if from, ok := from.(*corev1.Pod); ok {

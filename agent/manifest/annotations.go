@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/typo"
 )
@@ -76,7 +77,9 @@ func isRolloutAnnotation(key string) bool {
 	return own || waveAnnotations[key] != nil
 }
 
-func isJobOnlyAnnotation(key string) bool { return key == annotationRunOn || key == annotationReboot }
+func isJobOnlyAnnotation(key string) bool {
+	return key == job.AnnotationRunOn || key == job.AnnotationReboot
+}
 
 // validatePodAnnotations refuses unsupported values of picket's pod annotations, which would have no effect.
 func validatePodAnnotations(annotations map[string]string, path *field.Path) field.ErrorList {
@@ -155,7 +158,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "has no effect on the %s itself: move it to spec.template.metadata.annotations", d.ref.Kind)
 		} else if isJobOnlyAnnotation(key) && d.ref.Kind != KindJob {
 			d.warn(path.Key(key), "has an effect only on a Job")
-		} else if key != daemonset.AnnotationRolledBack {
+		} else if key != daemonset.AnnotationRolledBack && !slices.Contains(jobCountAnnotations, key) {
 			d.checkSpelling(key, path)
 		}
 	}
@@ -182,7 +185,7 @@ func (d *linter) checkPodAnnotations(pod *corev1.Pod) {
 // checkSpelling warns about an unknown key that has picket's prefix or resembles one of picket's annotations.
 func (d *linter) checkSpelling(key string, path *field.Path) {
 	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations,
-		[]string{AnnotationBackOff, AnnotationImageSource, annotationRunOn, annotationReboot})
+		[]string{AnnotationBackOff, AnnotationImageSource, job.AnnotationRunOn, job.AnnotationReboot})
 	switch meant, isSimilar := typo.Nearest(key, names, 3); {
 	case meant == key:
 	case isSimilar:

@@ -67,7 +67,7 @@ func copyServerFields(obj, current Object) {
 	case *appsv1.DaemonSet:
 		current.(*appsv1.DaemonSet).Status.DeepCopyInto(&o.Status)
 	case *batchv1.Job:
-		current.(*batchv1.Job).Status.DeepCopyInto(&o.Status)
+		CopyJobStatus(o, current.(*batchv1.Job))
 	case *corev1.Namespace:
 		current.(*corev1.Namespace).Status.DeepCopyInto(&o.Status)
 	case *corev1.Node:

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
@@ -329,12 +330,16 @@ func (p *parser) validate() {
 	seen := map[Ref]int{}
 	for i, obj := range p.file.Objects {
 		at, ref := p.locations[i], RefOf(obj)
-		if first, ok := seen[ref]; ok {
+		generatesName := ref.Kind == KindJob && ref.Name == "" && obj.GetGenerateName() != "" // for picket create
+		if first, ok := seen[ref]; ok && !generatesName {
 			p.addDuplicateError(at.doc, at.tree().startLine(), ref, "", fmt.Sprintf("is also defined in document %d of this file; remove one of the definitions", first))
 			continue
 		}
 		seen[ref] = at.doc.number
 		defaulted := obj.DeepCopyObject().(Object)
+		if generatesName {
+			defaulted.SetName(obj.GetGenerateName()[:min(len(obj.GetGenerateName()), validation.LabelValueMaxLength-1)] + "x")
+		}
 		Default(defaulted)
 		for _, e := range Validate(defaulted, nil) {
 			line, text := at.tree().locate(e.Field, e.ErrorBody())

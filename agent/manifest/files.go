@@ -114,6 +114,7 @@ func CheckTree(dir string, recursive bool) (checked []CheckedFile, ignored Error
 	checked = make([]CheckedFile, len(found.files))
 	for i, path := range found.files {
 		checked[i] = CheckFile(path)
+		checked[i].Errors = append(checked[i].Errors, jobFileErrors(path, checked[i].File)...)
 	}
 	for i, errs := range Duplicates(checked) {
 		checked[i].Errors = append(checked[i].Errors, errs...)
@@ -128,7 +129,7 @@ func Duplicates(files []CheckedFile) []Errors {
 	for i, f := range files {
 		for _, obj := range f.File.Objects {
 			ref := RefOf(obj)
-			if first, ok := owner[ref]; ok && first != f.Path {
+			if first, ok := owner[ref]; ok && first != f.Path && ref.Name != "" { // a Job may have a generateName instead
 				found[i] = append(found[i], Error{Source: f.Path, Ref: ref, Text: "is also defined in " + relativeTo(f.Path, first) + "; remove one of the definitions"})
 			} else {
 				owner[ref] = f.Path

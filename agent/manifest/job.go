@@ -3,7 +3,6 @@ package manifest
 import (
 	"encoding/json"
 	"maps"
-	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -11,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/poddefaults"
 )
 
@@ -57,6 +57,23 @@ func KeepJobSelector(obj, old Object) {
 	}
 }
 
+// CopyJobStatus copies what the API adds to a stored Job: the status, and the annotations with the counts of hosts. If from is nil, it
+// removes them.
+func CopyJobStatus(to, from *batchv1.Job) {
+	if from == nil {
+		from = &batchv1.Job{}
+	}
+	from.Status.DeepCopyInto(&to.Status)
+	for _, key := range jobCountAnnotations {
+		delete(to.Annotations, key)
+		if value, ok := from.Annotations[key]; ok {
+			metav1.SetMetaDataAnnotation(&to.ObjectMeta, key, value)
+		}
+	}
+}
+
+var jobCountAnnotations = []string{job.AnnotationHosts, job.AnnotationMissed}
+
 // Workload returns a DaemonSet itself and, for a Job, a DaemonSet with the Job's metadata and template, for the functions that examine
 // only those. It returns false for other kinds. The result shares memory with obj.
 func Workload(obj Object) (*appsv1.DaemonSet, bool) {
@@ -71,12 +88,18 @@ func templateOfJob(j *batchv1.Job) *appsv1.DaemonSet {
 	return &appsv1.DaemonSet{ObjectMeta: j.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: j.Spec.Template}}
 }
 
-// IsJobFinished reports whether a Job has the condition Complete or Failed.
-func IsJobFinished(j *batchv1.Job) bool {
-	return slices.ContainsFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool {
-		return (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) && c.Status == corev1.ConditionTrue
-	})
+// JobResult returns the condition Complete or Failed of a finished Job. For other Jobs, its type is empty.
+func JobResult(j *batchv1.Job) batchv1.JobCondition {
+	for _, c := range j.Status.Conditions {
+		if (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) && c.Status == corev1.ConditionTrue {
+			return c
+		}
+	}
+	return batchv1.JobCondition{}
 }
+
+// IsJobFinished reports whether a Job has a result.
+func IsJobFinished(j *batchv1.Job) bool { return JobResult(j).Type != "" }
 
 // isForeignJob reports whether a document is a Job that was written for Kubernetes, such as the hook of a chart. Decode skips it.
 func isForeignJob(h header, raw []byte) bool {
@@ -88,7 +111,7 @@ func isForeignJob(h header, raw []byte) bool {
 			Annotations map[string]json.RawMessage `json:"annotations"`
 		} `json:"metadata"`
 	}
-	return json.Unmarshal(raw, &doc) != nil || doc.Metadata.Annotations[annotationRunOn] == nil
+	return json.Unmarshal(raw, &doc) != nil || doc.Metadata.Annotations[job.AnnotationRunOn] == nil
 }
 
 // jobFileErrors refuses the Jobs in a file of the manifests directory.
@@ -110,5 +133,3 @@ func jobWarnings(j *batchv1.Job) []Warning {
 	}
 	return warnings
 }
-
-const annotationRunOn, annotationReboot = "picket.io/run-on", "picket.io/reboot"

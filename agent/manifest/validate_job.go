@@ -15,13 +15,14 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/job"
 )
 
 // jobAnnotations maps the annotations that control Jobs to their allowed values, like rolloutAnnotations.
 var jobAnnotations = map[string][]string{
-	annotationRunOn:               {"EveryHost"},
-	annotationReboot:              {"Always", "IfRequired"},
-	daemonset.AnnotationOnFailure: {"Halt", "Continue"},
+	job.AnnotationRunOn:           {job.RunOnEveryHost},
+	job.AnnotationReboot:          {job.RebootAlways, job.RebootIfRequired},
+	daemonset.AnnotationOnFailure: {job.OnFailureHalt, job.OnFailureContinue},
 	daemonset.AnnotationDeadline:  nil,
 }
 
@@ -39,8 +40,8 @@ var (
 
 // validateJob checks a defaulted Job. old is nil on create.
 func validateJob(j, old *batchv1.Job) field.ErrorList {
-	if _, given := j.Annotations[annotationRunOn]; !given && old == nil {
-		return field.ErrorList{field.Required(annotationsPath.Key(annotationRunOn),
+	if _, given := j.Annotations[job.AnnotationRunOn]; !given && old == nil {
+		return field.ErrorList{field.Required(annotationsPath.Key(job.AnnotationRunOn),
 			hints[KindJob]+" (to install a chart without its hook Jobs, use helm --no-hooks)")}
 	}
 	errs := slices.Concat(validateJobAnnotations(j), validateJobCounts(&j.Spec), refuseJobFields(&j.Spec))
@@ -74,10 +75,10 @@ func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
 }
 
 func validateJobCounts(spec *batchv1.JobSpec) (errs field.ErrorList) {
-	if n := ptr.Deref(spec.Parallelism, 1); n < 1 {
-		errs = append(errs, field.Invalid(specPath.Child("parallelism"), n, "must be at least 1: to pause the Job, set spec.suspend"))
+	errs = apivalidation.ValidateNonnegativeField(int64(ptr.Deref(spec.Parallelism, 1)), specPath.Child("parallelism"))
+	if n := ptr.Deref(spec.BackoffLimit, 0); n < 0 || n > job.MaxBackoffLimit {
+		errs = append(errs, field.Invalid(specPath.Child("backoffLimit"), n, validation.InclusiveRangeError(0, job.MaxBackoffLimit)))
 	}
-	errs = append(errs, apivalidation.ValidateNonnegativeField(int64(ptr.Deref(spec.BackoffLimit, 0)), specPath.Child("backoffLimit"))...)
 	if n := ptr.Deref(spec.ActiveDeadlineSeconds, 1); n < 1 || n > math.MaxInt32 {
 		errs = append(errs, field.Invalid(specPath.Child("activeDeadlineSeconds"), n, validation.InclusiveRangeError(1, math.MaxInt32)))
 	}
@@ -134,7 +135,7 @@ func refuseGeneratedFields(j *batchv1.Job) (errs field.ErrorList) {
 func validateJobTemplate(ds *appsv1.DaemonSet) field.ErrorList {
 	spec, path := &ds.Spec.Template.Spec, specPath.Child("template", "spec")
 	errs := validateTemplate(&ds.Spec.Template, specPath.Child("template"))
-	if _, reboots := ds.Annotations[annotationReboot]; reboots && len(spec.InitContainers) == 0 { // a reboot needs no pod
+	if _, reboots := ds.Annotations[job.AnnotationReboot]; reboots && len(spec.InitContainers) == 0 { // a reboot needs no pod
 		containers := path.Child("containers").String()
 		errs = slices.DeleteFunc(errs, func(e *field.Error) bool { return e.Field == containers && e.Type == field.ErrorTypeRequired })
 	}
@@ -172,7 +173,7 @@ func validateJobUpdate(j, old *batchv1.Job) (errs field.ErrorList) {
 	keep(specPath.Child("template"), j.Spec.Template, old.Spec.Template, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("selector"), j.Spec.Selector, old.Spec.Selector, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("backoffLimit"), j.Spec.BackoffLimit, old.Spec.BackoffLimit, apivalidation.FieldImmutableErrorMsg)
-	for _, key := range []string{annotationRunOn, annotationReboot, daemonset.AnnotationWaves} {
+	for _, key := range []string{job.AnnotationRunOn, job.AnnotationReboot, daemonset.AnnotationWaves} {
 		keep(annotationsPath.Key(key), j.Annotations[key], old.Annotations[key], apivalidation.FieldImmutableErrorMsg)
 	}
 	if !IsJobFinished(old) {

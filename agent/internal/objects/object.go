@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/job"
 )
 
 // Body is an object's content in the replicated store. Package cluster does not interpret it.
@@ -24,8 +25,8 @@ type Body struct {
 	Since     uint64                       `json:"since,omitempty"`
 	Object    json.RawMessage              `json:"object"`
 	Revisions []*appsv1.ControllerRevision `json:"revisions,omitempty"`
-	// Excluded has the hosts that could not run a Job when it was created, with their roster entries. It never changes.
-	Excluded map[string]uint64 `json:"excluded,omitempty"`
+	// Scope has the hosts of a Job, as the door that created the Job saw them.
+	Scope job.Scope `json:"scope,omitzero"`
 }
 
 // Key returns the store's key of an object.

@@ -12,8 +12,11 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/job"
 )
 
 // checkJob rejects a write of a Job that the fleet cannot accept now. It returns nil for other kinds.
@@ -29,11 +32,11 @@ func checkJob(env *core.Env, object manifest.Object) error {
 		return apierrors.NewForbidden(objects.ResourceJobs, j.Name,
 			fmt.Errorf("the Job has been written %d times, which is the limit: it can only be deleted", objects.MaxJobVersions))
 	}
-	if !reboots(j) {
+	if !job.OptionsOf(j).Reboots() {
 		return nil
 	}
 	for _, other := range core.ListCached[*batchv1.Job](env, objects.ResourceJobs) {
-		if reboots(other) && !manifest.IsJobFinished(other) && other.DeletionTimestamp == nil {
+		if job.OptionsOf(other).Reboots() && !manifest.IsJobFinished(other) && other.DeletionTimestamp == nil {
 			return apierrors.NewForbidden(objects.ResourceJobs, j.Name, fmt.Errorf("only one Job can reboot hosts at a time, and %s has not "+
 				"finished: wait for it, or run: picket delete job %s -n %s", manifest.RefOf(other), other.Name, other.Namespace))
 		}
@@ -41,36 +44,41 @@ func checkJob(env *core.Env, object manifest.Object) error {
 	return nil
 }
 
-func reboots(j *batchv1.Job) bool { return j.Annotations[annotationReboot] != "" }
-
-// completeJob returns a copy of a Job with the selector for its uid.
-func completeJob(env *core.Env, j *batchv1.Job) *batchv1.Job {
+// prepareJob returns a copy of a Job as it is stored, and its scope. previous is the stored version, if any.
+func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object) (*batchv1.Job, job.Scope, error) {
 	j = j.DeepCopy()
-	manifest.AddJobSelector(j, daemonset.UID(manifest.KindJob, j.Namespace, j.Name, env.Store.Birth(objects.Key(manifest.RefOf(j)))))
-	return j
-}
-
-// hostsToExclude returns objects.Body.Excluded for a new Job. A reachable host whose status has not arrived yet is not excluded.
-func hostsToExclude(h *hosts.Manager) map[string]uint64 {
-	excluded := map[string]uint64{}
-	for name, entry := range h.Roster {
-		n, known := h.Nodes[name]
-		isNotReady := known && n.Ready().Status == corev1.ConditionFalse
-		isAway := name != h.Node.Name && (!h.Members[name].Alive || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
-		if !entry.Out && (isNotReady || isAway) {
-			excluded[name] = entry.Number
-		}
+	manifest.CopyJobStatus(j, nil)
+	manifest.AddJobSelector(j, daemonset.UID(manifest.KindJob, j.Namespace, j.Name, h.Store.Birth(objects.Key(manifest.RefOf(j)))))
+	if !objects.IsUserObject(previous) {
+		return j, job.NewScope(j, jobCandidates(h)), nil
 	}
-	return excluded
+	stored, body, err := objects.Read(previous)
+	if was, ok := stored.(*batchv1.Job); ok && job.OptionsOf(was).Suspended && !job.OptionsOf(j).Suspended {
+		body.Scope.Resumed = h.Now().UTC()
+	}
+	return j, body.Scope, err
 }
 
-// hashWithExclusions adds the excluded hosts to the hash of a content. So equal Jobs from the two sides of a partition are different
-// versions, and one version never has two sets of exclusions.
-func hashWithExclusions(content [sha256.Size]byte, excluded map[string]uint64) [sha256.Size]byte {
-	if len(excluded) == 0 {
+// jobCandidates returns the members of the fleet. A reachable host whose status has not arrived yet is not absent.
+func jobCandidates(h *hosts.Manager) (members []job.Candidate) {
+	for name, entry := range h.Roster {
+		n, node := h.Nodes[name], h.NodeObject(name)
+		if entry.Out || n == nil || node == nil {
+			continue
+		}
+		isAway := name != h.Node.Name && (!h.Members[name].Alive || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
+		members = append(members, job.Candidate{
+			Node: nodes.ForPlacement(node), Entry: entry.Number, Absent: isAway || n.Ready().Status == corev1.ConditionFalse,
+		})
+	}
+	return members
+}
+
+// hashWithScope adds the scope of a Job to the hash of its content. So equal Jobs from the two sides of a partition are different
+// versions, and one version never has two scopes. The hashes of other kinds stay as they are.
+func hashWithScope(content [sha256.Size]byte, s job.Scope) [sha256.Size]byte {
+	if len(s.Hosts) == 0 {
 		return content
 	}
-	return sha256.Sum256(fmt.Append(content[:], excluded)) // fmt sorts the keys
+	return sha256.Sum256(fmt.Append(content[:], s.Hosts, s.Absent, s.Resumed.Unix())) // fmt sorts the keys of a map
 }
-
-const annotationReboot = "picket.io/reboot"

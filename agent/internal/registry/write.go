@@ -136,14 +136,16 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.Now())}, error(nil)
 	if j, ok := object.(*batchv1.Job); ok {
-		object, b.Excluded = completeJob(m.Env, j), hostsToExclude(m.hosts)
+		if object, b.Scope, err = prepareJob(m.hosts, j, previous); err != nil {
+			return cluster.Write{}, err
+		}
 	}
 	if exists && !previous.Deleted {
 		if fields := objects.UnknownFields(previous); len(fields) > 0 {
 			return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
 		}
 		if was, old, err := objects.Read(previous); err == nil {
-			b.Created, b.Revisions, b.Excluded = old.Created, withEarlier(old.Revisions, earlier), old.Excluded
+			b.Created, b.Revisions = old.Created, withEarlier(old.Revisions, earlier)
 			if manifest.SameSpec(was, object) {
 				b.Since = old.Since
 			}
@@ -161,7 +163,7 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	if err != nil {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
-	hash := m.versionHash(ref, previous, hashWithExclusions(manifest.Hash(object), b.Excluded))
+	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
 	return cluster.Write{
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
 		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
