@@ -36,6 +36,26 @@ func TestUpdateInWaves(t *testing.T) {
 	})
 }
 
+// A version without waves leaves the stored stage as it is, and host-01 is still in its turn when the waves return.
+func TestResumedWaveWaitsForTurnsOfOtherWaves(t *testing.T) {
+	withFleet(t, 3, func(t *testing.T, f *testFleet) {
+		other, door, canary := f.hosts[0], f.hosts[1], f.hosts[2]
+		held := webUpdating("busybox:2", "2", `picket.io/waves: "kubernetes.io/hostname=host-03", picket.io/wave-soak: Hold`)
+		f.runWeb(3)
+		door.apply(held)
+		f.within(time.Minute, "the canary is updated", func() bool { return canary.runs("busybox:2") && canary.own().Available })
+		other.fake.SetFail("start web", errors.New("no such file"))
+		door.apply(webUpdating("busybox:3", "2", ""))
+		f.within(time.Minute, "only host-01 is left", func() bool { return canary.runs("busybox:3") && canary.own().Available && other.own().Updating })
+		door.apply(held)
+		if door.after(30 * time.Second); !other.own().Updating || !canary.runs("busybox:3") {
+			t.Fatalf("the canary has the status %+v beside %+v", canary.own(), other.own())
+		}
+		other.fake.SetFail("start web", nil)
+		f.within(10*time.Minute, "the wave continues", func() bool { return canary.runs("busybox:2") })
+	})
+}
+
 // The first wave has a soak time, the second one ends by a user.
 func TestWavesSoakAndHold(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)

@@ -27,6 +27,7 @@ import (
 //
 //	soak a       a has run its revision for the soak time   next a       a writes the next stage, if the present one is through
 //	zone a 1     a is moved to zone 1                       word a b     a hears what b tells of itself, and no more
+//	plain a      a writes a new revision without waves
 //
 // and with overrides, where group a moves host a to the other group.
 type scenario struct {
@@ -50,6 +51,9 @@ const updateA = "write a 1; hear b a; hear a b; start a; finish a; hear b a; "
 
 // firstWave is the beginning of an update in waves of a and b: the first one is open.
 const firstWave = "write a 1; hear b a; hear a b; next a; hear b a; hear a b; "
+
+// interlude continues firstWave: a gets revision 1 and then a revision without waves, for which b may start.
+const interlude = firstWave + "start a; finish a; plain a; hear b a; hear a b; start a; finish a; hear b a; "
 
 // allOfThree lets a, b and c exchange their statuses. In relabeledB, b receives a revision that keeps its pod, and completes its soak time.
 const (
@@ -215,7 +219,8 @@ var scenarios = []scenario{
 	}, {
 		why:     "another revision is written in the second wave, and begins in the first one again",
 		without: noBound, hosts: 2, budget: 2, zones: "10", starts: "b",
-		script: "write a 1; hear b a; hear a b; next a; hear b a; start b; finish b; soak b; hear a b; next a; hear b a; hear a b; next a; write a 2; start a",
+		script: "write a 1; hear b a; hear a b; next a; hear b a; start b; finish b; soak b; hear a b; next a; hear b a; hear a b; next a;" +
+			"write a 2; hear b a; hear a b; start a",
 	}, {
 		why:     "c, of the second wave, is lost in the first one: the update cannot be the cause",
 		without: noLost, hosts: 3, budget: 1, zones: "011", starts: "a b",
@@ -238,6 +243,14 @@ var scenarios = []scenario{
 		why:     "the first wave has no host, and b of the last wave has the revision by accident",
 		without: noHome, hosts: 2, budget: 1, zones: "12", starts: "",
 		script: firstWave + "finish b; soak b; hear a b; next a; hear b a; hear a b; next a; hear b a; hear a b; start a",
+	}, {
+		why:     "b died in its turn under a version without waves, and an undo finds the first wave still open: a waits for b",
+		without: noInherit, hosts: 2, budget: 2, zones: "01", starts: "a a b",
+		script: interlude + "start b; hear a b; fail a b; write a 1; exclude a b; start a",
+	}, {
+		why:     "the same undo, while b is alive and has not reported its turn yet: a starts when that turn has ended",
+		without: noInherit, hosts: 2, budget: 2, zones: "01", starts: "a a b a",
+		script: interlude + "start b; write a 1; start a; hear b a; hear a b; start a; finish b; hear a b; start a",
 	}, {
 		why:   "d returns and cannot raise its entry: it is taken back, and takes its turn as everybody",
 		hosts: 4, budget: 1, starts: "a b c d",
@@ -378,6 +391,9 @@ var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
 	"write": func(*scenarioRun, int, int) {},
 	"budget": func(r *scenarioRun, i, n int) {
 		r.write(i, simContent{revision: len(r.versions), budget: int(uint8(n) + 'a' - '0')})
+	},
+	"plain": func(r *scenarioRun, i, _ int) {
+		r.write(i, simContent{revision: len(r.versions), budget: r.versions[0].budget})
 	},
 	"config":  func(r *scenarioRun, i, _ int) { r.configure(i) },
 	"hear":    func(r *scenarioRun, i, j int) { r.deliver(i, j, &r.hosts[j].simState) },

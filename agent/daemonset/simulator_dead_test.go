@@ -77,7 +77,8 @@ func (s *simulation) excludeDead(i int) {
 	}
 }
 
-// mustWaitForDead reports whether dead hosts use up the budget of host i, one of them is stuck, or one of them may not know it.
+// mustWaitForDead reports whether dead hosts use up the budget of host i, or one of them is stuck, may not know it, or may have begun a
+// turn in another wave since the stage was written.
 func (s *simulation) mustWaitForDead(i int) bool {
 	h := s.hosts[i]
 	view := s.view(h.common)
@@ -88,6 +89,9 @@ func (s *simulation) mustWaitForDead(i int) bool {
 		case !o.down:
 			placed |= uint8(oneIf(s.places(j))) << j
 		case p.Stuck && p.View == view.digest, !s.canTellItIsKnown(h, p):
+			return true
+		case view.common.Stage.Inherited && !view.common.Stage.isOpen(simWaves[s.versions[h.common.version].waves][o.zone]) &&
+			(p.Updating || p.Version != view.common.Version()):
 			return true
 		default:
 			dead++

@@ -63,6 +63,8 @@ const (
 	noSkip  mutant = "a wave whose hosts are unreachable counts as empty"
 	noHome  mutant = "a host of another wave can try the revision for the first wave"
 
+	noInherit mutant = "a stage of an earlier version does not wait for the turns that began since"
+
 	noCanary   mutant = "a relabeled host can try the revision for its wave"
 	noKeptGate mutant = "a wave whose hosts are relabeled counts as empty"
 	noKeptLost mutant = "a relabeled host that is lost is waited for"
@@ -72,7 +74,7 @@ var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
 	noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
 	noKeep, noRunning, noOnce,
-	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noCanary, noKeptGate, noKeptLost,
+	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noInherit, noCanary, noKeptGate, noKeptLost,
 }
 
 // waveMutants are those of updates in waves.

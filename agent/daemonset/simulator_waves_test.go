@@ -47,6 +47,7 @@ func (s *simulation) stageOf(c simCommon) Stage {
 	stage := Stage{Waves: simLastWave, Stored: fmt.Sprint(c.stage)}
 	if s.isOf(c.stage, c) {
 		stage.Number = uint(c.stage.number)
+		stage.Inherited = c.stage.version != c.version && s.without != noInherit
 	}
 	return stage
 }

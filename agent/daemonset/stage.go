@@ -11,6 +11,8 @@ type Stage struct {
 	Number uint
 	// Stored identifies the object that holds the number, and only grows. Number restarts with each revision.
 	Stored string
+	// Inherited is set if Number was written for another version with the same revision and waves. It follows from Stored.
+	Inherited bool
 }
 
 // isOpen reports whether hosts of a wave may start.
@@ -116,6 +118,12 @@ func (t Turn) isUntried(self Peer, waves []Wave) bool {
 		}
 	}
 	return needed && (left || !kept)
+}
+
+// mayUpdateOutsideWave reports whether a host whose wave is closed may be in a turn that it began under another version (clause r). No
+// stage waited for the turns of the versions between the one that wrote an inherited stage and this one.
+func (t Turn) mayUpdateOutsideWave(p Peer) bool {
+	return t.View.Stage.Inherited && !t.View.Stage.isOpen(p.Home) && (p.Updating || p.Version != t.View.Version())
 }
 
 // isMissing reports whether the update continues without a host that may still need it: the host is excluded or reaped, and can return.

@@ -217,9 +217,10 @@ func (t Turn) hasOldPods(own SelfState) bool {
 	return false
 }
 
-// canStart reports whether the host may stop its available old pod now (clauses 6 to 8). It sets which hosts it waits for, and Abstain.
+// canStart reports whether the host may stop its available old pod now (clauses 6 to 8, r). It sets the awaited hosts, and Abstain.
 func (r *Ruling) canStart(t Turn) bool {
 	placed, failed, failedStranger := 1, 0, false
+	var outsideWave []Blocker
 	for _, node := range t.View.sortedNames() {
 		if node == t.Self || !t.View.isCounted(node) {
 			continue
@@ -235,10 +236,17 @@ func (r *Ruling) canStart(t Turn) bool {
 		if why := t.blockingCode(node, p); why != CodeNone {
 			r.Blockers = append(r.Blockers, Blocker{node, why})
 			failed += int(oneIf(why == CodeFailed))
+			if t.mayUpdateOutsideWave(p) {
+				outsideWave = append(outsideWave, Blocker{node, why})
+			}
 		}
 	}
 	budget := t.Budget(placed)
 	r.Abstain = t.View.hasRosterTag() && failedStranger && failed < budget // otherwise no host can start anyway
+	if len(outsideWave) > 0 {
+		r.Blockers = outsideWave
+		return false
+	}
 	return t.View.isCounted(t.Self) && r.Stranger == "" && r.Halted == "" && len(r.Blockers) < budget
 }
 

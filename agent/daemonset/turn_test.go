@@ -119,7 +119,7 @@ func TestSimulatedRollouts(t *testing.T) {
 func TestMutantsOfTheRule(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	for _, m := range mutants {
-		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember, noKeptLost}, m) {
+		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember, noKeptLost, noInherit}, m) {
 			continue // one schedule in tens of thousands, or none: its scenario has to do
 		}
 		t.Run(string(m), func(t *testing.T) {

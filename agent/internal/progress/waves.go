@@ -18,6 +18,7 @@ func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.S
 	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
 		stored := objects.Stage(o.Version)
 		s.Number, s.Stored = stored.Number(d.PlanOf()), stored.Identity()
+		s.Inherited = s.Number > 0 && !objects.Exclusion(stored).IsFrom(d.Common)
 	}
 	return s
 }
