@@ -8,12 +8,13 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/runtime"
 )
 
 // webAnnotatedWith returns the DaemonSet web with one annotation of its template.
@@ -53,6 +54,18 @@ func TestOverridesNeedAFinishedUpgrade(t *testing.T) {
 	})
 }
 
+// storeIgnoredAsOverrides renames the annotation example.com/ignored of web in the store, without validation.
+func (h *fleetHost) storeIgnoredAsOverrides() {
+	h.t.Helper()
+	if err := h.do(func() error {
+		o, _ := h.loop.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: "default", Name: "web"}))
+		body := bytes.ReplaceAll(o.Body, []byte("example.com/ignored"), []byte("picket.io/overrides"))
+		return h.loop.registry.Commit([]cluster.Write{{Key: o.Key, Body: body, Hash: [32]byte{1}, Author: "ana", Seen: true}})
+	}); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 // An earlier release has stored the annotation without validation, and has created the pods from the template alone.
 func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 	for value, want := range map[string]string{overrideOfAllHosts: "UpgradeRequired", "- nodes": "UpgradeRequired InvalidOverrides"} {
@@ -62,13 +75,7 @@ func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 			f.within(time.Minute, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
 			ids := func() string { return one.running()[0].ID + " " + f.hosts[1].running()[0].ID }
 			before := ids()
-			if err := one.do(func() error {
-				o, _ := one.loop.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: "default", Name: "web"}))
-				body := bytes.ReplaceAll(o.Body, []byte("example.com/ignored"), []byte("picket.io/overrides"))
-				return one.loop.registry.Commit([]cluster.Write{{Key: o.Key, Body: body, Hash: [32]byte{1}, Author: "ana", Seen: true}})
-			}); err != nil {
-				t.Fatal(err)
-			}
+			one.storeIgnoredAsOverrides()
 			f.hosts[1].becomes(fleetlevel.Known)
 			time.Sleep(time.Minute)
 			level := one.levels()
@@ -142,16 +149,53 @@ func TestSecretMovedIntoAnOverride(t *testing.T) {
 			door.apply(otherLogin + "\n---\n" + secretForRole(annotations, "!none"))
 			f.awaitWeb("web runs", func() bool { return true })
 			door.apply(secretForRole(annotations, role+"=db") + "\n---\n" + rotated)
-			door.after(10 * time.Minute)
-			for _, p := range door.pods() {
-				// The host lacks the new version, so its view differs until it no longer needs the Secret.
-				if annotations != "" && p.Spec.NodeName == "host-03" {
-					if err := plain.delete(pods.Resource, "default", p.Name); err != nil {
-						t.Fatal(err)
-					}
-				}
-			}
 			f.awaitWeb("the rollout has finished with {"+annotations+"}", func() bool { return plain.own().Override == 0 })
 		})
 	}
+}
+
+func TestRotationAfterARestrictedLabelHasChanged(t *testing.T) {
+	const role, restarts = "node-restriction.kubernetes.io/role", `picket.io/restart-on-config: "true"`
+	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+		door, former, db := f.hosts[0], f.hosts[2], f.hosts[3]
+		f.labelHost("host-03", role, "db")
+		f.labelHost("host-04", role, "db")
+		door.apply(otherLogin + "\n---\n" + secretForRole(restarts, role+"=db"))
+		f.awaitWeb("web runs", func() bool { return true })
+		f.labelHost("host-03", role, "none")
+		door.after(5 * time.Minute)
+		former.crashContainer("web")
+		door.after(time.Minute)
+		former.expectContainer("after the label has changed", "busybox:1", "password=abracadabra")
+
+		door.apply(secretForRole(restarts+`, picket.io/paused: "true"`, role+"=db") + "\n---\n" + strings.ReplaceAll(otherLogin, "abracadabra", "rotated"))
+		door.after(time.Minute)
+		if former.expectContainer("before its turn", "busybox:1", "password=abracadabra"); !former.hasSecret("other") {
+			t.Error("host-03 has dropped the Secret of its running pod")
+		}
+
+		door.apply(secretForRole(restarts+`, picket.io/paused: "false"`, role+"=db"))
+		f.awaitWeb("the rollout has finished", func() bool { return former.own().Override == 0 && db.own().Updated })
+		door.after(time.Minute)
+		if db.expectContainer("on the selected host", "busybox:1", "password=rotated"); former.hasSecret("other") {
+			t.Error("host-03 still has the Secret")
+		}
+	})
+}
+
+// A host of an earlier release runs the template without its override, and needs what the template names.
+func TestTemplateIsGrantedUntilTheUpgradeIsFinished(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		one := f.hosts[0]
+		one.apply(webAnnotatedWith("example.com/ignored", "["+overrideOf("kubernetes.io/hostname=host-02", `image: "cuda:1"`)+"]"))
+		f.awaitWeb("web runs", func() bool { return true })
+		one.storeIgnoredAsOverrides()
+		grants, image := fleet.Grants{Cache: one.loop.Cache, Fleet: one.loop.Fleet}, []string{runtime.ImageRepository("busybox:1")}
+		if !grants.MayPull("host-02", image) {
+			t.Error("the template's image is not granted")
+		}
+		if f.raise(); grants.MayPull("host-02", image) {
+			t.Error("the template's image is still granted after the upgrade")
+		}
+	})
 }

@@ -31,6 +31,9 @@ type Privacy struct {
 	Door func() bool
 	// Needs reports whether this host, if it is a plain host, needs the content of an object.
 	Needs func(key string) bool
+	// Denied reports whether no host may send this host a content that it needs. The host then keeps the content that it has until the
+	// object changes, and stores the next version without waiting for its content. It may be nil.
+	Denied func(key string) bool
 	// May reports whether a plain host may have the content of an object.
 	May func(node, key string) bool
 }
@@ -51,9 +54,9 @@ func (p *Privacy) isPrivate(key string) bool { return p.Private != nil && p.Priv
 // keepsAllContents reports whether this host has the contents of all private objects, also of replaced versions.
 func (p *Privacy) keepsAllContents() bool { return p.Private == nil || p.Door() }
 
-// needsContent reports whether an object came without its content, and this host needs it.
+// needsContent reports whether an object came without its content, and this host needs it and may have it.
 func (p *Privacy) needsContent(o Object) bool {
-	return o.Withheld && (p.keepsAllContents() || !o.Deleted && p.Needs(o.Key))
+	return o.Withheld && (p.keepsAllContents() || !o.Deleted && p.Needs(o.Key) && (p.Denied == nil || !p.Denied(o.Key)))
 }
 
 // awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that

@@ -46,7 +46,7 @@ type Connection struct {
 	level    atomic.Uint32 // see Level
 	// Needs holds the keys of the ConfigMaps and Secrets that this host's pods reference. It is nil until the loop has computed them; until
 	// then the host keeps the contents that it has.
-	Needs  atomic.Pointer[map[string]bool]
+	Needs  atomic.Pointer[map[string]Need]
 	Grants func(node, key string) bool // set by the loop before Join
 
 	// Wire replaces the network in tests. A nil field means the real one.

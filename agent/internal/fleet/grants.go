@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -72,7 +73,8 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 		current := &ds.Spec.Template
 		set := overrides.Of(current)
 		matched := set.Match(nodeLabels)
-		if named(current, matched) {
+		// Hosts of earlier releases ignore overrides, which their doors may have stored.
+		if named(current, matched) || matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0) {
 			return true
 		}
 		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.

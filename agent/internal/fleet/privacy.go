@@ -13,25 +13,43 @@ import (
 // From fleetlevel.Level6 on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
 // withholds the contents (cluster.Privacy); this file gives it the rules, and the set of contents that this host needs.
 
+// Need is how a host needs the content of a ConfigMap or Secret.
+type Need int
+
+const (
+	// NeedCurrent means that the host fetches the content of each version, and stores no version without it.
+	NeedCurrent Need = iota
+	// NeedDenied means that a pod uses the content that the host has, and that the host gets no later content.
+	NeedDenied
+)
+
 func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
 		Private: func(key string) bool {
 			kind, _, _ := strings.Cut(key, "/")
 			return (objects.ConfigKinds[kind] || key == objects.HashKey) && f.IsProtected()
 		},
-		Door:  f.SelfIsDoor,
-		Needs: f.IsNeeded,
-		May:   func(node, key string) bool { return f.Grants(node, key) },
+		Door:   f.SelfIsDoor,
+		Needs:  f.IsNeeded,
+		Denied: f.isDenied,
+		May:    func(node, key string) bool { return f.Grants(node, key) },
 	}
 }
 
 // IsNeeded reports whether this host's pods reference a ConfigMap or Secret.
 func (f *Connection) IsNeeded(key string) bool {
 	if found := f.Needs.Load(); found != nil {
-		return (*found)[key]
+		_, needed := (*found)[key]
+		return needed
 	}
 	o, ok := f.Store.Get(key)
 	return ok && !o.Withheld
+}
+
+// isDenied implements cluster.Privacy.Denied.
+func (f *Connection) isDenied(key string) bool {
+	found := f.Needs.Load()
+	return found != nil && (*found)[key] == NeedDenied
 }
 
 // PartialWarning implements api.Options.Partial.

@@ -6,40 +6,74 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
 )
 
 // UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing
 // pods.
 func (m *Manager) UpdateNeeds() {
 	m.needsStale = false
-	found := map[string]bool{}
-	add := func(namespace string, spec *corev1.PodSpec) {
-		for _, ref := range manifest.PodRefs(namespace, spec) {
-			found[objects.Key(ref)] = true
-		}
-	}
-	for name, d := range m.specs.Entries {
-		if d.Object != nil && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
-			add(name.Namespace, d.SpecFor(m.Node.Current))
-		}
-	}
-	for _, h := range m.localPods.Pods.ByUID {
-		add(h.Pod.Namespace, &h.Pod.Spec)
-	}
-	if before := m.Fleet.Needs.Load(); before != nil && maps.Equal(*before, found) {
+	found, before := m.findNeeds(), m.Fleet.Needs.Load()
+	if before != nil && maps.Equal(*before, found) {
 		return
 	}
 	m.Fleet.Needs.Store(&found)
 	m.nextDrop = m.Now().Add(dropAfter)
 	m.Fleet.FetchContents()
+	for key := range ptr.Deref(before, nil) {
+		if o, _ := m.Store.Get(key); o.Withheld && !m.Fleet.IsNeeded(key) {
+			m.Objects.ApplyAll([]cluster.Object{o}) // the cache may still have the previous content
+		}
+	}
+}
+
+func (m *Manager) findNeeds() map[string]fleet.Need {
+	found := map[string]fleet.Need{}
+	for name, d := range m.specs.Entries {
+		if d.Object != nil && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+			for _, ref := range manifest.PodRefs(name.Namespace, d.SpecFor(m.Node.Current)) {
+				found[objects.Key(ref)] = fleet.NeedCurrent
+			}
+		}
+	}
+	for _, h := range m.localPods.Pods.ByUID {
+		for _, ref := range manifest.PodRefs(h.Pod.Namespace, &h.Pod.Spec) {
+			key := objects.Key(ref)
+			switch _, known := found[key]; {
+			case pods.IsBare(h.Pod):
+				found[key] = fleet.NeedCurrent
+			case known:
+			case m.startsRollouts(ref) && !m.Fleet.Grants(m.Node.Name, key):
+				found[key] = fleet.NeedDenied // waiting for its content would keep this host from acknowledging the rollout's view
+			default:
+				found[key] = fleet.NeedCurrent
+			}
+		}
+	}
+	return found
+}
+
+// startsRollouts reports whether a change of a ConfigMap or Secret starts a rolling update of any DaemonSet.
+func (m *Manager) startsRollouts(ref manifest.Ref) bool {
+	for _, d := range m.specs.Entries {
+		if ds := d.Object; ds != nil && daemonset.RestartsOnConfig(ds) && ds.Spec.UpdateStrategy.Type != appsv1.OnDeleteDaemonSetStrategyType &&
+			slices.Contains(d.ConfigRefs(), ref) {
+			return true
+		}
+	}
+	return false
 }
 
 const (
