@@ -79,7 +79,11 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 		key := line.Namespace + "/" + line.Name
 		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
 	}
-	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Warning: w.warning, Problems: problems, Notes: notesOf(status)}
+	sum := &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Notes: notesOf(status)}
+	if w.level != nil {
+		sum.Warning = w.level.Unprotected()
+	}
+	return sum
 }
 
 // appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.

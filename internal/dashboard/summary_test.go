@@ -1,7 +1,12 @@
 package dashboard
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -81,4 +88,53 @@ func TestChangedLabelsAreANote(t *testing.T) {
 	if want := "2 (role=db), labels changed"; page.Overrides["a"] != want || page.Groups[0].Override != want {
 		t.Errorf("the page is %+v, want the override %q", page, want)
 	}
+}
+
+// levelAPI responds to every request with the level of a fleet.
+type levelAPI struct{ level *atomic.Uint32 }
+
+func (l levelAPI) RoundTrip(*http.Request) (*http.Response, error) {
+	r := httptest.NewRecorder()
+	err := json.NewEncoder(r).Encode(fleetlevel.Status{Level: uint(l.level.Load())})
+	return r.Result(), err
+}
+
+// A door of an earlier release has stored the annotation, and all pods look healthy.
+func TestUncheckedOverridesAreAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var level atomic.Uint32
+		level.Store(uint32(fleetlevel.Level6))
+		w := watcherOf(ready)
+		w.api = API{Base: &url.URL{Scheme: "http", Host: "api"}, RoundTripper: levelAPI{&level}}
+		go w.pollLevel(t.Context())
+		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
+		for _, step := range []struct {
+			level           fleetlevel.Features
+			overrides, want string
+		}{
+			{fleetlevel.Level6, "[]", "Annotation needs a finished upgrade;"},
+			{fleetlevel.Level6, "- nodes", "Annotation needs a finished upgrade;Overrides are invalid;"},
+			{fleetlevel.Level7, "- nodes", "Overrides are invalid;"},
+		} {
+			level.Store(uint32(step.level))
+			select {
+			case change := <-w.changes:
+				change()
+			case <-time.After(time.Minute):
+				t.Fatal("the level is no longer requested")
+			}
+			meta.Generation++
+			ds := &appsv1.DaemonSet{ObjectMeta: meta}
+			ds.Spec.Template.Annotations = map[string]string{overrides.Annotation: step.overrides}
+			w.setChanged(ds, false)
+			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta})
+			got := ""
+			for _, p := range w.buildSnapshot(t.Context()).Sum.Problems {
+				got += p.Title + ";"
+			}
+			if got != step.want {
+				t.Errorf("%+v: got %q", step, got)
+			}
+		}
+	})
 }

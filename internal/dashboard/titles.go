@@ -32,6 +32,8 @@ var daemonSetTitles = map[string]string{
 	daemonset.ImagesFallback:                          "Image tag lookup failed",
 	daemonset.ImagesRefused:                           "Image tag lookup failed",
 	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
+	"UpgradeRequired":                                 "Annotation needs a finished upgrade",
+	"InvalidOverrides":                                "Overrides are invalid",
 	"PodRequestsRefused":                              "Pod API requests are rejected",
 }
 

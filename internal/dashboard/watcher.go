@@ -49,7 +49,7 @@ type watcher struct {
 	sets     map[string]*watchedSet
 	fleet    string // its name
 	apiError string
-	warning  string // set if Secrets are unprotected
+	level    *fleetlevel.Status // nil if it is not known
 	inFlight int
 	details  details // of the hosts' problems
 
@@ -75,6 +75,8 @@ type watchedSet struct {
 	hosts    []string         // the hosts of the row's cells
 	input    report.DaemonSet // for the health report; as old as row
 	details  details
+	// validated is the last version whose overrides were valid.
+	validated *appsv1.DaemonSet
 	// firstSeen has, by host, when the watcher first saw a starting pod for which the host reports no time.
 	firstSeen map[string]time.Time
 }
@@ -105,7 +107,7 @@ func (w *watcher) do(ctx context.Context, change func()) {
 func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
-	go w.pollSecretProtection(ctx)
+	go w.pollLevel(ctx)
 	go w.fetchFleetName(ctx)
 	go w.pollNotes(ctx)
 	publishTimer, resync := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
@@ -298,7 +300,7 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	if strings.ContainsAny(hosts.letters, "sS") || report.DependsOnLabels(f.ds) { // a host is unreachable, or its labels may have changed
 		return false
 	}
-	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, report.DaemonSet{DaemonSet: f.ds}
+	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, f.newInput(nil)
 	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
 		Rollout: daemonset.WhyRollout{State: daemonset.RolloutComplete, Desired: all, Updated: all, Available: all},
@@ -338,8 +340,17 @@ func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 	now := time.Now()
 	f.fillSince(why, now)
 	f.row = newRow(why, index, now)
-	f.input = report.DaemonSet{DaemonSet: f.ds, Why: onlyFailingHosts(why, now)}
+	f.input = f.newInput(onlyFailingHosts(why, now))
 	f.details.stale = true
+}
+
+// newInput returns the daemon set for the health report. Valid overrides are rendered once per generation, and not for every report.
+func (f *watchedSet) newInput(why *daemonset.Why) report.DaemonSet {
+	valid := f.validated != nil && f.validated.UID == f.ds.UID && f.validated.Generation == f.ds.Generation || report.ValidateOverrides(f.ds) == nil
+	if valid {
+		f.validated = f.ds
+	}
+	return report.DaemonSet{DaemonSet: f.ds, Why: why, ValidOverrides: valid}
 }
 
 // fillSince sets the missing times of starting pods. Without a time, a pod that never starts would never count as a problem.
@@ -361,7 +372,7 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 	}
 	h := w.currentHosts()
 	p.Hosts, p.Labels, p.Nodes = h.names, h.labels, h.letters
-	in := report.Input{Nodes: h.nodes, Prune: w.prunable, ImagesAtRisk: w.imagesAtRisk}
+	in := report.Input{Nodes: h.nodes, Level: w.level, Prune: w.prunable, ImagesAtRisk: w.imagesAtRisk}
 	for _, key := range slices.Sorted(maps.Keys(w.sets)) {
 		f := w.sets[key]
 		f.alignCells(h.names)
@@ -388,20 +399,18 @@ func (w *watcher) fetchFleetName(ctx context.Context) {
 	}
 }
 
-// pollSecretProtection updates the warning that Secrets are unprotected. It returns once they are protected, because the level never falls.
-func (w *watcher) pollSecretProtection(ctx context.Context) {
+// pollLevel follows the fleet level until no part of the report depends on it any more. The level never falls.
+func (w *watcher) pollLevel(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
-		var level fleetlevel.Status
-		warning := ""
-		switch err := w.api.get(ctx, pathLevel, nil, &level); {
+		level := &fleetlevel.Status{}
+		switch err := w.api.get(ctx, pathLevel, nil, level); {
 		case hasCode(err, http.StatusNotFound): // the first release has no levels
+			return
 		case err != nil:
 			continue // the watches report an unreachable API
-		default:
-			warning = level.Unprotected()
 		}
-		w.do(ctx, func() { w.warning = warning })
-		if warning == "" {
+		w.do(ctx, func() { w.level = level })
+		if fleetlevel.Level7.EnabledAt(level.Level) {
 			return
 		}
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // addUncheckedAnnotations reports the template annotations that only a door of an earlier release accepts. Their pods look healthy and
-// updated. Without a level it reports nothing: the dashboard builds its report too often to render every override.
-func (s *Status) addUncheckedAnnotations(ds *appsv1.DaemonSet, level *fleetlevel.Status) {
-	annotation := manifest.AnnotationNeedingUpgrade(ds)
+// updated. Without a level it reports nothing.
+func (s *Status) addUncheckedAnnotations(ds DaemonSet, level *fleetlevel.Status) {
+	annotation := manifest.AnnotationNeedingUpgrade(ds.DaemonSet)
 	if level == nil || annotation == "" {
 		return
 	}
@@ -23,9 +23,20 @@ func (s *Status) addUncheckedAnnotations(ds *appsv1.DaemonSet, level *fleetlevel
 			Message: fmt.Sprintf("earlier releases ignore the annotation %s, and %s", annotation, level.Unfinished()),
 		})
 	}
+	if ds.ValidOverrides {
+		return
+	}
+	if err := ValidateOverrides(ds.DaemonSet); err != nil {
+		s.add(Problem{DaemonSet: name, Reason: "InvalidOverrides", Message: err.Error(), Command: "picket edit ds/" + ds.Name + NamespaceFlag(ds.Namespace)})
+	}
+}
+
+// ValidateOverrides returns the first error in the overrides of a stored daemon set. It renders every override.
+func ValidateOverrides(ds *appsv1.DaemonSet) error {
 	ds = ds.DeepCopy()
 	manifest.Default(ds)
 	if errs := manifest.ValidateOverrides(ds); len(errs) > 0 {
-		s.add(Problem{DaemonSet: name, Reason: "InvalidOverrides", Message: errs[0].Error(), Command: "picket edit ds/" + ds.Name + NamespaceFlag(ds.Namespace)})
+		return errs[0]
 	}
+	return nil
 }

@@ -56,7 +56,7 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		for _, message := range tt.messages {
 			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: daemonset.HostNotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
 		}
-		s := Build(Input{DaemonSets: []DaemonSet{{ds, why}}})
+		s := Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})
 		var got []string
 		for _, p := range s.Problems {
 			if command, _, _ := strings.Cut(p.Command, "  #"); !p.Consequence {

@@ -31,6 +31,8 @@ type DaemonSet struct {
 	// Why is worth requesting only if the daemon set is unsettled, has no hosts or DependsOnLabels. If it is nil, the daemon set is judged
 	// by its conditions.
 	Why *daemonset.Why
+	// ValidOverrides saves Build the call of ValidateOverrides, if the caller knows that it succeeds.
+	ValidOverrides bool
 }
 
 // Build decides what is wrong with a fleet. It does no I/O and does not modify the input. The problems of hosts come first, then those of
@@ -50,7 +52,7 @@ func Build(in Input) *Status {
 		first := len(s.Problems)
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
 		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
-		s.addUncheckedAnnotations(ds.DaemonSet, in.Level)
+		s.addUncheckedAnnotations(ds, in.Level)
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 		s.addChangedLabels(ds)
 	}
