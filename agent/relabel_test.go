@@ -121,6 +121,36 @@ func TestAMovedTagChangesThePod(t *testing.T) {
 	})
 }
 
+func TestAReplacedLocalImageChangesThePod(t *testing.T) {
+	first, second := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	for policy, set := range map[string]func(*runtimetest.Fake, string, string){
+		"Never": (*runtimetest.Fake).SetPresent, "IfNotPresent": (*runtimetest.Fake).SetArchive,
+	} {
+		withTags(t, 3, func(_ *testing.T, f *testFleet, tags *runtimetest.Tags) {
+			f.raise()
+			tags.Move("busybox:1", "of the registry")
+			for _, h := range f.hosts {
+				set(h.fake, "busybox:1", first)
+			}
+			revision := func(host string) string {
+				return strings.Replace(variedWeb("busybox:1", "", overrideOf("kubernetes.io/hostname="+host, "args: [a]")), "        env:", "        imagePullPolicy: "+policy+"\n        env:", 1)
+			}
+			f.hosts[0].apply(revision("host-07"))
+			f.awaitWeb("web runs", func() bool { return true })
+			f.expectRestarts(func() { f.hosts[2].kill(); f.hosts[2].boot() })
+			set(f.hosts[1].fake, "busybox:1", second)
+			f.expectRestarts(f.applying(revision("host-08")), "host-02")
+
+			f.hosts[1].fake.SetFail("resolve ", errors.New("containerd is restarting"))
+			f.expectRestarts(func() {
+				f.hosts[0].apply(revision("host-09"))
+				time.Sleep(10 * time.Second)
+				f.hosts[1].fake.SetFail("resolve ", nil)
+			})
+		})
+	}
+}
+
 func TestAConfigMapOfOneOverride(t *testing.T) {
 	withUpgradedWeb(t, func(t *testing.T, f *testFleet) {
 		const own = `picket.io/overrides: "[{nodes: kubernetes.io/hostname=host-02, spec: {containers: [{name: web, envFrom: [{configMapRef: {name: own}}]}]}}]"`

@@ -2,6 +2,8 @@ package pods
 
 import (
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/runtime"
 )
 
 // Comparison caches whether a revision changes a pod. It is valid for one object of the Node.
@@ -9,6 +11,8 @@ type Comparison struct {
 	Revision string
 	Node     *corev1.Node
 	Next     *corev1.Pod // see unchanged.Next
+	// Local has this host's images for the tags of Next. It is nil until containerd has responded.
+	Local map[string]runtime.ResolvedImage
 	// Undecided is set while the pod waits for the digests of the revision's tags.
 	Undecided bool
 }

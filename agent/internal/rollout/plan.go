@@ -87,7 +87,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if d.Object != nil {
 		m.localPods.Pods.BackfillConfig(name, func(p *corev1.Pod) string { return m.specs.ConfigOf(d, p) })
 		m.localPods.DiscardOutdatedWarm(name, d)
-		m.relabelUnchanged(name, d, now)
+		m.relabelUnchanged(ctx, name, d, now)
 	}
 	observed := m.localPods.Observed(name, d)
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged

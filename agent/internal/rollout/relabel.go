@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,9 +17,9 @@ import (
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/internal/specs"
-	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/internal/unchanged"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/runtime"
 )
 
 const (
@@ -31,7 +32,7 @@ func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisio
 
 // relabelUnchanged gives the current revision to a pod that this revision does not change: clause 14 of docs/design/rollouts.md. It runs
 // before every plan, so that the planner never replaces such a pod.
-func (m *Manager) relabelUnchanged(name types.NamespacedName, d *specs.Entry, now time.Time) {
+func (m *Manager) relabelUnchanged(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
 	if len(d.Revisions) == 0 || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return
 	}
@@ -45,11 +46,15 @@ func (m *Manager) relabelUnchanged(name types.NamespacedName, d *specs.Entry, no
 		return
 	}
 	for _, h := range live {
-		next := m.compare(d, h)
+		next := m.compare(ctx, d, h)
 		if next == nil || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
 			continue
 		}
-		switch same, known := sameImages(m.tags.Digests.Digest, h.Pod, next); {
+		if h.Compared.Local == nil {
+			h.Compared.Undecided = true // until lookUpLocalImages has ended
+			continue
+		}
+		switch same, known := sameImages(m.tags.Digests.Digest, h.Compared.Local, h.Pod, next); {
 		case !same:
 		case known:
 			m.relabel(d, h, next, now)
@@ -62,7 +67,7 @@ func (m *Manager) relabelUnchanged(name types.NamespacedName, d *specs.Entry, no
 }
 
 // compare returns the result of unchanged.Next for a pod and the current revision. A pod whose revision is unknown counts as changed.
-func (m *Manager) compare(d *specs.Entry, h *pods.Pod) *corev1.Pod {
+func (m *Manager) compare(ctx context.Context, d *specs.Entry, h *pods.Pod) *corev1.Pod {
 	c, to := &h.Compared, d.Revisions[len(d.Revisions)-1]
 	if c.Revision == daemonset.RevisionHash(to) && c.Node == m.Node.Current {
 		return c.Next
@@ -74,6 +79,9 @@ func (m *Manager) compare(d *specs.Entry, h *pods.Pod) *corev1.Pod {
 	}
 	if err != nil {
 		m.Log.Info("cannot compare a pod with the current revision, so the update replaces it", "pod", h.Pod.Name, "error", err)
+	}
+	if c.Next != nil {
+		m.lookUpLocalImages(ctx, d, h)
 	}
 	return c.Next
 }
@@ -105,8 +113,8 @@ func (m *Manager) followConfig(d *specs.Entry, h *pods.Pod) {
 }
 
 // sameImages reports whether the tags of next refer to the images that a pod with the same spec runs. known is false if that depends on a
-// lookup that has not ended. digestOf is pod.Tags.Digest.
-func sameImages(digestOf func(*corev1.Pod, string) (string, bool), running, next *corev1.Pod) (same, known bool) {
+// lookup that has not ended. digestOf is pod.Tags.Digest, and local is the result of localImages.
+func sameImages(digestOf func(*corev1.Pod, string) (string, bool), local map[string]runtime.ResolvedImage, running, next *corev1.Pod) (same, known bool) {
 	runs := map[string]string{}
 	for _, c := range pods.ContainerStatuses(running) {
 		if _, digest, ok := strings.Cut(c.ImageID, "@"); ok {
@@ -114,15 +122,24 @@ func sameImages(digestOf func(*corev1.Pod, string) (string, bool), running, next
 		}
 	}
 	known = true
-	for ref, policy := range tags.InTemplate(&corev1.PodTemplateSpec{Spec: next.Spec}) {
-		if runs[ref] == "" { // an image volume, or a container without an image yet
-			runs[ref], _ = digestOf(running, ref)
+	for _, i := range taggedImages(next) {
+		ref, own := i.Reference, local[i.Reference]
+		digest, resolved := digestOf(next, ref)
+		if own.Imported || i.PullPolicy == corev1.PullNever || resolved && digest == "" && i.PullPolicy != corev1.PullAlways {
+			if own.Digest != "" && own.Digest != runs[ref] {
+				return false, true // a new pod would get the host's own image
+			}
+			continue
 		}
-		switch digest, resolved := digestOf(next, ref); {
+		current := runs[ref]
+		if current == "" { // an image volume, or a container without an image yet
+			current, _ = digestOf(running, ref)
+		}
+		switch {
 		case !resolved:
 			known = false
-		case digest == "" && policy == corev1.PullAlways, digest != "" && digest != runs[ref]:
-			return false, true // without a digest, only a pull can show what the tag refers to
+		case digest == "", digest != current:
+			return false, true // with policy Always and without a digest, only a pull can show what the tag refers to
 		}
 	}
 	return true, known
