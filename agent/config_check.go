@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -21,7 +19,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -330,24 +327,6 @@ func (f *validator) checkOwnDirectory(key, value, example string) {
 	}
 }
 
-// splitAddress splits host:port. Port 0 means any free port to listen on.
-func splitAddress(address string) (host string, port int, ok bool) {
-	host, text, err := net.SplitHostPort(address)
-	if err != nil {
-		return "", 0, false
-	}
-	n, err := strconv.ParseUint(text, 10, 16)
-	return host, int(n), err == nil
-}
-
-// checkListen checks an address to listen on. An empty host means every address.
-func (f *validator) checkListen(key, value, example string) {
-	host, _, ok := splitAddress(value)
-	if _, err := netip.ParseAddr(host); !ok || err != nil && host != "" && host != "localhost" {
-		f.add(key, "%q is not IP:port, such as %s", value, example)
-	}
-}
-
 func (f *validator) checkDashboard(c DashboardConfig) {
 	switch {
 	case c.Listen != "":
@@ -366,81 +345,6 @@ func (f *validator) checkDashboard(c DashboardConfig) {
 	}
 	f.checkOptionalPath("dashboard.certificate", c.Certificate)
 	f.checkOptionalPath("dashboard.key", c.Key)
-}
-
-func (f *validator) checkPodAPI(c Config) {
-	if c.PodAPI.Address == "" {
-		return
-	}
-	address, err := podapi.ParseAddress(c.PodAPI.Address, c.Runtime.PodCIDR)
-	if err != nil {
-		f.add("podAPI.address", "%v", err)
-		return
-	}
-	if c.PodAPI.Address == DefaultPodAPIAddress {
-		return // a configuration that does not mention the API may use its port; the agent then does not offer the API
-	}
-	for _, a := range c.listenAddresses() {
-		if addressesOverlap(a.address, netip.AddrPortFrom(address, podapi.ListenPort).String()) {
-			f.add(a.key, "podAPI.address needs port %d: choose another port", podapi.ListenPort)
-		}
-	}
-}
-
-func isDNSName(host string) bool {
-	return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0
-}
-
-// checkPeer checks an address to connect to, which needs a host and a port. name reports which host names are allowed.
-func (f *validator) checkPeer(key, value string, name func(host string) bool, form string) {
-	host, port, ok := splitAddress(value)
-	ip, err := netip.ParseAddr(host)
-	switch {
-	case !ok || port == 0 || err != nil && !name(host):
-		f.add(key, "%q is not %s", value, form)
-	case ip.IsUnspecified():
-		f.add(key, "%q is a wildcard address, which other hosts cannot connect to: use %s", value, form)
-	}
-}
-
-func (f *validator) checkPortConflicts(c Config) {
-	keys := c.listenAddresses()
-	for i, a := range keys {
-		for _, b := range keys[:i] {
-			if addressesOverlap(a.address, b.address) {
-				f.add(a.key, "%s conflicts with %s %s: change one of the two ports", a.address, b.key, b.address)
-			}
-		}
-	}
-}
-
-func addressesOverlap(a, b string) bool {
-	hostA, portA, okA := splitAddress(a)
-	hostB, portB, okB := splitAddress(b)
-	return okA && okB && portA == portB && portA != 0 && (hostA == hostB || isWildcardHost(hostA) || isWildcardHost(hostB))
-}
-
-func isWildcardHost(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.IsUnspecified()
-}
-
-// checkReachable reports addresses that the hosts of cluster.join cannot reach. With profile local, agents on one machine may use
-// loopback.
-func (f *validator) checkReachable(c Config) {
-	if len(c.Cluster.Join) == 0 || c.Cluster.Profile == "local" {
-		return
-	}
-	for _, a := range []struct{ key, address string }{
-		{"cluster.bind", c.Cluster.Bind},
-		{"cluster.advertise", c.Cluster.Advertise},
-		{"api.listen", c.API.Listen},
-		{"api.advertise", c.API.Advertise},
-	} {
-		if isLoopback(a.address) {
-			f.add(a.key, "cluster.join is set, but other hosts cannot reach %s: remove %s, set it to an address that they can reach, or remove cluster.join", a.address, a.key)
-		}
-	}
 }
 
 // CheckNamed reads the files that the configuration refers to and that may change while the agent runs. It returns a warning for each entry
