@@ -23,7 +23,7 @@ import (
 
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
 // object and result. The audit wraps all handlers, so that none can omit it. Exec, attach and port-forward log one line at the start and
-// one at the end. Anonymous callers are not logged, but every refused impersonation is. The log never contains Secret data or command
+// one at the end. Anonymous callers are not logged, but every refused impersonation is. The log never contains Secret data or an exec's
 // arguments. For pods, every 403 is logged too, within a budget (podbudget.go), but not their permitted writes: most are heartbeats.
 
 // auditEntry collects the fields of one request's audit line. It wraps the ResponseWriter to capture the status code.
@@ -155,7 +155,7 @@ func (c *call) targetAttrs() []any {
 			attrs = append(attrs, a[0], a[1])
 		}
 	}
-	return attrs
+	return append(attrs, jobAttrs(c.created)...)
 }
 
 // sourceAttr returns the log attribute for the origin of the request.

@@ -49,7 +49,7 @@ func (l *auditLog) configure(o *api.Options) { o.Logger = slog.New(slog.NewJSONH
 
 // line is what an audit line says.
 type line struct {
-	Msg, User, As, Via, Verb, Resource, Namespace, Name, Path, Container, Command, Error string
+	Msg, User, As, Via, Verb, Resource, Namespace, Name, Path, Container, Command, Hosts, Image, Error string
 
 	Code     int
 	Seconds  *float64 // of a stream that has ended

@@ -133,7 +133,7 @@ func (o *objectWriter) checkRestartPolicies(c *call, obj Object) error {
 // createObject defaults, validates and stores a new object.
 func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objectChange) error {
 	obj := change.object
-	c.name = obj.GetName() // for the audit log
+	c.name, c.created = obj.GetName(), obj // for the audit log
 	if version := obj.GetResourceVersion(); version != "" && version != "0" {
 		return apierrors.NewBadRequest("resourceVersion should not be set on objects to be created")
 	}
