@@ -29,6 +29,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/report"
 )
 
 const (
@@ -205,7 +206,7 @@ func (o *eachOptions) newJob() *batchv1.Job {
 	deadline := min(math.Ceil(o.timeout.Seconds())+eachDeadlineSlack.Seconds(), math.MaxInt32)
 	return &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      map[string]string{"app.kubernetes.io/managed-by": "picket-each"},
+			Labels:      map[string]string{report.LabelManagedBy: report.ManagedByEach},
 			Annotations: map[string]string{job.AnnotationRunOn: job.RunOnEveryHost, daemonset.AnnotationOnFailure: job.OnFailureContinue},
 		},
 		Spec: batchv1.JobSpec{

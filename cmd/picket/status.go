@@ -8,12 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
@@ -36,14 +38,14 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			information comes from the host that picket is connected to.
 
 			The exit code is 0 if every host is ready and can read its manifests, every DaemonSet is available and up to date on all its
-			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts or is blocked. Otherwise, or if the agent does not
-			respond, the exit code is 1. A failed Job remains a problem until you delete it.
+			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts, or waits for a host or for you. Otherwise, or if the
+			agent does not respond, the exit code is 1. A failed Job remains a problem until you delete it.
 
 			The following do not affect the exit code:
 
 			* a rollout that is paused, or waits for you to delete pods (OnDelete)
 			* a cordoned host
-			* a Job that is running, is suspended, or waits for picket rollout promote
+			* a Job that is running, and picket each while it runs
 			* a host that a Job reboots, until the host has to be back
 			* a DaemonSet that matches no host
 			* an image that only one host has and no registry provides
@@ -95,7 +97,7 @@ func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 	return list
 }
 
-// fetchStatus makes four requests if there are no problems, and a few more for each daemon set that has one or depends on node labels.
+// fetchStatus makes five requests if there are no problems, and a few more for each daemon set that has one or depends on node labels.
 func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
 	namespace, given, err := f.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
@@ -126,6 +128,9 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 	if in.Level, err = fetchLevel(ctx, f); err != nil {
 		return nil, err
 	}
+	if in.Jobs, err = listJobs(ctx, client, namespace); err != nil {
+		return nil, err
+	}
 	if !given {
 		in.Prune = fetchPrunable(ctx, f)
 	}
@@ -139,6 +144,17 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error)
 	}
 	status.DiagnoseProblems(podReader{client})
 	return status, nil
+}
+
+// listJobs returns no Jobs if the agent is of an earlier release, which does not serve them.
+func listJobs(ctx context.Context, client kubernetes.Interface, namespace string) ([]batchv1.Job, error) {
+	list, err := client.BatchV1().Jobs(namespace).List(ctx, metav1.ListOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
 }
 
 // examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets

@@ -38,6 +38,9 @@ func printStatus(s *report.Status, out io.Writer) error {
 		}
 		err = printTable(out, append(rows, "")...)
 	}
+	if err == nil {
+		err = printJobs(s.Jobs, out)
+	}
 	if err != nil {
 		return err
 	}
@@ -51,6 +54,25 @@ func printStatus(s *report.Status, out io.Writer) error {
 	printImages(s.Images, out)
 	printPrunable(s.Prune, out)
 	return printProblems(s, out)
+}
+
+// maxJobs is how many Jobs fit on a screen beside the daemon sets and the problems.
+const maxJobs = 10
+
+// printJobs prints the Jobs, except those that have succeeded on all their hosts.
+func printJobs(all []report.JobLine, out io.Writer) error {
+	jobs := slices.DeleteFunc(slices.Clone(all), report.JobLine.IsDone)
+	if len(jobs) == 0 {
+		return nil
+	}
+	rows := []string{"NAMESPACE\tJOB\tHOSTS\tRUNNING\tSUCCEEDED\tFAILED\tMISSED\tSTATE"}
+	for _, j := range jobs[:min(len(jobs), maxJobs)] {
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s", j.Namespace, j.Name, j.Desired, j.Running, j.Succeeded, j.Failed, j.Missed, j.State))
+	}
+	if more := len(jobs) - maxJobs; more > 0 {
+		rows = append(rows, fmt.Sprintf("%d more Jobs are not shown. To list all, run: picket get jobs -A", more))
+	}
+	return printTable(out, append(rows, "")...)
 }
 
 // printNotes prints the notes on daemon sets, such as a rollout that waits for a user's decision.
@@ -173,13 +195,16 @@ func formatAge(p report.Problem, now time.Time) string {
 	return ", for " + duration.HumanDuration(now.Sub(p.Since.Time))
 }
 
-// formatLocation returns "host-03", "default/web on host-03" or "default/web on host-03, host-04 and 7 more (details for host-03)".
+// formatLocation returns "host-03", "Job default/kernel", "default/web on host-03" or "default/web on host-03, host-04 and 7 more (details
+// for host-03)".
 func formatLocation(p report.Problem) string {
 	hosts := daemonset.Named(p.Hosts)
 	if len(p.Hosts) > 1 {
 		hosts += " (details for " + p.Hosts[0] + ")"
 	}
 	switch {
+	case p.Job != "":
+		return "Job " + p.Job
 	case p.DaemonSet == "":
 		return hosts
 	case hosts == "":

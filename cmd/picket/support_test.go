@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -171,6 +172,10 @@ func (f diagnosedFleet) plantCredentials() {
 	pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{Message: quoted}
 	f.door.Cache.Set(apitest.Pods, pod)
 	f.door.Cache.Set(apitest.DaemonSets, &appsv1.DaemonSet{ObjectMeta: meta("web"), Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: meta(""), Spec: pod.Spec}}})
+	once := &batchv1.Job{ObjectMeta: meta("once"), Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{ObjectMeta: meta(""), Spec: *pod.Spec.DeepCopy()}}}
+	once.Spec.Template.Spec.Containers[0].Command = []string{"migrate", "--token", "planted-job"}
+	once.Status.Conditions = []batchv1.JobCondition{{Type: batchv1.JobFailed, Status: corev1.ConditionTrue, Message: "cannot use planted-job"}}
+	f.door.Cache.Set(batchv1.Resource("jobs"), once)
 	f.Host("host-02").Cache.Set(corev1.Resource("events"), &corev1.Event{ObjectMeta: meta("failed"), Message: quoted})
 	for _, line := range []string{
 		quoted, "password=planted-line", "token picket1_plantedtoken", base64.StdEncoding.EncodeToString([]byte("planted-value")),
@@ -186,7 +191,7 @@ func TestSupportBundle(t *testing.T) {
 	files, output, code := f.bundle("--hosts=host-03,host-09 -l name=host-02 --cpu-profile=0")
 	for name, want := range map[string]string{
 		"status.txt": "host-04", "status.json": `"notHeard": 1`, "versions.txt": "host-03", "nodes.json": pki.AnnotationDoor, "daemonsets.json": "--port=80",
-		"pods.json": "DB_PASSWORD", "events.json": "cannot log in", "hosts/host-01/picketd.log": "first of host-01", "hosts/host-02/picketd.log": "cannot log in",
+		"jobs.json": "migrate", "pods.json": "DB_PASSWORD", "events.json": "cannot log in", "hosts/host-01/picketd.log": "first of host-01", "hosts/host-02/picketd.log": "cannot log in",
 		"hosts/host-02/picketd.yaml": "@seeds", "hosts/host-02/goroutines.txt": "agentlog", "hosts/host-02/heap.pprof": "inuse_space",
 	} {
 		if !strings.Contains(files[name], want) {

@@ -270,6 +270,28 @@ var conditionsByState = map[string][]batchv1.JobConditionType{
 	JobComplete:  {batchv1.JobSuccessCriteriaMet, batchv1.JobComplete},
 }
 
+// StateOf returns the Job constant for the state of a Job that the API has served, and the condition that explains the state.
+func StateOf(j *batchv1.Job) (string, batchv1.JobCondition) {
+	for _, c := range slices.Backward(j.Status.Conditions) { // see conditionsByState
+		switch c.Type {
+		case batchv1.JobComplete:
+			return JobComplete, c
+		case batchv1.JobFailed:
+			return JobFailed, c
+		case batchv1.JobFailureTarget:
+			return JobFailing, c
+		case batchv1.JobSuspended:
+			return JobSuspended, c
+		case ConditionBlocked:
+			if c.Reason == ReasonHeld {
+				return JobHeld, c
+			}
+			return JobBlocked, c
+		}
+	}
+	return JobRunning, batchv1.JobCondition{}
+}
+
 // Desired returns the number of hosts of a Job that the API has served.
 func Desired(j *batchv1.Job) int {
 	n, _ := strconv.Atoi(j.Annotations[AnnotationHosts])

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -20,6 +21,7 @@ type Input struct {
 	Host         string // the host that has responded
 	Nodes        []corev1.Node
 	DaemonSets   []DaemonSet
+	Jobs         []batchv1.Job
 	Level        *fleetlevel.Status
 	ImagesAtRisk []daemonset.FleetImage
 	Prune        *prune.Result // of a dry run
@@ -36,7 +38,7 @@ type DaemonSet struct {
 }
 
 // Build decides what is wrong with a fleet. It does no I/O and does not modify the input. The problems of hosts come first, then those of
-// each daemon set in the order of the input.
+// each daemon set and each Job in the order of the input.
 func Build(in Input) *Status {
 	s := &Status{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "FleetStatus"},
@@ -56,6 +58,9 @@ func Build(in Input) *Status {
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 		s.addChangedLabels(ds)
 	}
+	for i := range in.Jobs {
+		s.addJob(&in.Jobs[i])
+	}
 	return s
 }
 
@@ -66,6 +71,7 @@ type Status struct {
 	OK              bool            `json:"ok"`              // there are no problems
 	Hosts           HostCounts      `json:"hosts"`
 	DaemonSets      []DaemonSetLine `json:"daemonSets"`
+	Jobs            []JobLine       `json:"jobs,omitempty"`
 	Problems        []Problem       `json:"problems"`
 	// Rebooting lists the hosts that reboot on purpose. It does not affect OK.
 	Rebooting []RebootingHost `json:"rebooting,omitempty"`
@@ -108,8 +114,9 @@ type DaemonSetLine struct {
 
 // Problem is one problem, with all hosts that have it.
 type Problem struct {
-	DaemonSet string   `json:"daemonSet,omitempty"` // "namespace/name"; "" for a problem of hosts
-	Hosts     []string `json:"hosts,omitempty"`     // none for a problem of the whole daemon set
+	DaemonSet string   `json:"daemonSet,omitempty"` // "namespace/name"; "" for a problem of hosts or of a Job
+	Job       string   `json:"job,omitempty"`       // "namespace/name"
+	Hosts     []string `json:"hosts,omitempty"`     // none for a problem of a whole daemon set or Job
 	Reason    string   `json:"reason"`              // one word
 	Message   string   `json:"message"`             // of the first host
 	// Since is the earliest start of the problem on any host; nil if unknown.
@@ -126,12 +133,12 @@ type Problem struct {
 	groupByMessage bool   // only hosts with the same Message have this problem
 }
 
-// add adds a problem, or merges it into an existing problem with the same daemon set and reason. With groupByMessage, the messages must
-// be equal too.
+// add adds a problem, or merges it into an existing problem with the same daemon set or Job, and the same reason. With groupByMessage, the
+// messages must be equal too.
 func (s *Status) add(p Problem) {
 	s.OK = false
 	same := func(o Problem) bool {
-		return o.DaemonSet == p.DaemonSet && o.Reason == p.Reason && (!p.groupByMessage || o.Message == p.Message)
+		return o.DaemonSet == p.DaemonSet && o.Job == p.Job && o.Reason == p.Reason && (!p.groupByMessage || o.Message == p.Message)
 	}
 	if i := slices.IndexFunc(s.Problems, same); i >= 0 {
 		o := &s.Problems[i]
