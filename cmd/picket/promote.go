@@ -50,9 +50,9 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 
 			# Skip the remaining waves and update all other hosts
 			picket rollout promote daemonset/web --all`),
-		ValidArgsFunction: completeDaemonSet(f),
+		ValidArgsFunction: completeWorkload(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := parseDaemonSetName(f, cmd, args)
+			_, name, err := parseWorkloadName(f, cmd, args)
 			if err != nil {
 				return err
 			}

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"io"
 	"strings"
 	"time"
 
@@ -19,7 +19,6 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
-	"k8s.io/kubectl/pkg/util/completion"
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -29,113 +28,106 @@ import (
 func newWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
-		Use:                   "why (NAME | daemonset/NAME)",
+		Use:                   "why (NAME | daemonset/NAME | job/NAME [HOST])",
 		DisableFlagsInUseLine: true,
-		Short:                 "Explain the state of a DaemonSet on each host",
+		Short:                 "Explain the state of a DaemonSet or Job on each host",
 		Long: templates.LongDesc(`
-			Explain the state of a DaemonSet on each host.
+			Explain the state of a DaemonSet or Job on each host. A NAME without a type means the DaemonSet or, if there is none, the Job.
 
-			The first line shows the progress of the rollout. If the rollout is stalled or waiting, the next line shows the command that
+			The first line shows the progress of the rollout or Job. If it is stalled or waiting, the next line shows the command that
 			continues it.
 
-			The table lists the hosts in update order. For each host it shows whether the DaemonSet should run there and which label or
-			taint decides that, the pod with its revision and state, and what the host is waiting for. A question mark means that the
-			host has not reported yet, so the value is an estimate. The information comes from the host that picket is connected to.
+			For a DaemonSet, the table lists the hosts in update order. For each host it shows whether the DaemonSet should run there and
+			which label or taint decides that, the pod with its revision and state, and what the host is waiting for. A question mark means
+			that the host has not reported yet, so the value is an estimate. The information comes from the host that picket is connected to.
 
 			If hosts have an override (picket.io/overrides), the column OVERRIDE shows its number, and its name or selector.
 			"labels changed" marks a pod that was created for other node labels.
 
-			In a fleet of more than 40 hosts, hosts in the same state are grouped in one line. Use -o wide to list each host.`),
+			In a fleet of more than 40 hosts, hosts in the same state are grouped in one line. Use -o wide to list each host.
+
+			For a Job, hosts with the same state, exit code and reason are always grouped. For each group that has failed, the output ends
+			with the last log line of one host. Use -o wide to list each host with its pod, or pass a HOST to see only that host.`),
 		Example: templates.Examples(`
 			# Explain the rollout of the DaemonSet web
 			picket why ds/web
 
+			# Explain why the Job kernel has failed on host-03
+			picket why job/kernel host-03
+
 			# List the hosts that are not up to date
 			picket why web -o jsonpath='{range .hosts[?(@.current==false)]}{.host}{"\n"}{end}'`),
-		ValidArgsFunction: completeDaemonSet(f),
+		ValidArgsFunction: completeWorkload(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := parseDaemonSetName(f, cmd, args)
-			if err != nil {
-				return err
-			}
-			wide := *output.OutputFormat == "wide"
-			if output.OutputFlagSpecified() && !wide {
-				answer, err := requestWhy(cmd.Context(), f, name, false)
-				if err != nil {
-					return suggestNamespace(cmd.Context(), f, name, err)
-				}
-				return printAs(output, json.RawMessage(answer), streams.Out)
-			}
-			why, err := fetchDiagnosedWhy(cmd.Context(), f, name)
-			if err != nil {
-				return suggestNamespace(cmd.Context(), f, name, err)
-			}
-			return printWhy(why, wide, time.Now(), escaping(streams.Out))
+			return runWhy(cmd, f, args, output, streams.Out)
 		},
 	}
 	addWideOutput(cmd, output)
 	return cmd
 }
 
-// suggestNamespace adds to a NotFound error the other namespaces that have a DaemonSet of this name, if the user may list them.
-func suggestNamespace(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, err error) error {
+// runWhy explains the object that the arguments name. A name without a type means the DaemonSet or, if there is none, the Job.
+func runWhy(cmd *cobra.Command, f cmdutil.Factory, args []string, output *genericclioptions.PrintFlags, out io.Writer) error {
+	ctx, host := cmd.Context(), ""
+	if last := len(args) - 1; last > 0 {
+		if parts := strings.Split(strings.Join(args[:last], "/"), "/"); len(parts) == 2 && workloadTypes[parts[0]] == typeJob {
+			args, host = args[:last], args[last]
+		}
+	}
+	kind, name, err := parseWorkloadName(f, cmd, args)
+	if err != nil {
+		return err
+	}
+	if kind == typeJob {
+		return suggestOthers(ctx, f, name, explainJob(ctx, f, name, host, output, out))
+	}
+	err = explainDaemonSet(ctx, f, name, output, out)
+	if kind == "" && apierrors.IsNotFound(err) {
+		if jobErr := explainJob(ctx, f, name, "", output, out); !apierrors.IsNotFound(jobErr) {
+			return jobErr
+		}
+	}
+	return suggestOthers(ctx, f, name, err)
+}
+
+func explainDaemonSet(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, output *genericclioptions.PrintFlags, out io.Writer) error {
+	wide := *output.OutputFormat == "wide"
+	if output.OutputFlagSpecified() && !wide {
+		answer, err := requestWhy(ctx, f, name, false)
+		if err != nil {
+			return err
+		}
+		return printAs(output, json.RawMessage(answer), out)
+	}
+	why, err := fetchDiagnosedWhy(ctx, f, name)
+	if err != nil {
+		return err
+	}
+	return printWhy(why, wide, time.Now(), escaping(out))
+}
+
+// suggestOthers adds to a NotFound error the DaemonSets and Jobs of this name in all namespaces, if the user may list them.
+func suggestOthers(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, err error) error {
 	var status *apierrors.StatusError
 	client, clientErr := f.KubernetesClientSet()
 	if clientErr != nil || !errors.As(err, &status) || !apierrors.IsNotFound(status) {
 		return err
 	}
-	sameName := fields.OneTermEqualSelector("metadata.name", name.Name).String()
-	list, listErr := client.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: sameName})
-	if listErr != nil {
-		return err
+	suggest := func(kind, alias, namespace string) {
+		status.ErrStatus.Message += fmt.Sprintf("\nThe namespace %[1]s has a %s with this name. Run: picket why %s/%s -n %[1]s", namespace, kind, alias, name.Name)
 	}
-	for _, ds := range list.Items[:min(len(list.Items), maxProblems)] {
-		if ds.Namespace != name.Namespace {
-			status.ErrStatus.Message += fmt.Sprintf("\nThe namespace %[1]s has a DaemonSet with this name. Run: picket why ds/%[2]s -n %[1]s", ds.Namespace, ds.Name)
+	sameName := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", name.Name).String()}
+	if list, err := client.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, sameName); err == nil {
+		for _, ds := range list.Items[:min(len(list.Items), maxProblems)] {
+			suggest("DaemonSet", "ds", ds.Namespace)
+		}
+	}
+	if list, err := client.BatchV1().Jobs(metav1.NamespaceAll).List(ctx, sameName); err == nil {
+		for _, j := range list.Items[:min(len(list.Items), maxProblems)] {
+			suggest("Job", "job", j.Namespace)
 		}
 	}
 	return status
-}
-
-// daemonSetAliases are the ways to write the type of a DaemonSet.
-var daemonSetAliases = []string{"ds", "daemonset", "daemonsets", "daemonset.apps", "daemonsets.apps"}
-
-// parseDaemonSetName parses "web", "ds/web" or "ds web", and adds the namespace that the flags select.
-func parseDaemonSetName(f cmdutil.Factory, cmd *cobra.Command, args []string) (name types.NamespacedName, err error) {
-	parts := args
-	if len(args) == 1 {
-		parts = strings.Split(args[0], "/")
-	}
-	switch {
-	case len(parts) == 1 && parts[0] != "" && !slices.Contains(daemonSetAliases, parts[0]):
-	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[1], "/"):
-		return name, cmdutil.UsageErrorf(cmd, "the name of exactly one DaemonSet is required")
-	case !slices.Contains(daemonSetAliases, parts[0]):
-		return name, cmdutil.UsageErrorf(cmd, "%s supports only DaemonSets, not %q", cmd.Name(), parts[0])
-	}
-	name.Name = parts[len(parts)-1]
-	name.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace()
-	return name, err
-}
-
-// completeDaemonSet completes "we" and "ds/we".
-func completeDaemonSet(f cmdutil.Factory) cobra.CompletionFunc {
-	return func(_ *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		kind, name, typed := strings.Cut(toComplete, "/")
-		if !typed {
-			return completion.CompGetResource(f, "daemonset", toComplete), cobra.ShellCompDirectiveNoFileComp
-		}
-		var names []string
-		if slices.Contains(daemonSetAliases, kind) {
-			for _, n := range completion.CompGetResource(f, "daemonset", name) {
-				names = append(names, kind+"/"+n)
-			}
-		}
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
 }
 
 // requestWhy returns the response unchanged, so that fields that a newer agent adds can be printed too. With omitWell, it lacks the hosts

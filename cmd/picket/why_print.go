@@ -137,23 +137,28 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 	return err
 }
 
-// printWaves prints a line for each wave of an update in progress. If there are too many waves, it omits the completed and the last waves.
+// printWaves prints the waves of an update in progress.
 func printWaves(why *daemonset.Why, out io.Writer) error {
-	waves := why.Waves
-	if len(waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
+	if len(why.Waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
 		return nil
 	}
+	return printWaveTable(why.Waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
+}
+
+// printWaveTable prints a line for each wave. If there are too many waves, it omits the completed and the last waves. columns are the
+// titles of Updated and Available, and command explains the object.
+func printWaveTable(waves []daemonset.WhyWave, columns, command string, out io.Writer) error {
 	first := 0
 	if len(waves) > maxProblems {
 		first = slices.IndexFunc(waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
 		first = min(max(first, 0), len(waves)-maxProblems)
 	}
-	rows := []string{"WAVE\tSELECTOR\tHOSTS\tUPDATED\tAVAILABLE\tSTATE\tUNTIL"}
+	rows := []string{"WAVE\tSELECTOR\tHOSTS\t" + columns + "\tSTATE\tUNTIL"}
 	for i, w := range waves[first:min(len(waves), first+maxProblems)] {
 		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, untilCell(w)))
 	}
 	if more := len(waves) - maxProblems; more > 0 {
-		rows = append(rows, fmt.Sprintf("%d more waves are not shown. To list all, run: picket why ds/%s%s -o yaml", more, why.Name, report.NamespaceFlag(why.Namespace)))
+		rows = append(rows, fmt.Sprintf("%d more waves are not shown. To list all, run: %s -o yaml", more, command))
 	}
 	return printTable(out, append(rows, "")...)
 }
