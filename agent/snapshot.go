@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -70,6 +71,7 @@ func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 		DaemonSets: func() []*appsv1.DaemonSet {
 			return core.ListCached[*appsv1.DaemonSet](l.Env, objects.ResourceDaemonSets)
 		},
+		Jobs:    func() []*batchv1.Job { return core.ListCached[*batchv1.Job](l.Env, objects.ResourceJobs) },
 		Waves:   l.progress.WavePositions.List,
 		Reboots: l.hosts.Reboots.All,
 		Nodes:   func() []*corev1.Node { return core.ListCached[*corev1.Node](l.Env, nodes.Resource) },

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/crypto/bcrypt"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/metrics"
@@ -51,7 +52,7 @@ basic_auth_users: {prometheus: %s}
 		Metrics: prometheus.NewRegistry(), Node: func(string) *corev1.Node { return nil },
 		Kubernetes: metrics.Kubernetes{
 			Pods: func() []*corev1.Pod { return nil }, DaemonSets: func() []*appsv1.DaemonSet { return nil }, Waves: func() []metrics.Wave { return nil },
-			Reboots: new(nodes.Reboots).All,
+			Jobs: func() []*batchv1.Job { return nil }, Reboots: new(nodes.Reboots).All,
 		},
 	}
 	a := &Agent{cfg: cfg, log: log, metricsListener: listener, metricsServer: metrics.NewServer(empty, log)}

@@ -11,6 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // These metrics have the names and labels of kube-state-metrics, so that alerts and dashboards written for a Kubernetes cluster work
@@ -75,21 +76,25 @@ func unitOf(name corev1.ResourceName, q resource.Quantity) (unit string, value f
 	return "integer", q.AsApproximateFloat64()
 }
 
-// collectDaemonSetLabels sends the labels of the DaemonSets, which become label names of the metric.
 func collectDaemonSetLabels(out sender, all []*appsv1.DaemonSet) {
 	for _, ds := range all {
-		names, values := slices.Clone(daemonSetLabels), []string{ds.Namespace, ds.Name}
-		used := map[string]bool{}
-		for _, key := range slices.Sorted(maps.Keys(ds.Labels)) {
-			name := metricLabel(key)
-			for n, wanted := 1, name; used[name]; n++ {
-				name = fmt.Sprint(wanted, "_conflict", n) // as kube-state-metrics does
-			}
-			used[name] = true
-			names, values = append(names, name), append(values, ds.Labels[key])
-		}
-		out.gauge(newDesc("kube_daemonset_labels", "The labels of a DaemonSet; always 1."+fleetWide, names...), 1, values...)
+		sendLabels(out, "kube_daemonset_labels", "The labels of a DaemonSet; always 1.", daemonSetLabels, &ds.ObjectMeta)
 	}
+}
+
+// sendLabels sends the labels of an object, which become label names of the metric. identity names the labels for its namespace and name.
+func sendLabels(out sender, metric, help string, identity []string, object *metav1.ObjectMeta) {
+	names, values := slices.Clone(identity), []string{object.Namespace, object.Name}
+	used := map[string]bool{}
+	for _, key := range slices.Sorted(maps.Keys(object.Labels)) {
+		name := metricLabel(key)
+		for n, wanted := 1, name; used[name]; n++ {
+			name = fmt.Sprint(wanted, "_conflict", n) // as kube-state-metrics does
+		}
+		used[name] = true
+		names, values = append(names, name), append(values, object.Labels[key])
+	}
+	out.gauge(newDesc(metric, help+fleetWide, names...), 1, values...)
 }
 
 var (

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/hostinfo"
@@ -22,13 +23,14 @@ type Kubernetes struct {
 	Evictions  func() uint64                              // of this host's pods, since the agent started
 	Expiry     func() time.Duration                       // how long this host's certificate is valid
 	DaemonSets func() []*appsv1.DaemonSet
+	Jobs       func() []*batchv1.Job
 	Waves      func() []Wave                      // of the updates in progress
 	Reboots    func() map[string]fleetinfo.Reboot // by host
 	Nodes      func() []*corev1.Node
 	Namespaces func() []*corev1.Namespace
 }
 
-// collectMain sends the Kubernetes metrics of /metrics: the fleet's DaemonSets, and this host with its pods.
+// collectMain sends the Kubernetes metrics of /metrics: the fleet's DaemonSets and Jobs, and this host with its pods.
 func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	sets := k.DaemonSets()
 	collect(out, sets, daemonSetFamilies...)
@@ -36,6 +38,7 @@ func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	collect(out, k.Waves(), waveFamilies...)
 	newFamilySet(rebootFamilies).send(out, k.Reboots())
 	collectDaemonSetLabels(out, sets)
+	collectJobs(out, k.Jobs())
 	pods := k.Pods()
 	collect(out, pods, podFamilies...)
 	collect(out, pods, restartsFamily, unstableFamily)
@@ -50,6 +53,7 @@ func (k Kubernetes) collectFleet(out sender) {
 	sets := k.DaemonSets()
 	collect(out, sets, daemonSetFamilies...)
 	collectDaemonSetLabels(out, sets)
+	collectJobs(out, k.Jobs())
 	collect(out, k.Nodes(), nodeFamilies...)
 	newFamilySet(rebootFamilies).send(out, k.Reboots())
 	collect(out, k.Namespaces(), namespaceFamilies...)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -101,6 +102,7 @@ func BenchmarkFleet(b *testing.B) {
 	mux := newHealthMux(Content{Kubernetes: Kubernetes{
 		Nodes:      func() []*corev1.Node { return hosts },
 		DaemonSets: func() []*appsv1.DaemonSet { return nil },
+		Jobs:       func() []*batchv1.Job { return nil },
 		Namespaces: func() []*corev1.Namespace { return nil },
 		Reboots:    new(nodes.Reboots).All,
 	}})

@@ -282,9 +282,11 @@ func boolValue(yes bool) float64 {
 }
 
 var unstableFamily = family[*corev1.Pod]{
-	"picket_pod_unstable", "Whether a pod of this host is unstable, which means that it fails repeatedly.", prometheus.GaugeValue,
+	"picket_pod_unstable", "Whether a pod of this host is unstable, which means that it fails repeatedly. Pods of Jobs have no series.", prometheus.GaugeValue,
 	[]string{"namespace", "pod"},
 	func(pod *corev1.Pod, put func(float64, ...string)) {
-		put(boolValue(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)
+		if owner := metav1.GetControllerOfNoCopy(pod); owner == nil || owner.Kind != "Job" { // a Job reports the failures of its pods
+			put(boolValue(daemonset.Instability(pod) != nil), pod.Namespace, pod.Name)
+		}
 	},
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"github.com/prometheus/common/expfmt"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -25,12 +26,13 @@ import (
 type testHost struct {
 	Snapshot
 	DaemonSets []*appsv1.DaemonSet
+	Jobs       []*batchv1.Job
 	Waves      []Wave
 	Reboots    map[string]fleetinfo.Reboot
 	Node       *corev1.Node // nil while it is not known
 }
 
-// newTestHost has one of everything.
+// newTestHost has one of everything except Jobs.
 func newTestHost() testHost {
 	ds := &appsv1.DaemonSet{
 		ObjectMeta: metav1.ObjectMeta{
@@ -89,6 +91,7 @@ func (h testHost) content() (Content, *Metrics) {
 	k := Kubernetes{
 		Node: "host-01", Pods: func() []*corev1.Pod { return h.Pods }, DaemonSets: func() []*appsv1.DaemonSet { return h.DaemonSets },
 		Waves: func() []Wave { return h.Waves }, Reboots: func() map[string]fleetinfo.Reboot { return h.Reboots },
+		Jobs: func() []*batchv1.Job { return h.Jobs },
 	}
 	return Content{Metrics: reg, Kubernetes: k, Node: func(string) *corev1.Node { return h.Node }}, m
 }

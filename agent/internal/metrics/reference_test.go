@@ -37,7 +37,7 @@ func familyRows[T any](list ...family[T]) (rows string) {
 // gatheredRows returns the rows of the metrics that a host with one of everything serves on /metrics, by name.
 func gatheredRows(t *testing.T) map[string]string {
 	h := newTestHost()
-	h.Fleet = testFleetSnapshot()
+	h.Fleet, h.Jobs = testFleetSnapshot(), testJobs()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(h.metrics(t)))
 	if err != nil {
@@ -68,15 +68,15 @@ func TestReferenceOfMetrics(t *testing.T) {
 		return text
 	}
 	rollouts, members, replication, gossip := take("picket_rollout_"), take("picket_cluster_"), take("picket_replication_"), take("picket_gossip_")
-	reboots := take("picket_host_reboot")
+	jobs := take("kube_job_") + take("picket_job_") + take("picket_host_reboot")
 	for _, section := range []struct{ title, paths, rows string }{
 		{"This host", "`/metrics`", take("picket_")},
 		{"Rollouts", "`/metrics`", rollouts},
-		{"Reboots", "`/metrics` and `/metrics/fleet`", reboots},
 		{"Fleet membership", "`/metrics`", members},
 		{"Replication", "`/metrics`", replication},
 		{"Gossip", "`/metrics`", gossip},
 		{"DaemonSets", "`/metrics` and `/metrics/fleet`", take("kube_daemonset_")},
+		{"Jobs and reboots", "`/metrics` and `/metrics/fleet`", jobs},
 		{"Nodes", "`/metrics` for this host, and `/metrics/fleet` for all hosts", familyRows(nodeFamilies...)},
 		{"Namespaces", "`/metrics/fleet`", familyRows(namespaceFamilies...)},
 		{"Pods", "`/metrics` and `/metrics/state`, for the pods of this host", familyRows(podFamilies...)},
