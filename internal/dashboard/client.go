@@ -22,6 +22,7 @@ const (
 
 	pathNodes      = "/api/v1/nodes"
 	pathDaemonSets = "/apis/apps/v1/daemonsets"
+	pathJobs       = "/apis/batch/v1/jobs"
 	pathLevel      = "/apis/picket.io/v1/fleetlevel"
 	pathImages     = "/picket.io/v1/images"
 )

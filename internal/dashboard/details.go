@@ -196,9 +196,11 @@ func (u user) findPod(r *http.Request) (any, error) {
 // serveYAML sends an object as `kubectl get -o yaml` prints it.
 func (u user) serveYAML(w http.ResponseWriter, r *http.Request) {
 	namespace, name, err := parseObjectName(r.URL.Query())
-	path := map[string]string{"host": pathNodes + "/" + name, "daemonset": daemonSetPath(namespace, name), "pod": podPath(namespace, name)}[r.URL.Query().Get("kind")]
+	path := map[string]string{
+		"host": pathNodes + "/" + name, "daemonset": daemonSetPath(namespace, name), "job": jobPath(namespace, name), "pod": podPath(namespace, name),
+	}[r.URL.Query().Get("kind")]
 	if err == nil && path == "" {
-		err = &Refusal{http.StatusBadRequest, "kind must be host, daemonset or pod"}
+		err = &Refusal{http.StatusBadRequest, "kind must be host, daemonset, job or pod"}
 	}
 	u.proxyText(w, r, request{path: path, accept: "application/yaml"}, err)
 }

@@ -24,6 +24,7 @@ type summary struct {
 	Hosts    report.HostCounts `json:"hosts"`
 	Warning  string            `json:"warning,omitempty"` // set if Secrets are unprotected
 	Problems []problem         `json:"problems"`
+	Jobs     []report.JobLine  `json:"jobs,omitempty"`
 	Notes    []note            `json:"notes"`
 }
 
@@ -64,7 +65,7 @@ func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
 
 // summarize converts the health report, and adds the cached diagnoses. It omits rollouts that are merely in progress, which the rows show.
 func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary {
-	byDaemonSet := map[string][]report.Problem{} // "" has the problems of hosts
+	byDaemonSet := map[string][]report.Problem{} // "" has the problems of hosts and Jobs
 	for _, p := range status.Problems {
 		key := p.DaemonSet
 		if f := w.sets[key]; f == nil || f.row == nil { // a host reports a problem of a daemon set that the report does not list
@@ -79,7 +80,7 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 		key := line.Namespace + "/" + line.Name
 		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
 	}
-	sum := &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Notes: notesOf(status)}
+	sum := &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs), Notes: notesOf(status)}
 	if w.level != nil {
 		sum.Warning = w.level.Unprotected()
 	}

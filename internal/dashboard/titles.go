@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -46,10 +47,22 @@ var hostTitles = map[string]string{
 	"PodRequestsRefused":       "Pod API requests are rejected",
 }
 
+// jobTitles has the titles for the reasons of Jobs that have not failed.
+var jobTitles = map[string]string{
+	job.ReasonHostsMissed:     "Job missed hosts",
+	job.ReasonHostUnreachable: "Job is blocked",
+	job.ReasonHostNotReady:    "Job is blocked",
+	job.ReasonHeld:            "Job awaits promotion",
+	"JobSuspended":            "Job is suspended",
+	report.ReasonHostsFailed:  "Job is failing",
+}
+
 // titleOf returns the heading of a problem. It depends first on what has the problem, so an unknown reason, such as one from a newer
 // release or from a daemon, also gets a meaningful title. node is the first host of the problem.
 func titleOf(p report.Problem, node *corev1.Node) string {
 	switch {
+	case p.Job != "":
+		return cmp.Or(jobTitles[p.Reason], "Job has failed")
 	case p.DaemonSet != "" && len(p.Hosts) == 0:
 		return cmp.Or(daemonSetTitles[p.Reason], "DaemonSet is not available")
 	case p.DaemonSet != "":

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -38,7 +39,7 @@ const (
 	maxRetryDelay = 10 * time.Second
 )
 
-// watcher watches the Nodes and DaemonSets of the fleet. The goroutine of run owns its state; other goroutines call do.
+// watcher watches the Nodes, DaemonSets and Jobs of the fleet. The goroutine of run owns its state; other goroutines call do.
 type watcher struct {
 	api     API
 	publish func(*snapshot) bool // reports whether anything has changed
@@ -47,6 +48,7 @@ type watcher struct {
 	nodes    map[string]corev1.Node
 	hosts    *hostIndex // nil after the Nodes have changed
 	sets     map[string]*watchedSet
+	jobs     map[string]batchv1.Job
 	fleet    string // its name
 	apiError string
 	level    *fleetlevel.Status // nil if it is not known
@@ -107,6 +109,7 @@ func (w *watcher) do(ctx context.Context, change func()) {
 func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
+	go listAndWatch(ctx, w, pathJobs, w.replaceJobs, w.jobChanged)
 	go w.pollLevel(ctx)
 	go w.fetchFleetName(ctx)
 	go w.pollNotes(ctx)
@@ -127,7 +130,7 @@ func (w *watcher) run(ctx context.Context) {
 		case <-publishTimer.C:
 			scheduled = false
 			began := time.Now()
-			if (w.nodes != nil && w.sets != nil || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
+			if (w.nodes != nil && w.sets != nil && w.jobs != nil || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
 				messages.charge(batchInterval)
 			}
 			messages.charge(4 * time.Since(began)) // a large report takes at most a fifth of a processor
@@ -149,6 +152,11 @@ func listAndWatch[T any](ctx context.Context, w *watcher, path string, all func(
 			Items    []T             `json:"items"`
 		}
 		err := w.api.get(ctx, path, nil, &list)
+		if path == pathJobs && hasCode(err, http.StatusNotFound) { // an earlier release has no Jobs, but the agent may be upgraded
+			w.do(ctx, func() { all(nil) })
+			sleep(ctx, maxRetryDelay)
+			continue
+		}
 		if err == nil {
 			w.do(ctx, func() { w.apiError = ""; all(list.Items) })
 			retry = 0
@@ -381,6 +389,9 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 			continue
 		}
 		p.Sets, in.DaemonSets = append(p.Sets, f.row), append(in.DaemonSets, f.input)
+	}
+	for _, key := range slices.Sorted(maps.Keys(w.jobs)) {
+		in.Jobs = append(in.Jobs, w.jobs[key])
 	}
 	p.Sum = w.summarize(ctx, report.Build(in))
 	return p

@@ -3,6 +3,7 @@
 import { h, show } from "./dom.js";
 import { ask, connect, fleet, onChange } from "./live.js";
 import { fleetView } from "./fleet.js";
+import { jobView } from "./jobs.js";
 import { daemonSetView, hostView, onHostView, podView } from "./object.js";
 import { question } from "./question.js";
 
@@ -21,6 +22,7 @@ function viewOf(address) {
   if (kind === "host" && names.length === 1) return hostView(main, ...names);
   if (kind === "daemonset" && names.length === 2) return daemonSetView(main, ...names);
   if (kind === "daemonset" && names.length === 4) return onHostView(main, names[0], names[1], names[3]);
+  if (kind === "job" && names.length === 2) return jobView(main, ...names);
   if (kind === "pod" && names.length === 2) return podView(main, ...names);
   return fleetView(main, address, go);
 }

@@ -1,10 +1,11 @@
-// The fleet overview: problems, hosts and DaemonSets.
+// The fleet overview: problems, hosts, DaemonSets and Jobs.
 
 import { h, show } from "./dom.js";
 import { fleet } from "./live.js";
 import { cellsOf, chosen, groupings, groupsOf, short } from "./choose.js";
 import { cursor, place } from "./cursor.js";
 import { cellLink, cellSize, follow, paint, readColors } from "./field.js";
+import { jobList } from "./jobs.js";
 import { command, problemList } from "./problems.js";
 import { table } from "./table.js";
 import { count, hostCells, hostLink, hostStates, many, setLink, stateOf, states } from "./words.js";
@@ -29,7 +30,7 @@ export function fleetView(main, address, go) {
     const group = address.query.get("group") ?? labels[0] ?? "";
     const { hosts, sets, unknown } = chosen(filter);
     show(root, verdict(), h("div", { class: isSmall(hosts, sets) ? "overview" : "overview large" },
-      problemList(fleet.sum, expanded()), field(hosts, sets, unknown, group, labels), daemonSets(sets, hosts)));
+      problemList(fleet.sum, expanded()), field(hosts, sets, unknown, group, labels), daemonSets(sets, hosts), jobList(fleet.sum.jobs ?? [])));
     const select = root.querySelector("#grouping");
     if (select) select.value = group;
     paintAll(root, hosts, sets, group);
@@ -84,13 +85,17 @@ export function toneOf({ state, desired, available }, cells) {
   return state === "Complete" ? "good" : "busy";
 }
 
-// bar shows how many hosts are in which state.
-export function bar(n) {
+/**
+ * bar shows how many hosts are in which state.
+ * @param {Record<string, number>} n by the letter of a state
+ * @param {Record<string, string>} [names] of the states, if they are not those of a DaemonSet's pods
+ */
+export function bar(n, names) {
   const shown = ["a", "o", "u", "b", "f", "s"].filter((l) => n[l]);
   const total = shown.reduce((sum, l) => sum + n[l], 0) || 1;
   const widths = shown.map((l) => Math.max(3, (n[l] / total) * 100)); // a single host among thousands stays visible
   let x = 0;
-  const text = shown.map((l) => `${many(n[l])} ${stateOf[l].name}`).join(", ") || "no pods";
+  const text = shown.map((l) => `${many(n[l])} ${names?.[l] ?? stateOf[l].name}`).join(", ") || "no pods";
   return h("svg", { class: "bar", viewBox: `0 0 ${widths.reduce((sum, width) => sum + width, 0) || 100} 8`, preserveAspectRatio: "none", role: "img", "aria-label": text },
     shown.map((l, i) => {
       const width = widths[i];

@@ -1,4 +1,4 @@
-// The pages of one host, daemon set or pod.
+// The pages of one host, daemon set or pod, and the parts that all pages share.
 
 import { h, show } from "./dom.js";
 import { ask, fleet } from "./live.js";
@@ -7,13 +7,13 @@ import { LogView } from "./log.js";
 import { command } from "./problems.js";
 import { revisionList } from "./revisions.js";
 import { table } from "./table.js";
-import { age, bytes, cores, hostLink, hostStates, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
+import { age, bytes, cores, hostLink, hostStates, jobLink, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
 
 // looksAgain is after how many milliseconds a page asks again though nothing has changed in the picture, for events and usage.
 const looksAgain = 5000;
 
 // page keeps what is shown of one object up to date: it asks after each change of the picture. It then rests for twice as long as that took.
-function page(main, path, names, build, seen) {
+export function page(main, path, names, build, seen) {
   const root = h("div", { class: "object" }, h("p", { class: "quiet" }, "Loading…"));
   main.replaceChildren(root);
   let over = false;
@@ -45,7 +45,7 @@ function page(main, path, names, build, seen) {
       if (again || seen() !== last) look();
     }, Math.max(500, 2 * (performance.now() - began)));
   };
-  if (path !== "daemonset") measure();
+  if (path === "host" || path === "pod") measure();
   const timer = setInterval(() => !document.hidden && look(), looksAgain);
   return {
     title: () => names.name,
@@ -59,7 +59,8 @@ function page(main, path, names, build, seen) {
   };
 }
 
-function top(name, state, actions, above = []) {
+/** @param {unknown[]} [above] the parts of the breadcrumb */
+export function top(name, state, actions, above = []) {
   return h("div", { class: "top" },
     h("nav", { "aria-label": "Breadcrumb" }, h("a", { href: "#/" }, "Fleet"), above.map((a) => [" / ", a])),
     h("h1", {}, name), h("div", { class: "status" }, state), h("div", { class: "actions" }, actions));
@@ -67,7 +68,7 @@ function top(name, state, actions, above = []) {
 
 const button = (action, text, namespace, name) => h("button", { type: "button", "data-action": action, "data-namespace": namespace, "data-name": name }, text);
 
-function facts(all) {
+export function facts(all) {
   return h("dl", { class: "facts" }, all.filter(([, value]) => value != null && value !== "" && value !== false).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
@@ -78,7 +79,7 @@ function apiTable(title, list, empty, columns, cell) {
   return h("section", {}, h("h2", {}, title), rows.length > 0 ? table(shown.map((c) => c.name), rows) : h("p", { class: "quiet" }, list ? empty : "The list could not be loaded."));
 }
 
-const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
+export const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
   (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
 
 /** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
@@ -92,7 +93,7 @@ function conditions(all, good, daemons) {
 }
 
 // yaml is asked for when it is opened.
-function yaml(kind, namespace, name) {
+export function yaml(kind, namespace, name) {
   const text = h("pre", { "data-own": true, tabindex: 0 });
   const details = h("details", { class: "yaml" }, h("summary", {}, "YAML"), text);
   details.addEventListener("toggle", async () => {
@@ -159,8 +160,8 @@ export function daemonSetView(main, namespace, name) {
   }, seen);
 }
 
-function waveTable(all) {
-  return table(["Wave", "Hosts", "Updated", "Available", "State", "Until"], all.map((w, i) => ({
+export function waveTable(all, counted = ["Updated", "Available"]) {
+  return table(["Wave", "Hosts", ...counted, "State", "Until"], all.map((w, i) => ({
     class: w.state === "Waiting" ? "quiet" : "",
     cells: [
       `${i + 1}: ${w.selector || "all other hosts"}`, many(w.hosts), many(w.updated), many(w.available), w.state,
@@ -172,7 +173,7 @@ function waveTable(all) {
 // letterAt returns the state of a daemon set on a host.
 const letterAt = (key, host) => fleet.sets.find((s) => s.key === key)?.cells[fleet.hosts.indexOf(host)] ?? " ";
 
-const mark = (letter) => h("span", { class: `mark cell-${letter === " " ? "-" : letter}`, "aria-hidden": "true" }, stateOf[letter].mark);
+export const mark = (letter) => h("span", { class: `mark cell-${letter === " " ? "-" : letter}`, "aria-hidden": "true" }, stateOf[letter].mark);
 
 const stateName = ({ state }) => (state === "Silent" ? "Unreachable" : state);
 
@@ -213,7 +214,8 @@ export function onHostView(main, namespace, name, host) {
 export function podView(main, namespace, name) {
   let log;
   const view = page(main, "pod", { namespace, name }, ({ pod, why, events: happened }, usage) => {
-    const owner = pod.metadata.ownerReferences?.find((o) => o.kind === "DaemonSet");
+    const owner = pod.metadata.ownerReferences?.find((o) => o.kind === "DaemonSet" || o.kind === "Job");
+    const succeeded = pod.status.phase === "Succeeded";
     const host = pod.spec.nodeName;
     const all = [...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])];
     const ready = pod.status.conditions?.find((c) => c.type === "Ready")?.status === "True";
@@ -221,15 +223,15 @@ export function podView(main, namespace, name) {
     log ??= new LogView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
     log.update(all);
     return [
-      top(name, h("p", { class: `badge ${ready && !why ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
-        [owner ? h("a", { href: setLink(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
+      top(name, h("p", { class: `badge ${(ready || succeeded) && !why ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
+        [owner ? h("a", { href: (owner.kind === "Job" ? jobLink : setLink)(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
       facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && `${age(pod.status.startTime)} ago`], ["Usage", usageOf(usage)]]),
       h("section", {}, h("h2", {}, "Containers"), table(["Name", "State", "Restarts", "Image", "Last exit"], all.map((c) => ({
         cells: [c.name, h("span", { class: c.ready || c.state?.terminated?.exitCode === 0 ? "" : "bad" }, containerState(c)), c.restartCount, c.image, ended(c.lastState?.terminated)],
       })))),
       log.element,
       events(happened),
-      conditions(pod.status.conditions, (c) => c.status === "True"),
+      conditions(pod.status.conditions, (c) => succeeded || c.status === "True"),
       h("section", {}, h("h2", {}, "Labels"), h("ul", { class: "labels" }, Object.entries(pod.metadata.labels ?? {}).map(([k, v]) => h("li", {}, `${k}=${v}`)))),
       yaml("pod", namespace, name),
     ];

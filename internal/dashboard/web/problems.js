@@ -1,7 +1,7 @@
 // The problems and notes of the fleet. The style sheet limits the height of the list, so that the hosts stay on the first screen.
 
 import { h } from "./dom.js";
-import { age, count, hostLink, many, podLink, setLink } from "./words.js";
+import { age, count, hostLink, jobLink, many, podLink, setLink } from "./words.js";
 
 /**
  * @typedef {object} Problem
@@ -11,6 +11,7 @@ import { age, count, hostLink, many, podLink, setLink } from "./words.js";
  * @property {number} count the number of hosts, which may be more than are listed
  * @property {string[]} [hosts]
  * @property {string} [daemonSet]
+ * @property {string} [job]
  * @property {string} [pod]
  * @property {string} [since]
  * @property {string} [command]
@@ -38,9 +39,10 @@ export function problemList({ problems, notes, warning }, expanded) {
 
 /** @param {Problem} p */
 function problem(p) {
-  return h("li", { "data-key": `${p.daemonSet} ${p.reason} ${p.hosts?.[0]}` },
+  return h("li", { "data-key": `${p.daemonSet} ${p.job} ${p.reason} ${p.hosts?.[0]}` },
     h("p", { class: "where" },
       h("strong", { class: "title" }, p.title), " ",
+      p.job && h("a", { href: jobLink(p.job) }, p.job),
       p.daemonSet && h("a", { href: setLink(p.daemonSet) }, p.daemonSet), p.daemonSet && p.count > 0 && " on ",
       (p.hosts ?? []).slice(0, maxHosts).map((host, i) => [i > 0 && ", ", h("a", { href: hostLink(host) }, host)]),
       p.count > maxHosts && ` and ${many(p.count - maxHosts)} more`,

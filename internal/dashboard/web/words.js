@@ -48,4 +48,5 @@ export function bytes(text) {
 
 export const hostLink = (name) => `#/host/${encodeURIComponent(name)}`;
 export const setLink = (key) => `#/daemonset/${key.split("/").map(encodeURIComponent).join("/")}`;
+export const jobLink = (key) => `#/job/${key.split("/").map(encodeURIComponent).join("/")}`;
 export const podLink = (namespace, name) => `#/pod/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;

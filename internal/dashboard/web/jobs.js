@@ -1,0 +1,133 @@
+// The list of Jobs in the overview, and the page of one Job.
+
+import { h } from "./dom.js";
+import { bar, nameOf } from "./fleet.js";
+import { fleet } from "./live.js";
+import { events, facts, mark, page, top, waveTable, yaml } from "./object.js";
+import { command } from "./problems.js";
+import { table } from "./table.js";
+import { age, count, hostLink, jobLink, many, podLink } from "./words.js";
+
+/** @typedef {{desired: number, running: number, succeeded: number, failed: number, missed: number}} Counts */
+/** @typedef {Counts & {namespace: string, name: string, created: string, state: string}} JobLine */
+/**
+ * @typedef {object} JobHost
+ * @property {string} node
+ * @property {string} state
+ * @property {string} [message]
+ * @property {number} [exitCode]
+ * @property {number} [attempts]
+ * @property {string} [pod]
+ * @property {string} [since]
+ */
+/** @typedef {{first: JobHost, names: string[], count: number}} JobGroup */
+/**
+ * @typedef {object} JobReport
+ * @property {string} state
+ * @property {string} message
+ * @property {string} [command]
+ * @property {string} [reboot]
+ * @property {string} started
+ * @property {string} [finished]
+ * @property {Counts} counts
+ * @property {object[]} [waves]
+ * @property {JobHost[] | null} hosts null if there are many
+ */
+
+const maxJobs = 20;
+const maxGroups = 50;
+const maxNames = 5;
+
+/**
+ * letters has the state of a cell that looks like each state of a host.
+ * @type {Record<string, string>}
+ */
+const letters = { Waiting: "o", Running: "u", Rebooting: "b", Succeeded: "a", Failed: "f", Interrupted: "f", Missed: "s", NotPlaced: "-" };
+const barNames = { a: "succeeded", o: "waiting", u: "running", f: "failed", s: "missed" };
+
+/** @param {Counts} n */
+const progress = (n) => bar({ a: n.succeeded, u: n.running, f: n.failed, s: n.missed, o: n.desired - n.succeeded - n.running - n.failed - n.missed }, barNames);
+
+/**
+ * @param {string} state
+ * @param {Counts} n
+ */
+function toneOf(state, n) {
+  if (["Failed", "Failing"].includes(state) || n.failed + n.missed > 0) return "bad";
+  return state === "Complete" ? "good" : "busy";
+}
+
+/** @param {Counts} n */
+const countsText = (n) => Object.entries({ running: n.running, failed: n.failed, missed: n.missed }).filter(([, k]) => k > 0).map(([what, k]) => `, ${many(k)} ${what}`).join("");
+
+/** @param {JobLine[]} jobs */
+export function jobList(jobs) {
+  if (jobs.length === 0) return null;
+  const rows = jobs.slice(0, maxJobs).map((j) => {
+    const [key, tone] = [`${j.namespace}/${j.name}`, toneOf(j.state, j)];
+    return {
+      key,
+      cells: [
+        h("a", { href: jobLink(key), title: key }, nameOf(key)),
+        h("div", { class: "available" }, progress(j), h("span", { class: `number ${tone}` }, `${many(j.succeeded)}/${many(j.desired)}`)),
+        h("span", { class: tone === "good" ? "quiet" : tone }, j.state, countsText(j)), j.created && age(j.created),
+      ],
+    };
+  });
+  return h("section", { class: "jobs" }, h("h2", {}, "Jobs"), table(["Name", "Succeeded", "State", "Age"], rows),
+    jobs.length > maxJobs && [h("p", { class: "quiet" }, `Not shown: ${count(jobs.length - maxJobs, "Job")}.`), command("picket get jobs -A")]);
+}
+
+/**
+ * @param {HTMLElement} main
+ * @param {string} namespace
+ * @param {string} name
+ */
+export function jobView(main, namespace, name) {
+  /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
+  const build = ({ report: r, groups, events: happened }) => [
+    top(name, h("p", { class: `badge ${toneOf(r.state, r.counts)}` }, `${r.state}: ${r.message}`), [], [namespace]),
+    r.command && command(r.command),
+    h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
+    facts([["Started", `${age(r.started)} ago`], ["Finished", r.finished && `${age(r.finished)} ago`], ["Reboot", r.reboot]]),
+    r.waves && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
+    h("section", {}, h("h2", {}, groups ? "Hosts by state" : "Hosts"), groups ? groupTable(groups) : hostTable(r.hosts ?? [], namespace)),
+    events(happened),
+    yaml("job", namespace, name),
+  ];
+  const seen = () => {
+    const summary = /** @type {{jobs?: JobLine[]} | null} */ (fleet.sum);
+    return JSON.stringify(summary?.jobs?.find((j) => j.namespace === namespace && j.name === name) ?? null);
+  };
+  return page(main, "job", { namespace, name }, build, seen);
+}
+
+/** @param {JobHost} host */
+const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), host.message];
+const resultColumns = ["Exit code", "Attempts", "Since", "Message"];
+
+/**
+ * @param {JobHost[]} hosts
+ * @param {string} namespace
+ */
+function hostTable(hosts, namespace) {
+  return table(["Host", "Pod", "State", ...resultColumns], hosts.map((host) => ({
+    key: host.node,
+    class: host.state === "NotPlaced" ? "quiet" : "",
+    cells: [
+      [mark(letters[host.state] ?? " "), " ", h("a", { href: hostLink(host.node) }, host.node)],
+      host.pod && h("a", { href: podLink(namespace, host.pod) }, host.pod), host.state, ...resultCells(host),
+    ],
+  })));
+}
+
+/** @param {JobGroup[]} groups */
+function groupTable(groups) {
+  return table(["State", "Hosts", "Names", ...resultColumns], groups.slice(0, maxGroups).map((g) => ({
+    cells: [
+      [mark(letters[g.first.state] ?? " "), " ", g.first.state], many(g.count),
+      [g.names.slice(0, maxNames).map((host, i) => [i > 0 && ", ", h("a", { href: hostLink(host) }, host)]), g.count > maxNames && ` and ${many(g.count - maxNames)} more`],
+      ...resultCells(g.first),
+    ],
+  })));
+}
