@@ -159,6 +159,23 @@ func TestDecodeStatusOfALaterRelease(t *testing.T) {
 	}
 }
 
+func TestStatusOfAJob(t *testing.T) {
+	job := JobStatus{ID: [6]byte{1, 2, 3, 4, 5, 6}, State: 5, Cause: 7, Wave: 101, Attempts: 10001, ExitCode: 137, Exited: true, Unavailable: true}
+	for _, s := range []Status{largest(), {Generation: 1}} {
+		s.Job = job
+		b := s.Encode()
+		if got, err := DecodeStatus(b); err != nil || got.Job != job || got.PodUID != s.PodUID || len(b) > maxStatus {
+			t.Errorf("%d bytes are decoded as %+v, %v", len(b), got, err)
+		}
+		if _, err := DecodeStatus(b[:len(b)-1]); err == nil {
+			t.Error("a status that is cut short is accepted")
+		}
+		if earlier := (Status{Job: JobStatus{State: 2}}); !(Status{Job: job}).IsUrgentAfter(earlier) {
+			t.Error("a result may be held back")
+		}
+	}
+}
+
 // drawStatus draws what a planner could say, and worse.
 func drawStatus(t *rapid.T) Status {
 	is := func(label string) bool { return rapid.Bool().Draw(t, label) }

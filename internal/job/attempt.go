@@ -50,7 +50,7 @@ func (p *planner) observeAttempt() {
 	case p.isPastDeadline():
 		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
 	case p.placement.Evicts:
-		p.end(Failed, causeStopped, cmp.Or(p.placement.Reason, "evicted"))
+		p.end(Failed, causeStopped, joinReason("Evicted", p.placement.Reason))
 	case p.cannotStart(pod):
 		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, ReasonStalled))
 	}
@@ -71,7 +71,7 @@ func (p *planner) succeedAttempt() {
 	switch {
 	case !p.Reboots():
 		p.end(Succeeded, causeNone, "")
-	case p.Record.NewState:
+	case p.Record.Adopted:
 		p.end(Interrupted, causeNewState, "") // clause 4
 	default:
 		p.Record.Next, p.Save = p.now, true
@@ -82,7 +82,7 @@ func (p *planner) succeedAttempt() {
 func (p *planner) failAttempt(why Cause, detail string) {
 	r := &p.Record
 	r.Cause, r.Detail, p.Save = why, detail[:min(len(detail), maxDetail)], true
-	if r.Attempts > p.BackoffLimit {
+	if r.Attempts > p.BackoffLimit || r.Adopted {
 		p.giveUp()
 		return
 	}
@@ -108,15 +108,15 @@ func (p *planner) continueTurn() {
 	switch {
 	case p.View.Finish != nil, p.placement.Evicts:
 		p.giveUp()
-		return
-	case !p.hasPassed(r.Next), !p.mayStart():
+	case !p.hasPassed(r.Next), p.Suspended:
+	case !p.mayStart(), r.Cause == causeNone && p.isOtherDoorDown():
+		if p.hasPassed(later(r.Next, p.Scope.Resumed).Add(p.Deadline)) {
+			p.giveUp()
+		}
 	case r.Cause == causeNone:
 		p.reboot()
 	case p.removePods():
 		p.createPod()
-	}
-	if r.State == Running && !r.Next.IsZero() && !p.Suspended && p.hasPassed(later(r.Next, p.Scope.Resumed).Add(p.Deadline)) {
-		p.giveUp()
 	}
 }
 

@@ -74,7 +74,7 @@ func (p *planner) coordinate() {
 func (p *planner) hasExpired() bool {
 	ttl := p.Job.Spec.TTLSecondsAfterFinished
 	return ttl != nil && p.hasPassed(p.View.Finish.Time.Add(seconds(int64(*ttl)))) &&
-		!slices.ContainsFunc(p.hosts, func(h host) bool { return h.state.isInTurn() && !h.failed })
+		!slices.ContainsFunc(p.hosts, func(h host) bool { return h.isWorking() })
 }
 
 // outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".

@@ -96,8 +96,15 @@ func (f *fleet) hostOf(node string) host {
 
 func (h *host) cause() Cause { return Cause(h.job.Cause) }
 
+// isWorking reports whether the host is in its turn, and can report the end of it.
+func (h *host) isWorking() bool {
+	return h.state.isInTurn() && !h.failed && h.cause() != causeNoRuntime
+}
+
 // isAway reports whether the Job continues without the host, because the host was absent from the start.
-func (h *host) isAway() bool { return h.excluded && h.state == Waiting && (h.failed || !h.reported) }
+func (h *host) isAway() bool {
+	return h.excluded && h.state == Waiting && (h.failed || !h.reported || h.cause() == causeNoRuntime)
+}
 
 // isSettled reports whether the Job needs nothing more from the host.
 func (h *host) isSettled() bool { return h.state.isFinal() || h.state == NotPlaced || h.isAway() }

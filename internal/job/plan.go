@@ -25,19 +25,24 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	}
 	p.fleet = newFleet(&v, name)
 	p.wave = daemonset.WaveOf(v.Waves, self.Node.Labels)
-	acts := p.inScope && !o.PodsUnknown
-	if acts {
+	acts, hadResult := p.inScope && !o.PodsUnknown, p.Record.State.isFinal()
+	switch {
+	case acts:
 		p.place()
 		p.observe()
+	case p.Record.State == Rebooting:
+		p.observeReboot()
+	case p.inScope && !p.Record.State.isFinal():
+		p.cause = causeNoRuntime
 	}
-	if p.isDoor || !o.Record.State.isFinal() || !p.Record.State.isFinal() {
+	if p.isDoor || !hadResult {
 		p.survey(p.buildStatus(), p.wave)
 		p.runTimers()
 	}
 	if acts {
 		p.act()
 	}
-	p.Status, p.Send = p.buildStatus(), acts || !p.inScope && p.Reboots()
+	p.Status, p.Send = p.buildStatus(), p.isStatusNeeded()
 	if p.isDoor {
 		p.survey(p.Status, p.wave)
 		p.coordinate()
@@ -76,7 +81,7 @@ func (p *planner) observe() {
 	r := &p.Record
 	if r.State == "" && len(p.observed.Pods) > 0 { // clause 4
 		p.enter(Running)
-		r.Attempts, r.NewState = 1, true
+		r.Attempts, r.Adopted = 1, true
 	}
 	switch {
 	case r.State == "" && p.host.NewState && p.isAtMostOnce():
@@ -130,6 +135,14 @@ func (p *planner) mayStart() bool {
 	return reason == ""
 }
 
+// isStatusNeeded reports whether other hosts need this host's status. A result is not repeated while its pod is unknown.
+func (p *planner) isStatusNeeded() bool {
+	if !p.inScope {
+		return p.Reboots() // clause 15
+	}
+	return !p.observed.PodsUnknown || !p.Record.State.isFinal() || p.Reboots()
+}
+
 // buildStatus returns this host's status.
 func (p *planner) buildStatus() daemonset.Status {
 	r := &p.Record
@@ -139,6 +152,8 @@ func (p *planner) buildStatus() daemonset.Status {
 	switch {
 	case r.State == "" && (!p.inScope || !p.observed.PodsUnknown && !s.Placed):
 		state = NotPlaced
+	case p.cause == causeNoRuntime:
+		why, detail = p.cause, ""
 	case r.State == "" && !p.Common.Stage.Admits(p.wave):
 		s.Aside, why, s.Job.Wave = true, causeWave, uint8(p.awaitedWave())
 	case r.State == "" && p.yields():

@@ -15,7 +15,7 @@ func (p *planner) reboot() {
 		p.CheckRequired = true
 	case conditional && !*m.Required:
 		p.end(Succeeded, causeNotRequired, "")
-	case !p.isOtherDoorDown():
+	default:
 		p.enter(Rebooting)
 		r := &p.Record
 		r.BootID, r.Daemons, p.Decision.Reboot = m.BootID, nil, true

@@ -182,7 +182,10 @@ func (f *fleet) obstacle() obstacle {
 			return obstacle{ReasonHostUnreachable, h.name + ": " + f.describe(h).Message}
 		}
 	}
-	if nodes := f.names(func(h *host) bool { return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced }); len(nodes) > 0 {
+	notReady := func(h *host) bool {
+		return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced || h.cause() == causeNoRuntime
+	}
+	if nodes := f.names(notReady); len(nodes) > 0 {
 		return obstacle{ReasonHostNotReady, "waiting for hosts that are not ready or not synced: " + daemonset.Named(nodes)}
 	}
 	if nodes := f.unresponsive(); len(nodes) > 0 {

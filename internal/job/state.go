@@ -66,6 +66,7 @@ const (
 	causeRecovering
 	causeNoReboot
 	causeNotRecovered
+	causeNoRuntime
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
@@ -87,6 +88,7 @@ var causes = [...]struct{ word, text string }{
 	causeRecovering:   {"Recovering", "the host has rebooted, and is waiting for"},
 	causeNoReboot:     {"RebootFailed", "the reboot was requested, but did not happen"},
 	causeNotRecovered: {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
+	causeNoRuntime:    {"ContainerdUnreachable", "the host cannot list its containers"},
 }
 
 func (c Cause) word() string {
@@ -108,7 +110,7 @@ func (c Cause) text(detail string) string {
 
 // shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason.
 func (c Cause) shortDetail(detail string) string {
-	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted) && !strings.Contains(reason, " ") {
+	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
 		return reason
 	}
 	return detail

@@ -34,7 +34,7 @@ func (p *planner) runTimers() {
 	progress, busy := p.Common.Generation+uint64(p.Common.Stage.Number), false
 	for i := range p.hosts {
 		h := &p.hosts[i]
-		busy = busy || h.state.isInTurn() && !h.failed
+		busy = busy || h.isWorking()
 		if h.state.isFinal() {
 			progress++
 		}

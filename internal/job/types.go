@@ -65,7 +65,7 @@ type Observed struct {
 	Record Record
 	// Pods are the pods of the Job's uid. A pod must be listed from the moment of its creation.
 	Pods []Pod
-	// PodsUnknown is set while the host has not listed its containers. It then does only the work of a door.
+	// PodsUnknown is set while the host has not listed its containers. It then starts and acknowledges nothing.
 	PodsUnknown bool
 	// CreateError is why the pod of the previous Decision could not be created; "" if there was no error.
 	CreateError string
@@ -132,8 +132,8 @@ type Record struct {
 	// BootID and Daemons are the boot ID and the available DaemonSets before the reboot.
 	BootID  string   `json:"bootID,omitempty"`
 	Daemons []string `json:"daemons,omitempty"`
-	// NewState is set if an earlier record may have been lost.
-	NewState bool `json:"newState,omitempty"`
+	// Adopted is set if the host found a pod without a record. It then reports that pod's result, and starts nothing.
+	Adopted bool `json:"adopted,omitempty"`
 	// Away is the view under which the host last abstained. Stale is the highest roster entry with which it must not begin its turn.
 	Away      daemonset.Digest              `json:"away,omitzero"`
 	Stale     uint64                        `json:"stale,omitempty"`
