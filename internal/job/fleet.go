@@ -111,9 +111,6 @@ func (h *host) isSettled() bool { return h.state.isFinal() || h.state == NotPlac
 
 // peerOf translates a host for the rule of rolling updates: a host that has not run the Job has an old and available pod.
 func (f *fleet) peerOf(h *host) daemonset.Peer {
-	if h.excluded {
-		return daemonset.Peer{Failed: true, Home: h.wave} // it does not start before it has raised its entry, even if it is reachable
-	}
 	p := daemonset.Peer{
 		Told: h.reported, View: h.view, Placed: h.state != NotPlaced, Aside: h.aside, Available: !h.job.Unavailable, Updating: h.updating,
 		Done: h.state.isFinal() && !h.updating, Old: !h.state.isFinal() && h.state != NotPlaced, Soaking: h.cause() == causeSoaking,
@@ -136,8 +133,12 @@ func (f *fleet) newTurn() daemonset.Turn {
 	peers, budget := make(map[string]daemonset.Peer, len(f.hosts)), f.Parallelism
 	for i := range f.hosts {
 		h := &f.hosts[i]
-		peers[h.name] = f.peerOf(h)
-		if f.Reboots() && h.isAway() {
+		if !h.excluded {
+			peers[h.name] = f.peerOf(h)
+			continue
+		}
+		peers[h.name] = daemonset.Peer{Failed: true, Home: h.wave} // even if it is reachable, it starts only with a higher entry
+		if f.Reboots() && (h.isAway() || h.failed) {
 			budget-- // clause 14
 		}
 	}
