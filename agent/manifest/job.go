@@ -88,18 +88,11 @@ func templateOfJob(j *batchv1.Job) *appsv1.DaemonSet {
 	return &appsv1.DaemonSet{ObjectMeta: j.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: j.Spec.Template}}
 }
 
-// JobResult returns the condition Complete or Failed of a finished Job. For other Jobs, its type is empty.
-func JobResult(j *batchv1.Job) batchv1.JobCondition {
-	for _, c := range j.Status.Conditions {
-		if (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) && c.Status == corev1.ConditionTrue {
-			return c
-		}
-	}
-	return batchv1.JobCondition{}
+// IsJobFinished reports whether a Job has the condition Complete or Failed.
+func IsJobFinished(j *batchv1.Job) bool {
+	state, _ := job.StateOf(j)
+	return state == job.JobComplete || state == job.JobFailed
 }
-
-// IsJobFinished reports whether a Job has a result.
-func IsJobFinished(j *batchv1.Job) bool { return JobResult(j).Type != "" }
 
 // isForeignJob reports whether a document is a Job that was written for Kubernetes, such as the hook of a chart. Decode skips it.
 func isForeignJob(h header, raw []byte) bool {

@@ -26,15 +26,15 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-// addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts as well. Progress is printed only in a
-// terminal.
+// addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts and Jobs as well. Progress is printed
+// only in a terminal.
 func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, g *manifestInput) {
 	cmd := mustFind(root, "apply")
 	cmd.ResetFlags() // kubectl's own flags are bound to options that this package cannot read
 	flags := apply.NewApplyFlags(streams)
 	flags.AddFlags(cmd)
-	cmd.Flags().Lookup("wait").Usage = "If true, wait until the DaemonSets are rolled out on all their hosts, and until deleted objects are gone."
-	cmd.Flags().Lookup("timeout").Usage = "How long to wait for each object. Zero means no limit for a rollout, and a default limit for a deletion."
+	cmd.Flags().Lookup("wait").Usage = "If true, wait until the DaemonSets are rolled out on all their hosts, the Jobs have finished, and deleted objects are gone."
+	cmd.Flags().Lookup("timeout").Usage = "How long to wait for each object. Zero means no limit for a rollout or a Job, and a default limit for a deletion."
 	cmd.Example += "\n\n" + templates.Examples(`
 		# Apply the configuration in web.yaml, and wait until its DaemonSet is rolled out
 		kubectl apply -f web.yaml --wait`)
@@ -49,15 +49,34 @@ func addApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 			fmt.Fprint(streams.ErrOut, escapeControls(explainUnservedKinds(err.Error())))
 		}
 		cmdutil.CheckErr(err)
-		if !cmdutil.GetFlagBool(cmd, "wait") || o.DryRunStrategy != cmdutil.DryRunNone {
-			return
-		}
-		applied, err := o.GetObjects()
-		cmdutil.CheckErr(err)
-		for _, info := range applied {
-			cmdutil.CheckErr(awaitRollout(f, streams, info, cmdutil.GetFlagDuration(cmd, "timeout")))
+		if o.DryRunStrategy == cmdutil.DryRunNone {
+			applied, err := o.GetObjects()
+			cmdutil.CheckErr(err)
+			cmdutil.CheckErr(followApplied(cmd, f, streams, applied))
 		}
 	}
+}
+
+// followApplied prints advice about the applied Jobs and, with --wait, waits for them and for the rollouts.
+func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, applied []*resource.Info) (err error) {
+	waits, timeout := cmdutil.GetFlagBool(cmd, "wait"), cmdutil.GetFlagDuration(cmd, "timeout")
+	for _, info := range applied {
+		j := jobOf(info)
+		if j != nil {
+			fmt.Fprint(streams.ErrOut, adviseOnJob(j, waits))
+		}
+		switch {
+		case !waits:
+		case j != nil:
+			err = awaitAppliedJob(cmd.Context(), f, j, timeout)
+		default:
+			err = awaitRollout(f, streams, info, timeout)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // disableOpenAPI makes apply skip the OpenAPI documents, which take longer to load than the rest of the command. Validation needs them only

@@ -43,9 +43,9 @@ func newCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			The output lists every error with its line and field, and every field that picket ignores. Objects that require Kubernetes
 			have no effect in picket; the output lists them with the alternative to use.
 
-			For each DaemonSet, the output shows the hosts that would run it and why the other hosts would not. It also warns about
-			ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent. All
-			other checks also work offline.
+			For each DaemonSet and Job, the output shows the hosts that would run it and why the other hosts would not. It also warns
+			about ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent.
+			All other checks also work offline.
 
 			If the pod template has the annotation picket.io/overrides, the output shows which hosts would get which override. With --host,
 			the command prints the pods of that host instead, and the errors and warnings go to stderr.

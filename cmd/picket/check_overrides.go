@@ -59,12 +59,12 @@ func (o checkedOverride) String() string {
 	return text + pluralize(len(o.Hosts), "host") + " (" + daemonset.Named(o.Hosts) + ")"
 }
 
-// addUpgradeNeeds adds an error for each daemon set that the fleet would reject until its upgrade is finished.
+// addUpgradeNeeds adds an error for each workload that the fleet would reject until its upgrade is finished.
 func (r *checkReport) addUpgradeNeeds(files []manifest.CheckedFile, level func() (*fleetlevel.Status, error)) error {
 	for i, f := range files {
 		for _, obj := range f.File.Objects {
-			ds, ok := obj.(*appsv1.DaemonSet)
-			if !ok || manifest.AnnotationNeedingUpgrade(ds) == "" {
+			field := fieldNeedingUpgrade(obj)
+			if field == "" {
 				continue
 			}
 			status, err := level()
@@ -73,8 +73,7 @@ func (r *checkReport) addUpgradeNeeds(files []manifest.CheckedFile, level func()
 			}
 			if status != nil && !fleetlevel.Level7.EnabledAt(status.Level) {
 				r.addFinding(i, finding{
-					Severity: severityError, Object: manifest.RefOf(ds).String(), Message: "cannot be used, because " + status.Unfinished(),
-					Field: "spec.template.metadata.annotations[" + manifest.AnnotationNeedingUpgrade(ds) + "]",
+					Severity: severityError, Object: manifest.RefOf(obj).String(), Field: field, Message: "cannot be used, because " + status.Unfinished(),
 				})
 			}
 		}
@@ -82,7 +81,18 @@ func (r *checkReport) addUpgradeNeeds(files []manifest.CheckedFile, level func()
 	return nil
 }
 
-// printPods prints the pods that the daemon sets would run on the host of --host. The report goes to stderr, unless it has no findings.
+// fieldNeedingUpgrade returns a field of a workload that needs fleet level 7, or "".
+func fieldNeedingUpgrade(obj manifest.Object) string {
+	if manifest.RefOf(obj).Kind == manifest.KindJob {
+		return "kind"
+	}
+	if ds, ok := obj.(*appsv1.DaemonSet); ok && manifest.AnnotationNeedingUpgrade(ds) != "" {
+		return "spec.template.metadata.annotations[" + manifest.AnnotationNeedingUpgrade(ds) + "]"
+	}
+	return ""
+}
+
+// printPods prints the pods that the workloads would run on the host of --host. The report goes to stderr, unless it has no findings.
 func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t *checkTarget) error {
 	i := slices.IndexFunc(t.nodes, func(n corev1.Node) bool { return n.Name == c.host })
 	if i < 0 {
@@ -98,15 +108,17 @@ func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t
 	if err != nil {
 		return err
 	}
-	result := fmt.Errorf("no DaemonSet in these files would run on %s", c.host)
+	result := fmt.Errorf("no DaemonSet or Job in these files would run on %s", c.host)
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
-			ds, ok := obj.(*appsv1.DaemonSet)
-			if !ok {
+			obj = obj.DeepCopyObject().(manifest.Object)
+			manifest.Default(obj)
+			ds, ok := manifest.Workload(obj)
+			if !ok || len(ds.Spec.Template.Spec.Containers) == 0 { // a Job that only reboots has no pod
 				continue
 			}
 			if here := daemonset.Place(ds, &t.nodes[i]); !here.ShouldRun {
-				fmt.Fprintf(c.streams.ErrOut, "%s would not run on %s: %s\n", manifest.RefOf(ds), c.host, here.Reason)
+				fmt.Fprintf(c.streams.ErrOut, "%s would not run on %s: %s\n", manifest.RefOf(obj), c.host, here.Reason)
 				continue
 			}
 			pod, err := podOn(ds, &t.nodes[i])
@@ -121,10 +133,8 @@ func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t
 	return result
 }
 
-// podOn returns the pod that a host would create, without the name, owner and revision, which depend on the stored daemon set.
+// podOn returns the pod that a host would create, without the name, owner and revision, which depend on the stored object.
 func podOn(ds *appsv1.DaemonSet, node *corev1.Node) (*corev1.Pod, error) {
-	ds = ds.DeepCopy()
-	manifest.Default(ds)
 	pod, err := daemonset.NewPod(ds, daemonset.NextHistory(nil, ds, nil)[0], node, 0)
 	if err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	return &checkTarget{nodes: nodes.Items, client: client, existing: map[manifest.Ref]bool{}}, nil
 }
 
-// checkAgainst adds the placement of each valid daemon set to the report, and a warning for each referenced object that does not exist.
+// checkAgainst adds the placement of each valid workload to the report, and a warning for each referenced object that does not exist.
 func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.CheckedFile, t *checkTarget) error {
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
@@ -72,11 +72,11 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 	for i, f := range files {
 		for _, obj := range f.File.Objects {
 			needed := []manifest.Ref{{Kind: manifest.KindNamespace, Name: obj.GetNamespace()}}
-			if ds, ok := obj.(*appsv1.DaemonSet); ok {
-				if !isRefused(f.Errors, manifest.RefOf(ds)) {
-					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ds, t.nodes))
+			if ds, ok := manifest.Workload(obj); ok {
+				if ref := manifest.RefOf(obj); !isRefused(f.Errors, ref) {
+					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ref, ds, t.nodes))
 					r.addWaves(i, ds, t)
-					if err := r.addOverrideWarnings(ctx, i, ds, t); err != nil {
+					if err := r.addOverrideWarnings(ctx, i, ref, ds, t); err != nil {
 						return err
 					}
 				}
@@ -103,8 +103,8 @@ func isRefused(errs manifest.Errors, ref manifest.Ref) bool {
 	return slices.ContainsFunc(errs, func(e manifest.Error) bool { return e.Ref == ref })
 }
 
-func placementOf(ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
-	p := placement{Object: manifest.RefOf(ds).String(), Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
+func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
+	p := placement{Object: ref.String(), isJob: ref.Kind == manifest.KindJob, Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
 	known := map[string]int{}
 	for i := range nodes {
 		name, here := nodes[i].Name, daemonset.Place(ds, &nodes[i])

@@ -73,12 +73,15 @@ func (f checkedFile) formatObject(object string) (text string) {
 
 // String returns where a daemon set would run, and why not elsewhere.
 func (p placement) String() string {
-	text := ""
+	text, run, proceeds := "", "would run", "rolls out"
+	if p.isJob {
+		run, proceeds = "would run once", "runs"
+	}
 	switch hosts := len(p.Hosts); {
 	case hosts > 1 && len(p.Others) == 0:
-		text = fmt.Sprintf("    would run on all %d hosts\n", hosts)
+		text = fmt.Sprintf("    %s on all %d hosts\n", run, hosts)
 	case hosts > 0:
-		text = "    would run on " + daemonset.Named(p.Hosts) + "\n"
+		text = "    " + run + " on " + daemonset.Named(p.Hosts) + "\n"
 	}
 	for _, o := range p.Others {
 		text += "    not on " + daemonset.Named(o.Hosts) + ": " + o.Reason + "\n"
@@ -89,7 +92,7 @@ func (p placement) String() string {
 		}
 	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
-		text += "    rolls out in " + pluralize(len(p.Waves), "wave") + "\n"
+		text += "    " + proceeds + " in " + pluralize(len(p.Waves), "wave") + "\n"
 		for i, w := range p.Waves {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}

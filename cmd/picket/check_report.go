@@ -42,6 +42,7 @@ type finding struct {
 
 // placement has the hosts where a daemon set would run.
 type placement struct {
+	isJob  bool
 	Object string          `json:"object"`
 	Hosts  []string        `json:"hosts"`
 	Others []excludedHosts `json:"others,omitempty"`

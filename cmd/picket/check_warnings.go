@@ -13,13 +13,13 @@ import (
 	"github.com/picketd/picket/internal/overridecheck"
 )
 
-// addOverrideWarnings adds the warnings about overrides that applying the DaemonSet would print. It needs a fleet, because the single host
+// addOverrideWarnings adds the warnings about overrides that applying the workload would print. It needs a fleet, because the single host
 // of --node-labels leaves all other overrides unused.
-func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ds *appsv1.DaemonSet, t *checkTarget) error {
+func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ref manifest.Ref, ds *appsv1.DaemonSet, t *checkTarget) error {
 	if t.client == nil {
 		return nil
 	}
-	before, after, err := t.previewApply(ctx, ds)
+	before, after, err := t.previewApply(ctx, ref, ds)
 	if err != nil {
 		return err
 	}
@@ -28,15 +28,15 @@ func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ds *app
 		nodes[i] = &t.nodes[i]
 	}
 	for _, w := range overridecheck.Warnings(before, after, nodes) {
-		r.addFinding(file, finding{Severity: severityWarning, Object: manifest.RefOf(ds).String(), Field: w.Field, Message: w.Text})
+		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Field: w.Field, Message: w.Text})
 	}
 	return nil
 }
 
 // previewApply returns the fleet's DaemonSet and the result of applying ds to it. Only waves need this comparison, so before is nil without
-// them, and for a new DaemonSet.
-func (t *checkTarget) previewApply(ctx context.Context, ds *appsv1.DaemonSet) (before, after *appsv1.DaemonSet, err error) {
-	if daemonset.WavesOf(ds) == nil {
+// them, for a new DaemonSet, and for a Job.
+func (t *checkTarget) previewApply(ctx context.Context, ref manifest.Ref, ds *appsv1.DaemonSet) (before, after *appsv1.DaemonSet, err error) {
+	if ref.Kind == manifest.KindJob || daemonset.WavesOf(ds) == nil {
 		return nil, ds, nil
 	}
 	before, err = t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})

@@ -77,6 +77,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	addFastList(root, f, streams.Out)
 	addRolloutProgress(root, f, streams.ErrOut)
 	addApplyWait(root, f, streams, addManifestCheck(root, streams))
+	addJobWait(root, f, streams)
 	explainVersion(root)
 }
 

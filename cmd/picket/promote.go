@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,17 +22,27 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
 )
 
+// promotion holds the arguments of picket rollout promote.
+type promotion struct {
+	factory     cmdutil.Factory
+	kind, group string // kind is typeDaemonSet or typeJob
+	name        types.NamespacedName
+	all, yes    bool
+	generation  int64
+}
+
 func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
-	all, yes, generation := false, false, int64(0)
+	p := &promotion{factory: f}
 	cmd := &cobra.Command{
-		Use:                   "promote (NAME | daemonset/NAME) [--all] [--generation=N] [--yes]",
+		Use:                   "promote (NAME | daemonset/NAME | job/NAME) [--all] [--generation=N] [--yes]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Continue a DaemonSet's rollout with the next wave",
 		Long: templates.LongDesc(`
-			Continue the rollout of a DaemonSet with its next wave.
+			Continue the rollout of a DaemonSet, or a Job, with its next wave. Only admins can promote a Job.
 
 			The annotation ` + daemonset.AnnotationWaves + ` divides the hosts into waves: groups that are updated one after another.
 			This command ends the current wave, regardless of ` + daemonset.AnnotationWaveSoak + `. The next wave starts as soon as no
@@ -49,49 +61,96 @@ func newPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			picket rollout promote daemonset/web --generation=$generation
 
 			# Skip the remaining waves and update all other hosts
-			picket rollout promote daemonset/web --all`),
+			picket rollout promote daemonset/web --all
+
+			# Run the Job kernel on the hosts of its next wave
+			picket rollout promote job/kernel`),
 		ValidArgsFunction: completeWorkload(f),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			_, name, err := parseWorkloadName(f, cmd, args)
+			kind, name, err := parseWorkloadName(f, cmd, args)
 			if err != nil {
 				return err
 			}
-			if warning, checked := promotionWarning(cmd.Context(), f, name); warning != "" {
-				fmt.Fprintln(streams.ErrOut, "Warning: "+escapeControls(warning))
-				if !yes && isInteractive(streams) {
-					if !confirmPromotion(streams) {
-						return fmt.Errorf("daemonsets.apps %q is not promoted: the promotion was not confirmed", name.Name)
-					}
-					generation = cmp.Or(generation, checked) // the answer does not cover a change that was made meanwhile
-				}
+			p.name, p.kind, p.group = name, typeDaemonSet, appsv1.GroupName
+			if kind == typeJob {
+				p.kind, p.group = typeJob, batchv1.GroupName
 			}
-			done, err := promoteWave(cmd.Context(), f, name, all, generation)
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(streams.Out, "daemonset.apps/%s %s\n", name.Name, done)
-			return err
+			return p.run(cmd.Context(), streams)
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "If true, skip to the last wave of this revision.")
-	cmd.Flags().Int64Var(&generation, "generation", 0, "Promote only if the DaemonSet has this metadata.generation. 0 accepts any generation.")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "If true, do not ask for confirmation after a warning.")
+	cmd.Flags().BoolVar(&p.all, "all", false, "If true, skip to the last wave of this revision.")
+	cmd.Flags().Int64Var(&p.generation, "generation", 0, "Promote only if the object has this metadata.generation. 0 accepts any generation.")
+	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "If true, do not ask for confirmation after a warning.")
 	return cmd
 }
 
-// promotionWarning returns why a promotion is risky, or "", and the generation that was checked.
-func promotionWarning(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (warning string, generation int64) {
-	why, err := fetchWhy(ctx, f, name)
-	switch {
-	case apierrors.IsNotFound(err):
-		return "", 0 // the promotion reports that
-	case err != nil:
-		return "cannot check the state of the current wave: " + err.Error(), 0
+func (p *promotion) run(ctx context.Context, streams genericiooptions.IOStreams) error {
+	state, err := p.fetchState(ctx)
+	if err != nil && !apierrors.IsNotFound(err) { // the promotion reports a missing object
+		state.warning = "cannot check the state of the current wave: " + err.Error()
 	}
-	if warning = why.PromotionWarning(); warning == "" {
-		return "", 0
+	if state.warning != "" {
+		fmt.Fprintln(streams.ErrOut, "Warning: "+escapeControls(state.warning))
+		if !p.yes && isInteractive(streams) {
+			if !confirmPromotion(streams) {
+				return p.notPromoted("the promotion was not confirmed")
+			}
+			p.generation = cmp.Or(p.generation, state.generation) // the answer does not cover a change that was made meanwhile
+		}
 	}
-	return warning + " (details: picket why ds/" + name.Name + report.NamespaceFlag(name.Namespace) + ")", why.Generation
+	done, err := p.promoteWave(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(streams.Out, "%s.%s/%s %s\n", p.kind, p.group, p.name.Name, done)
+	return err
+}
+
+func (p *promotion) notPromoted(reason string) error {
+	return fmt.Errorf("%ss.%s %q is not promoted: %s", p.kind, p.group, p.name.Name, reason)
+}
+
+// waveState is what a promotion needs to know about a DaemonSet or Job.
+type waveState struct {
+	warning    string // why a promotion is risky, or ""
+	generation int64
+	inLastWave bool
+}
+
+func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
+	details := func(warning, kind string) string {
+		if warning == "" {
+			return ""
+		}
+		return warning + " (details: picket why " + kind + "/" + p.name.Name + report.NamespaceFlag(p.name.Namespace) + ")"
+	}
+	if p.kind == typeJob {
+		r, err := fetchJobReport(ctx, p.factory, p.name)
+		if err != nil {
+			return waveState{}, err
+		}
+		return waveState{details(jobPromotionWarning(r), typeJob), r.Generation, inLastWave(r.Waves) && r.State != job.JobFailed}, nil
+	}
+	why, err := fetchWhy(ctx, p.factory, p.name)
+	if err != nil {
+		return waveState{}, err
+	}
+	return waveState{details(why.PromotionWarning(), "ds"), why.Generation, inLastWave(why.Waves)}, nil
+}
+
+// jobPromotionWarning names the hosts of the started waves that have failed or are unreachable.
+func jobPromotionWarning(r *job.Report) string {
+	var hosts []string
+	for _, h := range r.Hosts {
+		started := h.Wave > 0 && h.Wave <= len(r.Waves) && r.Waves[h.Wave-1].State != daemonset.WaveWaiting
+		if started && (h.Unreachable || h.State.IsFailure()) {
+			hosts = append(hosts, h.Node)
+		}
+	}
+	if len(hosts) == 0 || r.Finished != nil || inLastWave(r.Waves) {
+		return ""
+	}
+	return "hosts of the current wave or of earlier waves have failed or are unreachable: " + daemonset.Named(hosts)
 }
 
 // isInteractive reports whether a user can see a question and answer it.
@@ -108,27 +167,27 @@ func confirmPromotion(streams genericiooptions.IOStreams) bool {
 }
 
 // promoteWave ends the open wave, or all waves but the last, and returns a description of the result.
-func promoteWave(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, all bool, generation int64) (string, error) {
-	client, err := f.RESTClient()
+func (p *promotion) promoteWave(ctx context.Context) (string, error) {
+	client, err := p.factory.RESTClient()
 	if err != nil {
 		return "", err
 	}
-	request := client.Post().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "daemonsets", name.Name, "promote")
-	if all {
+	request := client.Post().AbsPath("/apis/picket.io/v1/namespaces", p.name.Namespace, p.kind+"s", p.name.Name, "promote")
+	if p.all {
 		request = request.Param("all", "true")
 	}
-	if generation != 0 {
-		request = request.Param("generation", strconv.FormatInt(generation, 10))
+	if p.generation != 0 {
+		request = request.Param("generation", strconv.FormatInt(p.generation, 10))
 	}
 	result := request.Do(ctx)
 	err = result.Error()
 	if apierrors.IsConflict(err) {
-		_, reason, _ := strings.Cut(err.Error(), fmt.Sprintf("%q: ", name.Name))
+		_, reason, _ := strings.Cut(err.Error(), fmt.Sprintf("%q: ", p.name.Name))
 		other := apierrors.HasStatusCause(err, metav1.CauseTypeFieldValueInvalid) // it has another generation
-		if why, whyErr := fetchWhy(ctx, f, name); !other && whyErr == nil && inLastWave(why.Waves) {
+		if state, stateErr := p.fetchState(ctx); !other && stateErr == nil && state.inLastWave {
 			return "skipped promotion (" + reason + ")", nil
 		}
-		return "", fmt.Errorf("daemonsets.apps %q is not promoted: %s", name.Name, reason)
+		return "", p.notPromoted(reason)
 	}
 	if err != nil {
 		return "", err

@@ -2,7 +2,6 @@ package table
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -16,7 +15,7 @@ import (
 var Jobs = Printer{
 	Columns: []metav1.TableColumnDefinition{
 		nameColumn,
-		stringColumn("Status", "Whether the Job is running, blocked, suspended or finished."),
+		stringColumn("Status", "The state of the Job."),
 		stringColumn("Completions", "Hosts on which the Job has succeeded, and hosts that should run it."),
 		stringColumn("Duration", "Time from the start of the Job until it finished, or until now."),
 		ageColumn,
@@ -39,15 +38,12 @@ var Jobs = Printer{
 
 // jobStatus returns the cell Status, and when the Job finished; now if it has not.
 func jobStatus(j *batchv1.Job, now time.Time) (status string, end time.Time) {
-	switch result := manifest.JobResult(j); {
-	case result.Type != "":
-		return string(result.Type), result.LastTransitionTime.Time
+	switch state, condition := job.StateOf(j); {
+	case manifest.IsJobFinished(j):
+		return state, condition.LastTransitionTime.Time
 	case j.DeletionTimestamp != nil:
 		return "Terminating", now
-	case job.OptionsOf(j).Suspended:
-		return job.JobSuspended, now
-	case slices.ContainsFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == job.ConditionBlocked }):
-		return job.JobBlocked, now
+	default:
+		return state, now
 	}
-	return job.JobRunning, now
 }

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/api/apitest"
+)
+
+const onceManifest = `apiVersion: batch/v1
+kind: Job
+metadata:
+  name: once
+  annotations: {picket.io/run-on: EveryHost}
+spec:
+  template:
+    spec:
+      containers: [{name: main, image: "busybox:1"}]
+`
+
+// finishOnce waits until the Job once exists, and gives it a result.
+func finishOnce(host *apitest.Host, result batchv1.JobConditionType) {
+	for ; ; time.Sleep(5 * time.Millisecond) {
+		if object, ok := host.Cache.Get(batchv1.Resource("jobs"), "default", "once"); ok {
+			j := object.(*batchv1.Job).DeepCopy()
+			j.Status.Conditions = []batchv1.JobCondition{{Type: result, Status: corev1.ConditionTrue, Message: "host-02 has failed"}}
+			host.Cache.Set(batchv1.Resource("jobs"), j)
+			return
+		}
+	}
+}
+
+func TestCommandsEndWithTheResultOfAJob(t *testing.T) {
+	const failed = "error: job.batch/once has failed: host-02 has failed. For details, run: picket why job/once\n"
+	const finished = "has already finished (Failed), and does not run again. To run it again, first run: picket delete job once\n"
+	host := startHost(t)
+	for _, c := range []struct {
+		args   string
+		result batchv1.JobConditionType // that the Job gets while the command runs
+		code   int
+		want   string
+	}{
+		{"apply -f -", "", 0, "To follow job.batch/once, run: picket why job/once\n"},
+		{"wait job/once --for=condition=Complete --timeout=1ms", "", 1, "the Job has not finished. To see why, run: picket why job/once\n"},
+		{"wait job/once --for=condition=complete --timeout=-1s", batchv1.JobFailed, 1, failed},
+		{"wait job/once --for=condition=Failed", "", 0, "job.batch/once condition met\n"},
+		{"apply -f -", "", 0, finished},
+		{"apply --wait -f -", "", 1, finished + failed},
+		{"delete job once", "", 0, "deleted"},
+		{"apply --wait -f -", batchv1.JobComplete, 0, "job.batch/once created\n"},
+		{"wait job/once --for=condition=failed", "", 1, "is complete, so it will never fail\n"},
+		{"get jobs", "", 0, "NAME   STATUS     COMPLETIONS   DURATION   AGE\nonce   Complete   0/0"},
+		{"get all", "", 0, "job.batch/once"},
+		{"check -", "", 0, "job/default/once\n    would run once on "},
+		{"check - --host host-01", "", 0, "restartPolicy: Never\n"},
+	} {
+		cmd := process(t, host, strings.Fields(c.args)...)
+		var out strings.Builder
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(onceManifest), &out, &out
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		if c.result != "" {
+			finishOnce(host, c.result)
+		}
+		_ = cmd.Wait() // the code is checked below
+		if code := cmd.ProcessState.ExitCode(); code != c.code || !strings.Contains(out.String(), c.want) {
+			t.Errorf("picket %s: exit code %d\n%s", c.args, code, &out)
+		}
+	}
+}
