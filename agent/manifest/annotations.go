@@ -99,7 +99,7 @@ func validateImageSource(annotations map[string]string, path *field.Path) field.
 
 // validateAnnotations refuses invalid values, which would otherwise be treated like the default.
 func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList {
-	errs := validateAnnotationValues(ds.Annotations, rolloutAnnotations, path)
+	errs := append(validateImageSource(ds.Annotations, path), validateAnnotationValues(ds.Annotations, rolloutAnnotations, path)...)
 	if value, given := ds.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement]; given && value != "true" && value != "false" {
 		at := templateAnnotationsPath.Key(daemonset.AnnotationRestartOnPlacement)
 		errs = append(errs, field.NotSupported(at, value, []string{"true", "false"}))
@@ -107,9 +107,8 @@ func validateAnnotations(ds *appsv1.DaemonSet, path *field.Path) field.ErrorList
 	return append(errs, validateWaveAnnotations(ds.Annotations, path)...)
 }
 
-// validateAnnotationValues checks the image source, and the annotations of a table such as rolloutAnnotations.
-func validateAnnotationValues(annotations map[string]string, allowed map[string][]string, path *field.Path) field.ErrorList {
-	errs := validateImageSource(annotations, path)
+// validateAnnotationValues checks the annotations of a table such as rolloutAnnotations.
+func validateAnnotationValues(annotations map[string]string, allowed map[string][]string, path *field.Path) (errs field.ErrorList) {
 	for _, key := range sortedKeys(allowed) {
 		value, given := annotations[key]
 		values := allowed[key]

@@ -31,6 +31,7 @@ var daemonSetOnlyAnnotations = map[string]string{
 	daemonset.AnnotationPaused:          "to pause a Job, set spec.suspend",
 	daemonset.AnnotationUnreachable:     "a Job skips only the hosts that are unreachable when it is created",
 	daemonset.AnnotationRestartOnConfig: "a Job never runs again when a ConfigMap or Secret changes",
+	AnnotationImageSource:               "set it in spec.template.metadata.annotations",
 }
 
 var (
