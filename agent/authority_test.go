@@ -167,6 +167,7 @@ func TestWhoMayWriteWhat(t *testing.T) {
 		{door, nodes.Key("plain"), false},
 		{door, "Node//plain", true},
 		{plain, "DaemonSet/default/web", false},
+		{plain, "Job/default/once", false},
 		{plain, nodes.Key("plain"), true},
 		{plain, nodes.Key("door"), false},
 		{plain, nodes.Key("plain/other"), false},

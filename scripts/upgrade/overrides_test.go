@@ -45,6 +45,7 @@ func (f *fleet) checkOverrides(to build) {
 		}
 		return nil
 	})
+	f.checkJobsAreRejected()
 	f.picket(one, "rollout", "status", "daemonset/stored", "--timeout=60s")
 	f.unchanged(before)
 	f.picket(two, "delete", "daemonset/stored")
