@@ -39,6 +39,7 @@ func newFleet(v *View, self string) fleet {
 		Generation: v.Common.Generation, Hash: v.Common.Hash, Stage: v.Common.Stage,
 		Names: v.Scope.Hosts, Roster: make(map[string]daemonset.Entry, len(v.Scope.Hosts)),
 	}
+	c.Stage.Inherited = false // all versions of a Job have the same revision and waves
 	for _, node := range v.Scope.Hosts {
 		c.Roster[node] = daemonset.Entry{Number: v.Common.Roster[node].Number}
 	}

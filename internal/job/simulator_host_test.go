@@ -202,7 +202,7 @@ func (s *simulation) viewOf(h *simHost, j *simJob) View {
 		Job: version.object, Scope: version.scope, DaemonSet: j.derived, Waves: j.waves, Revision: "rev", Others: s.others, Finish: stored.finish,
 		Common: daemonset.Common{
 			Generation: version.generation, Hash: [32]byte{byte(version.hash), byte(version.hash >> 8)}, Roster: s.roster,
-			Stage: daemonset.Stage{Waves: uint(len(j.waves)), Number: stored.stage},
+			Stage: daemonset.Stage{Waves: uint(len(j.waves)), Number: stored.stage, Inherited: version.generation > 1},
 		},
 	}
 	clear(s.roster)

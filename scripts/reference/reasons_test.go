@@ -41,6 +41,7 @@ var sinks = []struct{ path, typeName, field, use string }{
 	{"k8s.io/api/core/v1", "ContainerStateTerminated", "Reason", containerState},
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Type", setCondition},
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Reason", detail},
+	{"k8s.io/api/batch/v1", "JobCondition", "Reason", detail},
 	{module + "internal/report", "Problem", "Reason", detail},
 	{module + "internal/report", "DaemonSetLine", "Rollout", detail},
 }
