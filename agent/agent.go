@@ -385,7 +385,7 @@ func (a *Agent) Summary() string {
 	s := a.snapshot()
 	ready, all := 0, 0
 	for _, p := range s.Pods {
-		if pods.IsBare(p) && pods.IsFinished(p) {
+		if !pods.IsDaemon(p) && pods.IsFinished(p) {
 			continue
 		}
 		all++

@@ -37,14 +37,16 @@ func NewPodFrom(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, node strin
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	origin.record(&pod.ObjectMeta, set)
 	pod.Name = podName(ds.Name, id)
-	pod.GenerateName = ds.Name + "-"
 	pod.Namespace = ds.Namespace
 	pod.UID = types.UID(id.String())
 	pod.OwnerReferences = []metav1.OwnerReference{ownerRef(ds)}
+	pod.GenerateName = pod.OwnerReferences[0].Name + "-"
 	if pod.Labels == nil {
 		pod.Labels = map[string]string{}
 	}
-	pod.Labels[appsv1.ControllerRevisionHashLabelKey] = RevisionHash(rev)
+	if !IsJob(ds.Name) {
+		pod.Labels[appsv1.ControllerRevisionHashLabelKey] = RevisionHash(rev)
+	}
 	if generation, err := strconv.ParseInt(ds.Annotations[appsv1.DeprecatedTemplateGeneration], 10, 64); err == nil {
 		pod.Labels[templateGenerationLabel] = strconv.FormatInt(generation, 10)
 	}

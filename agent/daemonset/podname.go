@@ -45,7 +45,8 @@ func podName(daemonSet string, id uuid.UUID) string {
 }
 
 func prefixOf(daemonSet string) string {
-	prefix := daemonSet + "-"
+	owner, _ := JobOf(daemonSet)
+	prefix := owner + "-"
 	return prefix[:min(len(prefix), maxNamePrefix)]
 }
 

@@ -14,6 +14,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/rand"
@@ -223,5 +224,8 @@ func Template(rev *appsv1.ControllerRevision) (*corev1.PodTemplateSpec, error) {
 
 // ownerRef returns the reference to the DaemonSet, as the controller of its pods and revisions.
 func ownerRef(ds *appsv1.DaemonSet) metav1.OwnerReference {
+	if job, ok := JobOf(ds.Name); ok {
+		return *metav1.NewControllerRef(&metav1.ObjectMeta{Name: job, UID: ds.UID}, schema.GroupVersionKind{Group: "batch", Version: "v1", Kind: "Job"})
+	}
 	return *metav1.NewControllerRef(ds, appsv1.SchemeGroupVersion.WithKind("DaemonSet"))
 }

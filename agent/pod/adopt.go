@@ -261,7 +261,7 @@ func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, know
 		return
 	}
 	d.adoptRunning(c, a, known)
-	d.containerExited(c.id, exit{code: 255, at: d.now, reason: "Unknown"})
+	d.containerExited(c.id, exit{code: 255, at: d.now, reason: ReasonLost})
 	c.notBefore, c.crashLoop = d.now, false
 }
 
@@ -276,7 +276,7 @@ func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 	}
 	c.last = known.Last
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 255, Reason: "Unknown", StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
+		ExitCode: 255, Reason: ReasonLost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
 	c.notBefore = d.now

@@ -75,12 +75,12 @@ func (x *executor) removeContainer(ctx context.Context, a action) error {
 	return RemoveTree(x.newVolumes(nil).subPaths(a.name, a.attempt))
 }
 
-// cleanUp removes the pod's volumes, files and logs.
+// cleanUp removes the pod's volumes, files and logs. For the logs of a Job's pod, see Config.RemoveLogs.
 func (x *executor) cleanUp() error {
 	x.filesMu.Lock()
 	x.removed = true
 	x.filesMu.Unlock()
-	if err := RemoveTree(x.dir); err != nil {
+	if err := RemoveTree(x.dir); err != nil || IsOfJob(x.pod) {
 		return err
 	}
 	return x.cfg.expirePodLogs(x.podLogDir())

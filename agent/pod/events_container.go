@@ -87,6 +87,9 @@ func (m *machine) startFailed(c *container, err error, now time.Time) {
 	c.terminated = &corev1.ContainerStateTerminated{
 		ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: at, FinishedAt: at, ContainerID: statusID(c.id),
 	}
+	if errors.Is(err, errNoPermit) {
+		c.terminated.ExitCode, c.terminated.Reason = 255, ReasonLost
+	}
 	c.state, c.startedAt, c.readyAt, c.reset = exited, now, time.Time{}, false
 	m.scheduleRestart(c, now)
 	c.failure = &failure{"RunContainerError", err.Error()}
@@ -276,7 +279,7 @@ func (m *machine) containerInspected(id string, s runtime.ContainerStatus, err e
 		return
 	}
 	c.inspecting = false
-	lost := exit{code: 255, at: now, reason: "Unknown"}
+	lost := exit{code: 255, at: now, reason: ReasonLost}
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
 		m.containerExited(id, lost)

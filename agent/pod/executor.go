@@ -124,6 +124,9 @@ func (x *executor) startContainer(ctx context.Context, a action) error {
 			return err
 		}
 	}
+	if err := x.usePermit(a.name); err != nil {
+		return err
+	}
 	return x.cfg.Runtime.StartContainer(ctx, a.id)
 }
 

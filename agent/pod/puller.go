@@ -60,7 +60,7 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 	}
 	r.Digest = digest
 	i, err := p.cfg.Runtime.EnsureImage(ctx, r)
-	if owner := metav1.GetControllerOf(p.pod); errors.Is(err, runtime.ErrImageGone) && owner != nil {
+	if owner := metav1.GetControllerOf(p.pod); errors.Is(err, runtime.ErrImageGone) && owner != nil && !IsOfJob(p.pod) {
 		err = fmt.Errorf("%w; run `picket rollout restart -n %s daemonset/%s` to use the image that %s now refers to", err, p.pod.Namespace, owner.Name, r.Ref)
 	}
 	return i, err

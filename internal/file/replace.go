@@ -65,3 +65,11 @@ func commit(temporary *os.File, path string, data []byte, durable bool) error {
 	}
 	return syncDir(filepath.Dir(path)) // the new name must survive too
 }
+
+// RemoveDurably removes a file, so that it does not return after a power failure.
+func RemoveDurably(path string) error {
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
 )
 
 // daemonLimit bounds the events of one daemon, so that it displaces only its own.
@@ -20,6 +21,9 @@ const daemonLimit = 100
 // DaemonOf returns the writer that a pod counts as: the namespace and name of its DaemonSet, or its own.
 func DaemonOf(pod *corev1.Pod) string {
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		if owner.Kind == "Job" {
+			return pod.Namespace + "/" + daemonset.NameForJob(owner.Name)
+		}
 		return pod.Namespace + "/" + owner.Name
 	}
 	return pod.Namespace + "/" + pod.Name

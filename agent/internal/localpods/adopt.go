@@ -52,7 +52,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		}
 		m.stopIfRenamed(h)
 		name := pods.Owner(h.Pod)
-		if d := m.specs.EntryOf(name); !d.Known && !pods.IsBare(h.Pod) {
+		if d := m.specs.EntryOf(name); !d.Known && pods.IsDaemon(h.Pod) {
 			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "UnknownDaemonSet",
 				fmt.Sprintf("DaemonSet %s is unknown on this host. The pod keeps running until you apply the DaemonSet again or run picket delete pod", name))
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -107,6 +108,12 @@ func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 		return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name,
 			field.ErrorList{field.Forbidden(field.NewPath("metadata", "labels"), because)})
 	}
+	if pod.IsOfJob(p) {
+		if wanted.Labels[batchv1.ControllerUidLabel] != p.Labels[batchv1.ControllerUidLabel] {
+			return refuse(batchv1.ControllerUidLabel + " identifies the pod's Job and cannot be changed")
+		}
+		return nil
+	}
 	const revision = appsv1.ControllerRevisionHashLabelKey
 	if wanted.Labels[revision] != p.Labels[revision] {
 		return refuse(revision + " identifies the pod's revision and cannot be changed")
@@ -138,7 +145,7 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 // EvictPod evicts a pod for the reason in message. Like a kubelet, it spares critical pods, unless critical is set.
 func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	h, ok := m.Pods.ByUID[uid]
-	if !ok || h.Warm || h.Stop != nil || h.Evicted != nil || h.Worker == nil {
+	if !ok || h.Warm || h.Stop != nil || h.Evicted != nil || h.Retired || h.Worker == nil {
 		return nil
 	}
 	about := events.ReferenceTo("v1", "Pod", h.Pod)

@@ -8,10 +8,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/pod"
 )
 
-// IsBare reports whether a pod belongs to no DaemonSet.
+// IsBare reports whether a pod belongs to no DaemonSet and no Job.
 func IsBare(p *corev1.Pod) bool { return Owner(p).Name == "" }
+
+// IsDaemon reports whether a pod belongs to a DaemonSet. Other pods may finish, and are not replaced.
+func IsDaemon(p *corev1.Pod) bool { return !IsBare(p) && !pod.IsOfJob(p) }
 
 // IsFinished reports whether a pod is in a terminal phase.
 func IsFinished(p *corev1.Pod) bool {

@@ -37,12 +37,15 @@ func (h *Pod) StopRequest() *pod.Stop {
 	if h.Stop == nil && h.Evicted != nil {
 		return &pod.Stop{Deadline: h.Evicted.At.Add(cmp.Or(h.Evicted.Grace, EvictionGrace)), Reason: "evicted: " + h.Evicted.Message}
 	}
+	if h.Stop == nil && h.Retired {
+		return &pod.Stop{Reason: reasonRetired}
+	}
 	return h.Stop
 }
 
 // effectivePhase returns the phase that the worker reports, but Failed for an evicted pod whose last process has ended.
 func (h *Pod) effectivePhase() corev1.PodPhase {
-	if h.Evicted != nil && h.exited {
+	if h.Evicted != nil && (h.exited || h.Retired) {
 		return corev1.PodFailed
 	}
 	return h.Pod.Status.Phase

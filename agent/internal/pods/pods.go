@@ -60,7 +60,8 @@ type Pod struct {
 	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
 	ContentsDeadline time.Time
 	exited           bool // its last process has exited and its host ports are free, but its clean-up may still run
-	cleanedUp        bool // the clean-up of an evicted pod is done; its record is kept
+	cleanedUp        bool // the clean-up of an evicted or retired pod is done; its record is kept
+	statusFinal      bool // an earlier agent has retired it, so its worker only cleans up
 	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
 
@@ -88,7 +89,13 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 	p.CreationTimestamp = metav1.NewTime(now)
 	p.Status.Phase = cmp.Or(p.Status.Phase, corev1.PodPending)
 	h := &Pod{Record: Record{Pod: p}, PortWait: waits, ContentsDeadline: contentsDeadline}
+	if err := s.Config.PermitStarts(p); err != nil {
+		return err
+	}
 	if err := s.Records.Save(h.Record, false); err != nil {
+		if pod.IsOfJob(p) {
+			_ = s.Config.RemoveLeftovers(string(p.UID)) // otherwise the next agent does it
+		}
 		return err
 	}
 	s.ByUID[p.UID] = h
@@ -100,7 +107,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 // Start starts the worker of a pod. adopted are its existing containers.
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
 	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), OldPodWrites: s.ByUID.oldPodWrites(h)})
-	if len(adopted) > 0 && h.targetStage() == pod.StageRun {
+	if len(adopted) > 0 && h.targetStage() == pod.StageRun && !h.statusFinal {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
 		s.Publish(h)
 	}
@@ -158,12 +165,17 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 
 // removePod forgets a pod after its clean-up.
 func (s *Set) removePod(h *Pod) {
-	if h.Evicted != nil && h.Stop == nil {
+	if (h.Evicted != nil || h.Retired) && h.Stop == nil {
 		h.Worker, h.exited, h.cleanedUp = nil, true, true
 		s.Publish(h)
 		return
 	}
-	if err := os.Remove(s.Records.pathOf(h.Pod.UID)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if pod.IsOfJob(h.Pod) {
+		if err := s.Config.RemoveLogs(h.Pod); err != nil {
+			s.log.Warn("cannot remove the pod's logs", "pod", h.Pod.Name, "error", err)
+		}
+	}
+	if err := os.Remove(s.Records.pathOf(h.Pod)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot remove the pod's record", "pod", h.Pod.Name, "error", err)
 	}
 	delete(s.ByUID, h.Pod.UID)
@@ -276,12 +288,16 @@ func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
 }
 
 // Owner returns the DaemonSet that a pod belongs to; for a bare pod, only the namespace (see package localpods). The name counts, not the uid,
-// so that a DaemonSet that was lost and applied again finds its pods.
+// so that a DaemonSet that was lost and applied again finds its pods. For a Job's pod it returns the Job's internal DaemonSet.
 func Owner(p *corev1.Pod) types.NamespacedName {
-	if owner := metav1.GetControllerOfNoCopy(p); owner != nil {
+	switch owner := metav1.GetControllerOfNoCopy(p); {
+	case owner == nil:
+		return types.NamespacedName{Namespace: p.Namespace}
+	case pod.IsOfJob(p):
+		return types.NamespacedName{Namespace: p.Namespace, Name: daemonset.NameForJob(owner.Name)}
+	default:
 		return types.NamespacedName{Namespace: p.Namespace, Name: owner.Name}
 	}
-	return types.NamespacedName{Namespace: p.Namespace}
 }
 
 // BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It

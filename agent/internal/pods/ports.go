@@ -25,7 +25,7 @@ func (w *PortWait) Set(taken string, now time.Time) {
 
 // HasPorts reports whether the pod holds its host ports.
 func (h *Pod) HasPorts() bool {
-	finished := IsBare(h.Pod) && (h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed)
+	finished := !IsDaemon(h.Pod) && h.HasFinished()
 	return !h.Warm && h.PortWait.Taken == "" && !h.isReplaceable() && !finished
 }
 

@@ -34,6 +34,8 @@ type Record struct {
 	Stop *pod.Stop   `json:"stop,omitempty"`
 	// Evicted is set when the agent itself stopped the pod. The pod is Failed until the planner removes it.
 	Evicted *Eviction `json:"evicted,omitempty"`
+	// Retired is set when a Job's pod has finished. Pod.Status is final then.
+	Retired bool `json:"retired,omitempty"`
 	// Labelled is set when a user gave the pod labels or annotations that its template does not have.
 	Labelled bool `json:"labelled,omitempty"`
 	// Kept is set if the pod is older than the last change of its DaemonSet, which did not change the pod. SeenConfig is the
@@ -48,10 +50,15 @@ type Record struct {
 
 // RecordStore has one file for each pod's Record. If the state file is lost, the records still show which pods run here and why.
 type RecordStore struct {
-	Dir string // <uid>.json is a pod's record; <uid>/ belongs to the pod's worker
+	Dir string // <uid>.json or <uid>.job is a pod's record; <uid>/ belongs to the pod's worker
 }
 
-func (s RecordStore) pathOf(uid types.UID) string { return filepath.Join(s.Dir, string(uid)+".json") }
+func (s RecordStore) pathOf(p *corev1.Pod) string {
+	if pod.IsOfJob(p) {
+		return filepath.Join(s.Dir, string(p.UID)+jobRecordSuffix)
+	}
+	return filepath.Join(s.Dir, string(p.UID)+".json")
+}
 
 // readRecord reads a record. With a NewerError, the record holds what this agent understands; its Pod may be nil.
 func readRecord(path, uid string) (r Record, err error) {
@@ -85,6 +92,9 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 	for _, e := range entries {
 		uid, isRecord := strings.CutSuffix(e.Name(), ".json")
 		if !isRecord {
+			uid, isRecord = strings.CutSuffix(e.Name(), jobRecordSuffix)
+		}
+		if !isRecord {
 			continue
 		}
 		path := filepath.Join(s.Dir, e.Name())
@@ -113,7 +123,7 @@ func (s *Set) Load(now time.Time) []error {
 	records, errs := s.Records.readAll(now)
 	for _, r := range records {
 		r.Pod.Generation = max(r.Pod.Generation, 1) // earlier releases set none
-		s.ByUID[r.Pod.UID] = &Pod{Record: r}
+		s.ByUID[r.Pod.UID] = &Pod{Record: r, statusFinal: r.Retired}
 		s.Publish(s.ByUID[r.Pod.UID])
 	}
 	return errs
@@ -143,7 +153,7 @@ func (s RecordStore) Save(r Record, durable bool) error {
 	if err != nil {
 		return err
 	}
-	if err := file.ReplaceState(s.pathOf(r.Pod.UID), b, durable); err != nil {
+	if err := file.ReplaceState(s.pathOf(r.Pod), b, durable); err != nil {
 		if in := (*fs.PathError)(nil); errors.As(err, &in) {
 			err = in.Err // without the path, which has the pod's uid: the next attempt has another uid, but the same problem
 		}

@@ -86,8 +86,7 @@ func (s *Set) applyReport(h *Pod, r report, now time.Time) {
 		h.prepared, h.problem = r.prepared.prepared, r.prepared.problem
 	}
 	if r.status != nil {
-		h.Pod.Status = *r.status
-		s.Publish(h)
+		s.setStatus(h, *r.status, now)
 	}
 	if r.cleanedUp {
 		s.removePod(h)

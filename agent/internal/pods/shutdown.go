@@ -13,7 +13,7 @@ import (
 // all such pods that are not finished, including pods that were already stopping.
 func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Time) (ending []types.UID) {
 	for uid, h := range s.ByUID {
-		if h.Warm || IsCritical(h.Pod) != isCritical || IsFinished(h.Pod) {
+		if h.Warm || IsCritical(h.Pod) != isCritical || IsFinished(h.Pod) || h.Retired {
 			continue
 		}
 		seconds := int64(grace / time.Second)
@@ -27,10 +27,10 @@ func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Tim
 	return ending
 }
 
-// stopWithHost stops a pod for a shutdown. A bare pod is not replaced, so it remains as Failed, as after a kubelet's shutdown.
+// stopWithHost stops a pod for a shutdown. A bare pod or a Job's pod remains as Failed, as after a kubelet's shutdown.
 func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 	switch {
-	case !IsBare(h.Pod) || h.Stop != nil:
+	case IsDaemon(h.Pod) || h.Stop != nil:
 		return s.Stop(h.Pod.UID, &seconds, "the host is shutting down", now)
 	case h.Evicted != nil:
 		return nil // it is already stopping
