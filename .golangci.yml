@@ -38,6 +38,7 @@ linters:
           files: ["**/internal/job/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/agent/daemonset$
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax

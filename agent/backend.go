@@ -32,6 +32,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -193,7 +194,7 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	)
 	if err := b.loop.Do(ctx, func() error {
 		known, ok := b.loop.specs.Entries[name]
-		if !ok || known.Object == nil {
+		if !ok || known.Object == nil || known.Job != nil {
 			return apierrors.NewNotFound(objects.ResourceDaemonSets, name.Name)
 		}
 		d, statuses, course = *known, b.loop.progress.StatusesOf(known), b.loop.progress.CourseOf(known)
@@ -213,6 +214,15 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	why.Generation = d.ShownGeneration
 	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why)
 	return why, nil
+}
+
+// jobReport implements api.Options.JobReport.
+func (b *backend) jobReport(ctx context.Context, name types.NamespacedName) (*job.Report, error) {
+	var report *job.Report
+	if err := b.loop.Do(ctx, func() (err error) { report, err = b.loop.jobs.Report(name); return err }); err != nil {
+		return nil, err
+	}
+	return report, nil
 }
 
 // newerHosts implements api.Options.Newer. It returns nil if this host knows all fields of an object. Otherwise this host must not write

@@ -122,8 +122,13 @@ func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	l := b.loop
 	err = l.Do(ctx, func() error {
+		if p.Job {
+			var err error
+			done, err = l.jobs.Promote(name, p, author)
+			return err
+		}
 		d, ok := l.specs.Entries[name]
-		if !ok || d.Object == nil {
+		if !ok || d.Object == nil || d.Job != nil {
 			return apierrors.NewNotFound(objects.ResourceDaemonSets, name.Name)
 		}
 		if err := l.CheckWritable(core.AnyKey); err != nil {

@@ -5,7 +5,7 @@
 // The loop itself only waits for events, orders a round and routes changes. Each subject has a Manager in a package below internal/, which
 // uses only those above it in this list, and package core. All of them run on the loop's goroutine.
 //
-//	specs        one Entry for each DaemonSet
+//	specs        one Entry for each DaemonSet and Job
 //	hosts        members, Nodes, this host's status and conditions
 //	ownnode      conditions and annotations that pods write on this host's Node
 //	reboot       the reboot of this host; which hosts reboot on purpose
@@ -21,6 +21,7 @@
 //	signer       signatures that are about to be refused
 //	levels       the fleet's format level
 //	rollout      planning, and execution of the plan
+//	jobs         the same for Jobs, with package job as the planner; their records, finish and status
 //	leases       leader election for clients
 //	archive      state files of other fleets
 //	filesync     the manifests directory
@@ -32,7 +33,7 @@
 // Package fleet connects the host to the others. Of the remaining packages below internal/, only usage and pruner depend on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //
-// docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. Three paths lead through
+// docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. These paths lead through
 // most of the code.
 //
 // A manifest, until its container runs:
@@ -44,6 +45,14 @@
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
 //
 // The worker reports the pod's status, and that wakes the loop.
+//
+// A Job takes the same path with other managers. Its Entry has an internal DaemonSet named job:NAME, so pods, statuses, waves and Secrets
+// need no code of their own:
+//
+//	jobs.Manager.RunDue            job.Plan decides; the host's record is on disk before the pod is created
+//	pod.Worker                     removes a container's permit before it starts the container, so that it never starts twice
+//	pods.Set.Retire                removes the finished pod's containers, network and volumes; its logs stay until the Job is deleted
+//	run.conclude                   in package jobs, on a door: stores the finish, and deletes the Job after its TTL
 //
 // A write, until every host has it:
 //

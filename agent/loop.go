@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/hosts"
+	"github.com/picketd/picket/agent/internal/jobs"
 	"github.com/picketd/picket/agent/internal/leases"
 	"github.com/picketd/picket/agent/internal/levels"
 	"github.com/picketd/picket/agent/internal/localpods"
@@ -67,6 +68,7 @@ type loop struct {
 	signer      *signer.Manager
 	levels      *levels.Manager
 	rollout     *rollout.Manager
+	jobs        *jobs.Manager
 	leases      *leases.Manager
 	archive     *archive.Manager
 	fileSync    *filesync.Manager
@@ -154,6 +156,9 @@ func (l *loop) createManagers(cfg Config) error {
 	l.signer = signer.New(env, l.hosts, l.secrets)
 	l.levels = levels.New(env, l.hosts, l.registry, l.signer)
 	l.rollout = rollout.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets, l.registry, l.conflicts, l.tags)
+	if l.jobs, err = jobs.New(env, l.specs, l.hosts, l.reboot, l.localPods, l.progress, l.secrets, l.rollout); err != nil {
+		return err
+	}
 	l.leases = leases.New(env, l.hosts)
 	if l.archive, err = archive.New(env, l.hosts, l.secrets, l.levels); err != nil {
 		return err
@@ -236,7 +241,7 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 	l.hosts.ReportContainerd(up)
 }
 
-// runRound plans every DaemonSet that has changed or is due, and executes the decisions. It returns how long the loop may sleep.
+// runRound plans every DaemonSet and Job that has changed or is due, and executes the decisions. It returns how long the loop may sleep.
 func (l *loop) runRound(ctx context.Context) time.Duration {
 	l.leases.BeginRound()
 	now := l.Now()
@@ -265,7 +270,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	}
 	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
 	sleep = min(sleep, l.podRanges.RunDue(now))
-	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now))
+	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.jobs.RunDue(ctx, now))
 	sleep = min(sleep, l.reboot.RunDue(now), l.progress.AggregateStale(now)) // a changed mark makes the statuses stale
 	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
 		return 0

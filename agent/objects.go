@@ -6,6 +6,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	nodev1 "k8s.io/api/node/v1"
@@ -41,6 +42,7 @@ func (l *loop) loadObjects() {
 		l.specs.EnsureNamespace(name)
 	}
 	l.hosts.PublishNode(l.Node)
+	l.jobs.PublishAll()
 	l.secrets.UpdateNeeds()
 }
 
@@ -91,6 +93,9 @@ func (l *loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
+	if name, ok := objects.ParseFinishKey(o.Key); ok {
+		return l.jobs.ApplyFinish(name)
+	}
 	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey {
 		return nil // their users read the store
 	}
@@ -125,6 +130,8 @@ func (l *loop) Apply(o cluster.Object) error {
 	switch object := object.(type) {
 	case *appsv1.DaemonSet:
 		l.applyDaemonSet(object, b)
+	case *batchv1.Job:
+		return l.jobs.Apply(o, object, b)
 	case *corev1.Node:
 		n := l.hosts.NodeEntry(object.Name)
 		n.Written = object
@@ -210,6 +217,8 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 		l.progress.WavePositions.Set(name, daemonset.Position{})
 		l.tags.Digests.Set(name, objects.Images{})
 		d.SetDeleted() // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
+	case manifest.KindJob:
+		l.jobs.ApplyDeletion(ref)
 	case manifest.KindNode:
 		n := l.hosts.NodeEntry(ref.Name)
 		n.Written = nil

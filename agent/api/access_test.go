@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/job"
 )
 
 // access is who may do what: the least of the roles viewer, operator and admin; or anybody, without a certificate; or who has one,
@@ -105,6 +106,8 @@ tokenreviews             create                                          admin
 /healthz/../api/v1/secrets                              GET              viewer
 /apis/picket.io/v1/namespaces/none/daemonsets/x/why     GET              viewer
 /apis/picket.io/v1/namespaces/none/daemonsets/x/promote POST             operator
+/apis/picket.io/v1/namespaces/none/jobs/x/why           GET              viewer
+/apis/picket.io/v1/namespaces/none/jobs/x/promote       POST             admin
 /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/x GET    viewer
 /picket.io/v1/join                                      POST             anybody
 /picket.io/v1/join-info                                 GET              viewer
@@ -253,6 +256,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 		o.Joins = apitest.Joins{}
 		o.Pruner = &apitest.Pruner{}
 		o.Diagnostics = &api.Diagnostics{}
+		o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) { return &job.Report{}, nil }
 		o.Promoter = apitest.Promoter(func(name types.NamespacedName, _ api.Promotion) (string, error) {
 			return "", apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 		})

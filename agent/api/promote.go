@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -22,23 +23,32 @@ type Promoter interface {
 type Promotion struct {
 	All        bool  // complete all waves
 	Generation int64 // precondition on the DaemonSet's generation; 0 accepts any
+	Job        bool  // the name is that of a Job, not of a DaemonSet
 }
 
 // NewOtherGeneration returns the error for a failed Promotion.Generation precondition. Its cause distinguishes it from other conflicts.
 func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted int64) error {
-	err := apierrors.NewConflict(resource, name, fmt.Errorf("the DaemonSet has changed: its generation is now %d, not %d", is, wanted))
+	kind := "DaemonSet"
+	if resource == batchv1.Resource("jobs") {
+		kind = "Job"
+	}
+	err := apierrors.NewConflict(resource, name, fmt.Errorf("the %s has changed: its generation is now %d, not %d", kind, is, wanted))
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: metav1.CauseTypeFieldValueInvalid, Field: "metadata.generation", Message: strconv.FormatInt(is, 10)}}
 	return err
 }
 
-// promoteAction returns the action of pathPromotion. The query holds the fields of a Promotion: ?all=true&generation=7.
-func (s *Server) promoteAction(c *call, name types.NamespacedName) *action {
-	return &action{role: operator, run: func(ctx context.Context, author string) (string, error) {
-		if err := s.hosts.checkDoor(c, appsv1.Resource("daemonsets"), name.Name); err != nil {
+// promoteAction returns the action of pathPromotion or pathJobPromotion. The query has the options: ?all=true&generation=7.
+func (s *Server) promoteAction(c *call, name types.NamespacedName, isJob bool) *action {
+	need, resource := operator, appsv1.Resource("daemonsets")
+	if isJob { // it runs a command on more hosts, or reboots them
+		need, resource = admin, batchv1.Resource("jobs")
+	}
+	return &action{role: need, run: func(ctx context.Context, author string) (string, error) {
+		if err := s.hosts.checkDoor(c, resource, name.Name); err != nil {
 			return "", err
 		}
 		query := c.URL.Query()
-		p := Promotion{All: query.Get("all") == "true"}
+		p := Promotion{All: query.Get("all") == "true", Job: isJob}
 		if generation := query.Get("generation"); generation != "" {
 			var err error
 			if p.Generation, err = strconv.ParseInt(generation, 10, 64); err != nil || p.Generation < 1 {

@@ -79,6 +79,8 @@ func (u identity) reviewPathAccess(path, verb string) (bool, string) {
 	need := viewer
 	if _, part := parseRolloutPath(path); part == partPromote && verb == verbPost {
 		need = operator
+	} else if _, part := parseJobPath(path); part == partPromote && verb == verbPost {
+		need = admin
 	} else if verb != verbGet || path == pathBackup || strings.HasPrefix(path, pathNodes) {
 		if need = admin; verb != verbGet && (verb != verbPost || !isAction(path) && path != pathBackup && !isImagesPath(path) && !strings.HasPrefix(path, pathRevocations+"/")) {
 			return false, fmt.Sprintf("%s is not supported on %s", verb, path)
@@ -144,7 +146,7 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 	}
 	if u.role >= admin {
 		status.NonResourceRules = append(
-			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise}},
+			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise, pathJobPromotion}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbPost}, NonResourceURLs: []string{pathBackup}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: []string{pathNodes + "*"}},
 			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull, prune.Path}},

@@ -166,11 +166,17 @@ func (s *Server) dispatchPath(w http.ResponseWriter, c *call) error {
 	if a := s.actionForPath(c); a != nil {
 		return s.runAction(w, c, a)
 	}
+	switch name, part := parseJobPath(path); {
+	case part == partWhy && s.jobReport != nil:
+		return s.serveJobReport(w, c, name)
+	case part == partPromote && s.promoter != nil:
+		return s.runAction(w, c, s.promoteAction(c, name, true))
+	}
 	switch name, part := parseRolloutPath(path); {
 	case part == partWhy:
 		return s.serveWhy(w, c, name)
 	case part == partPromote && s.promoter != nil:
-		return s.runAction(w, c, s.promoteAction(c, name))
+		return s.runAction(w, c, s.promoteAction(c, name, false))
 	case path == fleetinfo.Path && s.describe != nil:
 		return s.describe.serve(w, c)
 	case path == pathLevel && s.levels != nil:

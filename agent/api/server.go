@@ -20,10 +20,12 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/release"
 )
 
@@ -68,6 +70,8 @@ type Options struct {
 	Joiner Joiner
 	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
+	// JobReport returns the state of a Job on each of its hosts, or NotFound; nil disables its path.
+	JobReport func(ctx context.Context, name types.NamespacedName) (*job.Report, error)
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -112,17 +116,18 @@ type Options struct {
 
 // Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
 type Server struct {
-	cache    *Cache
-	backend  Backend
-	fleet    Fleet // nil: no other hosts
-	peers    http.Handler
-	levels   Levels
-	describe describer
-	promoter Promoter
-	joiner   Joiner
-	backups  Backups
-	joins    Joins
-	node     string
+	cache     *Cache
+	backend   Backend
+	fleet     Fleet // nil: no other hosts
+	peers     http.Handler
+	levels    Levels
+	describe  describer
+	promoter  Promoter
+	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
+	joiner    Joiner
+	backups   Backups
+	joins     Joins
+	node      string
 
 	returns      http.HandlerFunc // Options.Return
 	revocations  Revocations
@@ -172,7 +177,7 @@ func New(o Options) (*Server, error) {
 	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, podHosts: o.PodHosts, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
-		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, backups: o.Backups, node: o.NodeName,
+		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},

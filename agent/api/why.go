@@ -17,19 +17,29 @@ import (
 // whyVersion is the apiVersion of a daemonset.Why. A Why is not a stored object, so discovery does not list it.
 const whyVersion = "picket.io/v1"
 
-// The last segments of the paths below a DaemonSet.
+// The last segments of the paths below a DaemonSet or a Job.
 const (
 	partWhy     = "why"
 	partPromote = "promote"
 
-	pathPromotion = "/apis/" + whyVersion + "/namespaces/*/daemonsets/*/" + partPromote
+	pathPromotion    = "/apis/" + whyVersion + "/namespaces/*/daemonsets/*/" + partPromote
+	pathJobPromotion = "/apis/" + whyVersion + "/namespaces/*/jobs/*/" + partPromote
 )
 
 // parseRolloutPath parses /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/PART. part is "" for other paths.
 func parseRolloutPath(path string) (name types.NamespacedName, part string) {
+	return parseWorkloadPath(path, "daemonsets")
+}
+
+// parseJobPath is parseRolloutPath for a Job.
+func parseJobPath(path string) (name types.NamespacedName, part string) {
+	return parseWorkloadPath(path, "jobs")
+}
+
+func parseWorkloadPath(path, resource string) (name types.NamespacedName, part string) {
 	rest, ok := strings.CutPrefix(path, "/apis/"+whyVersion+"/namespaces/")
 	parts := strings.Split(rest, "/")
-	if !ok || len(parts) != 4 || parts[0] == "" || parts[1] != "daemonsets" || parts[2] == "" || parts[3] != partWhy && parts[3] != partPromote {
+	if !ok || len(parts) != 4 || parts[0] == "" || parts[1] != resource || parts[2] == "" || parts[3] != partWhy && parts[3] != partPromote {
 		return name, ""
 	}
 	return types.NamespacedName{Namespace: parts[0], Name: parts[2]}, parts[3]
@@ -54,6 +64,24 @@ func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedN
 	}
 	why.TypeMeta = metav1.TypeMeta{APIVersion: whyVersion, Kind: "Why"}
 	response.JSON(w, http.StatusOK, why)
+	return nil
+}
+
+// serveJobReport reports the state of a Job on each of its hosts.
+func (s *Server) serveJobReport(w http.ResponseWriter, c *call, name types.NamespacedName) error {
+	if c.Method != http.MethodGet {
+		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
+	}
+	release, err := s.slots.acquire(w, c)
+	if err != nil {
+		return err
+	}
+	defer release()
+	report, err := s.jobReport(c.Context(), name)
+	if err != nil {
+		return err
+	}
+	response.JSON(w, http.StatusOK, report)
 	return nil
 }
 

@@ -51,8 +51,10 @@ func (b *Blueprint) containerStatuses(
 
 func (s Status) readyContainer(i int) bool { return s.Ready || (i < 16 && s.ReadyContainers>>i&1 == 1) }
 
-func (b *Blueprint) mainState(s Status, _ int, ready bool) corev1.ContainerState {
+func (b *Blueprint) mainState(s Status, i int, ready bool) corev1.ContainerState {
 	switch {
+	case b.isFinishedJob(s):
+		return b.finishedState(s, i)
 	case !b.isInitialized(s):
 		return waitingState(CodePodInitializing.String())
 	case ready, s.Phase == corev1.PodRunning && !s.Code.isContainerReason():
@@ -65,7 +67,7 @@ func (b *Blueprint) mainState(s Status, _ int, ready bool) corev1.ContainerState
 func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState {
 	sidecar := isSidecar(b.pod.Spec.InitContainers[i])
 	switch {
-	case sidecar && (ready || b.isInitialized(s)):
+	case sidecar && !b.isFinishedJob(s) && (ready || b.isInitialized(s)):
 		return s.runningState()
 	case ready || b.isInitialized(s):
 		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: CodeCompleted.String()}}

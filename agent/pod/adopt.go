@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/podreason"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -261,7 +262,7 @@ func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, know
 		return
 	}
 	d.adoptRunning(c, a, known)
-	d.containerExited(c.id, exit{code: 255, at: d.now, reason: ReasonLost})
+	d.containerExited(c.id, exit{code: 255, at: d.now, reason: podreason.Lost})
 	c.notBefore, c.crashLoop = d.now, false
 }
 
@@ -276,7 +277,7 @@ func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 	}
 	c.last = known.Last
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 255, Reason: ReasonLost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
+		ExitCode: 255, Reason: podreason.Lost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
 	c.notBefore = d.now

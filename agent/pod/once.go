@@ -19,9 +19,6 @@ import (
 
 const permitsDir = "permits"
 
-// ReasonLost is the reason of a container's termination whose exit code is unknown, as in the kubelet.
-const ReasonLost = "Unknown"
-
 // errNoPermit is the result of a start without a permit.
 var errNoPermit = errors.New("the container may have run before its host, containerd or picketd restarted, and a Job's container starts only once")
 

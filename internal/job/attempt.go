@@ -44,6 +44,8 @@ func (p *planner) observeAttempt() {
 	case pod.Phase == corev1.PodSucceeded:
 		p.Record.ExitCode = pod.ExitCode
 		p.succeedAttempt()
+	case pod.Phase == corev1.PodFailed && pod.Lost:
+		p.failAttempt(causePodLost, "")
 	case pod.Phase == corev1.PodFailed:
 		p.Record.ExitCode = pod.ExitCode
 		p.failAttempt(causePodFailed, pod.Failure)

@@ -109,7 +109,7 @@ func Compare(a, b *batchv1.Job) int {
 // AsDaemonSet returns what the code for pods, placement and waves reads of a Job. Its pods never restart, because each attempt is a new pod.
 func AsDaemonSet(j *batchv1.Job) *appsv1.DaemonSet {
 	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{
-		Namespace: j.Namespace, Name: "job:" + j.Name, UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp,
+		Namespace: j.Namespace, Name: daemonset.NameForJob(j.Name), UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp,
 		Annotations: map[string]string{},
 	}}
 	for _, key := range []string{daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak} {

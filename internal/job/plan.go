@@ -127,6 +127,10 @@ func (p *planner) mayStart() bool {
 	if p.View.Finish != nil || p.Suspended || p.host.ShuttingDown {
 		return false
 	}
+	if p.host.CannotSave {
+		p.cause = causeCannotSave
+		return false
+	}
 	if p.host.Synced.IsZero() || p.Common.Roster[p.self].Out {
 		p.cause = causeNotSynced
 		return false

@@ -67,6 +67,7 @@ const (
 	causeNoReboot
 	causeNotRecovered
 	causeNoRuntime
+	causeCannotSave
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
@@ -89,6 +90,7 @@ var causes = [...]struct{ word, text string }{
 	causeNoReboot:     {"RebootFailed", "the reboot was requested, but did not happen"},
 	causeNotRecovered: {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
 	causeNoRuntime:    {"ContainerdUnreachable", "the host cannot list its containers"},
+	causeCannotSave:   {"CannotSave", "the host starts nothing, because it cannot write to its state file; see picket status"},
 }
 
 func (c Cause) word() string {

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podreason"
 )
 
 // View is what this host knows about one Job.
@@ -42,7 +43,9 @@ type Self struct {
 	NewState bool
 	// ShuttingDown is set while the host shuts down. It then starts nothing.
 	ShuttingDown bool
-	Machine      Machine // only needed if the Job reboots
+	// CannotSave is set if the record of the previous Decision could not be saved. The host then starts nothing, and says so.
+	CannotSave bool
+	Machine    Machine // only needed if the Job reboots
 }
 
 // Machine is what a Job that reboots needs to know about this host.
@@ -80,6 +83,8 @@ type Pod struct {
 	ExitCode *int32
 	// Failure is the reason of a failed pod or its container, such as OOMKilled, with details after ": ". It may be empty.
 	Failure string
+	// Lost is set if the pod failed because a container was lost, so that its exit code is not known.
+	Lost bool
 }
 
 // PodOf adds the result of an attempt to what the planner of DaemonSets reads of a pod.
@@ -95,6 +100,9 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 		p.Started = p.Started || c.State.Running != nil || end != nil || c.RestartCount > 0
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
+		}
+		if p.Lost = end.Reason == podreason.Lost; p.Lost {
+			break
 		}
 		p.ExitCode = &end.ExitCode
 		if p.Failure == "" && end.Reason != "Error" {

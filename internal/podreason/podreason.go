@@ -3,3 +3,6 @@ package podreason
 
 // RestartingAll is the kubelet's reason of a container that was stopped, and waits, because a restart rule restarts all containers.
 const RestartingAll = "RestartingAllContainers"
+
+// Lost is the kubelet's reason of a container that has ended with an unknown exit code, for example in a power failure.
+const Lost = "Unknown"

@@ -180,6 +180,13 @@ func (f *Fake) Asked() []runtime.ImageRequest {
 	return slices.Clone(f.images)
 }
 
+// ForgetAsked clears the result of Asked.
+func (f *Fake) ForgetAsked() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.images = nil
+}
+
 // Take returns and clears the recorded calls.
 func (f *Fake) Take() []string {
 	f.mu.Lock()

@@ -162,3 +162,15 @@ func ReferenceTo(apiVersion, kind string, o metav1.Object) corev1.ObjectReferenc
 		APIVersion: apiVersion, Kind: kind, Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), ResourceVersion: o.GetResourceVersion(),
 	}
 }
+
+// Forget deletes the agent's events about an object.
+func (r *Recorder) Forget(object types.UID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for key, e := range r.own {
+		if e.InvolvedObject.UID == object {
+			r.cache.Delete(Resource, e.Namespace, e.Name)
+			delete(r.own, key)
+		}
+	}
+}

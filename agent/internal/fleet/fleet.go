@@ -326,8 +326,8 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
 // if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
-// DaemonSet was deleted. The objects of forgotten hosts are obsolete too. These conditions are permanent.
-// Safe for concurrent use.
+// DaemonSet was deleted, as are the stage and the finish of a deleted Job. The objects of forgotten hosts are obsolete too. These
+// conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if isOfForgottenHost(f, o) {
 		return true
@@ -335,6 +335,10 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
 		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
+	}
+	if name, ok := objects.ParseFinishKey(o.Key); ok {
+		j, known := f.Store.Get(objects.WorkloadKey(name))
+		return known && objects.IsOfEarlierJob(o.Version, j)
 	}
 	e := objects.Exclusion(o.Version) // a stage begins in the same way
 	name, staged := objects.ParseStageKey(o.Key)
@@ -348,7 +352,10 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 		}
 		name = of
 	}
-	ds, ok := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
+	ds, ok := f.Store.Get(objects.WorkloadKey(name))
+	if ok && objects.IsJobKey(ds.Key) {
+		return objects.IsOfEarlierJob(o.Version, ds)
+	}
 	return ok && (ds.Deleted || !staged) && e.IsOlder(ds.Version)
 }
 

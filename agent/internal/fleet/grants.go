@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,13 +19,14 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/runtime"
 )
 
 // Grants decides which ConfigMaps, Secrets and images another host may have: those referenced by the DaemonSets that are placed on the
-// host, in the current template with the host's override or in the pod that the host still runs, and by the bare pods that a door has
-// vouched for. Safe for concurrent use.
+// host, in the current template with the host's override or in the pod that the host still runs, by its unfinished Jobs, and by the
+// bare pods that a door has vouched for. Safe for concurrent use.
 type Grants struct {
 	Cache *api.Cache
 	Fleet *Connection
@@ -41,16 +43,38 @@ func (g Grants) MayRead(node, key string) bool {
 
 // anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
 func (g Grants) anyPod(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
-	return g.anyDaemon(node, namespace, names) || slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
+	return g.anyDaemon(node, namespace, names) || g.anyJob(node, namespace, names) || slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
 		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.Fleet.isVouched(node, p)
 	})
 }
 
-// RunsAccount reports whether a DaemonSet with a service account is placed on a host. Bare pods do not count, because their vouchers do
-// not cover the account.
+// RunsAccount reports whether a DaemonSet or Job with a service account is placed on a host. Bare pods do not count, because their
+// vouchers do not cover the account.
 func (g Grants) RunsAccount(node, namespace, account string) bool {
-	return g.anyDaemon(node, namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
+	uses := func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default") == account
+	}
+	return g.anyDaemon(node, namespace, uses) || g.anyJob(node, namespace, uses)
+}
+
+// anyJob is anyPod for the pods of unfinished Jobs.
+func (g Grants) anyJob(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
+	return slices.ContainsFunc(g.Cache.List(objects.ResourceJobs, namespace, nil, nil), func(o api.Object) bool {
+		j := o.(*batchv1.Job)
+		if manifest.IsJobFinished(j) {
+			return false
+		}
+		n, known := g.Cache.Get(nodes.Resource, "", node)
+		if !known || !daemonset.Place(job.AsDaemonSet(j), nodes.ForPlacement(n.(*corev1.Node))).ShouldContinue {
+			return false
+		}
+		t := &j.Spec.Template
+		if spec := overrides.Spec(t, overrides.Of(t).Match(n.GetLabels())); spec == nil || !names(labels.Merge(j.Annotations, t.Annotations), spec) {
+			return false
+		}
+		stored, _ := g.Fleet.Store.Get(objects.Key(manifest.RefOf(j)))
+		_, b, err := objects.Read(stored)
+		return err == nil && b.Scope.Has(node)
 	})
 }
 

@@ -45,7 +45,7 @@ func (h *Pod) StopRequest() *pod.Stop {
 
 // effectivePhase returns the phase that the worker reports, but Failed for an evicted pod whose last process has ended.
 func (h *Pod) effectivePhase() corev1.PodPhase {
-	if h.Evicted != nil && (h.exited || h.Retired) {
+	if h.Evicted != nil && (h.exited || pod.IsOfJob(h.Pod) && (h.Retired || IsFinished(h.Pod))) {
 		return corev1.PodFailed
 	}
 	return h.Pod.Status.Phase
@@ -82,8 +82,10 @@ func SetObservedGeneration(p *corev1.Pod, generation int64) {
 	}
 }
 
-// isReplaceable reports whether a new pod may replace this pod. The planner must delete an evicted pod first.
-func (h *Pod) isReplaceable() bool { return h.exited && (h.Evicted == nil || h.Stop != nil) }
+// isReplaceable reports whether a new pod may replace this pod. The planner must delete an evicted or retired pod first.
+func (h *Pod) isReplaceable() bool {
+	return h.exited && (h.Evicted == nil && !h.Retired || h.Stop != nil)
+}
 
 // Evict stops a pod permanently. It saves the record before it notifies the worker, unless the disk is full.
 func (s *Set) Evict(h *Pod, why Eviction) error {

@@ -16,9 +16,6 @@ import (
 // with the Job's name. They remove its containers instead.
 const jobRecordSuffix = ".job"
 
-// Phase returns the pod's phase as users see it.
-func (h *Pod) Phase() corev1.PodPhase { return h.effectivePhase() }
-
 // HasFinished reports whether the phase that users see is terminal.
 func (h *Pod) HasFinished() bool {
 	return h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed

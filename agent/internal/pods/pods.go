@@ -38,6 +38,8 @@ type Set struct {
 	UnstableInStatus bool
 	// Changes counts how often a pod was published or removed.
 	Changes uint64
+	// OnJobPodRemoved is called when the pod of a Job is gone. It may be nil.
+	OnJobPodRemoved func(types.UID)
 
 	saveAt  time.Time // when to retry the records that could not be saved; zero if there are none
 	reports reports
@@ -173,6 +175,9 @@ func (s *Set) removePod(h *Pod) {
 	if pod.IsOfJob(h.Pod) {
 		if err := s.Config.RemoveLogs(h.Pod); err != nil {
 			s.log.Warn("cannot remove the pod's logs", "pod", h.Pod.Name, "error", err)
+		}
+		if s.OnJobPodRemoved != nil {
+			s.OnJobPodRemoved(h.Pod.UID)
 		}
 	}
 	if err := os.Remove(s.Records.pathOf(h.Pod)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -69,6 +69,8 @@ func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, repor
 		return daemonset.ClassAway, since
 	case !member.Listed, member.State != cluster.RosterMember:
 		return daemonset.ClassNone, since
+	case d.Job != nil:
+		return d.Job.ClassOf(s), s.Since
 	}
 	s = m.withLiveness(s, node)
 	s.Unheard = !reported || s.Generation < d.Object.Generation

@@ -8,8 +8,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// PeersOf returns the statuses of the other members of the fleet, and the part of them that the update rule reads. With waves, it includes
-// reaped hosts.
+// PeersOf returns the statuses of the other members of the fleet, and the part of them that the update rule reads. With waves and for a Job,
+// it includes reaped hosts.
 func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[string]daemonset.Peer) {
 	quiet := m.Fleet.QuietHosts()
 	for _, changed := range []map[string]bool{d.Peers.Quiet, quiet} {
@@ -45,7 +45,7 @@ func (m *Manager) refreshPeers(d *specs.Entry) {
 
 func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 	e, listed := m.hosts.Roster[node]
-	reaped := e.Out && len(d.Waves) > 0 && m.hosts.Members[node].State <= cluster.RosterReaped
+	reaped := e.Out && (len(d.Waves) > 0 || d.Job != nil) && m.hosts.Members[node].State <= cluster.RosterReaped
 	if !listed || e.Out && !reaped || node == m.Node.Name {
 		delete(d.Peers.ByHost, node)
 		delete(d.Peers.Peers, node)

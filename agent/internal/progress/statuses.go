@@ -223,7 +223,7 @@ func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
 func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 	if soon := m.aggregatePace.NextRun(now); now.Before(soon) {
 		for _, d := range m.specs.Entries {
-			if d.StatusStale {
+			if d.StatusStale && d.Job == nil {
 				return soon.Sub(now)
 			}
 		}
@@ -231,7 +231,7 @@ func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 	}
 	began := m.Now()
 	for _, d := range m.specs.Entries {
-		if !d.StatusStale || d.ClassesStale {
+		if !d.StatusStale || d.ClassesStale || d.Job != nil {
 			continue
 		}
 		if m.Now().Sub(began) > core.MaxRound/2 {

@@ -7,7 +7,6 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
-	"github.com/picketd/picket/agent/manifest"
 )
 
 // ExclusionOf returns a host's exclusion from the DaemonSet's current version, or false if there is none.
@@ -49,7 +48,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 // CommonOf returns the part of a DaemonSet's view that is equal on all hosts with the same objects, and a hash of the ConfigMaps and
 // Secrets that its template refers to.
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
-	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
+	o, _ := m.Store.Get(objects.WorkloadKey(name))
 	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Fleet.Level()}
 	versions, changes, config := m.specs.ConfigVersions(d.ConfigRefs())
 	if daemonset.RestartsOnConfig(d.Object) {

@@ -64,10 +64,10 @@ func (m *Manager) KeepUsedNamespace(namespace string) bool {
 	return true
 }
 
-// hasPods reports whether a DaemonSet or a namespace still has pods. Pods of unreachable hosts do not count: such a host may never return.
+// hasPods reports whether a DaemonSet, a Job or a namespace still has pods. Pods of unreachable hosts do not count: such a host may never return.
 func (m *Manager) hasPods(ref manifest.Ref) bool {
 	in := func(name types.NamespacedName) bool {
-		return ref.Kind == manifest.KindNamespace && name.Namespace == ref.Name || name == types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+		return ref.Kind == manifest.KindNamespace && name.Namespace == ref.Name || objects.WorkloadRef(name) == ref
 	}
 	for _, h := range m.localPods.Pods.ByUID {
 		if !h.Warm && in(pods.Owner(h.Pod)) {

@@ -37,9 +37,9 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	return v
 }
 
-// bumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
+// BumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
 // and to this host's loop.
-func (m *Manager) bumpRosterEntry(d *specs.Entry, now time.Time) {
+func (m *Manager) BumpRosterEntry(d *specs.Entry, now time.Time) {
 	if soon := m.LastBump.Add(bumpInterval); now.Before(soon) {
 		d.WakeUpBy(soon)
 		return
@@ -62,8 +62,8 @@ func (m *Manager) mayHaveLostDisk(d *specs.Entry) bool {
 	return d.OtherBumps < m.otherBumps
 }
 
-// pingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.
-func (m *Manager) pingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
+// PingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.
+func (m *Manager) PingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
 	for _, b := range blockers {
 		if b.Why == daemonset.CodeQuiet {
 			d.WakeUpBy(m.Now().Add(fleet.QuietAfter)) // the ping or its answer may be lost

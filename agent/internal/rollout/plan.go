@@ -27,6 +27,9 @@ func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Durati
 		if m.Now().Sub(now) > core.MaxRound {
 			return 0 // events and requests come first
 		}
+		if daemonset.IsJob(name.Name) {
+			continue
+		}
 		m.progress.RefreshClasses(d)
 		if d.IsDue(now) {
 			began := m.Now()
@@ -148,13 +151,13 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)
-	m.pingBlockers(ctx, d, decision.Blockers)
+	m.PingBlockers(ctx, d, decision.Blockers)
 	if decision.Raise {
-		m.bumpRosterEntry(d, now)
+		m.BumpRosterEntry(d, now)
 	}
 	m.excludeHosts(name, d, decision.Exclude)
 	m.liftExclusions(name, d, decision.Returned, now)
-	m.advanceStage(name, d, decision.Stage, now)
+	m.AdvanceStage(name, d, decision.Stage, now)
 	m.tags.ResolveImages(ctx, name, d, now)
 	if decision.Rollback {
 		m.rollBack(name, d)
@@ -173,23 +176,23 @@ func (m *Manager) mustFlush(d *specs.Entry, s daemonset.Status) bool {
 	return endpoints.AnySelects(m.Cache, d.Object.Namespace, podLabels)
 }
 
-// maxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a
+// MaxDirect is the largest fleet in which hosts acknowledge a new view directly. All hosts do so at the same time, and each needs a
 // connection to each waiting host. In a larger fleet, relaying through neighbours is faster.
-const maxDirect = 10
+const MaxDirect = 10
 
-// maxDirectNext limits the next hosts that get a status directly, because each costs a TLS handshake. Neighbours relay it to the others.
-const maxDirectNext = 4
+// MaxDirectNext limits the next hosts that get a status directly, because each costs a TLS handshake. Neighbours relay it to the others.
+const MaxDirectNext = 4
 
 // DirectRecipients returns the hosts that get this host's status directly: the hosts whose turn is next and, when this host acknowledges a
 // new view, the host where the DaemonSet was written, because users watch the update there.
 func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
-	next := slices.Clip(decision.Next[:min(len(decision.Next), maxDirectNext)])
+	next := slices.Clip(decision.Next[:min(len(decision.Next), MaxDirectNext)])
 	switch s := decision.Status; {
 	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
 		return nil // they keep waiting for this host
 	case s.View == d.OwnStatus.View || len(decision.Next) == 0 && (len(d.Waves) == 0 || !d.IsPending()):
 		return next
-	case len(m.hosts.Roster) > maxDirect:
+	case len(m.hosts.Roster) > MaxDirect:
 		return nil
 	}
 	return append(next, m.specs.OriginOf(d))

@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,9 +21,9 @@ import (
 // stageAfter is how long other doors leave the next stage to the door where the DaemonSet was written.
 const stageAfter = 300 * time.Millisecond
 
-// advanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
+// AdvanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
 // because it receives the statuses first.
-func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
+func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
 	if stage == 0 {
 		d.StageDoneSince = time.Time{}
 		return
@@ -48,7 +47,7 @@ func (m *Manager) advanceStage(name types.NamespacedName, d *specs.Entry, stage 
 		return
 	}
 	if err := m.WriteStage(name, d, stage, "picketd"); err != nil {
-		m.ReportFailure("WaveNotBegun", fmt.Errorf("cannot advance the update of DaemonSet %s to the next wave: %w", name, err))
+		m.ReportFailure("WaveNotBegun", fmt.Errorf("cannot advance %s to the next wave: %w", objects.WorkloadRef(name), err))
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 }
@@ -62,7 +61,7 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 	}
 	stage, ok := objects.NewStage(d.Common, plan, number, stored)
 	if !ok {
-		return errors.New("this host has not received the latest version of the DaemonSet yet")
+		return fmt.Errorf("this host has not received the latest version of the %s yet", objects.WorkloadRef(name).Kind)
 	}
 	w := stage.Write(name)
 	w.Author = author
@@ -71,7 +70,7 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 	}
 	text := m.progress.CourseOf(d).Entered(number)
 	m.Log.Info(text, "daemonset", name, "by", author)
-	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeNormal, "Wave", text+", by "+author)
+	m.Events.Record(d.Reference(), corev1.EventTypeNormal, "Wave", text+", by "+author)
 	return nil
 }
 

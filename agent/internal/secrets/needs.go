@@ -12,7 +12,6 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
@@ -42,13 +41,16 @@ func (m *Manager) UpdateNeeds() {
 func (m *Manager) findNeeds() map[string]fleet.Need {
 	found := map[string]fleet.Need{}
 	for name, d := range m.specs.Entries {
-		if d.Object != nil && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+		if d.MayCreatePods() && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
 			for _, ref := range manifest.PodRefs(name.Namespace, d.SpecFor(m.Node.Current)) {
 				found[objects.Key(ref)] = fleet.NeedCurrent
 			}
 		}
 	}
 	for _, h := range m.localPods.Pods.ByUID {
+		if h.Retired {
+			continue
+		}
 		for _, ref := range manifest.PodRefs(h.Pod.Namespace, &h.Pod.Spec) {
 			key := objects.Key(ref)
 			switch _, known := found[key]; {
@@ -120,7 +122,7 @@ func (m *Manager) dropUnneeded() {
 
 // AwaitContents returns until when a DaemonSet's pods wait for the contents of their ConfigMaps and Secrets to arrive.
 func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time) {
-	if d.Object == nil {
+	if !d.MayCreatePods() {
 		return until
 	}
 	missing := slices.DeleteFunc(manifest.PodRefs(d.Object.Namespace, d.SpecFor(m.Node.Current)), func(ref manifest.Ref) bool {
@@ -135,8 +137,9 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 		d.ContentsMissingSince = now
 	case !now.Before(d.ContentsMissingSince.Add(contentsTimeout)) && !d.ContentsMissingReported && m.LockedMessage == "":
 		d.ContentsMissingReported = true
-		m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
-			"%s has not received %s: no door is reachable, or according to the doors this DaemonSet does not run on that host", m.Node.Name, missing[0]))
+		m.Events.Record(d.Reference(), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
+			"%s has not received %s: no door is reachable, or according to the doors this %s does not run on that host",
+			m.Node.Name, missing[0], d.Reference().Kind))
 	}
 	return d.ContentsMissingSince.Add(contentsTimeout)
 }

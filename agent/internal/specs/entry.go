@@ -17,7 +17,7 @@ const RetryStartAfter = time.Minute
 // confirmDelay is the minimum time between two plans that read all statuses only for ScheduleConfirmation.
 const confirmDelay = 10 * time.Second
 
-// Entry is this host's state of one DaemonSet. Object is nil after a deletion. Known is false for bare pods, and if this host has
+// Entry is this host's state of one DaemonSet or Job. Object is nil after a deletion. Known is false for bare pods, and if this host has
 // pods of a DaemonSet but not the object, for example after it lost its state file. Such pods are left alone.
 //
 // Each group of fields has one writer. Other packages use the methods.
@@ -61,6 +61,9 @@ type Entry struct {
 	Peers        PeerCache
 	StatusStale  bool // a host's status has changed since Object.Status was computed
 
+	// Written by package jobs, which also takes the place of package rollout for a Job:
+	Job *Job // nil for a DaemonSet, and after a deletion
+
 	// Written by package secrets:
 	ContentsMissingSince    time.Time // since when contents of its ConfigMaps and Secrets are missing here; zero if none are
 	ContentsMissingReported bool
@@ -81,7 +84,7 @@ func (d *Entry) SetObject(object *appsv1.DaemonSet, revisions []*appsv1.Controll
 
 // SetDeleted records that the DaemonSet was deleted.
 func (d *Entry) SetDeleted() {
-	d.Object, d.Revisions, d.Known, d.dirty, d.ClassesStale = nil, nil, true, true, true
+	d.Object, d.Revisions, d.Job, d.Known, d.dirty, d.ClassesStale = nil, nil, nil, true, true, true
 }
 
 // SetOwnStatus records this host's new status.
@@ -106,6 +109,9 @@ func (d *Entry) BeginPlan() { d.dirty, d.wakeUp = false, time.Time{} }
 
 // IsSettled reports whether no update concerns this host: see daemonset.Concerns.
 func (d *Entry) IsSettled() bool {
+	if d.Job != nil {
+		return d.Job.Finish != nil
+	}
 	return d.Object != nil && d.OwnStatus.Class(d.Object, CurrentRevision(d.Revisions)) != daemonset.ClassPending && !d.Memory.Rollout.Stuck && len(d.Common.Exclusions) == 0 &&
 		(len(d.Waves) == 0 || d.Classes.Count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
 }

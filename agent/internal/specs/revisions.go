@@ -27,6 +27,9 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 // PublishRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods creates no revision; the current revision
 // shows it as a change cause.
 func (m *Manager) PublishRevisions(d *Entry) {
+	if d.Job != nil {
+		return
+	}
 	for i, r := range d.Revisions {
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
 			r = m.withRestart(r, d.ConfigRefs())

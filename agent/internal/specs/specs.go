@@ -1,4 +1,4 @@
-// Package specs keeps one Entry for each DaemonSet, and publishes DaemonSets, their revisions and implicit namespaces.
+// Package specs keeps one Entry for each DaemonSet and Job, and publishes DaemonSets, their revisions and implicit namespaces.
 package specs
 
 import (
@@ -45,8 +45,7 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 			m.Log.Warn("the saved rollout state and failure history are damaged; resetting the unreadable parts", "daemonset", name, "error", err)
 		}
 		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
-		ref := manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}
-		if o, ok := m.Store.Get(objects.Key(ref)); ok && o.Deleted {
+		if o, ok := m.Store.Get(objects.WorkloadKey(name)); ok && o.Deleted {
 			d.Known, d.dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
 		}
 		d.Acknowledged = d.Memory.Said
@@ -78,7 +77,7 @@ func (m *Manager) PlanAll() {
 
 // OriginOf returns the host where the DaemonSet's version was written.
 func (m *Manager) OriginOf(d *Entry) string {
-	o, _ := m.Store.Get(objects.Key(manifest.RefOf(d.Object)))
+	o, _ := m.Store.Get(objects.WorkloadKey(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}))
 	return o.Origin
 }
 

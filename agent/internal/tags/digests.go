@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -79,6 +80,9 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 
 // lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
+	if pod.IsOfJob(p) {
+		return i.importedFor(p, ref), true, nil
+	}
 	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
 	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
 		return "", true, nil
@@ -93,6 +97,15 @@ func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bo
 		digest, known = "", false
 	}
 	return digest, known, i.changed
+}
+
+// importedFor returns the digest of an imported image for a Job's pod, so that the pod can get it from another host. Otherwise the tags
+// of a Job are not pinned: each host follows the pull policy.
+func (i *digestCache) importedFor(p *corev1.Pod, ref string) string {
+	if policy, tagged := InTemplate(&corev1.PodTemplateSpec{Spec: p.Spec})[ref]; !tagged || policy == corev1.PullAlways {
+		return ""
+	}
+	return i.Get(objects.Imports).Latest(runtime.NormalImage(ref))
 }
 
 // Await implements pod.Tags.

@@ -37,7 +37,7 @@ func (m *Manager) publishImport(image runtime.ImportedImage, author string) (tex
 	m.WriteImages(objects.Imports, 0, m.Digests.Get(objects.Imports).WithImport(image.Name, image.Digest, m.Node.Name), author)
 	var taken, later []string
 	for name, d := range m.specs.Entries {
-		if d.Object == nil {
+		if d.Object == nil || d.Job != nil {
 			continue
 		}
 		now, next := map[string]string{}, map[string]string{}

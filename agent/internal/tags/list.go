@@ -15,7 +15,7 @@ import (
 
 // ImagesOf returns the images of a DaemonSet's revisions, with the hosts that run them.
 func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions []*appsv1.ControllerRevision) []daemonset.FleetImage {
-	if d.Object == nil || len(revisions) == 0 {
+	if d.Object == nil || d.Job != nil || len(revisions) == 0 {
 		return nil
 	}
 	digests := map[string]map[string]string{}

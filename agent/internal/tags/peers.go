@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -46,7 +45,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 		}
 	}
 	for _, d := range m.specs.Entries {
-		if d.Object != nil {
+		if d.Object != nil && d.Job == nil {
 			h.Running = m.addHolders(h.Running, alike, d, repository)
 		}
 	}
@@ -69,7 +68,7 @@ func (m *Manager) addHolders(holders, candidates []string, d *specs.Entry, repos
 	return holders
 }
 
-// OnlyFromRegistry reports whether an annotation of the pod or its DaemonSet forbids images from other hosts. It is safe for concurrent
+// OnlyFromRegistry reports whether an annotation of the pod or its owner forbids images from other hosts. It is safe for concurrent
 // use.
 func OnlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
 	if manifest.OnlyFromRegistry(p.Annotations) {
@@ -79,7 +78,6 @@ func OnlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
 	if of == nil {
 		return false
 	}
-	o, _ := cache.Get(objects.ResourceDaemonSets, p.Namespace, of.Name)
-	ds, ok := o.(*appsv1.DaemonSet)
-	return ok && manifest.OnlyFromRegistry(ds.Annotations)
+	owner, ok := cache.Get(objects.Resources[of.Kind], p.Namespace, of.Name)
+	return ok && manifest.OnlyFromRegistry(owner.GetAnnotations())
 }

@@ -25,7 +25,9 @@ func (m *Manager) PinnedImages() ([]string, error) {
 	}
 	pinned := map[string]bool{}
 	for _, h := range m.localPods.Pods.ByUID {
-		fleet.AddImages(pinned, &h.Pod.Spec)
+		if !h.Retired {
+			fleet.AddImages(pinned, &h.Pod.Spec)
+		}
 	}
 	for _, i := range m.Digests.Get(objects.Imports).Revisions {
 		if i.Host == m.Node.Name {
@@ -33,7 +35,7 @@ func (m *Manager) PinnedImages() ([]string, error) {
 		}
 	}
 	for name, d := range m.specs.Entries {
-		if d.Object == nil {
+		if !d.MayCreatePods() {
 			continue
 		}
 		if p := daemonset.Place(d.Object, m.Node.Current); !p.ShouldRun && !p.ShouldContinue {

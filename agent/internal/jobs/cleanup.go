@@ -1,0 +1,64 @@
+package jobs
+
+import (
+	"fmt"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/internal/job"
+)
+
+// stopPods deletes the entry's pods on this host, except those of one Job.
+func (r *run) stopPods(why string, except types.UID, now time.Time) {
+	set := r.m.localPods.Pods
+	for _, h := range set.ByUID.Of(r.name) {
+		if jobOf(h) == except || h.Stop != nil {
+			continue
+		}
+		if err := set.Stop(h.Pod.UID, nil, why, now); err != nil {
+			r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
+			r.WakeUpBy(now.Add(core.Tick))
+		}
+	}
+}
+
+// retirePods releases what the finished pods hold, except their logs.
+func (r *run) retirePods(now time.Time) {
+	set := r.m.localPods.Pods
+	for _, h := range set.ByUID.Of(r.name) {
+		if err := set.Retire(h, now); err != nil {
+			r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot clean up the finished pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
+			r.WakeUpBy(now.Add(core.Tick))
+		}
+	}
+}
+
+// remove removes the pods, the record and the status of a deleted Job. It drops the entry when no host reports the Job any more.
+func (r *run) remove(now time.Time) {
+	m := r.m
+	if r.stopPods("its Job was deleted", "", now); m.localPods.Pods.ByUID.HasAny(r.name) {
+		if s := &r.OwnStatus; s.HasPod && s.Updating && !s.Terminating {
+			s.Terminating, s.Ready, s.Since = true, false, now
+			_ = m.Fleet.SetStatus(r.StatusUnit, s.Encode())
+		}
+		return
+	}
+	r.OwnStatus = daemonset.Status{}
+	_ = m.Fleet.SetStatus(r.StatusUnit, nil)
+	if r.stored {
+		if err := m.State.SaveJobRecord(r.StatusUnit, nil); err != nil {
+			m.ReportFailure("NotForgotten", fmt.Errorf("cannot remove this host's record of the deleted %s: %w", objects.WorkloadRef(r.name), err))
+			r.WakeUpBy(now.Add(time.Minute))
+			return
+		}
+	}
+	if r.record, r.stored = (job.Record{}), false; !m.progress.ReportedElsewhere(r.Entry) {
+		delete(m.specs.Entries, r.name)
+		delete(m.runs, r.name)
+		m.progress.OtherPods.Forget(r.name)
+	}
+}

@@ -1,0 +1,148 @@
+package jobs
+
+import (
+	"reflect"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/reboot"
+	"github.com/picketd/picket/internal/job"
+)
+
+// shutdownBeginsWithin is how long a request for a reboot keeps other Jobs from rebooting this host, even if its own Job was deleted.
+const shutdownBeginsWithin = time.Minute
+
+// reboots connects the Jobs that reboot hosts to package reboot.
+type reboots struct {
+	m     *Manager
+	host  *reboot.Manager
+	stale bool // the Jobs that host knows may be outdated
+
+	requestedFor types.UID
+	requestedAt  time.Time
+}
+
+// rebootState is the part of a run that concerns its reboot.
+type rebootState struct {
+	observed job.Machine // in the last plan
+	checking bool        // whether a reboot is required has been asked
+	required *bool
+	failure  string // of that check, or of the request
+}
+
+func (r *run) reboots() bool { return r.Job != nil && job.OptionsOf(r.Job.Object).Reboots() }
+
+// invalidate records that a Job has changed.
+func (b *reboots) invalidate(r *run) { b.stale = b.stale || r.reboots() }
+
+// update plans the Jobs for which the state of this host has changed, or all of them after a change of one.
+func (b *reboots) update() {
+	for _, r := range b.m.runs {
+		if r.Job == nil || r.Job.Finish != nil && !r.record.InTurn() || !r.reboots() {
+			continue
+		}
+		if b.stale || !reflect.DeepEqual(b.machine(r), r.reboot.observed) {
+			r.MarkDirty()
+			r.StatusStale = true
+		}
+	}
+	if b.stale {
+		b.announce()
+		b.stale = false
+	}
+}
+
+// announce passes the unfinished Jobs to package reboot.
+func (b *reboots) announce() {
+	var list []reboot.Job
+	for _, r := range b.m.runs {
+		if !r.reboots() || r.Job.Finish != nil {
+			continue
+		}
+		j := reboot.Job{UID: r.Job.Object.UID, Name: r.displayName(), Deadline: job.OptionsOf(r.Job.Object).Deadline}
+		if r.record.UID == j.UID && r.record.State == job.Rebooting {
+			j.Began = r.record.Since
+		}
+		list = append(list, j)
+	}
+	b.host.SetJobs(list)
+}
+
+func (r *run) displayName() string { return r.name.Namespace + "/" + r.Job.Object.Name }
+
+// olderThan returns job.View.Older for a Job.
+func (b *reboots) olderThan(r *run) string {
+	if !r.reboots() {
+		return ""
+	}
+	oldest := r
+	for _, other := range b.m.runs {
+		if other.reboots() && other.Job.Finish == nil && job.Compare(other.Job.Object, oldest.Job.Object) < 0 {
+			oldest = other
+		}
+	}
+	if oldest == r {
+		return ""
+	}
+	return oldest.displayName()
+}
+
+// observe returns job.Self.Machine for a plan.
+func (b *reboots) observe(r *run) job.Machine {
+	if r.reboots() {
+		r.reboot.observed = b.machine(r)
+	}
+	return r.reboot.observed
+}
+
+func (b *reboots) machine(r *run) job.Machine {
+	m := b.m
+	machine := job.Machine{
+		BootID: b.host.BootID(), Unable: b.host.Unable(), Required: r.reboot.required, Daemons: map[string]bool{},
+		Ready:     m.localPods.Adopted && m.hosts.Status.Ready().Status == corev1.ConditionTrue,
+		OtherTurn: b.requestedFor != r.Job.Object.UID && m.Now().Sub(b.requestedAt) < shutdownBeginsWithin,
+	}
+	if r.reboot.failure != "" {
+		machine.Unable = r.reboot.failure
+	}
+	for name, d := range m.specs.Entries {
+		if d.Object != nil && d.Job == nil && (d.OwnStatus.HasPod || daemonset.Place(d.Object, m.Node.Current).ShouldRun) {
+			machine.Daemons[name.String()] = d.OwnStatus.Available
+			machine.Ready = machine.Ready && d.OwnStatus.Generation > 0 // otherwise it has not been planned since the agent's start
+		}
+	}
+	for _, other := range m.runs {
+		machine.OtherTurn = machine.OtherTurn || other != r && other.reboots() && other.record.UID == other.Job.Object.UID && other.record.InTurn()
+	}
+	return machine
+}
+
+// execute executes the part of a decision that concerns the reboot. The record is saved, and the status is sent.
+func (b *reboots) execute(r *run, decision job.Decision) {
+	uid := r.Job.Object.UID
+	isCurrent := func() bool { return r.Job != nil && r.Job.Object.UID == uid }
+	if decision.CheckRequired && !r.reboot.checking {
+		r.reboot.checking = true
+		b.host.CheckRequired(func(required bool, err error) {
+			switch {
+			case !isCurrent():
+			case err != nil:
+				r.reboot.failure = err.Error()
+			default:
+				r.reboot.required = &required
+			}
+		})
+	}
+	if decision.Reboot {
+		b.requestedFor, b.requestedAt = uid, b.m.Now()
+		b.announce()
+		b.host.Request(uid, func(err error) {
+			if isCurrent() {
+				r.reboot.failure = err.Error()
+			}
+		})
+	}
+}

@@ -1,0 +1,90 @@
+package agent
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+
+	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
+)
+
+// Jobs that are created, read and deleted as by picket each leave almost nothing on the disk or in the heap of a door and a plain host. Each
+// case runs in its own process, because tests share the heap. The limit for the heap applies to the sum of both hosts.
+func TestRunsOfJobsLeaveNothing(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	runs, limit := 40, int64(512<<10)
+	if os.Getenv("PICKET_SOAK") != "" {
+		runs, limit = 1000, 1e6
+	}
+	for kind, distinct := range map[string]int{"one_name": 1, "distinct_names": runs} {
+		t.Run(kind, func(t *testing.T) {
+			if os.Getenv(envAlone) == "" {
+				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.Replace(t.Name(), "/", "$/^", 1)+"$", "-test.v")
+				cmd.Env = append(os.Environ(), envAlone+"=1")
+				out, err := cmd.CombinedOutput()
+				if t.Logf("%s", out); err != nil {
+					t.Fatal(err)
+				}
+				return
+			}
+			withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
+				f.runLikeEach("first")
+				before := f.footprint()
+				for i := range runs {
+					f.runLikeEach(fmt.Sprint("each-", i%distinct))
+				}
+				for what, size := range f.footprint() {
+					if t.Logf("%s: %d bytes, and %+d after %d runs", what, before[what], size-before[what], runs); size-before[what] > limit {
+						t.Errorf("%s has grown by more than %d bytes", what, limit)
+					}
+				}
+			})
+		})
+	}
+}
+
+func (f *jobFleet) runLikeEach(name string) {
+	door := f.hosts[0]
+	door.apply(strings.Replace(taskOf("", "parallelism: 2, ttlSecondsAfterFinished: 600", ""), "{name: task,", "{name: "+name+",", 1))
+	for _, h := range f.hosts {
+		f.exitTask(h, 0)
+	}
+	f.within(time.Minute, "the Job has finished", func() bool {
+		j, _ := door.loop.Cache.Get(objects.ResourceJobs, "default", name)
+		return manifest.IsJobFinished(j.(*batchv1.Job)) && len(door.pods()) >= len(f.hosts)
+	})
+	mustSucceed(f.t, door.delete(objects.ResourceJobs, "default", name))
+	door.after(100 * time.Millisecond)
+	f.starts() // drops the log of the fake runtime
+}
+
+// footprint returns the live heap and the size of each host's files, after the agents' periodic cleanup.
+func (f *jobFleet) footprint() map[string]int64 {
+	f.hosts[0].after(3 * time.Minute)
+	sizes := map[string]int64{}
+	for _, h := range f.hosts {
+		h.fake.ForgetAsked()
+		h.loop.localPods.Pods.Config.ExpiringLogs.Expire(time.Now())
+		mustSucceed(f.t, filepath.WalkDir(h.dir, func(_ string, d fs.DirEntry, err error) error {
+			if err != nil {
+				return err
+			}
+			info, err := d.Info()
+			if err == nil {
+				sizes["the state of "+h.cfg.Node.Name] += info.Size()
+			}
+			return err
+		}))
+	}
+	sizes["the heap"] = settledHeap(f.testFleet)
+	return sizes
+}
