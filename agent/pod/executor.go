@@ -2,6 +2,7 @@ package pod
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -127,7 +128,11 @@ func (x *executor) startContainer(ctx context.Context, a action) error {
 	if err := x.usePermit(a.name); err != nil {
 		return err
 	}
-	return x.cfg.Runtime.StartContainer(ctx, a.id)
+	err := x.cfg.Runtime.StartContainer(ctx, a.id)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) && IsOfJob(x.pod) { // the agent stops, and the next one finds out whether it runs
+		return errors.Join(err, runtime.ErrUnavailable)
+	}
+	return err
 }
 
 func (x *executor) setUpPod(ctx context.Context, withoutPorts bool) (runtime.PodStatus, error) {
