@@ -68,7 +68,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
 	)
 	root.AddCommand(newConfigCommand(conn, streams), newPruneCommand(f, streams), newEachCommand(f, streams))
-	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams))
+	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams), newRebootCommand(f, conn, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
 	replaceUndoWarning(root, f, streams)
@@ -104,7 +104,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
 	{"Inspect and troubleshoot:", "status why dashboard get describe events logs top wait explain cluster-info support-bundle"},
 	{"Access containers:", "exec cp attach port-forward debug run"},
-	{"Manage hosts:", "each cordon uncordon drain taint leave admit"},
+	{"Manage hosts:", "each cordon uncordon drain taint reboot leave admit"},
 	{"Maintain the fleet:", "pki backup restore finish-upgrade"},
 }
 

@@ -35,6 +35,8 @@ const (
 	HostRemoved      = "Removed"
 	HostNotReturned  = "NotReturned" // from its reboot
 	HostAwaitingTurn = "AwaitingTurn"
+
+	HostRebootNotRequired = "RebootNotRequired"
 )
 
 // describe returns the state of a host while the Job is not finished.

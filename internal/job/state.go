@@ -81,7 +81,7 @@ var causes = [...]struct{ word, text string }{
 	causeNotStarted:   {"PodNotStarted", "the pod could not start"},
 	causePodLost:      {"PodLost", "the pod was deleted, or lost in a crash or shutdown, before it had a result"},
 	causeStopped:      {"PodStopped", "the pod was stopped"},
-	causeNotRequired:  {"RebootNotRequired", "no reboot was required"},
+	causeNotRequired:  {HostRebootNotRequired, "no reboot was required"},
 	causeSoaking:      {"Soaking", "its wave lasts at least until"},
 	causeCannotReboot: {"CannotReboot", "the host cannot reboot"},
 	causeNotRebooted:  {"NotRebooted", "the host was not rebooted, because the Job could not continue"},
