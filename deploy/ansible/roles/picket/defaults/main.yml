@@ -26,3 +26,7 @@ picket_allow_empty: false
 
 picket_wait: true
 picket_settle_seconds: 5
+
+picket_reboot_if_required: false
+picket_reboot_parallel: 1
+picket_reboot_timeout: 30m

@@ -102,3 +102,15 @@ argument_specs:
         type: int
         default: 5
         description: Seconds to wait before a second health check, which detects pods that crash soon after they start.
+      picket_reboot_if_required:
+        type: bool
+        default: false
+        description: Whether the playbook C(reboot) skips the hosts on which no installed update requires a reboot.
+      picket_reboot_parallel:
+        type: int
+        default: 1
+        description: Number of hosts that the playbook C(reboot) reboots at a time. It never reboots two doors at a time.
+      picket_reboot_timeout:
+        type: str
+        default: 30m
+        description: How long the playbook C(reboot) waits for each host and its daemons.

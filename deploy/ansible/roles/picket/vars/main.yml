@@ -121,3 +121,21 @@ picket_is_healthy: >-
   {%-   endif -%}
   {%- endfor -%}
   {{ picket_status.rc | default(1) == 0 or (picket_status.stdout | default('') | length > 0 and counted | length == 0) }}
+
+picket_reboot_command:
+  - picket
+  - reboot
+  - --yes
+  - --if-required={{ picket_reboot_if_required | bool }}
+  - --parallel={{ picket_reboot_parallel }}
+  - --timeout={{ picket_reboot_timeout }}
+picket_reboot_nodes: >-
+  {%- set names = [] -%}
+  {%- for host in ansible_play_hosts -%}
+  {%-   set _ = names.append(hostvars[host].picket_node | default(host | lower)) -%}
+  {%- endfor -%}
+  {{ names }}
+# The door on which the playbook runs picket reboot: one that does not reboot, if there is any.
+picket_reboot_door: "{{ (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
+picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_node | default(picket_reboot_door | lower) }}"
+picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"

@@ -1,0 +1,10 @@
+- name: Reboot the hosts, and wait for their daemons
+  hosts: picket
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Reboot with picket reboot
+      ansible.builtin.include_role:
+        name: picketd.picket.picket
+        tasks_from: reboot
