@@ -118,6 +118,11 @@ var mutations = map[mutant]mutation{
 			d.Status.View = p.digest()
 		}
 	}},
+	"noUnsaved": {after: func(p *simPlan, d *Decision) {
+		if p.CannotSave {
+			d.Status.View = p.digest()
+		}
+	}},
 	"noLost":   before(func(p *simPlan) { p.Record.Timers.Lost = nil; forgetRebootTimes(p) }),
 	"noStall":  before(func(p *simPlan) { p.Record.Timers.Idle = time.Time{} }),
 	"noTimers": {after: func(p *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != p.Record.State }},

@@ -173,8 +173,7 @@ func (p *planner) buildStatus() daemonset.Status {
 	if why != causeNone {
 		s.Detail, s.Reason = why.shortDetail(detail), why.text(detail)
 	}
-	// Clause 9: a host that knows the finish withdraws its acknowledgment.
-	if p.View.Finish == nil && !(p.inScope && p.observed.PodsUnknown) && (r.State != "" || !p.common.Excluded(p.self)) {
+	if p.acknowledges() {
 		s.View = p.digest
 	}
 	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive)
@@ -184,6 +183,18 @@ func (p *planner) buildStatus() daemonset.Status {
 		s.Job.Exited, s.Job.ExitCode = true, uint8(*r.ExitCode)
 	}
 	return s
+}
+
+// acknowledges reports whether other hosts may rely on this host's status (clause 9).
+func (p *planner) acknowledges() bool {
+	r, saved := &p.Record, &p.observed.Record
+	switch {
+	case p.View.Finish != nil, p.inScope && p.observed.PodsUnknown:
+		return false
+	case p.host.CannotSave && (r.Away != saved.Away || r.Stale != saved.Stale):
+		return false // it would forget that it has promised not to start
+	}
+	return r.State != "" || !p.common.Excluded(p.self)
 }
 
 // reportedPod returns the newest pod that has not ended; nil if there is none.

@@ -85,6 +85,18 @@ func (s stage) missFinish() {
 	s.startAgent(s.c)
 }
 
+// breakPromise lets a report that it does not fit, b rely on that, and a fit again.
+func (s stage) breakPromise() {
+	s.create(s.a, oneByOne)
+	s.a.relabel(false, 0)
+	s.acknowledge()
+	s.share(allParts)
+	s.plan(s.b)
+	s.a.relabel(true, 0)
+	s.a.full = false
+	s.plan(s.a)
+}
+
 // loseRebootingHost reboots b, which does not return, while the pod on c is still running.
 func (s stage) loseRebootingHost() {
 	s.b.badKernel = true
@@ -177,15 +189,7 @@ var scenarios = map[mutant]scenario{
 		s.receive(s.b, s.d, allParts)
 		s.plan(s.d)
 	}},
-	"noPromise": {why: "a reports that it does not fit, and fits again when b has started", flaw: "exceeds the parallelism", run: func(s stage) {
-		s.create(s.a, oneByOne)
-		s.a.relabel(false, 0)
-		s.acknowledge()
-		s.share(allParts)
-		s.plan(s.b)
-		s.a.relabel(true, 0)
-		s.plan(s.a)
-	}},
+	"noPromise": {why: "a reports that it does not fit, and fits again when b has started", flaw: "exceeds the parallelism", run: stage.breakPromise},
 	"noSoak": {why: "the first wave has a soak time", flaw: "before the wave of a has ended", run: func(s stage) {
 		s.a.relabel(true, 1)
 		s.create(s.a, simSpec{parallelism: 1, soak: simSoak.String()})
@@ -235,6 +239,10 @@ var scenarios = map[mutant]scenario{
 			s.merge(s.c, &h.simData, partStatuses)
 		}
 		s.plan(s.c)
+	}},
+	"noUnsaved": {why: "a cannot save that it has reported that it does not fit", flaw: "exceeds the parallelism", run: func(s stage) {
+		s.a.full = true
+		s.breakPromise()
 	}},
 	"noLost": {why: "b does not return, and the budget has room for c", flaw: "b did not return", run: func(s stage) {
 		s.loseRebootingHost()

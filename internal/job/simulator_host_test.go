@@ -36,6 +36,7 @@ type simHost struct {
 	// Lasting faults.
 	dead, removed, wasOut bool
 	frozen                bool // its containerd does not respond
+	full                  bool // its disk accepts no writes
 	badImage, badCommand  bool
 	badKernel, badDaemon  bool // it does not return from a reboot, or its daemon does not
 	unable, hangs         bool // it cannot reboot, or ignores the request
@@ -183,16 +184,30 @@ func (s *simulation) plan(h *simHost) {
 		switch {
 		case !h.running:
 		case h.jobs[k].exists():
-			v, self, o := s.viewOf(h, j), s.selfOf(h, j), Observed{Record: h.state[k], Pods: h.pods[k], PodsUnknown: h.frozen}
-			if h.frozen {
-				o.Pods = nil
-			}
-			s.execute(h, j, s.planWithout(h, v, self, o))
+			s.execute(h, j, s.decide(h, j))
 		case h.jobs[k].deleted:
 			h.dirty = h.dirty || h.state[k].InTurn()
 			h.pods[k], h.state[k], h.saved[k] = nil, Record{}, Record{}
 		}
 	}
+}
+
+// decide plans a Job. If the record cannot be saved, it plans again, as package jobs does.
+func (s *simulation) decide(h *simHost, j *simJob) Decision {
+	v, self, o := s.viewOf(h, j), s.selfOf(h, j), Observed{Record: h.state[j.index], Pods: h.pods[j.index], PodsUnknown: h.frozen}
+	if h.frozen {
+		o.Pods = nil
+	}
+	d := s.planWithout(h, v, self, o)
+	if !d.Save || !h.full && s.random.IntN(1000) >= s.crashes {
+		return d
+	}
+	self.CannotSave, h.dirty = true, true
+	if d = s.planWithout(h, v, self, o); d.Record.State != o.Record.State && d.Record.State != "" {
+		d.Send, d.Stage, d.Finish = false, 0, nil
+	}
+	d.Record, d.Save = o.Record, false
+	return d
 }
 
 func (s *simulation) viewOf(h *simHost, j *simJob) View {
@@ -265,10 +280,6 @@ func (s *simulation) crashed(h *simHost) bool {
 // execute executes a decision step by step.
 func (s *simulation) execute(h *simHost, j *simJob, d Decision) {
 	k, run := j.index, &j.on[h.index]
-	if d.Save && s.crashes > 0 && s.random.IntN(1000) < s.crashes {
-		h.dirty = true // the disk is full
-		return
-	}
 	if before := h.state[k].State; before != d.Record.State {
 		s.note(h, "%s is %s: %s", j.object.UID, d.Record.State, d.Status.Reason)
 		h.dirty = h.dirty || j.reboot != "" // for Machine.OtherTurn

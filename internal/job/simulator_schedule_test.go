@@ -50,6 +50,7 @@ var simFaults = []func(s *simulation, door, h *simHost){
 			}
 		}
 	},
+	func(_ *simulation, _, h *simHost) { h.full = !h.full },
 	(*simulation).join,
 	(*simulation).write,
 	(*simulation).write,
@@ -163,7 +164,7 @@ func runSchedule(seed uint64, without mutant, tracing bool) *simulation {
 	s.crashes, s.flight = 0, nil
 	s.partition(0)
 	for _, h := range s.hosts {
-		h.frozen, h.dirty = h.frozen && s.chance(2), h.dirty || h.frozen
+		h.frozen, h.full, h.dirty = h.frozen && s.chance(2), false, h.dirty || h.frozen
 	}
 	if !slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.dead || h.removed || h.frozen || h.badKernel || h.badDaemon || h.hangs }) {
 		s.healed = s.now
