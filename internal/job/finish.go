@@ -79,7 +79,7 @@ func (p *planner) hasExpired() bool {
 
 // outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".
 func (p *planner) outcome() (reason, message string) {
-	if slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && !h.removed }) {
+	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && !h.removed }) {
 		return "", ""
 	}
 	if reason, message = p.hostFailure(true); reason != "" {

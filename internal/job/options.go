@@ -170,6 +170,9 @@ func (s Scope) Has(node string) bool {
 	return found
 }
 
+// hasPresentHost reports whether any host was not absent. Otherwise, no host can ever start (clause 5).
+func (s Scope) hasPresentHost() bool { return len(s.Absent) < len(s.Hosts) }
+
 // id distinguishes the statuses of a Job from those of earlier Jobs of its name.
 type id = [6]byte
 

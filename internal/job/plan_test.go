@@ -81,6 +81,17 @@ var reportCases = map[string]struct {
 		},
 		lines: []string{"Complete CompletionsReached: succeeded on 2 hosts", "b Succeeded 0", "c Succeeded 1"},
 	},
+	"all hosts are absent, and return at once": {
+		run: func(s stage) {
+			s.partition(0b001)
+			s.settle()
+			s.createFor(s.a, oneByOne, s.b)
+			s.partition(0)
+			s.receive(s.b, s.a, allParts)
+			s.run()
+		},
+		lines: []string{"Failed NoHosts: no host ran the Job; it missed b", "b Missed 0: the Job finished before the host's turn"},
+	},
 	"no host fits": {
 		run:   func(s stage) { s.createFor(s.a, oneByOne); s.run() },
 		lines: []string{"Failed NoHosts: no host fits the Job's node selector, affinity and tolerations"},

@@ -245,11 +245,15 @@ func TestSimulatedJobs(t *testing.T) {
 	if seed, err := strconv.ParseUint(os.Getenv("PICKET_SEED"), 10, 64); err == nil {
 		first, count = seed, 1
 	}
-	seen := map[string]int{}
+	const maxFlaws = 5
+	seen, flaws := map[string]int{}, 0
 	for seed := first; seed < first+count; seed++ {
 		s := runSchedule(seed, intact, false)
 		if s.flaw != "" {
-			t.Fatalf("PICKET_SEED=%d: %s\n%s", seed, s.flaw, strings.Join(runSchedule(seed, intact, true).trace, "\n"))
+			t.Errorf("PICKET_SEED=%d: %s\n%s", seed, s.flaw, strings.Join(runSchedule(seed, intact, true).trace, "\n"))
+			if flaws++; flaws == maxFlaws {
+				t.FailNow()
+			}
 		}
 		for _, j := range s.jobs {
 			seen[cmp.Or(j.finish, &Finish{Reason: "deleted or lost"}).Reason]++

@@ -51,7 +51,7 @@ func (p *planner) isConfirmed() bool {
 			return false
 		}
 	}
-	return len(p.Scope.Absent) < len(p.Scope.Hosts)
+	return p.Scope.hasPresentHost()
 }
 
 // yields reports whether another Job that reboots comes first (clause 16).
