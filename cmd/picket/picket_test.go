@@ -174,6 +174,9 @@ func TestScripts(t *testing.T) {
 			if strings.HasSuffix(env.WorkDir, "-prune") {
 				options = append(options, withEmptiedDirectory)
 			}
+			if strings.HasSuffix(env.WorkDir, "-each") {
+				options = append(options, withEachReports)
+			}
 			host := startHost(env.T().(testing.TB), options...)
 			env.Setenv("SOCKET", host.Socket)
 			env.Setenv("PICKET_SOCKET", host.Socket)

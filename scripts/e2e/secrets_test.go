@@ -117,7 +117,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 	}
 }
 
-// A new fleet protects its first Secret and can revoke a certificate and prune, and does not mention levels.
+// A new fleet protects its first Secret and can revoke a certificate, prune and run Jobs, and does not mention levels.
 func TestRealNewFleetIsProtected(t *testing.T) {
 	f := newRealFleet(t, 2, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
 	door, plain := f.Hosts[0], f.Hosts[1]
@@ -147,4 +147,5 @@ func TestRealNewFleetIsProtected(t *testing.T) {
 	}
 	f.run(door, "", "pki", "revoke", "ana")
 	f.expectPruning(door)
+	f.expectJobs(door, plain)
 }
