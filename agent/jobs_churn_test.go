@@ -38,11 +38,12 @@ func TestRunsOfJobsLeaveNothing(t *testing.T) {
 			}
 			withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
 				f.runLikeEach("first")
-				before := f.footprint()
+				before := f.footprint(0)
 				for i := range runs {
 					f.runLikeEach(fmt.Sprint("each-", i%distinct))
 				}
-				for what, size := range f.footprint() {
+				t.Logf("the heap after a minute: %+d", f.footprint(0)["the heap"]-before["the heap"]) // with the history for watches
+				for what, size := range f.footprint(15 * time.Minute) {
 					if t.Logf("%s: %d bytes, and %+d after %d runs", what, before[what], size-before[what], runs); size-before[what] > limit {
 						t.Errorf("%s has grown by more than %d bytes", what, limit)
 					}
@@ -67,9 +68,9 @@ func (f *jobFleet) runLikeEach(name string) {
 	f.starts() // drops the log of the fake runtime
 }
 
-// footprint returns the live heap and the size of each host's files, after the agents' periodic cleanup.
-func (f *jobFleet) footprint() map[string]int64 {
-	f.hosts[0].after(3 * time.Minute)
+// footprint returns the live heap and the size of each host's files, after a pause and the agents' periodic cleanup.
+func (f *jobFleet) footprint(pause time.Duration) map[string]int64 {
+	f.hosts[0].after(pause)
 	sizes := map[string]int64{}
 	for _, h := range f.hosts {
 		h.fake.ForgetAsked()

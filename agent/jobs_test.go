@@ -248,7 +248,7 @@ func TestJobInWaves(t *testing.T) {
 		f.expectJob(time.Second, threeSucceeded)
 
 		f.deleteTask()
-		f.within(3*time.Minute, "the stage and the finish are forgotten", func() bool {
+		f.within(15*time.Second, "the stage and the finish are forgotten", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
 				name := objects.EntryName("default", taskName)
 				return !h.isStored(objects.StageKey(name)) && !h.isStored(objects.FinishKey(name))
@@ -350,6 +350,24 @@ func TestJobSurvivesCrashes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a reboot, other pods run their init containers again.
+func TestInitContainerOfAJobRunsOnce(t *testing.T) {
+	withJobs(t, 1, 0, func(t *testing.T, f *jobFleet) {
+		h := f.hosts[0]
+		h.apply(taskOf("", "", "initContainers: [{name: first, image: busybox}]"))
+		f.within(time.Minute, "the init container runs", func() bool { return len(h.running()) == 1 })
+		h.fake.SetHang("create", true)
+		h.fake.Exit(h.running()[0].ID, 0)
+		h.after(time.Second)
+		h.kill()
+		h.fake.SetHang("create", false)
+		h.fake.Reboot()
+		h.boot()
+		f.expectJob(time.Minute, "Failed/BackoffLimitExceeded: Interrupted")
+		f.expectStarts("1")
+	})
 }
 
 func TestFinishedPodOfAJobKeepsOnlyItsLogs(t *testing.T) {

@@ -259,7 +259,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
 		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
-		l.compactor.CompactTask(), l.services.CheckTask(),
+		l.compactor.CompactTask(), l.services.CheckTask(), l.jobs.ForgetTask(),
 	} {
 		if !t.Due.IsZero() && !now.Before(t.Due) {
 			t.Run()

@@ -159,8 +159,9 @@ func (l *loop) Apply(o cluster.Object) error {
 // BeforePut sets the level of a new fleet.
 func (l *loop) BeforePut() error { return l.levels.Founding.Ensure() }
 
-// BeforeCommit adds the digests of images to the writes of DaemonSets.
+// BeforeCommit adds the digests of images to the writes of DaemonSets, and notes the writes of Jobs.
 func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
+	l.jobs.BeforeCommit(writes)
 	return l.tags.AddImageWrites(writes)
 }
 

@@ -28,12 +28,13 @@ const (
 
 // replacedLog is the part of the Store that keeps replaced versions and knows which of them are lost writes.
 type replacedLog struct {
-	file    *stateFile
-	index   *objectIndex
-	privacy *Privacy
-	now     func() time.Time
-	traced  func(string) bool    // nil: no object is traced
-	lost    map[string][]Version // stored versions that the current version does not descend from; guarded by index.mu
+	file     *stateFile
+	index    *objectIndex
+	privacy  *Privacy
+	now      func() time.Time
+	traced   func(string) bool    // nil: no object is traced
+	unmerged func(string) bool    // see KeepOnlyLost; nil is false
+	lost     map[string][]Version // stored versions that the current version does not descend from; guarded by index.mu
 }
 
 // Trace selects the objects that record their ancestors and keep replaced versions. Call it before the first write.
@@ -51,6 +52,10 @@ func (l *replacedLog) Trace(traced func(key string) bool) error {
 		})
 	})
 }
+
+// KeepOnlyLost selects traced objects that are never merged. Of their replaced versions, only lost writes are kept. Call it before the first
+// write.
+func (l *replacedLog) KeepOnlyLost(unmerged func(key string) bool) { l.unmerged = unmerged }
 
 func (l *replacedLog) isTraced(key string) bool { return l.traced != nil && l.traced(key) }
 
@@ -100,7 +105,7 @@ func (l *replacedLog) replacedVersions(objects []Object, overwrites []Overwrite)
 			replaced = append(replaced, replacement{o.Loser, isConcurrent(winner, o.Loser)})
 		}
 	}
-	return replaced
+	return slices.DeleteFunc(replaced, func(r replacement) bool { return !r.lost && l.unmerged != nil && l.unmerged(r.Key) })
 }
 
 func (l *replacedLog) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacement) error {

@@ -122,7 +122,7 @@ func (f *realFleet) routes(as credential, h *lab.Host) []route {
 	for _, path := range []string{
 		"GET /healthz", "GET /readyz", "GET /version", "GET /openapi/v3", "GET /picket.io/v1/backup", "POST /picket.io/v1/leave",
 		"POST /picket.io/v1/admit/absent", "POST /picket.io/v1/raise", "POST /apis/picket.io/v1/namespaces/default/daemonsets/absent/promote", "GET /picket.io/v1/revocations", "POST /picket.io/v1/revocations/user/absent",
-		"GET /picket.io/v1/join-info",
+		"GET /picket.io/v1/join-info", "GET /apis/picket.io/v1/namespaces/default/jobs/absent/why", "POST /apis/picket.io/v1/namespaces/default/jobs/absent/promote",
 		"GET /picket.io/v1/images", "GET /picket.io/v1/images/ready", "POST /picket.io/v1/images", "POST /picket.io/v1/images/pull",
 		"GET /picket.io/v1/nodes/host-01/log", "GET /picket.io/v1/nodes/host-02/config", "GET /picket.io/v1/nodes/host-03/heap",
 		"POST /picket/v1/push", "POST /picket/v1/compare", "POST /picket/v1/buckets", "POST /picket/v1/items", "POST /picket/v1/fetch", "POST /picket/v1/roster", "POST /picket/v1/claim",

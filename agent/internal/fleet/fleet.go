@@ -102,6 +102,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	}
 	f.Store.ForgetWhen(f.IsObsolete)
 	f.Store.ApplyUnsaved(withdrawsAccess)
+	f.Store.KeepOnlyLost(objects.IsJobKey)
 	if err := f.Store.Trace(objects.IsUserKey); err != nil {
 		return nil, fmt.Errorf("cannot read the replaced versions of objects in %s: %w", db.Path(), err)
 	}

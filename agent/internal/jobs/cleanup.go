@@ -62,3 +62,8 @@ func (r *run) remove(now time.Time) {
 		m.progress.OtherPods.Forget(r.name)
 	}
 }
+
+// ForgetTask is the next deletion of the finishes and stages of deleted Jobs. The periodic one would let the state file grow in a burst.
+func (m *Manager) ForgetTask() core.Task {
+	return core.Task{Due: m.nextForget, Run: func() { m.nextForget = time.Time{}; m.hosts.ForgetObsolete() }}
+}

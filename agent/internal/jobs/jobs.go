@@ -40,7 +40,9 @@ type Manager struct {
 	runs        map[types.NamespacedName]*run // by the name of the entry
 	sync        syncState
 	reboots     reboots
-	publishPace core.Pace // limits how often the status of a Job is computed
+	publishPace core.Pace       // limits how often the status of a Job is computed
+	committing  objects.Content // the hash of the Job that this host has written last
+	nextForget  time.Time       // when to delete the finishes and stages of deleted Jobs; zero is never
 }
 
 // run is this host's state of one Job.
@@ -97,6 +99,15 @@ func (m *Manager) runOf(name types.NamespacedName) *run {
 	return r
 }
 
+// BeforeCommit notes the writes of this agent. The origin of an object does not tell them from those before a loss of the state file.
+func (m *Manager) BeforeCommit(writes []cluster.Write) {
+	for _, w := range writes {
+		if objects.IsJobKey(w.Key) {
+			m.committing = w.Hash
+		}
+	}
+}
+
 // Apply applies a stored Job. object and b are the results of objects.Read for o.
 func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) error {
 	r := m.runOf(objects.EntryName(object.Namespace, object.Name))
@@ -104,7 +115,7 @@ func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) e
 		r.dropJob() // its tombstone was overtaken
 	}
 	if r.Job == nil {
-		r.createdHere = o.Origin == m.Node.Name && o.Version.Generation == o.Birth && !m.StartedAt.IsZero() && !o.Time.Before(m.StartedAt.Truncate(time.Second))
+		r.createdHere = o.Origin == m.Node.Name && o.Version == cluster.Version{Generation: o.Birth, Hash: m.committing}
 	}
 	ds := job.AsDaemonSet(object)
 	r.SetObject(ds, daemonset.NextHistory(nil, ds, nil), int64(b.Since), m.Now())
@@ -151,6 +162,9 @@ func (r *run) dropJob() {
 	r.m.Events.Forget(r.Job.Object.UID)
 	r.m.reboots.invalidate(r)
 	r.m.secrets.InvalidateNeeds()
+	if r.m.nextForget.IsZero() {
+		r.m.nextForget = r.m.Now().Add(core.Tick)
+	}
 	*r = run{Entry: r.Entry, m: r.m, name: r.name, record: r.record, stored: r.stored}
 	r.SetDeleted()
 }

@@ -199,7 +199,7 @@ func (r *run) conclude(decision job.Decision, now time.Time) {
 	r.writeDue = time.Time{}
 	switch err := r.writeConclusion(decision.Finish); {
 	case errors.Is(err, cluster.ErrUnseen):
-		r.MarkDirty() // the loop is about to read another door's write
+		r.WakeUpBy(now.Add(writeAfter)) // the loop is about to read another door's write
 	case err != nil:
 		m.ReportFailure("JobNotFinished", fmt.Errorf("cannot save the end of %s: %w", objects.WorkloadRef(r.name), err))
 		r.WakeUpBy(now.Add(core.Tick))

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -79,7 +78,7 @@ func (s *syncState) recordFirstSync() {
 		}
 	}
 	if err := m.State.SetFirstSync(s.first); err != nil { // the next agent then counts its own first comparison, which is safe
-		m.Log.Warn("cannot save that this host has synced with its peers", "error", fmt.Errorf("in %s: %w", m.State.DB.Path(), err))
+		m.Log.Warn("cannot save that this host has synced with its peers", "error", err)
 	}
 }
 
@@ -95,7 +94,7 @@ func (s *syncState) currentLevel() syncLevel {
 	switch {
 	case !door:
 		return noJobs
-	case !others:
+	case !others && len(m.Fleet.Roster.All()) <= len(m.hosts.Roster): // the loop may not have read of new hosts yet
 		return allJobs
 	case s.first == nil || !s.hasCompared():
 		if !reachable {

@@ -3,6 +3,7 @@ package rollout
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -69,7 +70,8 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 		return err
 	}
 	text := m.progress.CourseOf(d).Entered(number)
-	m.Log.Info(text, "daemonset", name, "by", author)
+	ref := objects.WorkloadRef(name)
+	m.Log.Info(text, strings.ToLower(ref.Kind), types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, "by", author)
 	m.Events.Record(d.Reference(), corev1.EventTypeNormal, "Wave", text+", by "+author)
 	return nil
 }
