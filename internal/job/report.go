@@ -154,7 +154,7 @@ func (f *fleet) setState(r *Report) {
 			r.Message += fmt.Sprintf("; %s ends at %s", title, f.soakEnd().Format(time.RFC3339))
 			return
 		}
-		r.State, r.Reason, r.Message, r.Command = JobHeld, ReasonHeld, title+" is finished and awaits promotion", "picket promote "+target
+		r.State, r.Reason, r.Message, r.Command = JobHeld, ReasonHeld, title+" is finished and awaits promotion", "picket rollout promote "+target
 		if !f.Waves[wave].Hold {
 			r.Message = "no host in " + title + " has run the Job"
 		}
