@@ -102,6 +102,9 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 	if n != m.Node && m.InFleet(n.Name) {
 		switch {
+		case was.Alive && !is.Alive && n.IsRebooting():
+			m.Log.Info("host is rebooting", "host", n.Name)
+			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "Rebooting", fmt.Sprintf("%s has gone down for its reboot, as seen from %s", n.Name, m.Node.Name))
 		case was.Alive && !is.Alive:
 			m.Log.Warn("host is unreachable", "host", n.Name)
 			_, why := whyUnreachable(m.Fleet.Statuses, n.Name, is)

@@ -25,6 +25,9 @@ type RebootTurn struct {
 	Deadline time.Time `json:"deadline"`
 }
 
+// IsRebooting reports whether the host reboots on purpose, and is not overdue.
+func (n *Node) IsRebooting() bool { return n.Rebooting.Job != "" && !n.Rebooting.Overdue }
+
 // Reboots holds Node.Rebooting of all hosts that have it, so that a scrape need not compose every Node. It is safe for concurrent use.
 type Reboots struct {
 	mu     sync.Mutex

@@ -145,7 +145,7 @@ func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 func (m *Manager) statusOf(d *specs.Entry, name string) daemonset.Status {
 	status := m.lastStatus(d, name)
 	if n, ok := m.hosts.Nodes[name]; ok {
-		status.HostRebooting = n.Rebooting.Job != "" && !n.Rebooting.Overdue
+		status.HostRebooting = n.IsRebooting()
 	}
 	return status
 }

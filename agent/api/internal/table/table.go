@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/fleetinfo"
 )
 
 // Printer prints objects of one kind as a table for kubectl. Columns and cells are those of Kubernetes' own printers.
@@ -187,6 +188,9 @@ func nodeStatus(n *corev1.Node) string {
 	}
 	if n.Spec.Unschedulable {
 		status += ",SchedulingDisabled"
+	}
+	if fleetinfo.IsRebooting(n.Annotations) {
+		status += ",Rebooting"
 	}
 	return status
 }
