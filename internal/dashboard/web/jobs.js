@@ -43,7 +43,7 @@ const maxNames = 5;
  * @type {Record<string, string>}
  */
 const letters = { Waiting: "o", Running: "u", Rebooting: "b", Succeeded: "a", Failed: "f", Interrupted: "f", Missed: "s", NotPlaced: "-" };
-const barNames = { a: "succeeded", o: "waiting", u: "running", f: "failed", s: "missed" };
+const barNames = { a: "succeeded", o: "waiting", u: "active", f: "failed", s: "missed" };
 
 /** @param {Counts} n */
 const progress = (n) => bar({ a: n.succeeded, u: n.running, f: n.failed, s: n.missed, o: n.desired - n.succeeded - n.running - n.failed - n.missed }, barNames);
@@ -57,8 +57,14 @@ function toneOf(state, n) {
   return state === "Complete" ? "good" : "busy";
 }
 
-/** @param {Counts} n */
-const countsText = (n) => Object.entries({ running: n.running, failed: n.failed, missed: n.missed }).filter(([, k]) => k > 0).map(([what, k]) => `, ${many(k)} ${what}`).join("");
+/**
+ * countsText returns a text such as " (2 active, 1 failed)", or "".
+ * @param {Counts} n
+ */
+function countsText(n) {
+  const parts = Object.entries({ active: n.running, failed: n.failed, missed: n.missed }).filter(([, k]) => k > 0).map(([what, k]) => `${many(k)} ${what}`);
+  return parts.length > 0 ? ` (${parts.join(", ")})` : "";
+}
 
 /** @param {JobLine[]} jobs */
 export function jobList(jobs) {
@@ -86,10 +92,10 @@ export function jobList(jobs) {
 export function jobView(main, namespace, name) {
   /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
   const build = ({ report: r, groups, events: happened }) => [
-    top(name, h("p", { class: `badge ${toneOf(r.state, r.counts)}` }, `${r.state}: ${r.message}`), [], [namespace]),
+    top(name, h("p", { class: `badge ${toneOf(r.state, r.counts)}` }, r.message), [], [namespace]),
     r.command && command(r.command),
     h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
-    facts([["Started", `${age(r.started)} ago`], ["Finished", r.finished && `${age(r.finished)} ago`], ["Reboot", r.reboot]]),
+    facts([["State", r.state], ["Started", `${age(r.started)} ago`], ["Finished", r.finished && `${age(r.finished)} ago`], ["Reboot", r.reboot]]),
     r.waves && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
     h("section", {}, h("h2", {}, groups ? "Hosts by state" : "Hosts"), groups ? groupTable(groups) : hostTable(r.hosts ?? [], namespace)),
     events(happened),
