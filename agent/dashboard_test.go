@@ -82,7 +82,8 @@ func labelsOf(series string) map[string]bool {
 	return found
 }
 
-// scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, a container that fails, and hosts that have just gone down.
+// scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, a container and a Job that fail, and hosts that have just
+// gone down.
 func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		first := f.hosts[0]
@@ -90,6 +91,8 @@ func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 		f.addEphemeral("spot-1", pki.EphemeralValidity)
 		first.apply(webUpdating("busybox", "1", waved)) // with all reasons for which an update may wait
 		f.within(time.Minute, "web runs", func() bool { return first.webReady(3, 3) })
+		first.apply(taskOf("", "activeDeadlineSeconds: 1", ""))
+		f.within(time.Minute, "the Job fails", func() bool { return first.scrape("kube_job_failed") != "" })
 		f.within(time.Minute, "its container waits", func() bool {
 			for _, c := range first.fake.List() {
 				first.fake.Exit(c.ID, 1)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -19,7 +20,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// podReport returns what picket status concludes from this host's Nodes and DaemonSets.
+// podReport returns what picket status concludes from this host's Nodes, DaemonSets and Jobs.
 func (h *testHost) podReport() *report.Status {
 	h.t.Helper()
 	h.quiet()
@@ -37,6 +38,9 @@ func (h *testHost) podReport() *report.Status {
 			}
 		}
 		in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: ds, Why: why})
+	}
+	for _, j := range core.ListCached[*batchv1.Job](h.loop.Env, objects.ResourceJobs) {
+		in.Jobs = append(in.Jobs, *j)
 	}
 	return report.Build(in)
 }

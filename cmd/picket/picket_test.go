@@ -177,7 +177,11 @@ func TestScripts(t *testing.T) {
 			if strings.HasSuffix(env.WorkDir, "-each") {
 				options = append(options, withEachReports)
 			}
-			host := startHost(env.T().(testing.TB), options...)
+			start := startHost
+			if strings.HasSuffix(env.WorkDir, "-why_job") {
+				start = startHostWithJobs
+			}
+			host := start(env.T().(testing.TB), options...)
 			env.Setenv("SOCKET", host.Socket)
 			env.Setenv("PICKET_SOCKET", host.Socket)
 			env.Setenv("ADMIN", host.Kubeconfig(env.T().(testing.TB), "alice", apitest.Admins))

@@ -63,7 +63,7 @@ type jobPrinter struct {
 
 // print prints a line for each group of equal hosts or, with eachHost, for each host.
 func (p jobPrinter) print(eachHost bool) error {
-	fmt.Fprintf(p.out, "job.batch/%s: %s: %s\n", p.Name, p.State, p.Message)
+	fmt.Fprintf(p.out, "job.batch/%s (%s): %s\n", p.Name, p.State, p.Message)
 	if p.Command != "" {
 		fmt.Fprintf(p.out, "To continue, run: %s\n", p.Command)
 	}
