@@ -139,12 +139,12 @@ func (p *planner) mayStart() bool {
 	return reason == ""
 }
 
-// isStatusNeeded reports whether other hosts need this host's status. A result is not repeated while its pod is unknown.
+// isStatusNeeded reports whether other hosts need this host's status. A finished Job keeps the last status that had its pod.
 func (p *planner) isStatusNeeded() bool {
 	if !p.inScope {
 		return p.Reboots() // clause 15
 	}
-	return !p.observed.PodsUnknown || !p.Record.State.isFinal() || p.Reboots()
+	return !p.observed.PodsUnknown || p.View.Finish == nil || p.Record.InTurn() || p.Reboots()
 }
 
 // buildStatus returns this host's status.
@@ -176,7 +176,8 @@ func (p *planner) buildStatus() daemonset.Status {
 	if p.acknowledges() {
 		s.View = p.digest
 	}
-	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive)
+	// The pod of a host that has failed may still be stopping.
+	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || p.observed.PodsUnknown && r.State == Failed
 	s.Job.ID, s.Job.State, s.Job.Cause, s.Job.Attempts = p.id, state.encode(), uint8(why), uint16(r.Attempts)
 	s.Job.Unavailable = p.Reboots() && (p.yields() || !p.host.Machine.Ready || p.host.ShuttingDown)
 	if r.ExitCode != nil {

@@ -92,6 +92,30 @@ var reportCases = map[string]struct {
 		},
 		lines: []string{"Failed NoHosts: no host ran the Job; it missed b", "b Missed 0: the Job finished before the host's turn"},
 	},
+	"a host reports its result although it cannot list its containers": {
+		run: func(s stage) {
+			s.createFor(s.a, oneByOne, s.b)
+			s.settle()
+			s.advance(s.b)
+			s.b.saved[0] = s.decide(s.b, s.jobs[0]).Record
+			s.stopAgent(s.b)
+			s.b.frozen = true
+			s.run()
+		},
+		lines: []string{"Complete CompletionsReached: succeeded on 1 host", "b Succeeded 1"},
+	},
+	"a plain host does not give up before a door does": {
+		run: func(s stage) {
+			s.createFor(s.a, simSpec{parallelism: 1, continues: true}, s.b, s.c)
+			s.share(0)
+			s.c.frozen = true
+			s.receive(s.b, s.a, allParts)
+			s.now, s.c.frozen = s.now.Add(2*simDeadline), false
+			s.run()
+		},
+		took:  2 * simDeadline,
+		lines: []string{"Complete CompletionsReached: succeeded on 2 hosts", "b Succeeded 1", "c Succeeded 1"},
+	},
 	"no host fits": {
 		run:   func(s stage) { s.createFor(s.a, oneByOne); s.run() },
 		lines: []string{"Failed NoHosts: no host fits the Job's node selector, affinity and tolerations"},

@@ -16,7 +16,7 @@ const (
 type Timers struct {
 	// Lost has the hosts that count and are unreachable, and since when.
 	Lost map[string]time.Time `json:"lost,omitempty"`
-	// Idle is since when no host has been in its turn although the Job is not paused; zero if that is not so.
+	// Idle is since when no host has been in its turn although the Job is not paused; zero if that is not so. Only doors have it.
 	Idle time.Time `json:"idle,omitzero"`
 	// Progress grows with each result, stage and version. Idle restarts then.
 	Progress uint64 `json:"progress,omitempty"`
@@ -41,7 +41,7 @@ func (p *planner) runTimers() {
 	}
 	idle := t.Idle
 	switch {
-	case busy || p.isPaused():
+	case !p.isDoor || busy || p.isPaused():
 		idle = time.Time{}
 	case idle.IsZero() || progress > t.Progress || idle.After(p.now):
 		idle = p.now
