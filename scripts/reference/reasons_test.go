@@ -52,9 +52,11 @@ var notTraced = map[string]string{
 	"blueprint_containers.go: CodeCompleted.String()":      "it repeats the state of a container on another host",
 	`codes.go: "Code" + strconv.Itoa(int(c))`:              "it is a code of a newer release",
 	`codes.go: "None"`:                                     "it is the absence of a reason",
+	"job.go: CodeCompleted.String()":                       "it repeats the state of a container on another host",
 	"node.go: slices.Sorted(maps.Keys(n.Report.Problems))": "findReasons traces the argument of SetProblem",
 	`node.go: strings.Cut(spec, "=")`:                      "it is a taint of the user",
 	"plan.go: action.Reason":                               "findReasons traces it, and asks the action for the type of its event",
+	"plan.go: finish.Reason":                               "it repeats the reason of a finished Job's condition",
 	"store.go: c.Reason":                                   "it is a reason of the condition ImagesResolved",
 }
 
