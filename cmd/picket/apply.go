@@ -68,7 +68,7 @@ func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptio
 		switch {
 		case !waits:
 		case j != nil:
-			err = awaitAppliedJob(cmd.Context(), f, j, timeout)
+			err = awaitAppliedJob(cmd.Context(), f, streams.ErrOut, j, timeout)
 		default:
 			err = awaitRollout(f, streams, info, timeout)
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -65,6 +66,7 @@ func withJobResult(f cmdutil.Factory, result batchv1.JobConditionType, other cmd
 		if err != nil {
 			return nil, false, err
 		}
+		warnAboutMissedHosts(o.ErrOut, j)
 		j.SetGroupVersionKind(info.Mapping.GroupVersionKind) // the client drops it
 		return j, true, nil
 	}
@@ -131,6 +133,13 @@ func watchUntilFinished(ctx context.Context, f cmdutil.Factory, j *batchv1.Job) 
 	return event.Object.(*batchv1.Job).DeepCopy(), nil
 }
 
+// warnAboutMissedHosts prints a warning if a Job is complete, but has not run on all its hosts.
+func warnAboutMissedHosts(out io.Writer, j *batchv1.Job) {
+	if _, c := job.StateOf(j); c.Reason == job.ReasonHostsMissed {
+		fmt.Fprintf(escaping(out), "Warning: job.batch/%s %s. For details, run: %s\n", j.Name, c.Message, whyJob(j))
+	}
+}
+
 func whyJob(j *batchv1.Job) string {
 	return "picket why job/" + j.Name + report.NamespaceFlag(j.Namespace)
 }
@@ -150,12 +159,15 @@ func adviseOnJob(j *batchv1.Job, waits bool) string {
 }
 
 // awaitAppliedJob waits until a Job is complete, unless it is suspended. A timeout of zero means no limit.
-func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, timeout time.Duration) error {
+func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, errOut io.Writer, j *batchv1.Job, timeout time.Duration) error {
 	if job.OptionsOf(j).Suspended && !manifest.IsJobFinished(j) {
 		return nil
 	}
 	ctx, cancel := watchtools.ContextWithOptionalTimeout(ctx, timeout)
 	defer cancel()
-	_, err := awaitJobResult(ctx, f, j, batchv1.JobComplete)
+	j, err := awaitJobResult(ctx, f, j, batchv1.JobComplete)
+	if err == nil {
+		warnAboutMissedHosts(errOut, j)
+	}
 	return err
 }

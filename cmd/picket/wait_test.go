@@ -1,14 +1,20 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/job"
 )
 
 const onceManifest = `apiVersion: batch/v1
@@ -28,6 +34,9 @@ func finishOnce(host *apitest.Host, result batchv1.JobConditionType) {
 		if object, ok := host.Cache.Get(batchv1.Resource("jobs"), "default", "once"); ok {
 			j := object.(*batchv1.Job).DeepCopy()
 			j.Status.Conditions = []batchv1.JobCondition{{Type: result, Status: corev1.ConditionTrue, Message: "host-02 has failed"}}
+			if result == batchv1.JobComplete {
+				j.Status.Conditions[0].Reason, j.Status.Conditions[0].Message = job.ReasonHostsMissed, "missed host-02"
+			}
 			host.Cache.Set(batchv1.Resource("jobs"), j)
 			return
 		}
@@ -51,7 +60,7 @@ func TestCommandsEndWithTheResultOfAJob(t *testing.T) {
 		{"apply -f -", "", 0, finished},
 		{"apply --wait -f -", "", 1, finished + failed},
 		{"delete job once", "", 0, "deleted"},
-		{"apply --wait -f -", batchv1.JobComplete, 0, "job.batch/once created\n"},
+		{"apply --wait -f -", batchv1.JobComplete, 0, "job.batch/once created\nWarning: job.batch/once missed host-02. For details"},
 		{"wait job/once --for=condition=failed", "", 1, "is complete, so it will never fail\n"},
 		{"get jobs", "", 0, "NAME   STATUS     COMPLETIONS   DURATION   AGE\nonce   Complete   0/0"},
 		{"get all", "", 0, "job.batch/once"},
@@ -71,5 +80,24 @@ func TestCommandsEndWithTheResultOfAJob(t *testing.T) {
 		if code := cmd.ProcessState.ExitCode(); code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("picket %s: exit code %d\n%s", c.args, code, &out)
 		}
+	}
+}
+
+func TestPromoteAJob(t *testing.T) {
+	host := startHost(t, func(o *api.Options) {
+		o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) {
+			return &job.Report{
+				Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld}, {State: daemonset.WaveWaiting}},
+				Hosts: []job.Host{{Node: "host-01", Wave: 1, State: job.Failed}, {Node: "host-02", Wave: 2, Unreachable: true}},
+			}, nil
+		}
+		o.Promoter = apitest.Promoter(func(name types.NamespacedName, p api.Promotion) (string, error) {
+			return fmt.Sprint(name, " ", p.Job), nil
+		})
+	})
+	out, err := process(t, host, "rollout", "promote", "job/once").CombinedOutput()
+	const want = "have failed or are unreachable: host-01 (details: picket why job/once)\njob.batch/once promoted: default/once true\n"
+	if err != nil || !strings.HasSuffix(string(out), want) {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
