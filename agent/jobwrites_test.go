@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/archive"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/reboot/reboottest"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -244,8 +245,13 @@ func TestOnlyOneJobRebootsAtATime(t *testing.T) {
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		const reboot = "picket.io/reboot: Always"
 		h := f.hosts[0]
+		h.kill()
+		h.cfg.machine = &reboottest.Machine{} // otherwise the first Job fails at once
+		h.boot()
+		f.within(time.Minute, "the host is ready", f.allReady)
 		f.raise()
 		h.apply(suspendedJob("once", "busybox:1", reboot))
+		h.after(time.Minute)
 		f.must(labelOnce(h.testHost, 1))
 		f.must(h.tryApply(suspendedJob("plain", "busybox:1", "")))
 		expectErrorText(t, h.tryApply(suspendedJob("second", "busybox:1", reboot)), "job/default/once has not finished")
