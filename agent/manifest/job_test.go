@@ -35,8 +35,11 @@ func onceWith(t *testing.T, oldNew ...string) *batchv1.Job {
 	return j
 }
 
+// These are parts of onceYAML.
+const onceRunOn, onceTemplate, onceContainers = "picket.io/run-on: EveryHost", "  template:\n", `containers: [{name: main, image: "busybox:1"}]`
+
 func TestInvalidJobs(t *testing.T) {
-	const runOn, spec, template, containers = "picket.io/run-on: EveryHost", "\nspec:\n", "  template:\n", `containers: [{name: main, image: "busybox:1"}]`
+	const runOn, spec, template, containers = onceRunOn, "\nspec:\n", onceTemplate, onceContainers
 	const pod, annotation = "spec.template.spec.", "metadata.annotations[picket.io/"
 	for _, c := range []struct{ old, new, want string }{
 		{runOn, "", annotation + "run-on]: Required value: picket runs a Job only if"},
@@ -59,6 +62,10 @@ func TestInvalidJobs(t *testing.T) {
 			template, template + `    metadata: {annotations: {picket.io/overrides: '[{nodes: a, spec: {hostUsers: false}}]'}}` + "\n",
 			"spec.template.metadata.annotations[picket.io/overrides][0].spec.hostUsers: Forbidden",
 		},
+		{
+			template, template + `    metadata: {annotations: {picket.io/overrides: '[{nodes: a, spec: {restartPolicy: OnFailure}}]'}}` + "\n",
+			"spec.template.metadata.annotations[picket.io/overrides][0].spec.restartPolicy: Forbidden",
+		},
 		{containers, "containers: []", pod + "containers: Required value"},
 		{containers, containers + "\n      restartPolicy: Always", pod + "restartPolicy: Unsupported value"},
 		{containers, containers + "\n      hostUsers: false", pod + "hostUsers: Forbidden"},
@@ -72,6 +79,10 @@ func TestInvalidJobs(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %s", c.new, got, c.want)
 		}
 	}
+}
+
+func TestValidJobs(t *testing.T) {
+	const runOn, template, containers = onceRunOn, onceTemplate, onceContainers
 	for _, valid := range [][]string{
 		{},
 		{"name: once", "name: " + strings.Repeat("a", 63)},

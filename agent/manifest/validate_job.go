@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"maps"
 	"math"
 	"slices"
 
@@ -55,9 +54,16 @@ func validateJob(j, old *batchv1.Job) field.ErrorList {
 	errs = append(errs, refuseGeneratedFields(j)...)
 	ds := templateOfJob(j)
 	errs = append(errs, validateJobTemplate(ds)...)
-	ds.Spec.Template.Labels = generatedJobLabels("", "") // picket.io/from-node must not copy these either
-	maps.Copy(ds.Spec.Template.Labels, j.Spec.Template.Labels)
-	return append(errs, validateOverrides(ds, validateJobTemplate)...)
+	ds.Spec.Template = job.AsDaemonSet(j).Spec.Template // overrides and picket.io/from-node apply to this template
+	return append(errs, validateOverrides(ds, validateJobVariant)...)
+}
+
+// validateJobVariant checks a template as hosts run it. Each attempt is a new pod, so the pod itself must not restart its containers.
+func validateJobVariant(ds *appsv1.DaemonSet) field.ErrorList {
+	if ds.Spec.Template.Spec.RestartPolicy != corev1.RestartPolicyNever {
+		return field.ErrorList{field.Forbidden(specPath.Child("template", "spec", "restartPolicy"), "an override of a Job cannot change this field")}
+	}
+	return validateJobTemplate(ds)
 }
 
 func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
