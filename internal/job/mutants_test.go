@@ -63,7 +63,7 @@ var mutations = map[mutant]mutation{
 	"noID":    eachOther(func(p *simPlan, _ string, w *daemonset.PeerStatus) { w.Status.Job.ID = idOf(p.Job) }),
 	"noBegun": {after: func(_ *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != Running }},
 	"noLimit": before(func(p *simPlan) {
-		if len(p.Pods) == 0 {
+		if len(p.Pods) == 0 && !p.Record.Next.IsZero() {
 			p.Record.Attempts = 0
 		}
 	}),
