@@ -39,6 +39,7 @@ var allowedImports = map[string][]string{
 	"k8s.io/apimachinery/pkg/apis/meta/v1":                    {"NamespaceDefault", "ObjectMeta", "OwnerReference", "NewControllerRef", "NewTime", "ObjectNameField", "Time", "TypeMeta", "HasLabel", "HasAnnotation", "SetMetaDataAnnotation"},
 	"k8s.io/apimachinery/pkg/labels":                          nil,
 	"k8s.io/apimachinery/pkg/runtime":                         {"RawExtension"},
+	"k8s.io/apimachinery/pkg/runtime/schema":                  {"GroupVersionKind"},
 	"k8s.io/apimachinery/pkg/selection":                       nil,
 	"k8s.io/apimachinery/pkg/types":                           nil,
 	"k8s.io/apimachinery/pkg/util/intstr":                     nil,
