@@ -41,7 +41,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 	}
-	s.addTagLookup(ds, &line)
+	s.addTagLookup(ds, why, &line)
 	switch {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.

@@ -42,14 +42,16 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 }
 
 // addTagLookup reports a failed tag lookup. The failure is a problem while the rollout is incomplete, which it always is with a fallback
-// image. Pods that run images that the registry has not confirmed get only a note.
-func (s *Status) addTagLookup(ds *appsv1.DaemonSet, line *DaemonSetLine) {
+// image. Pods that run images that the registry has not confirmed get only a note. why may be nil.
+func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		if !isComplete(ds) {
+		// A host that reboots on purpose keeps its images. why is newer than ds, so that host may be back by now.
+		keepsImages := why != nil && (why.Rollout.State == daemonset.RolloutRebooting || why.Rollout.State == daemonset.RolloutComplete)
+		if !isComplete(ds) && (!keepsImages || c.Reason == daemonset.ImagesFallback) {
 			command = cmp.Or(setImageCommand(ds), command)
 			s.add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -84,5 +85,18 @@ func TestOverdueHostIsAProblem(t *testing.T) {
 	}
 	if down, back := s.Problems[0].Command, s.Problems[1].Command; !strings.HasSuffix(down, "picket delete node a") || back != "picket why job/kernel -n ops b" {
 		t.Errorf("the commands are %q and %q", down, back)
+	}
+}
+
+// A fleet without a registry runs imported images, and its tag lookups fail all the time.
+func TestRebootDoesNotMakeAFailedLookupAProblem(t *testing.T) {
+	ds := &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 2, Conditions: []appsv1.DaemonSetCondition{
+		{Type: daemonset.ConditionImages, Status: corev1.ConditionFalse, Reason: daemonset.ImagesUnreachable},
+	}}}
+	for state, want := range map[string]string{daemonset.RolloutRebooting: "", daemonset.RolloutProgressing: "RegistryUnreachable[] Progressing[]"} {
+		why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: state}}
+		if got := reasonsAndHosts(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})); got != want {
+			t.Errorf("%s: got %q, want %q", state, got, want)
+		}
 	}
 }
