@@ -110,7 +110,7 @@ func (b *reboots) machine(r *run) job.Machine {
 	}
 	for name, d := range m.specs.Entries {
 		if d.Object != nil && d.Job == nil && (d.OwnStatus.HasPod || daemonset.Place(d.Object, m.Node.Current).ShouldRun) {
-			machine.Daemons[name.String()] = d.OwnStatus.Available
+			machine.Daemons[name.String()] = d.OwnStatus.Available && !d.OwnStatus.Unstable
 			machine.Ready = machine.Ready && d.OwnStatus.Generation > 0 // otherwise it has not been planned since the agent's start
 		}
 	}

@@ -1,0 +1,194 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/reboot/reboottest"
+	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/job"
+)
+
+// withMachines runs web on three hosts that can reboot.
+func withMachines(t *testing.T, doors int, test func(t *testing.T, f *jobFleet)) {
+	t.Helper()
+	withJobs(t, doors, 3-doors, func(t *testing.T, f *jobFleet) {
+		for _, h := range f.hosts {
+			h.kill()
+			h.cfg.machine = &reboottest.Machine{}
+			h.boot()
+		}
+		f.within(time.Minute, "all are ready", f.allReady)
+		f.runWeb(3)
+		test(t, f)
+	})
+}
+
+func (h *fleetHost) firmware() *reboottest.Machine { return h.cfg.machine.(*reboottest.Machine) }
+
+// rebootJob returns a Job without a pod. Its deadline is two minutes.
+func rebootJob(when string) string {
+	return `{apiVersion: batch/v1, kind: Job, metadata: {name: task, annotations:
+  {picket.io/run-on: EveryHost, picket.io/progress-deadline: "120", picket.io/reboot: ` + when + `}}}`
+}
+
+func (f *jobFleet) awaitRequest(h *fleetHost) {
+	f.t.Helper()
+	f.within(time.Minute, h.cfg.Node.Name+" requests its reboot", func() bool { return h.firmware().Requests() > 0 })
+}
+
+func (h *fleetHost) powerOn() {
+	h.firmware().Boot()
+	h.boot()
+}
+
+// expectReboots checks how many reboots each host has requested, and the marks that all running hosts show, as "1/rebooting 0 0".
+func (f *jobFleet) expectReboots(want string) {
+	f.t.Helper()
+	for _, observer := range f.up() {
+		observer.quiet()
+		var hosts []string
+		for _, h := range f.hosts {
+			text := fmt.Sprint(h.firmware().Requests())
+			if mark, ok := fleetinfo.RebootOf(observer.loop.NodeObject(h.cfg.Node.Name).Annotations); ok {
+				text += map[bool]string{false: "/rebooting", true: "/overdue"}[mark.Overdue]
+			}
+			hosts = append(hosts, text)
+		}
+		if got := strings.Join(hosts, " "); got != want {
+			f.t.Fatalf("%s: the reboots are %q, want %q; the Job is %s", observer.cfg.Node.Name, got, want, observer.taskSummary())
+		}
+	}
+}
+
+func TestRebootWaitsForEachHostAndItsDaemons(t *testing.T) {
+	for _, doors := range []int{1, 3} {
+		t.Run(fmt.Sprint(doors, " doors"), func(t *testing.T) {
+			withMachines(t, doors, func(t *testing.T, f *jobFleet) {
+				f.hosts[0].apply(rebootJob(job.RebootAlways))
+				for i, h := range f.hosts {
+					inTurn := strings.Repeat("1 ", i) + "1/rebooting" + strings.Repeat(" 0", 2-i)
+					f.awaitRequest(h)
+					f.expectReboots(inTurn)
+					for _, step := range []func(){
+						func() { h.kill(); h.boot() }, // a restart of the agent is no reboot
+						h.powerOff,
+						func() { h.fake.SetHang("start", true); h.powerOn() },
+					} {
+						step()
+						time.Sleep(20 * time.Second)
+						f.expectReboots(inTurn)
+						f.expectNoProblem(0)
+					}
+					h.fake.SetHang("start", false)
+					h.kill()
+					h.boot()
+				}
+				f.expectJob(time.Minute, threeSucceeded)
+				time.Sleep(10 * time.Second)
+				f.expectReboots("1 1 1")
+			})
+		})
+	}
+}
+
+func TestRebootStopsForAHostThatDoesNotReturn(t *testing.T) {
+	for _, doors := range []int{1, 2} { // the only door cannot fail the Job while it is away
+		t.Run(fmt.Sprint(doors, " doors"), func(t *testing.T) {
+			withMachines(t, doors, func(t *testing.T, f *jobFleet) {
+				lost, plain := f.hosts[0], f.hosts[2]
+				lost.apply(rebootJob(job.RebootAlways))
+				f.awaitRequest(lost)
+				lost.powerOff()
+				time.Sleep(time.Minute)
+				plain.kill()
+				plain.boot()
+				time.Sleep(50 * time.Second)
+				f.expectReboots("1/rebooting 0 0")
+				time.Sleep(10 * time.Second)
+				f.expectReboots("1/overdue 0 0")
+				if plain.podReport().OK {
+					t.Error("the overdue host is no problem")
+				}
+				time.Sleep(3 * time.Minute)
+				f.expectReboots("1/overdue 0 0")
+				lost.powerOn()
+				time.Sleep(time.Minute)
+				f.expectReboots("1 0 0")
+				if got := plain.taskSummary(); !strings.HasPrefix(got, job.JobFailed) {
+					t.Errorf("the Job is %s", got)
+				}
+			})
+		})
+	}
+}
+
+func TestRebootOnlyWhereItIsRequiredAndPossible(t *testing.T) {
+	for _, c := range []struct {
+		name              string
+		second            reboottest.State
+		reboots, messages string
+	}{
+		{"not required", reboottest.State{}, "0 0 1/rebooting", "no reboot was required"},
+		{"unknown", reboottest.State{CheckErr: errors.New("no rpm")}, "0 0 0", "cannot determine whether a reboot is required: no rpm"},
+		{"rejected", reboottest.State{Required: true, RebootErr: errors.New("inhibited")}, "0 1 0", "inhibited"},
+		{"disabled meanwhile", reboottest.State{Required: true, Disabled: true}, "0 0 0", "systemctl enable picketd"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+				f.hosts[1].firmware().Set(c.second)
+				f.hosts[2].firmware().Set(reboottest.State{Required: true})
+				f.hosts[0].apply(rebootJob(job.RebootIfRequired))
+				time.Sleep(time.Minute)
+				f.expectReboots(c.reboots)
+				if got := f.hosts[1].taskReport().Hosts[1]; !strings.Contains(got.Message, c.messages) {
+					t.Errorf("the second host is reported as %+v", got)
+				}
+			})
+		})
+	}
+}
+
+func TestRebootIsCanceledByADeletion(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		door.apply(rebootJob(job.RebootAlways))
+		f.within(time.Minute, "the turn begins", func() bool { return fleetinfo.IsRebooting(door.ownNode().Annotations) })
+		f.deleteTask()
+		time.Sleep(time.Minute)
+		f.expectReboots("0 0 0")
+	})
+}
+
+func TestAHostCannotHideBehindAReboot(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door, liar := f.hosts[0], f.hosts[2]
+		isHidden := func(uid types.UID) bool {
+			mustSucceed(t, liar.do(func() error {
+				liar.loop.Node.Report.Reboot.Turn = nodes.RebootTurn{UID: uid, Job: "default/task", Since: time.Now(), Deadline: time.Now().Add(time.Hour)}
+				liar.loop.hosts.SaveReport()
+				return nil
+			}))
+			door.after(5 * time.Second)
+			return fleetinfo.IsRebooting(door.loop.NodeObject("host-03").Annotations)
+		}
+		if isHidden("invented") {
+			t.Error("the mark needs no Job")
+		}
+		door.apply(strings.Replace(rebootJob(job.RebootAlways), "kind: Job", "kind: Job, spec: {suspend: true}", 1))
+		door.after(5 * time.Second)
+		if !isHidden(door.taskJob().UID) {
+			t.Fatal("the announcement has not arrived")
+		}
+		door.after(2 * time.Minute)
+		if isHidden(""); isHidden(door.taskJob().UID) {
+			t.Error("a second announcement extends the deadline")
+		}
+	})
+}
