@@ -107,6 +107,7 @@ func TestPlaybooks(t *testing.T) {
 	}
 	f.checkRoles()
 	f.checkPruning()
+	f.checkReboots()
 
 	f.play("remove_host", "--extra-vars", "picket_remove=host-03")
 	if got, want := f.picket("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {

@@ -40,6 +40,23 @@ func network(t *testing.T) {
 	must(t, "ip", "link", "set", "machines", "up")
 }
 
+// powerSupply runs the machine $1 in the directory $2. With --keep-unit, systemd-nspawn exits with code 133 when the machine reboots. The
+// script then starts it again, but not while the file "broken" exists. nspawn makes cgroups beside its own, so each boot gets another.
+const powerSupply = `boot=0
+while :; do
+	boot=$((boot + 1))
+	(
+		for root in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
+			if [ -e $root/cgroup.procs ]; then mkdir -p $root/$0/$1-$boot && echo 0 >$root/$0/$1-$boot/cgroup.procs || exit; fi
+		done
+		exec systemd-nspawn --quiet --register=no --keep-unit --link-journal=no --machine=$1 --directory=$2/root --network-bridge=machines \
+			--system-call-filter='@keyring bpf' --console=pipe --boot
+	)
+	[ $? = 133 ] || exit
+	while [ -e $2/broken ]; do sleep 0.2; done
+	ip link delete vb-$1 2>/dev/null
+done`
+
 // boot starts a machine.
 func boot(t *testing.T, name, address, dir, key string) *machine {
 	t.Helper()
@@ -59,12 +76,7 @@ func boot(t *testing.T, name, address, dir, key string) *machine {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	// nspawn makes cgroups beside its own.
-	cmd := exec.Command("sh", "-ec", `for root in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
-		if [ -e $root/cgroup.procs ]; then mkdir -p $root/$0/$1 && echo 0 >$root/$0/$1/cgroup.procs; fi
-	done
-	exec systemd-nspawn --quiet --register=no --keep-unit --link-journal=no --machine=$1 --directory=$2 --network-bridge=machines \
-		--system-call-filter='@keyring bpf' --console=pipe --boot`, cgroupsOf, name, root)
+	cmd := exec.Command("sh", "-c", powerSupply, cgroupsOf, name, m.dir)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1"), log, log
 	if _, err := runtimetest.Launch(cmd, ""); err != nil {
 		t.Fatal(err)
@@ -103,7 +115,7 @@ func (m *machine) furnish(root string) {
 		"etc/systemd/network/10-host0.network": "[Match]\nName=host0\n[Network]\nAddress=" + m.address + "/24\n",
 		"root/.ssh/authorized_keys":            string(public),
 		units + "/sshd.service": "[Service]\nRuntimeDirectory=sshd\n" +
-			"ExecStartPre=/usr/bin/ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/picket\n" +
+			"ExecStartPre=-/usr/bin/ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/picket\n" + // after a reboot, the key exists
 			"ExecStart=/usr/sbin/sshd -D -e -f /dev/null -h /etc/ssh/picket -o 'Subsystem=sftp internal-sftp'\n",
 	} {
 		m.check(os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))

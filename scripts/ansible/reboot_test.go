@@ -1,0 +1,163 @@
+//go:build ansible
+
+package ansible
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// slowDaemon becomes ready only some seconds after its start, and notes that time on the host.
+const slowDaemon = `apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: slow}
+spec:
+  selector: {matchLabels: {app: slow}}
+  template:
+    metadata: {labels: {app: slow}}
+    spec:
+      containers:
+        - name: slow
+          image: busybox
+          command: [sh, -c, "trap exit TERM; sleep 3; touch /host/slow-ready /dev/shm/ready; sleep 9999 & wait"]
+          readinessProbe: {exec: {command: [test, -e, /dev/shm/ready]}, periodSeconds: 1}
+          volumeMounts: [{name: var, mountPath: /host}]
+      volumes: [{name: var, hostPath: {path: /var/local, type: DirectoryOrCreate}}]
+`
+
+// noteShutdown makes a machine note when its next shutdown begins.
+const noteShutdown = "systemd-run --quiet --property=RemainAfterExit=yes --property='ExecStop=/usr/bin/touch /var/local/shutdown' true"
+
+// checkReboots reboots all machines with the playbook. Then the first machine does not return from another reboot.
+func (f *fleet) checkReboots() {
+	f.t.Helper()
+	kubeconfig := filepath.Join(f.dir, "ben.kubeconfig")
+	must(f.t, "../../bin/picket", "pki", "user", "ben", "--role=admin", "--dir="+f.pki(), "--out="+kubeconfig)
+	picket := func(args ...string) *exec.Cmd {
+		return f.command("picket/bin/picket", append([]string{"--kubeconfig=" + kubeconfig}, args...)...)
+	}
+	f.machines[0].run("picket apply -f - <<'END'\n" + slowDaemon + "END")
+	before := f.bootIDs()
+	f.checkRebootsThatDoNothing()
+	f.machines[0].eventually("picket rollout status daemonset/slow --timeout=1s && picket status")
+	for _, m := range f.machines {
+		m.run(noteShutdown)
+	}
+	if now := f.bootIDs(); !slices.Equal(now, before) {
+		f.t.Fatalf("a machine has rebooted too early: the boot IDs were %s, and are %s", before, now)
+	}
+
+	stopWatching := f.watchStatus(picket)
+	if out := f.play("reboot"); !f.changed(out) {
+		f.t.Errorf("the playbook reports no change:\n%s", out)
+	}
+	stopWatching()
+	for i, id := range f.bootIDs() {
+		if id == before[i] {
+			f.t.Errorf("%s was not rebooted", f.machines[i].name)
+		}
+	}
+	order := []*machine{f.machines[0], f.machines[2], f.machines[1]} // the playbook reboots the last door last
+	for i, next := range order[1:] {
+		if ready, down := order[i].noted("slow-ready"), next.noted("shutdown"); !ready.After(order[i].noted("shutdown")) || !down.After(ready) {
+			f.t.Errorf("%s went down at %s, but the daemon of %s was ready at %s", next.name, down, order[i].name, ready)
+		}
+	}
+	f.checkLostHost(picket)
+	f.picket("delete", "daemonset", "slow")
+}
+
+func (f *fleet) checkRebootsThatDoNothing() {
+	f.t.Helper()
+	if out := f.play("reboot", "--check"); !f.changed(out) || !strings.Contains(out, "3 hosts will reboot in this order") {
+		f.t.Errorf("check mode does not show the plan:\n%s", out)
+	}
+	door := f.machines[0]
+	if out, err := door.try("picket reboot --all"); err == nil || !strings.Contains(out, "add --yes") || !strings.Contains(out, "runs on host-01") {
+		f.t.Errorf("without a terminal: %v\n%s", err, out)
+	}
+	if out := door.run("picket reboot --all --if-required --yes"); !strings.Contains(out, "Rebooted 0 hosts; 3 hosts required no reboot") {
+		f.t.Errorf("with --if-required:\n%s", out)
+	}
+}
+
+// watchStatus runs picket status on the controller until stop is called. It must find nothing wrong, also while a host is down.
+func (f *fleet) watchStatus(picket func(...string) *exec.Cmd) (stop func()) {
+	done, rebooting := make(chan struct{}), false
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for {
+			out, err := picket("status").CombinedOutput()
+			rebooting = rebooting || strings.Contains(string(out), "REBOOTING")
+			if err != nil && strings.Contains(string(out), "HOSTS") { // otherwise the door went down during the command
+				f.t.Errorf("picket status during the reboots: %v\n%s", err, out)
+				return
+			}
+			select {
+			case <-done:
+				return
+			case <-time.After(500 * time.Millisecond):
+			}
+		}
+	})
+	stop = sync.OnceFunc(func() {
+		close(done)
+		if watcher.Wait(); !rebooting {
+			f.t.Error("picket status never showed a host that reboots")
+		}
+	})
+	f.t.Cleanup(stop)
+	return stop
+}
+
+// checkLostHost checks that no further host goes down when the door that picket reboot talks to does not return.
+func (f *fleet) checkLostHost(picket func(...string) *exec.Cmd) {
+	f.t.Helper()
+	before, lost := f.bootIDs(), f.machines[0]
+	broken := filepath.Join(lost.dir, "broken")
+	must(f.t, "touch", broken)
+	out, err := picket("reboot", "--all", "--yes", "--timeout=10s").CombinedOutput()
+	f.t.Logf("picket reboot:\n%s", out)
+	if want := `(?s)Rebooted 0 hosts.*Failed: host-01\nNot rebooted .*: host-02, host-03\n`; err == nil || !regexp.MustCompile(want).Match(out) {
+		f.t.Errorf("got %v; want a failure that matches %s", err, want)
+	}
+	if out, err := f.machines[1].try("picket status"); err == nil || !strings.Contains(out, "host-01") {
+		f.t.Errorf("picket status does not report the host: %v\n%s", err, out)
+	}
+	must(f.t, "rm", broken)
+	lost.eventually("! grep " + before[0] + " /proc/sys/kernel/random/boot_id && picket rollout status daemonset/slow --timeout=1s")
+	if now := f.bootIDs(); now[1] != before[1] || now[2] != before[2] {
+		f.t.Errorf("further hosts have rebooted: the boot IDs were %s, and are %s", before, now)
+	}
+	if marks := f.picket("get", "nodes", "-o", `jsonpath={.items[1:].metadata.annotations.picket\.io/rebooting}`); strings.TrimSpace(marks) != "" {
+		f.t.Errorf("further hosts are about to reboot: %s", marks)
+	}
+	f.picket("delete", "jobs", "--all")
+	for _, m := range f.machines {
+		m.eventually("picket status")
+	}
+}
+
+func (f *fleet) bootIDs() (ids []string) {
+	f.t.Helper()
+	for _, m := range f.machines {
+		ids = append(ids, strings.TrimSpace(m.run("cat /proc/sys/kernel/random/boot_id")))
+	}
+	return ids
+}
+
+// noted returns when a file in /var/local was last touched.
+func (m *machine) noted(name string) time.Time {
+	m.t.Helper()
+	info, err := os.Stat(filepath.Join(m.dir, "root/var/local", name))
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return info.ModTime()
+}
