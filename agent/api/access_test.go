@@ -326,7 +326,7 @@ func TestAccessReviewOfPaths(t *testing.T) {
 			}
 		}
 		list := c.do("POST", reviews+"subjectrulesreviews", "application/json", `{"spec":{"namespace":"default"}}`)
-		if !strings.Contains(list.body, "/apis/picket.io/v1/*") || strings.Contains(list.body, `["post"],"nonResourceURLs":["/picket.io/v1/leave","/picket.io/v1/admit/*","/picket.io/v1/raise"]`) != (user.name == "admin") {
+		if !strings.Contains(list.body, "/apis/picket.io/v1/*") || strings.Contains(list.body, `["post"],"nonResourceURLs":["/picket.io/v1/leave","/picket.io/v1/admit/*","/picket.io/v1/raise","/apis/picket.io/v1/namespaces/*/jobs/*/promote"]`) != (user.name == "admin") {
 			t.Errorf("the list of the %s: %s", user.name, list.body)
 		}
 	}
