@@ -166,11 +166,8 @@ func (s *Server) dispatchPath(w http.ResponseWriter, c *call) error {
 	if a := s.actionForPath(c); a != nil {
 		return s.runAction(w, c, a)
 	}
-	switch name, part := parseJobPath(path); {
-	case part == partWhy && s.jobReport != nil:
-		return s.serveJobReport(w, c, name)
-	case part == partPromote && s.promoter != nil:
-		return s.runAction(w, c, s.promoteAction(c, name, true))
+	if name, part := parseJobPath(path); part != "" {
+		return s.serveJobPath(w, c, name, part)
 	}
 	switch name, part := parseRolloutPath(path); {
 	case part == partWhy:

@@ -67,9 +67,14 @@ func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedN
 	return nil
 }
 
-// serveJobReport reports the state of a Job on each of its hosts.
-func (s *Server) serveJobReport(w http.ResponseWriter, c *call, name types.NamespacedName) error {
-	if c.Method != http.MethodGet {
+// serveJobPath promotes a Job, or reports its state on each of its hosts.
+func (s *Server) serveJobPath(w http.ResponseWriter, c *call, name types.NamespacedName, part string) error {
+	switch {
+	case part == partPromote && s.promoter != nil:
+		return s.runAction(w, c, s.promoteAction(c, name, true))
+	case part != partWhy || s.jobReport == nil:
+		return response.ErrNoSuchPath()
+	case c.Method != http.MethodGet:
 		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
 	}
 	release, err := s.slots.acquire(w, c)
