@@ -110,10 +110,14 @@ func (c Cause) text(detail string) string {
 	return joinReason(causes[c].text, detail)
 }
 
-// shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason.
+// shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason,
+// or for a list of daemons.
 func (c Cause) shortDetail(detail string) string {
 	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
 		return reason
+	}
+	if first, _, several := strings.Cut(detail, ", "); several && (c == causeRecovering || c == causeNotRecovered) {
+		return first[strings.IndexByte(first, '/')+1:] + " and more"
 	}
 	return detail
 }
