@@ -53,6 +53,8 @@ func (p *planner) observeAttempt() {
 		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
 	case p.placement.Evicts:
 		p.end(Failed, causeStopped, joinReason("Evicted", p.placement.Reason))
+	case p.View.Finish != nil && (!pod.Started || pod.isHeld() && !pod.Busy): // clause 7
+		p.end(Failed, causeTooLate, "")
 	case p.cannotStart(pod):
 		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, ReasonStalled))
 	}
@@ -61,6 +63,8 @@ func (p *planner) observeAttempt() {
 // cannotStart reports whether a pod has waited too long for a container to start (clause 11).
 func (p *planner) cannotStart(pod Pod) bool {
 	switch {
+	case pod.isHeld() && !pod.Busy && p.hasPassed(pod.Held.Add(p.Deadline)):
+		return true
 	case pod.Phase == corev1.PodRunning:
 		return false
 	case !pod.Started && pod.HasError():

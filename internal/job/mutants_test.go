@@ -60,8 +60,9 @@ var mutations = map[mutant]mutation{
 	"noScope": before(func(p *simPlan) {
 		p.Scope.Hosts = slices.DeleteFunc(slices.Clone(p.Scope.Hosts), func(node string) bool { return p.Common.Roster[node].Out })
 	}),
-	"noID":    eachOther(func(p *simPlan, _ string, w *daemonset.PeerStatus) { w.Status.Job.ID = idOf(p.Job) }),
-	"noBegun": {after: func(_ *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != Running }},
+	"noID":     eachOther(func(p *simPlan, _ string, w *daemonset.PeerStatus) { w.Status.Job.ID = idOf(p.Job) }),
+	"noOldPod": before(func(p *simPlan) { p.OldPods = nil }),
+	"noBegun":  {after: func(_ *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != Running }},
 	"noLimit": before(func(p *simPlan) {
 		if len(p.Pods) == 0 && !p.Record.Next.IsZero() {
 			p.Record.Attempts = 0
@@ -100,6 +101,13 @@ var mutations = map[mutant]mutation{
 	"noFinish": before(func(p *simPlan) {
 		if !p.host.door {
 			p.Finish = nil
+		}
+	}),
+	"noHold": {after: func(_ *simPlan, d *Decision) { d.Release = true }},
+	"noPending": before(func(p *simPlan) {
+		p.Pods = slices.Clone(p.Pods)
+		for i := range p.Pods {
+			p.Pods[i].Started = true
 		}
 	}),
 	"noSuspend": before(func(p *simPlan) { p.Job.Spec.Suspend = nil }),

@@ -17,9 +17,7 @@ const maxNext = 64
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	name := self.Node.Name
 	p := planner{host: self, observed: o, now: now, inScope: v.Scope.Has(name), isDoor: slices.Contains(v.Doors, name)}
-	if p.Record = o.Record; p.Record.UID != v.Job.UID {
-		p.Record = Record{UID: v.Job.UID}
-	}
+	p.Record = o.Record.forJob(v.Job.UID)
 	if !p.inScope && !p.isDoor {
 		return p.Decision
 	}
@@ -102,6 +100,8 @@ func (p *planner) act() {
 		p.awaitTurn()
 	case r.State == Running && !r.Next.IsZero():
 		p.continueTurn()
+	case r.State == Running:
+		p.Release = slices.ContainsFunc(p.observed.Pods, Pod.isHeld) && p.mayContinue()
 	case r.State.isFinal():
 		p.stopPods("the host has its result")
 	}
@@ -122,9 +122,23 @@ func (p *planner) end(s State, why Cause, detail string) {
 	p.Record.Cause, p.Record.Detail = why, detail[:min(len(detail), maxDetail)]
 }
 
-// mayStart reports whether a pod or a reboot may start now, apart from the rule (clauses 7 and 8).
+// mayStart reports whether a pod or a reboot may start now, apart from the rule (clauses 2 and 7).
 func (p *planner) mayStart() bool {
-	if p.View.Finish != nil || p.Suspended || p.host.ShuttingDown {
+	if p.Suspended || !p.mayContinue() {
+		return false
+	}
+	if p.hasOldPod() {
+		p.cause = causeOldPod
+		return false
+	}
+	return true
+}
+
+func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }
+
+// mayContinue reports whether this host knows that the Job has not ended (clauses 7 and 8).
+func (p *planner) mayContinue() bool {
+	if p.View.Finish != nil || p.host.ShuttingDown {
 		return false
 	}
 	if p.host.CannotSave {
@@ -177,7 +191,8 @@ func (p *planner) buildStatus() daemonset.Status {
 		s.View = p.digest
 	}
 	// The pod of a host that has failed may still be stopping.
-	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || p.observed.PodsUnknown && r.State == Failed
+	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || p.observed.PodsUnknown && r.State == Failed ||
+		p.inScope && p.hasOldPod()
 	s.Job.ID, s.Job.State, s.Job.Cause, s.Job.Attempts = p.id, state.encode(), uint8(why), uint16(r.Attempts)
 	s.Job.Unavailable = p.Reboots() && (p.yields() || !p.host.Machine.Ready || p.host.ShuttingDown)
 	if r.ExitCode != nil {

@@ -85,6 +85,15 @@ func (s stage) missFinish() {
 	s.startAgent(s.c)
 }
 
+// failDuringPull lets a Job fail on a, while the pod on c has not started. It calls before first.
+func (s stage) failDuringPull(before func()) {
+	s.a.badCommand, s.c.slowStart = true, true
+	s.create(s.a, simSpec{parallelism: 3})
+	s.settle()
+	before()
+	s.advanceTimes(s.a, 1)
+}
+
 // breakPromise lets a report that it does not fit, b rely on that, and a fit again.
 func (s stage) breakPromise() {
 	s.create(s.a, oneByOne)
@@ -135,6 +144,14 @@ var scenarios = map[mutant]scenario{
 		s.delete(s.a, j)
 		s.create(s.a, oneByOne)
 		s.run()
+	}},
+	"noOldPod": {why: "a Job is deleted and created again while its pod is running", flaw: "two pods", run: func(s stage) {
+		s.a.slowStop = true
+		j := s.create(s.a, oneByOne)
+		s.settle()
+		s.delete(s.a, j)
+		s.create(s.a, oneByOne)
+		s.end(s.a)
 	}},
 	"noBegun": {why: "a loses power while its pod is running", flaw: "too often", run: func(s stage) {
 		s.create(s.a, oneByOne)
@@ -202,6 +219,17 @@ var scenarios = map[mutant]scenario{
 	"noFinish": {why: "c receives the finish before its turn", flaw: "starts late", run: func(s stage) {
 		s.missFinish()
 		s.receive(s.c, s.a, allParts)
+	}},
+	"noHold": {why: "c's agent stops during the pull, and starts after the finish", flaw: "starts late", run: func(s stage) {
+		s.failDuringPull(func() { s.stopAgent(s.c) })
+		s.startAgent(s.c)
+		s.plan(s.c)
+		s.advance(s.c)
+		s.end(s.a)
+	}},
+	"noPending": {why: "the Job fails while c pulls the image", flaw: "starts late", run: func(s stage) {
+		s.failDuringPull(func() {})
+		s.end(s.a)
 	}},
 	"noSuspend": {why: "the Job is suspended", flaw: "suspended", run: func(s stage) {
 		s.create(s.a, simSpec{parallelism: 1, suspend: true})

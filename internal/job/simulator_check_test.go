@@ -113,7 +113,7 @@ func (s *simulation) checkOldest(h *simHost, j *simJob, r Record) {
 func (s *simulation) checkPod(h *simHost, j *simJob) {
 	s.checkStart(h, j)
 	switch run := j.on[h.index]; {
-	case h.runs(j):
+	case slices.ContainsFunc(s.jobs, func(other *simJob) bool { return other.name == j.name && h.runs(other) }):
 		s.fail("%s runs two pods at once", h.node.Name)
 	case run.pods > 1 && j.backoffLimit == 0, run.podsOfDisk > int(j.backoffLimit)+1:
 		s.fail("%s runs the Job too often: %d times with backoffLimit %d", h.node.Name, run.pods, j.backoffLimit)

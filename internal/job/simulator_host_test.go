@@ -38,6 +38,7 @@ type simHost struct {
 	frozen                bool // its containerd does not respond
 	full                  bool // its disk accepts no writes
 	badImage, badCommand  bool
+	slowStart, slowStop   bool // its pods take a step to start, or to stop after their Job was deleted
 	badKernel, badDaemon  bool // it does not return from a reboot, or its daemon does not
 	unable, hangs         bool // it cannot reboot, or ignores the request
 
@@ -75,6 +76,13 @@ func (s *simulation) startAgent(h *simHost) {
 	}
 	h.running, h.state, h.checked, h.wakeUp = true, h.saved, [maxSimJobs]bool{}, time.Time{}
 	h.failed, h.lostSince = [maxSimHosts]bool{}, [maxSimJobs][maxSimHosts]time.Time{}
+	for _, pods := range h.pods {
+		for i := range pods {
+			if !pods[i].Started {
+				pods[i].Held = h.clock(s.now)
+			}
+		}
+	}
 	for name := range h.statuses {
 		for j := range h.statuses[name] {
 			if j != h.index {
@@ -162,6 +170,11 @@ func (s *simulation) advancePod(h *simHost, j *simJob, fails bool) bool {
 		h.pods[j.index] = slices.Delete(pods, i, i+1)
 	case h.badImage:
 		pod.Reason = "ErrImagePull: not found"
+	case h.slowStart && pod.isHeld():
+		return false
+	case h.slowStart && !pod.Started:
+		s.checkStart(h, j)
+		pod.Phase, pod.Started = corev1.PodRunning, true
 	case fails:
 		pod.Phase, pod.Started, pod.ExitCode = corev1.PodFailed, true, new(int32(3))
 	default:
@@ -185,6 +198,8 @@ func (s *simulation) plan(h *simHost) {
 		case !h.running:
 		case h.jobs[k].exists():
 			s.execute(h, j, s.decide(h, j))
+		case h.jobs[k].deleted && h.slowStop && h.runs(j):
+			h.pods[k][0].Terminating = true
 		case h.jobs[k].deleted:
 			h.dirty = h.dirty || h.state[k].InTurn()
 			h.pods[k], h.state[k], h.saved[k] = nil, Record{}, Record{}
@@ -195,6 +210,11 @@ func (s *simulation) plan(h *simHost) {
 // decide plans a Job. If the record cannot be saved, it plans again, as package jobs does.
 func (s *simulation) decide(h *simHost, j *simJob) Decision {
 	v, self, o := s.viewOf(h, j), s.selfOf(h, j), Observed{Record: h.state[j.index], Pods: h.pods[j.index], PodsUnknown: h.frozen}
+	for k, other := range s.jobs {
+		if other != j && other.name == j.name {
+			o.OldPods = append(o.OldPods, h.pods[k]...)
+		}
+	}
 	if h.frozen {
 		o.Pods = nil
 	}
@@ -335,10 +355,15 @@ func (s *simulation) act(h *simHost, j *simJob, d Decision) {
 		s.checkPod(h, j)
 		uid := fmt.Sprintf("00000000-0000-0000-0000-%012d", s.sequence)
 		pod := Pod{Pod: daemonset.Pod{UID: uid, Revision: "rev", Phase: corev1.PodRunning, Created: h.clock(s.now)}, Started: true}
-		if h.badImage {
+		if h.badImage || h.slowStart {
 			pod.Phase, pod.Started = corev1.PodPending, false
 		}
 		h.pods[k] = append(h.pods[k], pod)
+	}
+	if d.Release {
+		for i := range h.pods[k] {
+			h.pods[k][i].Held = time.Time{}
+		}
 	}
 	if d.CheckRequired {
 		h.checked[k], h.dirty = true, true

@@ -68,6 +68,8 @@ const (
 	causeNotRecovered
 	causeNoRuntime
 	causeCannotSave
+	causeOldPod
+	causeTooLate
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
@@ -91,6 +93,8 @@ var causes = [...]struct{ word, text string }{
 	causeNotRecovered: {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
 	causeNoRuntime:    {"ContainerdUnreachable", "the host cannot list its containers"},
 	causeCannotSave:   {"CannotSave", "the host starts nothing, because it cannot write to its state file; see picket status"},
+	causeOldPod:       {"OldPod", "waiting until the pod of an earlier Job of this name has stopped"},
+	causeTooLate:      {"JobFinished", "the Job finished before the pod's containers could start"},
 }
 
 func (c Cause) word() string {

@@ -68,7 +68,10 @@ type Observed struct {
 	Record Record
 	// Pods are the pods of the Job's uid. A pod must be listed from the moment of its creation.
 	Pods []Pod
-	// PodsUnknown is set while the host has not listed its containers. It then starts and acknowledges nothing.
+	// OldPods are the pods of other Jobs of the same name, which the caller stops.
+	OldPods []Pod
+	// PodsUnknown is set while the host has not listed its containers, or does not reach containerd.
+	// It then starts and acknowledges nothing.
 	PodsUnknown bool
 	// CreateError is why the pod of the previous Decision could not be created; "" if there was no error.
 	CreateError string
@@ -77,8 +80,10 @@ type Observed struct {
 // Pod is one attempt on this host.
 type Pod struct {
 	daemonset.Pod
-	// Started is set if a container has started.
-	Started bool
+	// Started is set if a container has started, and Busy while one runs that is no sidecar.
+	Started, Busy bool
+	// Held is when this agent adopted the pod with containers that had not started; zero otherwise. They wait for Decision.Release.
+	Held time.Time
 	// ExitCode is that of the first container that failed, or 0 if the pod succeeded; nil if there is none.
 	ExitCode *int32
 	// Failure is the reason of a failed pod or its container, such as OOMKilled, with details after ": ". It may be empty.
@@ -98,6 +103,7 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 	for _, c := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
 		end := c.State.Terminated
 		p.Started = p.Started || c.State.Running != nil || end != nil || c.RestartCount > 0
+		p.Busy = p.Busy || c.State.Running != nil && !isSidecar(pod, c.Name)
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
 		}
@@ -112,6 +118,12 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 	return p
 }
 
+func isSidecar(pod *corev1.Pod, name string) bool {
+	return slices.ContainsFunc(pod.Spec.InitContainers, func(c corev1.Container) bool {
+		return c.Name == name && c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
+	})
+}
+
 func joinReason(reason, message string) string {
 	if reason == "" || message == "" {
 		return reason + message
@@ -123,6 +135,8 @@ func joinReason(reason, message string) string {
 func (p Pod) isActive() bool {
 	return !p.Ended && p.Phase != corev1.PodSucceeded && p.Phase != corev1.PodFailed
 }
+
+func (p Pod) isHeld() bool { return !p.Held.IsZero() }
 
 // Record is a host's persistent state of one Job. It outlives the pods, and is removed only with the Job.
 type Record struct {
@@ -147,6 +161,24 @@ type Record struct {
 	Stale     uint64                        `json:"stale,omitempty"`
 	Evictions map[string]daemonset.Eviction `json:"evictions,omitempty"`
 	Timers    Timers                        `json:"timers,omitzero"`
+	// Displaced are the last Jobs of this name that the host had begun when another one replaced them. Of two Jobs that were created
+	// concurrently, the loser can return with an edit. The caller then sets Self.NewState.
+	Displaced []types.UID `json:"displaced,omitempty"`
+}
+
+// maxDisplaced limits Record.Displaced.
+const maxDisplaced = 4
+
+// forJob returns the record with which the host continues for the Job with a uid.
+func (r Record) forJob(uid types.UID) Record {
+	if r.UID == uid {
+		return r
+	}
+	displaced := r.Displaced
+	if r.State != "" {
+		displaced = append(slices.Clip(displaced), r.UID)
+	}
+	return Record{UID: uid, Displaced: displaced[max(len(displaced)-maxDisplaced, 0):]}
 }
 
 // InTurn reports whether the host has begun the Job and has no result yet.
@@ -163,6 +195,8 @@ type Decision struct {
 	Next   []string
 	// Actions create and delete pods. A Create is executed once, and never repeated after an error: see Observed.CreateError.
 	Actions []daemonset.Action
+	// Release: the containers of the held pod may start.
+	Release bool
 	// CheckRequired: the caller must find out Machine.Required now. It must not use a result from before the first such decision.
 	CheckRequired bool
 	// Reboot: the caller must request the reboot. Only one decision for a Job has it.
