@@ -137,6 +137,7 @@ func (j jobFleet) expectEach() {
 	kernel := regexp.QuoteMeta(readFile(j.t, "/proc/sys/kernel/osrelease"))
 	j.run(j.door, "", "taint", "node", j.plain.Name, "dedicated=db:NoExecute")
 	j.expect("each", j.each(0, "-l", "kubernetes.io/os=linux", "--", "uname", "-r"), `^host-01, host-02: exit code 0\n    `+kernel+`\nSucceeded on 2 of 2 hosts\.\n$`)
+	j.run(j.door, "", "taint", "node", j.plain.Name, "dedicated-")
 	j.expect("the audit log", j.door.Log(), `msg=audit .*user=unix-socket .*verb=create resource=jobs .*hosts="kubernetes.io/os=linux" .*command="uname -r" code=201`)
 
 	// The command has the host's files and network, and its arguments arrive unchanged.
@@ -150,18 +151,23 @@ func (j jobFleet) expectEach() {
 	j.expect("Jobs", j.run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
 }
 
+// The command's container has copies of all mounts below /host, which must not keep another pod from being removed.
 func (j jobFleet) expectInterruptedEach() {
+	j.run(j.door, fleetWeb, "apply", "-f", "-")
+	j.eventually("a daemon runs", func() bool { return runsOn(j.pods(j.door), j.plain.Name) })
 	cmd := j.door.Picket(j.t.Context(), "each", j.plain.Name, "--image=busybox", "--", "sh", "-c", "echo host-02 >>/host"+j.dir+"/sleeps; exec sleep 600")
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out
 	j.must(cmd.Start())
 	j.eventually("the command runs", func() bool { return j.starts("sleeps") != "" })
+	j.run(j.door, "", "delete", "daemonset/web")
+	j.eventually("the daemon's files are removed", func() bool { return j.podRecords(j.plain) == 1 })
 	j.must(cmd.Process.Signal(os.Interrupt))
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 {
 		j.t.Errorf("after Ctrl-C: %v", err)
 	}
 	j.expect("each after Ctrl-C", out.String(), `error: picket each was interrupted`)
-	j.eventually("the command has stopped", func() bool { return len(j.containers(j.plain)) == 0 })
+	j.eventually("the command has stopped", func() bool { return j.podRecords(j.plain) == 0 })
 	j.expect("Jobs after Ctrl-C", j.run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
 }
 
@@ -173,6 +179,13 @@ func (j jobFleet) expectEachBesideCutHost() {
 	j.must(j.Heal())
 }
 
+// podRecords counts the pods of a host. A record is removed after its pod's containers, mounts and files.
+func (f *realFleet) podRecords(h *lab.Host) int {
+	records, err := filepath.Glob(filepath.Join(h.DataDir(), "pods", "*.json"))
+	f.must(err)
+	return len(records)
+}
+
 // BenchmarkEach compares the whole run of picket each on ten hosts with the time from the POST of a DaemonSet to the first instruction of
 // its ten pods. Medians.
 func BenchmarkEach(b *testing.B) {
@@ -181,10 +194,7 @@ func BenchmarkEach(b *testing.B) {
 	sets := f.clientset(door).AppsV1().DaemonSets("default")
 	settle := func() {
 		f.eventually("nothing runs", func() bool {
-			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool {
-				pods, _ := os.ReadDir(filepath.Join(h.DataDir(), "pods"))
-				return len(pods) > 0
-			})
+			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return f.podRecords(h) > 0 })
 		})
 		time.Sleep(time.Second) // containerd collects its garbage
 	}
