@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/pods"
@@ -279,5 +281,88 @@ func TestJobWithoutAnUnreachableHost(t *testing.T) {
 		f.expectJob(time.Minute, "Complete/HostsMissed: Succeeded Missed")
 		door.after(10 * time.Second)
 		f.expectStarts("1 0")
+	})
+}
+
+// The pod exists, but its command has not started when the Job ends.
+func TestPendingPodOfAJobDoesNotStartLate(t *testing.T) {
+	fail := func(f *jobFleet) { f.exitTask(f.hosts[0], 1) }
+	for _, c := range []struct {
+		name          string
+		init, restart bool
+		end           func(*jobFleet)
+		want, starts  string
+	}{
+		{"finished", false, false, fail, "Failed/BackoffLimitExceeded: Failed Failed", "1 0"},
+		{"deleted before a restart", false, true, (*jobFleet).deleteTask, "no Job", "1 0"},
+		{"finished after an init container", true, true, fail, "Failed/BackoffLimitExceeded: Failed Failed", "2 1"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
+				door, late := f.hosts[0], f.hosts[1]
+				late.fake.SetHang("image", !c.init)
+				if c.init {
+					door.apply(taskOf("", "parallelism: 2", "initContainers: [{name: first, image: busybox}]"))
+					f.within(time.Minute, "the init containers run", func() bool { return len(door.running())+len(late.running()) == 2 })
+					door.fake.Exit(door.running()[0].ID, 0)
+				} else {
+					door.apply(taskOf("", "parallelism: 2", ""))
+				}
+				if door.after(5 * time.Second); c.restart {
+					late.kill()
+				}
+				if c.init {
+					late.fake.QuietExit(late.running()[0].ID, 0)
+				}
+				c.end(f)
+				door.after(5 * time.Second)
+				if late.fake.SetHang("image", false); c.restart {
+					f.net.Partition([]string{"host-01"}, []string{"host-02"})
+					late.boot()
+					door.after(20 * time.Second)
+					f.net.Heal()
+				}
+				f.expectJob(2*time.Minute, c.want)
+				door.after(time.Minute)
+				f.expectStarts(c.starts)
+			})
+		})
+	}
+}
+
+func TestJobWhileContainerdIsDown(t *testing.T) {
+	withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
+		door, h := f.hosts[0], f.hosts[1]
+		door.apply(taskOf(`picket.io/progress-deadline: "120"`, "", ""))
+		f.awaitTask(door)
+		h.fake.SetDown(true)
+		f.exitTask(door, 0)
+		door.after(time.Minute)
+		if host := door.taskReport().Hosts[1]; host.Attempts != 0 || host.Reason != "ContainerdUnreachable" {
+			t.Fatalf("the host is reported as %+v", host)
+		}
+		h.fake.SetDown(false)
+		f.awaitTask(h)
+		h.fake.SetDown(true)
+		f.within(3*time.Minute, "the Job fails", func() bool { return door.taskReport().Reason == "ProgressDeadlineExceeded" })
+		h.fake.SetDown(false)
+	})
+}
+
+func TestJobAfterTheClockWasSetBack(t *testing.T) {
+	withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
+		door, h := f.hosts[0], f.hosts[1]
+		ahead := binary.BigEndian.AppendUint64(nil, uint64(time.Now().Add(24*time.Hour).Unix()))
+		mustSucceed(t, h.loop.State.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("sequences")).Put([]byte("born"), ahead) }))
+		h.kill()
+		h.boot()
+		door.after(30 * time.Second)
+		door.apply(taskOf("", "", ""))
+		door.after(5 * time.Second)
+		h.kill() // the correction is saved
+		h.boot()
+		f.exitTask(door, 0)
+		f.exitTask(h, 0)
+		f.expectJob(time.Second, "Complete/CompletionsReached: Succeeded Succeeded")
 	})
 }

@@ -243,11 +243,12 @@ func TestJobInWaves(t *testing.T) {
 		f.exitTask(f.hosts[0], 0)
 		f.expectJob(time.Second, threeSucceeded)
 
+		uid := door.taskJob().UID
 		f.deleteTask()
 		f.within(15*time.Second, "the stage and the finish are forgotten", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
 				name := objects.EntryName("default", taskName)
-				return !h.isStored(objects.StageKey(name)) && !h.isStored(objects.FinishKey(name))
+				return !h.isStored(objects.StageKey(name)) && !h.isStored(objects.FinishKey(name, uid))
 			})
 		})
 	})

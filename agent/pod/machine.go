@@ -22,6 +22,7 @@ type machine struct {
 	containerSet
 	images         imageSet
 	stage          Stage
+	held           bool // see Begin.Held
 	kubeletBackoff bool // containers are restarted with Kubernetes' back-off
 	disconnected   bool // containerd is unavailable
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -55,6 +56,17 @@ func (c *Config) PermitStarts(p *corev1.Pod) error {
 	}
 	return nil
 }
+
+// HasPermits reports whether a Job's pod may have containers that can still start. It is false for other pods.
+func (c *Config) HasPermits(p *corev1.Pod) bool {
+	return slices.ContainsFunc(startedOnce(p), func(name string) bool {
+		_, err := os.Stat(filepath.Join(c.Dir, string(p.UID), permitsDir, name))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+}
+
+// AllowStarts ends Begin.Held.
+func (w *Worker) AllowStarts() { w.post(func(m *machine, _ time.Time) { m.held = false }) }
 
 // usePermit removes the permit of a container, if it needs one.
 func (x *executor) usePermit(container string) error {

@@ -127,6 +127,8 @@ type Begin struct {
 	Stop *Stop
 	// Stage is how far the pod may go, until Prepare or Release.
 	Stage Stage
+	// Held: no container starts until AllowStarts. Unlike with Stage, the pod may have run, and reports its status.
+	Held bool
 	// OldPodWrites lists the WritableHostPaths of the pods that a warm pod will replace.
 	OldPodWrites []string
 }

@@ -264,6 +264,9 @@ func (n *stepper) advanceContainer(c *container) bool {
 		if n.stage != StageRun {
 			return false
 		}
+		if n.held && c.role != roleEphemeral {
+			return true
+		}
 		if n.sandbox.state != stepDone || n.ports.state != stepDone { // an adopted container may not have its host ports yet
 			return true
 		}

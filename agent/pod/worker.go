@@ -56,7 +56,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	w.exec.latest.Store(w.pod)
 	images.latest = w.exec.latest.Load
 	m := newMachine(w.pod, cfg.LongIDs.Load(), now)
-	m.stage = begin.Stage
+	m.stage, m.held = begin.Stage, begin.Held
 	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
 	if err != nil {
 		w.log.Warn("rebuilding the pod's state from its containers", "error", err)

@@ -9,19 +9,42 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/internal/job"
 )
 
 // stopPods deletes the entry's pods on this host, except those of one Job.
 func (r *run) stopPods(why string, except types.UID, now time.Time) {
-	set := r.m.localPods.Pods
-	for _, h := range set.ByUID.Of(r.name) {
-		if jobOf(h) == except || h.Stop != nil {
-			continue
+	for _, h := range r.m.localPods.Pods.ByUID.Of(r.name) {
+		if jobOf(h) != except {
+			r.stopPod(h, why, now)
 		}
-		if err := set.Stop(h.Pod.UID, nil, why, now); err != nil {
-			r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
-			r.WakeUpBy(now.Add(core.Tick))
+	}
+}
+
+func (r *run) stopPod(h *pods.Pod, why string, now time.Time) {
+	if h.Stop != nil {
+		return
+	}
+	if err := r.m.localPods.Pods.Stop(h.Pod.UID, nil, why, now); err != nil {
+		r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
+		r.WakeUpBy(now.Add(core.Tick))
+	}
+}
+
+// orphanPatience is how long after its start an agent waits for an unknown Job that has pods here.
+const orphanPatience = time.Minute
+
+// removeOrphans deletes the pods of a Job that the fleet does not know either, because this host has lost its state or joined another
+// fleet. A pod that needs no further start may finish first.
+func (r *run) removeOrphans(now time.Time) {
+	m := r.m
+	_, stored := m.Store.Get(objects.WorkloadKey(r.name)) // it is unreadable, or about to be applied
+	vanished := !stored && m.sync.hasCompared() && now.Sub(m.StartedAt) >= orphanPatience
+	for _, h := range m.localPods.Pods.ByUID.Of(r.name) {
+		r.WakeUpBy(now.Add(orphanPatience))
+		if vanished && (h.HasFinished() || !h.Held.IsZero()) {
+			r.stopPod(h, "its Job no longer exists", now)
 		}
 	}
 }

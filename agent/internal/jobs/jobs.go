@@ -40,6 +40,7 @@ type Manager struct {
 	runs        map[types.NamespacedName]*run // by the name of the entry
 	sync        syncState
 	reboots     reboots
+	podsKnown   bool            // containerd has listed the containers, and is reachable
 	publishPace core.Pace       // limits how often the status of a Job is computed
 	committing  objects.Content // the hash of the Job that this host has written last
 	nextForget  time.Time       // when to delete the finishes and stages of deleted Jobs; zero is never
@@ -112,7 +113,7 @@ func (m *Manager) BeforeCommit(writes []cluster.Write) {
 func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) error {
 	r := m.runOf(objects.EntryName(object.Namespace, object.Name))
 	if r.Job != nil && r.Job.Object.UID != object.UID {
-		r.dropJob() // its tombstone was overtaken
+		r.dropJob() // its tombstone was overtaken, or it has lost against a concurrent creation
 	}
 	if r.Job == nil {
 		r.createdHere = o.Origin == m.Node.Name && o.Version == cluster.Version{Generation: o.Birth, Hash: m.committing}
@@ -133,8 +134,8 @@ func (m *Manager) ApplyFinish(name types.NamespacedName) (err error) {
 	if !ok || r.Job == nil {
 		return nil
 	}
-	if o, ok := m.Store.Get(objects.FinishKey(name)); ok && !objects.IsOfEarlierJob(o.Version, cluster.Object{Birth: r.Job.Birth}) {
-		if r.Job.Finish, err = objects.ReadFinish(o, r.Job.Object.UID); err != nil { // the Job has ended nevertheless
+	if o, ok := m.Store.Get(objects.FinishKey(name, r.Job.Object.UID)); ok {
+		if r.Job.Finish, err = objects.ReadFinish(o); err != nil { // the Job has ended nevertheless
 			r.Job.Finish = &job.Finish{Reason: "UnreadableObject", Message: err.Error(), Time: r.Job.Object.CreationTimestamp}
 		}
 	}
@@ -180,13 +181,16 @@ func (r *run) updateNeeds() {
 
 // RunDue plans and publishes the Jobs that are due, for at most core.MaxRound. It returns how long the loop may sleep.
 func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duration) {
-	active := false
+	active, podsKnown := false, m.localPods.Adopted && m.ContainerdUp.Load()
 	for name, d := range m.specs.Entries {
 		if daemonset.IsJob(name.Name) { // a pod or a status may have created the entry
-			m.runOf(name)
+			if m.runOf(name); podsKnown != m.podsKnown {
+				d.MarkDirty()
+			}
 			active = active || d.Job != nil && (d.Job.Finish == nil || d.IsDue(now))
 		}
 	}
+	m.podsKnown = podsKnown
 	sleep = m.sync.update(active, now)
 	m.reboots.update()
 	began := m.Now()

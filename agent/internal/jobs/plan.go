@@ -32,7 +32,9 @@ func (r *run) plan(ctx context.Context, now time.Time) {
 	case m.RemovedReason != "":
 		r.stopPods(m.RemovedReason, "", now)
 		_ = m.Fleet.SetStatus(r.StatusUnit, nil)
-	case m.OutdatedReason != "", !r.Known:
+	case m.OutdatedReason != "":
+	case !r.Known:
+		r.removeOrphans(now)
 	case r.Job == nil:
 		r.remove(now)
 	default:
@@ -99,11 +101,15 @@ func (r *run) self() job.Self {
 
 func (r *run) observed() job.Observed {
 	set := r.m.localPods.Pods
-	o := job.Observed{Record: r.record, PodsUnknown: !r.m.localPods.Adopted, CreateError: r.createError}
+	o := job.Observed{Record: r.record, PodsUnknown: !r.m.podsKnown, CreateError: r.createError}
 	for _, p := range set.Observed(r.name).Pods {
-		if h := set.ByUID[types.UID(p.UID)]; jobOf(h) == r.Job.Object.UID {
-			p.Revision = specs.CurrentRevision(r.Revisions) // a Job has only one, and its pods have no label for it
-			o.Pods = append(o.Pods, job.PodOf(p, h.APIPod()))
+		h := set.ByUID[types.UID(p.UID)]
+		p.Revision = specs.CurrentRevision(r.Revisions) // a Job has only one, and its pods have no label for it
+		pod := job.PodOf(p, h.APIPod())
+		if pod.Held = h.Held; jobOf(h) == r.Job.Object.UID {
+			o.Pods = append(o.Pods, pod)
+		} else {
+			o.OldPods = append(o.OldPods, pod)
 		}
 	}
 	return o
@@ -126,6 +132,9 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 	for _, action := range decision.Actions {
 		r.executeAction(action, now)
 	}
+	if decision.Release {
+		r.releasePods()
+	}
 	m.reboots.execute(r, decision)
 	m.rollout.PingBlockers(ctx, r.Entry, decision.Blockers)
 	if decision.Raise {
@@ -133,6 +142,15 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 	}
 	m.rollout.AdvanceStage(r.name, r.Entry, decision.Stage, now)
 	r.conclude(decision, now)
+}
+
+// releasePods lets the Job's held pods start their containers.
+func (r *run) releasePods() {
+	for _, h := range r.m.localPods.Pods.ByUID.Of(r.name) {
+		if jobOf(h) == r.Job.Object.UID {
+			h.AllowStarts()
+		}
+	}
 }
 
 func (r *run) sendStatus(decision job.Decision, now time.Time) {
@@ -209,9 +227,9 @@ func (r *run) conclude(decision job.Decision, now time.Time) {
 // writeConclusion stores a finish or, without one, deletes the Job.
 func (r *run) writeConclusion(finish *job.Finish) error {
 	stored, _ := r.m.Store.Get(objects.WorkloadKey(r.name))
-	other, _ := r.m.Store.Get(objects.FinishKey(r.name))
+	_, finished := r.m.Store.Get(objects.FinishKey(r.name, r.Job.Object.UID))
 	switch {
-	case stored.Deleted || stored.Birth != r.Job.Birth || finish != nil && other.Version.Generation >= r.Job.Birth:
+	case stored.Deleted || stored.Birth != r.Job.Birth || finish != nil && finished:
 		return cluster.ErrUnseen
 	case finish == nil:
 		r.m.Log.Info("deleting a Job, because its ttlSecondsAfterFinished has passed", "job", objects.WorkloadRef(r.name))

@@ -36,6 +36,9 @@ const minSyncPoll = 20 * time.Millisecond
 // update checks the sync, and plans the Jobs if it has changed. active is whether any Job needs it. It returns how long the loop may sleep.
 func (s *syncState) update(active bool, now time.Time) (sleep time.Duration) {
 	m := s.m
+	if err := m.State.CorrectCreation(now); err != nil {
+		m.Log.Warn("cannot save that the clock was set back", "error", err)
+	}
 	if s.first == nil && len(m.hosts.Roster) > 1 && s.hasCompared() {
 		s.recordFirstSync()
 	}
@@ -120,5 +123,6 @@ func (s *syncState) since(r *run) time.Time {
 // mayHaveForgotten returns job.Self.NewState for a Job.
 func (s *syncState) mayHaveForgotten(r *run) bool {
 	j := r.Job.Object
-	return !r.createdHere && (r.mayBeForgotten || s.m.State.Created.After(j.CreationTimestamp.Time) || s.first != nil && slices.Contains(s.first.Jobs, j.UID))
+	return !r.createdHere && (r.mayBeForgotten || slices.Contains(r.record.Displaced, j.UID) || s.m.State.IsNewerThan(j.CreationTimestamp.Time) ||
+		s.first != nil && slices.Contains(s.first.Jobs, j.UID))
 }

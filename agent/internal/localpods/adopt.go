@@ -44,6 +44,9 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 	m.assignPortsAtStart(byPod)
 	for uid, h := range m.Pods.ByUID {
 		if h.Worker == nil {
+			if m.Pods.Config.HasPermits(h.Pod) {
+				h.Held = m.Now()
+			}
 			m.Pods.Start(h, byPod[uid])
 		}
 		if h.Warm {

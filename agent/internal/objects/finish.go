@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -14,14 +15,10 @@ import (
 )
 
 // The finish of a Job is a stored object that any door writes once. Its generation is the Job's birth, plus one for each new signature, so it
-// is below the generations of the Job's tombstone and of later Jobs of the same name. Of concurrent writes, a failure wins.
+// is below the generations of the Job's tombstone and of later Jobs of the same name. Of concurrent writes, a failure wins. Its key has
+// the Job's uid, because Jobs that were created concurrently have the same birth.
 
 const finishKind = "JobFinish"
-
-type finishBody struct {
-	UID types.UID `json:"uid"`
-	job.Finish
-}
 
 // EntryName returns the name of a Job's internal DaemonSet, which identifies its entry, its statuses and its stage.
 func EntryName(namespace, job string) types.NamespacedName {
@@ -40,38 +37,36 @@ func WorkloadRef(entry types.NamespacedName) manifest.Ref {
 func WorkloadKey(entry types.NamespacedName) string { return Key(WorkloadRef(entry)) }
 
 // FinishKey returns the store's key of the finish of a Job.
-func FinishKey(entry types.NamespacedName) string {
-	return finishKind + "/" + entry.Namespace + "/" + WorkloadRef(entry).Name
+func FinishKey(entry types.NamespacedName, uid types.UID) string {
+	return finishKind + "/" + entry.Namespace + "/" + WorkloadRef(entry).Name + "/" + string(uid)
 }
 
-// ParseFinishKey is the inverse of FinishKey. ok is false for other keys.
+// ParseFinishKey returns the entry of a FinishKey. ok is false for other keys.
 func ParseFinishKey(key string) (entry types.NamespacedName, ok bool) {
-	if entry, ok = parseDaemonSetKey(finishKind, key); ok {
-		entry.Name = daemonset.NameForJob(entry.Name)
+	parts := strings.Split(key, "/")
+	if len(parts) != 4 || parts[0] != finishKind {
+		return entry, false
 	}
-	return entry, ok
+	return EntryName(parts[1], parts[2]), true
 }
 
 // NewFinish returns the write that finishes a Job.
 func NewFinish(entry types.NamespacedName, uid types.UID, birth uint64, f *job.Finish) (cluster.Write, error) {
-	body, err := json.Marshal(finishBody{uid, *f})
+	body, err := json.Marshal(f)
 	v := cluster.Version{Generation: birth, Hash: sha256.Sum256(body)}
 	if v.Hash[0] = 1; f.IsComplete() {
 		v.Hash[0] = 0
 	}
-	return cluster.Write{Key: FinishKey(entry), Body: body, Version: &v, Author: "picketd"}, err
+	return cluster.Write{Key: FinishKey(entry, uid), Body: body, Version: &v, Author: "picketd"}, err
 }
 
-// ReadFinish decodes a stored finish. It returns nil if the finish belongs to another Job of the same name.
-func ReadFinish(o cluster.Object, uid types.UID) (*job.Finish, error) {
-	var b finishBody
-	if err := json.Unmarshal(o.Body, &b); err != nil {
+// ReadFinish decodes a stored finish.
+func ReadFinish(o cluster.Object) (*job.Finish, error) {
+	f := &job.Finish{}
+	if err := json.Unmarshal(o.Body, f); err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", o.Key, err)
 	}
-	if b.UID != uid {
-		return nil, nil
-	}
-	return &b.Finish, nil
+	return f, nil
 }
 
 // IsOfEarlierJob reports whether a finish or a stage belongs to a Job that was deleted. stored is the object with the Job's key.

@@ -10,6 +10,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
@@ -25,6 +26,8 @@ type Body struct {
 	Since     uint64                       `json:"since,omitempty"`
 	Object    json.RawMessage              `json:"object"`
 	Revisions []*appsv1.ControllerRevision `json:"revisions,omitempty"`
+	// UID is that of a Job. It is random, because hosts identify what they have run by it. Other kinds derive their uid from their birth.
+	UID types.UID `json:"uid,omitempty"`
 	// Scope has the hosts of a Job, as the door that created the Job saw them.
 	Scope job.Scope `json:"scope,omitzero"`
 }
@@ -57,6 +60,9 @@ func Read(o cluster.Object) (manifest.Object, Body, error) {
 	}
 	manifest.DefaultStored(object) // the release that wrote it may have had fewer defaults
 	object.SetUID(daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth))
+	if ref.Kind == manifest.KindJob && b.UID != "" {
+		object.SetUID(b.UID)
+	}
 	object.SetCreationTimestamp(b.Created)
 	if ref.Kind == manifest.KindDaemonSet || ref.Kind == manifest.KindJob {
 		object.SetGeneration(int64(o.Version.Generation))

@@ -21,6 +21,13 @@ func (h *Pod) HasFinished() bool {
 	return h.effectivePhase() == corev1.PodSucceeded || h.effectivePhase() == corev1.PodFailed
 }
 
+// AllowStarts lets a held pod start its containers.
+func (h *Pod) AllowStarts() {
+	if h.Held = (time.Time{}); h.Worker != nil {
+		h.Worker.AllowStarts()
+	}
+}
+
 // Retire retires a Job's pod if it has finished. It saves the record before it notifies the worker, unless the disk is full.
 func (s *Set) Retire(h *Pod, now time.Time) error {
 	if h.Retired || h.Stop != nil || !h.HasFinished() {

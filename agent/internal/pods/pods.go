@@ -61,9 +61,11 @@ type Pod struct {
 	Compared Comparison
 	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
 	ContentsDeadline time.Time
-	exited           bool // its last process has exited and its host ports are free, but its clean-up may still run
-	cleanedUp        bool // the clean-up of an evicted or retired pod is done; its record is kept
-	statusFinal      bool // an earlier agent has retired it, so its worker only cleans up
+	// Held is since when the adopted pod of a Job starts no container, because the Job may have ended meanwhile; zero if it may start them.
+	Held        time.Time
+	exited      bool // its last process has exited and its host ports are free, but its clean-up may still run
+	cleanedUp   bool // the clean-up of an evicted or retired pod is done; its record is kept
+	statusFinal bool // an earlier agent has retired it, so its worker only cleans up
 	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
 
@@ -108,8 +110,10 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 
 // Start starts the worker of a pod. adopted are its existing containers.
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
-	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), OldPodWrites: s.ByUID.oldPodWrites(h)})
-	if len(adopted) > 0 && h.targetStage() == pod.StageRun && !h.statusFinal {
+	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{
+		Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), Held: !h.Held.IsZero(), OldPodWrites: s.ByUID.oldPodWrites(h),
+	})
+	if (len(adopted) > 0 || pod.IsOfJob(h.Pod)) && h.targetStage() == pod.StageRun && !h.statusFinal {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
 		s.Publish(h)
 	}

@@ -4,11 +4,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 
+	"github.com/google/uuid"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/hosts"
@@ -44,19 +45,24 @@ func checkJob(env *core.Env, object manifest.Object) error {
 	return nil
 }
 
-// prepareJob returns a copy of a Job as it is stored, and its scope. previous is the stored version, if any.
-func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object) (*batchv1.Job, job.Scope, error) {
+// prepareJob returns a copy of a Job as it is stored, and sets its uid and scope in b. previous is the stored version, if any.
+func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *objects.Body) (*batchv1.Job, error) {
+	if objects.IsUserObject(previous) {
+		stored, old, err := objects.Read(previous)
+		if err != nil {
+			return nil, err
+		}
+		b.UID, b.Scope = stored.GetUID(), old.Scope
+		if was, ok := stored.(*batchv1.Job); ok && job.OptionsOf(was).Suspended && !job.OptionsOf(j).Suspended {
+			b.Scope.Resumed = h.Now().UTC()
+		}
+	} else {
+		b.UID, b.Scope = types.UID(uuid.NewString()), job.NewScope(j, jobCandidates(h))
+	}
 	j = j.DeepCopy()
 	manifest.CopyJobStatus(j, nil)
-	manifest.AddJobSelector(j, daemonset.UID(manifest.KindJob, j.Namespace, j.Name, h.Store.Birth(objects.Key(manifest.RefOf(j)))))
-	if !objects.IsUserObject(previous) {
-		return j, job.NewScope(j, jobCandidates(h)), nil
-	}
-	stored, body, err := objects.Read(previous)
-	if was, ok := stored.(*batchv1.Job); ok && job.OptionsOf(was).Suspended && !job.OptionsOf(j).Suspended {
-		body.Scope.Resumed = h.Now().UTC()
-	}
-	return j, body.Scope, err
+	manifest.AddJobSelector(j, b.UID)
+	return j, nil
 }
 
 // jobCandidates returns the members of the fleet. A reachable host whose status has not arrived yet is not absent.
@@ -74,8 +80,8 @@ func jobCandidates(h *hosts.Manager) (members []job.Candidate) {
 	return members
 }
 
-// hashWithScope adds the scope of a Job to the hash of its content. So equal Jobs from the two sides of a partition are different
-// versions, and one version never has two scopes. The hashes of other kinds stay as they are.
+// hashWithScope adds the scope of a Job to the hash of its content. So one version never has two scopes, even if two doors resume
+// the Job concurrently. The hashes of other kinds stay as they are.
 func hashWithScope(content [sha256.Size]byte, s job.Scope) [sha256.Size]byte {
 	if len(s.Hosts) == 0 {
 		return content

@@ -136,7 +136,7 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.Now())}, error(nil)
 	if j, ok := object.(*batchv1.Job); ok {
-		if object, b.Scope, err = prepareJob(m.hosts, j, previous); err != nil {
+		if object, err = prepareJob(m.hosts, j, previous, &b); err != nil {
 			return cluster.Write{}, err
 		}
 	}

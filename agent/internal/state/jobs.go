@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/json"
+	"time"
 
 	"go.etcd.io/bbolt"
 	"k8s.io/apimachinery/pkg/types"
@@ -68,3 +69,19 @@ func (s *State) FirstSync() *FirstSync {
 
 // SetFirstSync saves that the first comparison is complete.
 func (s *State) SetFirstSync(f *FirstSync) error { return s.putJSON(bucketSequences, keyFirstSync, f) }
+
+const keyExistedAt = "existedAt"
+
+// IsNewerThan reports whether this state may have been created after t.
+func (s *State) IsNewerThan(t time.Time) bool {
+	return s.Created.After(t) && (s.existedAt.IsZero() || s.existedAt.After(t))
+}
+
+// CorrectCreation notes for IsNewerThan that this state exists now, if the clock was ahead at its creation. Created does not change.
+func (s *State) CorrectCreation(now time.Time) error {
+	if !s.IsNewerThan(now) {
+		return nil
+	}
+	s.existedAt = now.Truncate(time.Second)
+	return s.putJSON(bucketSequences, keyExistedAt, s.existedAt)
+}

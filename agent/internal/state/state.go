@@ -31,6 +31,8 @@ type State struct {
 	Pods     sequence // makes pod uids and names unique on this host
 
 	Created time.Time // when this state was created: the Node's creation time
+	// existedAt is a time before Created at which this state existed, because the clock was set back; zero if there is none.
+	existedAt time.Time
 }
 
 var (
@@ -66,6 +68,7 @@ func Open(db *bbolt.DB, now time.Time) (*State, error) {
 	if s.Pods.next < seconds {
 		s.Pods.next, s.Pods.limit = seconds, seconds
 	}
+	_, _ = s.getJSON(bucketSequences, keyExistedAt, &s.existedAt) // without it, CorrectCreation sets it again
 	return s, s.readCreated(now)
 }
 
