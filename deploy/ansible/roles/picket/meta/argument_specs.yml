@@ -114,3 +114,7 @@ argument_specs:
         type: str
         default: 30m
         description: How long the playbook C(reboot) waits for each host and its daemons.
+      picket_reboot_via:
+        type: str
+        default: ""
+        description: The door on which the playbook C(reboot) runs C(picket reboot). By default, it is the first door outside the play, or else the last door.

@@ -63,7 +63,7 @@
 
 - name: Publish the host's name to the other hosts of this run
   ansible.builtin.set_fact:
-    picket_resolved_node: "{{ (picket_config_map.node | default({})).name | default(picket_node) }}"
+    picket_resolved_node: "{{ picket_configured_node }}"
   tags: [picket_manifests]
 
 - name: Prune, and verify the fleet

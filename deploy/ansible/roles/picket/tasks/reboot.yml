@@ -2,6 +2,10 @@
 - name: Find the doors
   ansible.builtin.include_tasks: doors.yml
 
+- name: Publish the host's name to the other hosts of this run
+  ansible.builtin.set_fact:
+    picket_resolved_node: "{{ picket_configured_node }}"
+
 - name: Reboot the hosts
   run_once: true
   environment: "{{ picket_environment }}"
@@ -10,6 +14,12 @@
       ansible.builtin.assert:
         that: groups['picket'] | length > 1
         fail_msg: The fleet has only one host. Reboot it with the module ansible.builtin.reboot
+        quiet: true
+
+    - name: Check that the command runs on a door
+      ansible.builtin.assert:
+        that: picket_reboot_door in picket_door_list
+        fail_msg: picket_reboot_via must be one of the doors {{ picket_door_list | join(', ') }}, not {{ picket_reboot_door }}
         quiet: true
 
     - name: Check that the hosts can reboot

@@ -80,6 +80,7 @@ picket_issued_hosts: >-
   {%- endfor -%}
   {{ hosts }}
 
+picket_configured_node: "{{ (picket_config_map.node | default({})).name | default(picket_node) }}"
 picket_removed_node: "{{ (hostvars[picket_remove] | default({})).picket_node | default(picket_remove | lower) }}"
 
 # The doors are those that all hosts join.
@@ -111,11 +112,12 @@ picket_batch_nodes: "{{ ansible_play_batch | map('extract', hostvars, 'picket_re
 
 # Whether picket_status has no problem that counts. By default a file that is no longer in effect does not count: it harms no pod and no
 # upgrade. If picket_judged_nodes is not empty, the problems of other hosts do not count either; those of DaemonSets always do.
+# Problems of Jobs never count: they remain until the Job is deleted, and a host or daemon that a Job has broken has its own problem.
 picket_is_healthy: >-
   {%- set counted = [] -%}
   {%- set judged = picket_judged_nodes | default([]) -%}
   {%- for problem in picket_status.stdout_lines | default([]) | map('from_json')
-        if problem.reason not in picket_tolerated_reasons | default(['ManifestsOutdated']) -%}
+        if 'job' not in problem and problem.reason not in picket_tolerated_reasons | default(['ManifestsOutdated']) -%}
   {%-   if not judged or 'daemonSet' in problem or 'hosts' not in problem or problem.hosts | select('in', judged) | list -%}
   {%-     set _ = counted.append(problem) -%}
   {%-   endif -%}
@@ -129,13 +131,8 @@ picket_reboot_command:
   - --if-required={{ picket_reboot_if_required | bool }}
   - --parallel={{ picket_reboot_parallel }}
   - --timeout={{ picket_reboot_timeout }}
-picket_reboot_nodes: >-
-  {%- set names = [] -%}
-  {%- for host in ansible_play_hosts -%}
-  {%-   set _ = names.append(hostvars[host].picket_node | default(host | lower)) -%}
-  {%- endfor -%}
-  {{ names }}
-# The door on which the playbook runs picket reboot: one that does not reboot, if there is any.
-picket_reboot_door: "{{ (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
-picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_node | default(picket_reboot_door | lower) }}"
+picket_reboot_nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'picket_resolved_node') | list }}"
+# The door on which the playbook runs picket reboot: by default one that does not reboot, if there is any.
+picket_reboot_door: "{{ picket_reboot_via or (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
+picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_resolved_node if picket_reboot_door in ansible_play_hosts else '' }}"
 picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"
