@@ -115,12 +115,20 @@ groups:
           description: The Job starts on no further host. The alert resolves when you delete the Job.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketjobfailed
 
+      - alert: PicketRebootFailed
+        expr: max by (job, namespace, job_name) (kube_job_status_failed{job=~"picket.*", reason="RebootFailed"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A reboot of Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed"
+          description: A host has rebooted and its daemons are not available again, or it did not reboot. No further host reboots.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrebootfailed
+
       - alert: PicketRebootOverdue
         expr: max by (job, node) (picket_host_reboot_overdue{job=~"picket.*"}) == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.node }} has not returned from its reboot"
-          description: The host is still down, or its daemons are not available again. No further host reboots.
+          description: The host is still unreachable. No further host reboots.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrebootoverdue
 
       - alert: PicketHostUnheard

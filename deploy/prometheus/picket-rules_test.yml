@@ -175,6 +175,20 @@ tests:
         exp_samples:
           - {labels: '{job_name="once"}', value: 1}
 
+  - name: PicketRebootFailed
+    interval: 1m
+    input_series:
+      - {series: 'kube_job_status_failed{job="picket", instance="host-01", namespace="default", job_name="reboot", reason="RebootFailed"}', values: '_x10 1x20'}
+      - {series: 'kube_job_status_failed{job="picket", instance="host-02", namespace="default", job_name="reboot", reason="RebootFailed"}', values: '_x10 1x20'}
+      - {series: 'kube_job_status_failed{job="picket", instance="host-01", namespace="default", job_name="once", reason="BackoffLimitExceeded"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job_name) (ALERTS{alertname="PicketRebootFailed", alertstate="firing"})
+        eval_time: 9m
+      - expr: count by (job_name) (ALERTS{alertname="PicketRebootFailed", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{job_name="reboot"}', value: 1}
+
   - name: PicketRebootOverdue
     interval: 1m
     input_series:

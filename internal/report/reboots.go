@@ -47,25 +47,21 @@ func (s *Status) addRebooting(nodes []corev1.Node) {
 // addAvailability counts a host as ready, not ready, unreachable or rebooting, and adds the problem in that.
 func (s *Status) addAvailability(n *corev1.Node, ready corev1.NodeCondition) {
 	r, marked := fleetinfo.RebootOf(n.Annotations)
-	if !marked || slices.Contains(lastingReasons, ready.Reason) {
+	switch {
+	case !marked || slices.Contains(lastingReasons, ready.Reason):
 		s.addReady(n.Name, ready)
-		return
-	}
-	if !r.Overdue {
+	case !r.Overdue:
 		s.Hosts.Rebooting++
-		return
-	}
-	p := Problem{Hosts: []string{n.Name}, Reason: ReasonRebootOverdue, Since: &metav1.Time{Time: r.Deadline}, groupByMessage: true}
-	if ready.Status == corev1.ConditionUnknown {
-		s.Hosts.NotHeard++
-		p.Message = "the host has not returned from its reboot for Job " + r.Job
-		p.Command = "journalctl -b -p warning  # on the console of " + n.Name + "; if the host is permanently gone, run: picket delete node " + n.Name
-	} else {
+	case ready.Status != corev1.ConditionUnknown: // the host is back, and fails the Job itself
 		s.addReady(n.Name, ready)
-		p.Message = "the host has not completed its reboot for Job " + r.Job + " in time"
-		p.Command = whyJobCommand(r.Job) + " " + n.Name
+	default:
+		s.Hosts.NotHeard++
+		s.add(Problem{
+			Hosts: []string{n.Name}, Reason: ReasonRebootOverdue, Since: &metav1.Time{Time: r.Deadline}, groupByMessage: true,
+			Message: "the host has not returned from its reboot for Job " + r.Job,
+			Command: "journalctl -b -p warning  # on the console of " + n.Name + "; if the host is permanently gone, run: picket delete node " + n.Name,
+		})
 	}
-	s.add(p)
 }
 
 // whyJobCommand returns the command that explains the Job "namespace/name".

@@ -80,11 +80,11 @@ func TestOverdueHostIsAProblem(t *testing.T) {
 	markRebooting(&nodes[0], true)
 	markRebooting(&nodes[1], true)
 	s := Build(Input{Nodes: nodes})
-	if got := reasonsAndHosts(s); got != "RebootOverdue[a] RebootOverdue[b]" || s.Hosts != (HostCounts{Total: 2, Ready: 1, NotHeard: 1}) || s.RebootNote() != "" {
+	if got := reasonsAndHosts(s); got != "RebootOverdue[a]" || s.Hosts != (HostCounts{Total: 2, Ready: 1, NotHeard: 1}) || s.RebootNote() != "" {
 		t.Fatalf("got %q in %+v", got, s)
 	}
-	if down, back := s.Problems[0].Command, s.Problems[1].Command; !strings.HasSuffix(down, "picket delete node a") || back != "picket why job/kernel -n ops b" {
-		t.Errorf("the commands are %q and %q", down, back)
+	if command := s.Problems[0].Command; !strings.HasSuffix(command, "picket delete node a") {
+		t.Errorf("the command is %q", command)
 	}
 }
 
