@@ -38,14 +38,14 @@ func newStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			information comes from the host that picket is connected to.
 
 			The exit code is 0 if every host is ready and can read its manifests, every DaemonSet is available and up to date on all its
-			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts, or waits for a host or for you. Otherwise, or if the
+			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts, or waits for a host. Otherwise, or if the
 			agent does not respond, the exit code is 1. A failed Job remains a problem until you delete it.
 
 			The following do not affect the exit code:
 
 			* a rollout that is paused, or waits for you to delete pods (OnDelete)
 			* a cordoned host
-			* a Job that is running, and picket each while it runs
+			* a Job that is running, is suspended or awaits a promotion, and picket each while it runs
 			* a host that a Job reboots, until the host has to be back
 			* a DaemonSet that matches no host
 			* an image that only one host has and no registry provides

@@ -75,11 +75,16 @@ func printJobs(all []report.JobLine, out io.Writer) error {
 	return printTable(out, append(rows, "")...)
 }
 
-// printNotes prints the notes on daemon sets, such as a rollout that waits for a user's decision.
+// printNotes prints the notes on daemon sets and Jobs, such as a rollout that waits for a user's decision.
 func printNotes(s *report.Status, out io.Writer) {
 	for _, d := range s.DaemonSets {
 		if d.Command != "" {
 			fmt.Fprintf(out, "%s/%s: %s\n    %s\n\n", d.Namespace, d.Name, d.Message, d.Command)
+		}
+	}
+	for _, j := range s.Jobs {
+		if j.Command != "" {
+			fmt.Fprintf(out, "Job %s/%s: %s\n    %s\n\n", j.Namespace, j.Name, j.Message, j.Command)
 		}
 	}
 }

@@ -31,6 +31,11 @@ func notesOf(status *report.Status) []note {
 			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})
 		}
 	}
+	for _, j := range status.Jobs {
+		if j.Command != "" {
+			notes = append(notes, note{"Job " + j.Namespace + "/" + j.Name + ": " + j.Message, j.Command})
+		}
+	}
 	for _, c := range status.LabelsChanged {
 		notes = append(notes, note{c.DaemonSet + ": " + c.Message, c.Command})
 	}

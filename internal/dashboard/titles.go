@@ -52,8 +52,6 @@ var jobTitles = map[string]string{
 	job.ReasonHostsMissed:     "Job missed hosts",
 	job.ReasonHostUnreachable: "Job is blocked",
 	job.ReasonHostNotReady:    "Job is blocked",
-	job.ReasonHeld:            "Job awaits promotion",
-	"JobSuspended":            "Job is suspended",
 	report.ReasonHostsFailed:  "Job is failing",
 }
 

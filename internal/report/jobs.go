@@ -34,6 +34,9 @@ type JobLine struct {
 	Succeeded int32       `json:"succeeded"`
 	Failed    int32       `json:"failed"`
 	Missed    int32       `json:"missed"`
+	// Message and Command are a note, not a problem: the Job is suspended, or waits for a promotion.
+	Message string `json:"message,omitempty"`
+	Command string `json:"command,omitempty"`
 }
 
 // IsDone reports whether the Job has succeeded on all its hosts.
@@ -46,8 +49,11 @@ func (s *Status) addJob(j *batchv1.Job) {
 		Namespace: j.Namespace, Name: j.Name, Created: j.CreationTimestamp, State: state, Desired: int32(job.Desired(j)),
 		Running: j.Status.Active, Succeeded: j.Status.Succeeded, Failed: j.Status.Failed, Missed: int32(job.MissedHosts(j)),
 	}
-	s.Jobs = append(s.Jobs, line)
 	key, target := j.Namespace+"/"+j.Name, "job/"+j.Name+NamespaceFlag(j.Namespace)
+	if line.Command = resumeCommand(j, state, target); line.Command != "" {
+		line.Message = c.Message
+	}
+	s.Jobs = append(s.Jobs, line)
 	p := Problem{Job: key, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: whyJobCommand(key)}
 	switch finished := state == job.JobComplete || state == job.JobFailed; {
 	case line.IsDone():
@@ -56,12 +62,6 @@ func (s *Status) addJob(j *batchv1.Job) {
 		p.Command += "  # to clear this problem, run: picket delete " + target
 	case j.Labels[LabelManagedBy] == ManagedByEach: // the command shows its user what happens
 		return
-	case state == job.JobHeld:
-		p.Command = "picket rollout promote " + target
-	case state == job.JobSuspended && j.Spec.Suspend != nil && *j.Spec.Suspend:
-		p.Command = "picket patch " + target + ` -p '{"spec":{"suspend":false}}'`
-	case state == job.JobSuspended:
-		p.Command = "picket patch " + target + ` -p '{"spec":{"parallelism":1}}'`
 	case state == job.JobFailing, state == job.JobBlocked && !s.isWaitExpected(c.Reason):
 	case line.Failed > 0:
 		p.Reason, p.Since = ReasonHostsFailed, nil
@@ -70,6 +70,19 @@ func (s *Status) addJob(j *batchv1.Job) {
 		return
 	}
 	s.add(p)
+}
+
+// resumeCommand returns the command that continues a Job that waits for a user; "" for another Job.
+func resumeCommand(j *batchv1.Job, state, target string) string {
+	switch {
+	case state == job.JobHeld:
+		return "picket rollout promote " + target
+	case state != job.JobSuspended:
+		return ""
+	case j.Spec.Suspend != nil && *j.Spec.Suspend:
+		return "picket patch " + target + ` -p '{"spec":{"suspend":false}}'`
+	}
+	return "picket patch " + target + ` -p '{"spec":{"parallelism":1}}'`
 }
 
 // isWaitExpected reports whether reboots explain why a Job is blocked: it waits for an older Job, or all missing hosts are rebooting.

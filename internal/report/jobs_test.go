@@ -27,7 +27,7 @@ func TestProblemsOfJobs(t *testing.T) {
 	for _, tt := range []struct {
 		state, reason string
 		counts        job.Counts
-		want          string // the reason and the command of the problem
+		want          string // the reason and the command of the problem, or the command of the note
 		alsoOfEach    bool
 	}{
 		{job.JobRunning, "", job.Counts{Running: 1}, "", false},
@@ -36,8 +36,8 @@ func TestProblemsOfJobs(t *testing.T) {
 		{job.JobRunning, "", job.Counts{Failed: 1}, "HostsFailed: " + why, false},
 		{job.JobFailing, job.ReasonBackoffLimitExceeded, job.Counts{Failed: 1}, "BackoffLimitExceeded: " + why, false},
 		{job.JobBlocked, job.ReasonHostUnreachable, job.Counts{}, "HostUnreachable: " + why, false},
-		{job.JobHeld, job.ReasonHeld, job.Counts{}, "WaveHeld: picket rollout promote job/x -n ops", false},
-		{job.JobSuspended, "JobSuspended", job.Counts{}, `JobSuspended: picket patch job/x -n ops -p '{"spec":{"suspend":false}}'`, false},
+		{job.JobHeld, job.ReasonHeld, job.Counts{}, "note: picket rollout promote job/x -n ops", true},
+		{job.JobSuspended, "JobSuspended", job.Counts{}, `note: picket patch job/x -n ops -p '{"spec":{"suspend":false}}'`, true},
 		{job.JobFailed, job.ReasonHostLost, job.Counts{Failed: 1}, "HostLost: " + finished, true},
 		{job.JobComplete, job.ReasonHostsMissed, job.Counts{Missed: 1}, "HostsMissed: " + finished, true},
 	} {
@@ -53,7 +53,11 @@ func TestProblemsOfJobs(t *testing.T) {
 			for _, p := range s.Problems {
 				got += p.Reason + ": " + p.Command
 			}
-			if got != want || s.OK != (want == "") || s.Jobs[0].State != tt.state {
+			isOK := got == ""
+			if command := s.Jobs[0].Command; command != "" {
+				got += "note: " + command
+			}
+			if got != want || s.OK != isOK || s.Jobs[0].State != tt.state {
 				t.Errorf("%s (%s), of picket each %t: got %q in state %s, want %q", tt.state, tt.reason, ofEach, got, s.Jobs[0].State, want)
 			}
 		}
