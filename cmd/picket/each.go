@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -82,6 +83,7 @@ func newEachCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			return err
 		},
 	}
+	cmd.SetFlagErrorFunc(explainEachFlagError)
 	o.hosts.addFlags(cmd)
 	cmd.Flags().StringVar(&o.image, "image", "", "Run the command in this image, with the host's file system at /host, instead of on the host itself.")
 	cmd.Flags().Int32Var(&o.parallel, "parallel", defaultEachParallel, "The maximum number of hosts that run the command at the same time.")
@@ -89,6 +91,13 @@ func newEachCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 	cmd.Flags().Int64Var(&o.limitBytes, "limit-bytes", 64<<10, "The maximum number of bytes of each host's output to show.")
 	addOutput(cmd, o.output)
 	return cmd
+}
+
+func explainEachFlagError(cmd *cobra.Command, err error) error {
+	if _, unknown := errors.AsType[*pflag.NotExistError](err); unknown {
+		return cmdutil.UsageErrorf(cmd, "%v; if it is a flag of your command, put -- before the command, as in: picket each --all -- uname -r", err)
+	}
+	return cmd.Parent().FlagErrorFunc()(cmd, err)
 }
 
 const eachHelp = `
@@ -100,8 +109,9 @@ const eachHelp = `
 	The exit code is 1 if the command failed on a host, if a host was missed, or if an output could not be read. Ctrl-C stops the
 	command on all hosts.
 
-	This requires the admin role and a connection to a door. The audit log records the command, and viewers can read the command and its
-	output while it runs, so do not pass or print secrets.`
+	This requires the admin role and a connection to a door. Do not pass or print secrets. The audit log records the command. While it
+	runs, viewers and pods that may read pods and logs, such as those with the role view, can read the command and its output. Log shippers
+	that read /var/log/pods collect the output.`
 
 const eachExamples = `
 	# Show the kernel version of each host in a rack

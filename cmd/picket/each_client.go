@@ -8,8 +8,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
 )
 
@@ -22,19 +24,11 @@ type jobClient struct {
 func (c jobClient) report(ctx context.Context) (*job.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, eachRequestTimeout)
 	defer cancel()
-	response := c.client.CoreV1().RESTClient().Get().AbsPath("/apis/picket.io/v1/namespaces", c.job.Namespace, "jobs", c.job.Name, "why").
-		SetHeader("Accept", "application/json").Do(ctx)
-	if apierrors.IsNotFound(response.Error()) {
+	r, err := fetchJobReport(ctx, c.client, types.NamespacedName{Namespace: c.job.Namespace, Name: c.job.Name})
+	if apierrors.IsNotFound(err) || err == nil && r.UID != c.job.UID {
 		return nil, errJobDeleted
 	}
-	r := &job.Report{}
-	if err := decodeResponse(response, r); err != nil {
-		return nil, err
-	}
-	if r.UID != c.job.UID {
-		return nil, errJobDeleted
-	}
-	return r, nil
+	return r, err
 }
 
 func (c jobClient) log(ctx context.Context, pod string, limit int64) ([]byte, error) {
@@ -46,6 +40,16 @@ func (c jobClient) log(ctx context.Context, pod string, limit int64) ([]byte, er
 	}
 	defer body.Close()
 	return io.ReadAll(io.LimitReader(body, limit))
+}
+
+func (c jobClient) waitingReason(ctx context.Context, pod string) string {
+	ctx, cancel := context.WithTimeout(ctx, eachRequestTimeout)
+	defer cancel()
+	p, err := c.client.CoreV1().Pods(c.job.Namespace).Get(ctx, pod, metav1.GetOptions{})
+	if err != nil {
+		return ""
+	}
+	return daemonset.WaitingReason(p)
 }
 
 // delete deletes the Job, which stops its pods.

@@ -35,6 +35,8 @@ type eachJob interface {
 	report(ctx context.Context) (*job.Report, error)
 	// log returns the first limit bytes of a pod's output.
 	log(ctx context.Context, pod string, limit int64) ([]byte, error)
+	// waitingReason returns why a pod's container has not started; "" if that is unknown.
+	waitingReason(ctx context.Context, pod string) string
 }
 
 // eachFollower waits for the hosts of a Job, and reads the output of each host as soon as the host has its result.
@@ -46,6 +48,8 @@ type eachFollower struct {
 	last *job.Report
 	// answered is when the last report arrived. advanced is when a report last had new counts, or a reachable host that was running.
 	answered, advanced time.Time
+	// unsettled is when a report last had a pending host, or when the first report arrived.
+	unsettled time.Time
 }
 
 func newEachFollower(j eachJob, limitBytes int64, progress *eachProgress) *eachFollower {
@@ -73,6 +77,7 @@ func (f *eachFollower) follow(ctx context.Context, timeout time.Duration) (*each
 	}
 	defer context.AfterFunc(ctx, limitReading)()
 	result := newEachResult(f.last, f.outputs.wait(), err)
+	result.addPullErrors(f.outputs.pullErrors)
 	if errors.Is(err, errEachTimeout) || errors.Is(err, errEachStalled) {
 		err = nil
 	}
@@ -113,17 +118,25 @@ func (f *eachFollower) observe(reading context.Context, r *job.Report) (done boo
 	if running || r.Counts != f.last.Counts {
 		f.advanced = f.answered
 	}
+	pending := slices.ContainsFunc(r.Hosts, isPending)
+	if pending || f.unsettled.IsZero() {
+		f.unsettled = f.answered
+	}
 	f.last = r
 	f.progress.show(r)
 	for _, h := range r.Hosts {
-		if !isPending(h) {
+		if !isPending(h) && !lacksPod(h) {
 			f.outputs.start(reading, h)
 		}
+		f.outputs.savePullError(reading, h)
 	}
-	if !slices.ContainsFunc(r.Hosts, isPending) {
-		return true, nil
+	if !pending {
+		return !slices.ContainsFunc(r.Hosts, lacksPod) || time.Since(f.unsettled) > outputRetryTime, nil
 	}
 	return time.Since(f.advanced) > eachPatience+time.Duration(len(r.Hosts))*eachPatiencePerHost, errEachStalled
 }
+
+// lacksPod reports whether a host has succeeded with an unknown pod. The Job's finish can arrive before the status that names the pod.
+func lacksPod(h job.Host) bool { return h.State == job.Succeeded && h.Pod == "" }
 
 func isPending(h job.Host) bool { return h.State == job.Waiting || h.State == job.Running }

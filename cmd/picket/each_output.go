@@ -9,6 +9,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
 )
 
@@ -33,10 +34,12 @@ type outputReader struct {
 	slots   chan struct{}
 	running sync.WaitGroup
 	byHost  map[string]*hostOutput
+	// pullErrors are by host. Read them only after wait.
+	pullErrors map[string]*string
 }
 
 func newOutputReader(j eachJob, limit int64) *outputReader {
-	return &outputReader{job: j, limit: limit, slots: make(chan struct{}, maxOutputRequests), byHost: map[string]*hostOutput{}}
+	return &outputReader{job: j, limit: limit, slots: make(chan struct{}, maxOutputRequests), byHost: map[string]*hostOutput{}, pullErrors: map[string]*string{}}
 }
 
 // start begins to read the output of a host, unless it has done so before or the host has no output.
@@ -48,7 +51,7 @@ func (r *outputReader) start(ctx context.Context, h job.Host) {
 	output := &hostOutput{text: unique.Make("")}
 	r.byHost[h.Node] = output
 	if h.Pod == "" {
-		output.err = errors.New("the pod no longer exists")
+		output.err = errors.New("the host reports no pod")
 		return
 	}
 	r.running.Go(func() {
@@ -58,6 +61,21 @@ func (r *outputReader) start(ctx context.Context, h job.Host) {
 			output.err = nil
 		}
 		output.text, output.truncated = unique.Make(string(text[:min(int64(len(text)), r.limit)])), int64(len(text)) > r.limit
+	})
+}
+
+// savePullError begins to read why a host cannot pull the image. Only the pod has that text, and the host deletes the pod when it gives up.
+func (r *outputReader) savePullError(ctx context.Context, h job.Host) {
+	isPullError := h.Reason == daemonset.CodeErrImagePull.String() || h.Reason == daemonset.CodeImagePullBackOff.String()
+	if !isPullError || h.Pod == "" || r.pullErrors[h.Node] != nil {
+		return
+	}
+	text := new(string)
+	r.pullErrors[h.Node] = text
+	r.running.Go(func() {
+		r.slots <- struct{}{}
+		*text = r.job.waitingReason(ctx, h.Pod)
+		<-r.slots
 	})
 }
 

@@ -89,6 +89,15 @@ func joinMessages(first, second string) string {
 	return first + " (" + second + ")"
 }
 
+// addPullErrors completes the messages of the hosts that have failed because of the image.
+func (r *eachResult) addPullErrors(byHost map[string]*string) {
+	for i, h := range r.Hosts {
+		if text := byHost[h.Node]; text != nil && *text != "" && h.State == job.Failed && h.ExitCode == nil {
+			r.Hosts[i].Message = "the pod could not start: " + *text
+		}
+	}
+}
+
 // addUnlisted adds the selected hosts that are in no report of the Job.
 func (r *eachResult) addUnlisted(selected []corev1.Node) {
 	state, message := job.Missed, "the host is not in the member list, or no longer matches the selection"
@@ -170,8 +179,18 @@ func (r *eachResult) print(out io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintln(out, r.summary())
+	_, err := fmt.Fprintln(out, r.summary()+r.shellHint())
 	return err
+}
+
+// shellHint returns a further line if the user has probably passed a line for a shell as the name of a program.
+func (r *eachResult) shellHint() string {
+	const notFound = 127
+	if len(r.Command) != 1 || !strings.ContainsAny(r.Command[0], " \t\n") ||
+		!slices.ContainsFunc(r.Hosts, func(h eachHost) bool { return h.ExitCode != nil && *h.ExitCode == notFound }) {
+		return ""
+	}
+	return "\nThe command runs without a shell. To use one, end the command line with: -- sh -c '" + strings.ReplaceAll(r.Command[0], "'", `'\''`) + "'"
 }
 
 func (r *eachResult) summary() string {

@@ -66,6 +66,10 @@ func (s *scriptedJob) log(ctx context.Context, pod string, limit int64) ([]byte,
 	return []byte(text[:min(int64(len(text)), limit)]), err
 }
 
+func (*scriptedJob) waitingReason(context.Context, string) string {
+	return "ErrImagePull: nosuch: not found"
+}
+
 // follow returns what picket each prints, and how long it takes.
 func (s *scriptedJob) follow(ctx context.Context, timeout time.Duration) (text string, complete bool, took time.Duration, err error) {
 	s.began = time.Now()
@@ -91,6 +95,9 @@ func TestEachEnds(t *testing.T) {
 	waiting := job.Host{Node: "c", State: job.Waiting, Message: "waiting for its turn"}
 	lost := step{hosts: []job.Host{succeededOn("a"), {Node: "b", State: job.Running, Pod: "b", Unreachable: true}, waiting}}
 	down := step{err: errors.New("connection refused")}
+	overtaken := step{hosts: []job.Host{succeededOn("a"), {Node: "b", State: job.Succeeded, Reason: job.HostNoDetails}}}
+	pulling := step{hosts: []job.Host{succeededOn("a"), {Node: "b", State: job.Running, Pod: "b", Reason: "ImagePullBackOff"}}}
+	notPulled := step{hosts: []job.Host{succeededOn("a"), {Node: "b", State: job.Failed, Message: "the pod could not start: ImagePullBackOff"}}}
 	for name, tt := range map[string]struct {
 		steps       [3]step // before 10 s, before 30 s, and later
 		interruptAt time.Duration
@@ -101,6 +108,9 @@ func TestEachEnds(t *testing.T) {
 		"a long command":                {steps: [3]step{running, running, done}, want: "a, b: exit code 0\n    ok\n\nSucceeded on 2 of 2 hosts.\n", within: 32 * time.Second},
 		"the door's agent restarts":     {steps: [3]step{running, down, done}, want: "Succeeded on 2 of 2 hosts.", within: 32 * time.Second},
 		"a host is briefly unreachable": {steps: [3]step{running, lost, done}, want: "Succeeded on 2 of 2 hosts.", within: 32 * time.Second},
+		"the finish overtakes a status": {steps: [3]step{overtaken, done}, want: "a, b: exit code 0\n    ok\n\nSucceeded on 2 of 2 hosts.\n", within: 11 * time.Second},
+		"that status never arrives":     {steps: [3]step{running, overtaken, overtaken}, want: "The output of 1 host is missing", within: 22 * time.Second},
+		"the image is missing":          {steps: [3]step{pulling, notPulled}, want: "b: failed: the pod could not start: ErrImagePull: nosuch: not found\n", within: 11 * time.Second},
 		"a host dies": {
 			steps: [3]step{running, lost, lost}, within: 45 * time.Second,
 			want: "b: interrupted: the host became unreachable while it was running the command\n\n" +
@@ -179,6 +189,25 @@ func TestEachOutputOfALargeFleet(t *testing.T) {
 			t.Errorf("complete is %t, the error %v, and the output:\n%s", complete, err, text)
 		}
 	})
+}
+
+func TestEachSuggestsAShell(t *testing.T) {
+	for _, tt := range []struct {
+		command []string
+		code    int32
+		want    string
+	}{
+		{[]string{"echo 'a' | wc"}, 127, `-- sh -c 'echo '\''a'\'' | wc'`},
+		{[]string{"/opt/my tool"}, 1, "failed."},
+		{[]string{"nosuch"}, 127, "failed."},
+		{[]string{"sh", "-c", "nosuch x"}, 127, "failed."},
+	} {
+		var out strings.Builder
+		r := &eachResult{Command: tt.command, Hosts: []eachHost{{Node: "a", State: job.Failed, ExitCode: &tt.code}}}
+		if err := r.print(&out); err != nil || !strings.HasSuffix(out.String(), tt.want+"\n") {
+			t.Errorf("%q: got %v\n%s", tt.command, err, &out)
+		}
+	}
 }
 
 func TestEachProgress(t *testing.T) {

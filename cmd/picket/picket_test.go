@@ -177,6 +177,9 @@ func TestScripts(t *testing.T) {
 			if strings.HasSuffix(env.WorkDir, "-each") {
 				options = append(options, withEachReports)
 			}
+			if strings.HasSuffix(env.WorkDir, "-reboot_old") {
+				options = append(options, func(o *api.Options) { o.Describe = nil })
+			}
 			start := startHost
 			if strings.HasSuffix(env.WorkDir, "-why_job") {
 				start = startHostWithJobs

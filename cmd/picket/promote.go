@@ -92,7 +92,7 @@ func (p *promotion) run(ctx context.Context, streams genericiooptions.IOStreams)
 	if state.warning != "" {
 		fmt.Fprintln(streams.ErrOut, "Warning: "+escapeControls(state.warning))
 		if !p.yes && isInteractive(streams) {
-			if !confirmPromotion(streams) {
+			if !askYesNo(streams, "Promote anyway?") {
 				return p.notPromoted("the promotion was not confirmed")
 			}
 			p.generation = cmp.Or(p.generation, state.generation) // the answer does not cover a change that was made meanwhile
@@ -125,7 +125,11 @@ func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
 		return warning + " (details: picket why " + kind + "/" + p.name.Name + report.NamespaceFlag(p.name.Namespace) + ")"
 	}
 	if p.kind == typeJob {
-		r, err := fetchJobReport(ctx, p.factory, p.name)
+		client, err := p.factory.KubernetesClientSet()
+		if err != nil {
+			return waveState{}, err
+		}
+		r, err := fetchJobReport(ctx, client, p.name)
 		if err != nil {
 			return waveState{}, err
 		}
@@ -158,9 +162,9 @@ func isInteractive(streams genericiooptions.IOStreams) bool {
 	return printers.IsTerminal(streams.In) && printers.IsTerminal(streams.ErrOut)
 }
 
-// confirmPromotion prompts the user. The default is no.
-func confirmPromotion(streams genericiooptions.IOStreams) bool {
-	fmt.Fprint(streams.ErrOut, "Promote anyway? [y/N] ")
+// askYesNo prompts the user. The default is no.
+func askYesNo(streams genericiooptions.IOStreams, question string) bool {
+	fmt.Fprint(streams.ErrOut, question+" [y/N] ")
 	answer, _ := bufio.NewReader(streams.In).ReadString('\n')
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes"

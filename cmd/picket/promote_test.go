@@ -42,7 +42,7 @@ func TestPromoteAsksInATerminal(t *testing.T) {
 		if !isInteractive(streams) {
 			t.Fatal("the terminal was not detected")
 		}
-		if got := confirmPromotion(streams); got != want {
+		if got := askYesNo(streams, "Continue?"); got != want {
 			t.Errorf("%q: got %t, want %t", typed, got, want)
 		}
 	}

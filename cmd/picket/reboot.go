@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -194,6 +193,10 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 
 // makePlan fails if the fleet would not accept the Job, so that the user is not asked in vain.
 func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPlan, error) {
+	var info fleetinfo.Info // releases without it reject Jobs with advice that does not apply here
+	if err := decodeResponse(c.client.Discovery().RESTClient().Get().AbsPath(fleetinfo.Path).Do(ctx), &info); err != nil {
+		return nil, err
+	}
 	if other, err := c.latestJob(ctx); err != nil {
 		return nil, err
 	} else if other != nil && !manifest.IsJobFinished(other) {
@@ -210,7 +213,7 @@ func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPl
 	if err != nil {
 		return nil, err
 	}
-	return newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(ctx)), nil
+	return newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(info)), nil
 }
 
 // latestJob returns the Job that reboots hosts now or, if all such Jobs have finished, the newest; nil if there is none.
@@ -230,9 +233,8 @@ func (c *rebootCommand) latestJob(ctx context.Context) (*batchv1.Job, error) {
 }
 
 // localHost returns the name that this machine probably has in the fleet. Only a note depends on it.
-func (c *rebootCommand) localHost(ctx context.Context) string {
-	var info fleetinfo.Info
-	if c.conn.tunnel != nil && decodeResponse(c.client.Discovery().RESTClient().Get().AbsPath(fleetinfo.Path).Do(ctx), &info) == nil {
+func (c *rebootCommand) localHost(info fleetinfo.Info) string {
+	if c.conn.tunnel != nil {
 		return info.Host
 	}
 	name, _ := os.Hostname()
@@ -247,14 +249,15 @@ func (c *rebootCommand) confirm(ctx context.Context, plan *rebootPlan) error {
 	if !isInteractive(c.streams) {
 		return errors.New("nothing was rebooted: there is no terminal to ask for confirmation; to reboot without a question, add --yes")
 	}
-	fmt.Fprint(c.streams.ErrOut, "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(c.streams.In).ReadString('\n')
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+	if !askYesNo(c.streams, "Continue?") {
 		return errors.New("nothing was rebooted: the reboot was not confirmed")
 	}
 	selected, err := c.hosts.nodes(ctx, c.client)
 	if i := slices.IndexFunc(selected, func(n corev1.Node) bool { return !plan.includes(n.Name) }); i >= 0 {
 		return fmt.Errorf("nothing was rebooted: the selection now also includes %s. Run the command again", selected[i].Name)
+	}
+	if err == nil && len(selected) < len(plan.hosts) {
+		return errors.New("nothing was rebooted: the selection no longer includes all hosts of the plan. Run the command again")
 	}
 	return err
 }

@@ -24,7 +24,7 @@ import (
 
 const (
 	rebootPollInterval = time.Second
-	// replicationPatience is how long a host may lack a Job that another host has created.
+	// replicationPatience is how long a host may lack a Job that another host has created, or the last status of a host.
 	replicationPatience = 5 * time.Second
 	// finishPatience is how long after a deadline the doors may take to fail the Job. If no door is left, that never happens.
 	finishPatience = time.Minute
@@ -65,10 +65,15 @@ func (c *rebootCommand) followJob(ctx context.Context, j *batchv1.Job) error {
 	if err := printResult(c.output, r, c.streams.Out, func(io.Writer) error { return nil }); err != nil {
 		return err
 	}
-	if r.State != job.JobComplete || r.Counts.Succeeded < r.Counts.Desired {
+	if !isRebootComplete(r) {
 		return cmdutil.ErrExit
 	}
 	return nil
+}
+
+// isRebootComplete reports whether the Job has succeeded on all hosts that it was created for.
+func isRebootComplete(r *job.Report) bool {
+	return r.State == job.JobComplete && !slices.ContainsFunc(r.Hosts, func(h job.Host) bool { return h.State != job.Succeeded })
 }
 
 // rebootFollower polls a Job until it has finished. It tolerates errors, because the host that it asks may be rebooting.
@@ -104,7 +109,7 @@ func (f *rebootFollower) follow(ctx context.Context) (*job.Report, error) {
 			f.warn(err)
 		default:
 			if f.printProgress(r); r.Finished != nil {
-				return r, nil
+				return f.awaitLastStatuses(ctx, r), nil
 			}
 			interval *= time.Duration(1 + len(r.Hosts)/500)
 		}
@@ -118,6 +123,35 @@ func (f *rebootFollower) follow(ctx context.Context) (*job.Report, error) {
 	}
 }
 
+// awaitLastStatuses returns the final report of a finished Job. The finish can arrive before the last statuses of the hosts.
+func (f *rebootFollower) awaitLastStatuses(ctx context.Context, r *job.Report) *job.Report {
+	_ = wait.PollUntilContextTimeout(ctx, rebootPollInterval/4, replicationPatience, true, func(ctx context.Context) (bool, error) {
+		if !slices.ContainsFunc(r.Hosts, mayBeOutdated) {
+			return true, nil
+		}
+		if next, err := f.fetch(ctx); err == nil && next.Finished != nil {
+			r = next
+		}
+		return false, nil
+	})
+	for i, h := range r.Hosts {
+		if h.Reason == job.HostNoDetails || r.Reason == job.ReasonCompleted && mayBeOutdated(h) {
+			h.State, h.Reason, h.Message = job.Succeeded, job.HostNoDetails, ""
+			if r.Hosts[i].State == job.Rebooting || job.OptionsOf(f.job).Reboot == job.RebootAlways {
+				h.Reason = ""
+			}
+			r.Hosts[i] = h
+		}
+	}
+	f.printProgress(r)
+	return r
+}
+
+// mayBeOutdated reports whether a host of a finished Job probably has a newer status.
+func mayBeOutdated(h job.Host) bool {
+	return !h.Unreachable && (h.Reason == job.HostNoDetails || h.State == job.Running || h.State == job.Rebooting)
+}
+
 func (f *rebootFollower) warn(err error) {
 	if !f.failing {
 		fmt.Fprintf(f.warnings, "Warning: cannot read the progress, perhaps because the host that serves it is rebooting; retrying: %v\n", err)
@@ -128,7 +162,8 @@ func (f *rebootFollower) warn(err error) {
 func (f *rebootFollower) printProgress(r *job.Report) {
 	f.failing, f.found = false, time.Now()
 	for _, h := range r.Hosts {
-		if line := h.Node + ": " + describeReboot(h); h.State != job.Waiting && h.State != job.Running && h.State != job.Missed && !f.printed[line] {
+		quiet := h.State == job.Waiting || h.State == job.Running || h.State == job.Missed || h.State == job.NotPlaced || h.Reason == job.HostNoDetails
+		if line := h.Node + ": " + describeReboot(h); !quiet && !f.printed[line] {
 			f.printed[line], f.progressed = true, time.Now()
 			f.printLine(line)
 		}
@@ -154,7 +189,7 @@ func (f *rebootFollower) printLine(line string) {
 
 // isRebooted reports whether a host has rebooted and is back in service.
 func isRebooted(h job.Host) bool {
-	return h.State == job.Succeeded && h.Reason != job.HostRebootNotRequired
+	return h.State == job.Succeeded && h.Reason != job.HostRebootNotRequired && h.Reason != job.HostNoDetails
 }
 
 func describeReboot(h job.Host) string {
@@ -174,17 +209,25 @@ func printRebootResult(out io.Writer, j *batchv1.Job, r *job.Report) {
 	rebooted, skipped := 0, 0
 	others := map[string][]string{} // by description
 	for _, h := range r.Hosts {
+		what := ""
 		switch {
 		case isRebooted(h):
 			rebooted++
+		case h.Reason == job.HostNoDetails:
+			what = "Succeeded, but did not report whether a reboot was required"
 		case h.State == job.Succeeded:
 			skipped++
 		case h.State == job.Missed:
-			others["Not rebooted ("+h.Message+")"] = append(others["Not rebooted ("+h.Message+")"], h.Node)
+			what = "Not rebooted (" + h.Message + ")"
+		case h.State == job.NotPlaced:
+			what = "Not rebooted (the host no longer matches the selection)"
 		case h.State.IsFailure():
-			others["Failed"] = append(others["Failed"], h.Node)
-		case h.State != job.NotPlaced:
-			others["Still rebooting"] = append(others["Still rebooting"], h.Node)
+			what = "Failed"
+		default:
+			what = "Still rebooting"
+		}
+		if what != "" {
+			others[what] = append(others[what], h.Node)
 		}
 	}
 	summary := "Rebooted " + pluralize(rebooted, "host")
@@ -197,6 +240,8 @@ func printRebootResult(out io.Writer, j *batchv1.Job, r *job.Report) {
 	}
 	if r.State == job.JobFailed {
 		fmt.Fprintf(out, "The Job has failed, and no further host will reboot: %s.\n", r.Message)
+	}
+	if r.State == job.JobFailed || r.Counts.Missed > 0 {
 		printWithCommand(out, "To see all hosts, and to remove the Job from picket status:", "picket why "+jobTarget(j)+"\n    picket delete "+jobTarget(j))
 	}
 }

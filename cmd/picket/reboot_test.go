@@ -87,7 +87,7 @@ func TestRebootNeedsATerminalOrYes(t *testing.T) {
 
 // followSteps follows a Job whose polls give these reports or errors; the last one repeats. It returns the output without the times.
 func followSteps(ctx context.Context, steps ...any) (string, error) {
-	j := (&rebootCommand{namespace: "default", parallel: 1, timeout: time.Minute}).newJob()
+	j := (&rebootCommand{namespace: "default", parallel: 1, timeout: time.Minute, ifRequired: true}).newJob()
 	j.Name = "reboot-x"
 	var out strings.Builder
 	f := &rebootFollower{job: j, out: &out, warnings: &out, fetch: func(context.Context) (*job.Report, error) {
@@ -100,6 +100,7 @@ func followSteps(ctx context.Context, steps ...any) (string, error) {
 	r, err := f.follow(ctx)
 	if err == nil {
 		printRebootResult(&out, j, r)
+		fmt.Fprintln(&out, "complete:", isRebootComplete(r))
 	}
 	return regexp.MustCompile(`(?m)^\d\d:\d\d:\d\d `).ReplaceAllString(out.String(), ""), err
 }
@@ -130,6 +131,33 @@ The Job has failed, and no further host will reboot: b did not return.
 			t.Errorf("got %v\n%s\nwant\n%s", err, got, want)
 		}
 	})
+}
+
+func TestResultOfACompleteReboot(t *testing.T) {
+	complete := func(state job.State, reason string) *job.Report {
+		r := &job.Report{State: job.JobComplete, Reason: job.ReasonCompleted, Finished: &metav1.Time{}, Hosts: []job.Host{{Node: "a", State: state, Reason: reason}}}
+		if state == job.Missed {
+			r.Reason, r.Counts.Missed = job.ReasonHostsMissed, 1
+		}
+		return r
+	}
+	for _, c := range []struct {
+		steps []any
+		want  string
+	}{
+		{[]any{complete(job.Rebooting, ""), errors.New("refused"), complete(job.Succeeded, "")}, `Rebooted 1 host.\ncomplete: true`},
+		{[]any{complete(job.Rebooting, ""), errJobDeleted}, `Rebooted 1 host.\ncomplete: true`},
+		{[]any{complete(job.Succeeded, job.HostNoDetails), complete(job.Succeeded, job.HostRebootNotRequired)}, `^a: succeeded\n\nRebooted 0 hosts; 1 host required no`},
+		{[]any{complete(job.Succeeded, job.HostNoDetails)}, `^\nRebooted 0 hosts.\nSucceeded, but .*: a\ncomplete: true`},
+		{[]any{complete(job.NotPlaced, "")}, `Not rebooted .*no longer matches.*: a\ncomplete: false`},
+		{[]any{complete(job.Missed, "")}, `picket delete job/reboot-x\ncomplete: false`},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			if got, err := followSteps(t.Context(), c.steps...); err != nil || !regexp.MustCompile(c.want).MatchString(got) {
+				t.Errorf("got %v\n%s\nwant %s", err, got, c.want)
+			}
+		})
+	}
 }
 
 func TestRebootStopsFollowing(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -18,15 +19,13 @@ import (
 	"github.com/picketd/picket/internal/report"
 )
 
-func fetchJobReport(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*job.Report, error) {
-	client, err := f.RESTClient()
-	if err != nil {
-		return nil, err
-	}
-	result, r := client.Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "jobs", name.Name, "why").Do(ctx), &job.Report{}
+func fetchJobReport(ctx context.Context, client kubernetes.Interface, name types.NamespacedName) (*job.Report, error) {
+	result := client.CoreV1().RESTClient().Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "jobs", name.Name, "why").
+		SetHeader("Accept", "application/json").Do(ctx)
 	if err := result.Error(); err != nil { // NotFound usually refers to the Job, not to the agent's release
 		return nil, err
 	}
+	r := &job.Report{}
 	return r, decodeResponse(result, r)
 }
 
@@ -36,7 +35,7 @@ func explainJob(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 	if err != nil {
 		return err
 	}
-	r, err := fetchJobReport(ctx, f, name)
+	r, err := fetchJobReport(ctx, client, name)
 	if err != nil {
 		return err
 	}

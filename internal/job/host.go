@@ -37,6 +37,8 @@ const (
 	HostAwaitingTurn = "AwaitingTurn"
 
 	HostRebootNotRequired = "RebootNotRequired"
+	// HostNoDetails: only the finish says that the host has succeeded. The host's last status may still arrive.
+	HostNoDetails = "NoDetails"
 )
 
 // describe returns the state of a host while the Job is not finished.

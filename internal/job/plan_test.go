@@ -79,7 +79,7 @@ var reportCases = map[string]struct {
 			s.run()
 			s.takeOut(s.a, s.b, true)
 		},
-		lines: []string{"Complete CompletionsReached: succeeded on 2 hosts", "b Succeeded 0", "c Succeeded 1"},
+		lines: []string{"Complete CompletionsReached: succeeded on 2 hosts", "b Succeeded 0: the host has not reported the details", "c Succeeded 1"},
 	},
 	"all hosts are absent, and return at once": {
 		run: func(s stage) {

@@ -117,7 +117,7 @@ func (f *Finish) amend(h Host) Host {
 			return listed
 		}
 	} else if f.Omitted == 0 {
-		return Host{Node: h.Node, State: Succeeded, Wave: h.Wave, Unreachable: h.Unreachable}
+		return Host{Node: h.Node, State: Succeeded, Reason: HostNoDetails, Message: "the host has not reported the details", Wave: h.Wave, Unreachable: h.Unreachable}
 	}
 	if h.State == Rebooting && f.Reason != ReasonHostLost {
 		return h // the Job has ended for another reason, and the host may be on time
