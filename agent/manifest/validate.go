@@ -42,12 +42,17 @@ func Validate(obj, old Object) field.ErrorList {
 		errs = append(errs, apivalidation.ValidateImmutableField(obj.GetName(), old.GetName(), metadata.Child("name"))...)
 		errs = append(errs, apivalidation.ValidateImmutableField(obj.GetNamespace(), old.GetNamespace(), metadata.Child("namespace"))...)
 	}
+	return append(errs, validateKind(obj, old)...)
+}
+
+// validateKind applies the rules that are specific to the kind of an object.
+func validateKind(obj, old Object) (errs field.ErrorList) {
 	switch o := obj.(type) {
 	case *appsv1.DaemonSet:
 		if was, ok := old.(*appsv1.DaemonSet); ok && was != nil {
 			errs = append(errs, apivalidation.ValidateImmutableField(o.Spec.Selector, was.Spec.Selector, field.NewPath("spec", "selector"))...)
 		}
-		errs = append(errs, validateAnnotations(o, metadata.Child("annotations"))...)
+		errs = append(errs, validateAnnotations(o, field.NewPath("metadata", "annotations"))...)
 		errs = append(errs, validateWithSupport(o)...)
 		errs = append(errs, ValidateOverrides(o)...)
 	case *batchv1.Job:
