@@ -116,7 +116,7 @@ func (p *planner) continueTurn() {
 		p.giveUp()
 	case !p.hasPassed(r.Next), p.Suspended:
 	case !p.mayStart(), r.Cause == causeNone && p.isOtherDoorDown():
-		if p.hasPassed(later(r.Next, p.Scope.Resumed).Add(p.Deadline)) {
+		if p.isStepOverdue() {
 			p.giveUp()
 		}
 	case r.Cause == causeNone:
@@ -124,6 +124,11 @@ func (p *planner) continueTurn() {
 	case p.removePods():
 		p.createPod()
 	}
+}
+
+// isStepOverdue reports whether the host has waited for the next step of its turn for the progress deadline.
+func (p *planner) isStepOverdue() bool {
+	return p.hasPassed(later(p.Record.Next, p.Scope.Resumed).Add(p.Deadline))
 }
 
 // stopPods stops the pods that may still run.

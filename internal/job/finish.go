@@ -49,7 +49,7 @@ func (f *Finish) IsComplete() bool {
 
 // coordinate does the work of a door.
 func (p *planner) coordinate() {
-	if p.host.Synced.IsZero() {
+	if !p.isInformed() {
 		return
 	}
 	if p.View.Finish != nil {
@@ -59,7 +59,7 @@ func (p *planner) coordinate() {
 	reason, message := p.outcome()
 	if reason == "" {
 		reason, message = p.failure()
-		if (reason == ReasonStalled || reason == ReasonHostLost) && !p.hasPassed(p.host.Synced.Add(min(syncGrace, p.Deadline))) {
+		if p.mayBeMistaken(reason) {
 			return
 		}
 	}
@@ -68,6 +68,21 @@ func (p *planner) coordinate() {
 		return
 	}
 	p.Decision.Finish = p.newFinish(reason, message)
+}
+
+// isInformed reports whether this host is synced, or is a door that has tried in vain to reach another host (clause 10).
+func (p *planner) isInformed() bool {
+	return !p.host.Synced.IsZero() || !p.host.Isolated.IsZero() && p.hasPassed(p.host.Isolated.Add(syncGrace))
+}
+
+// mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
+// doors, because a failure would replace their finish (clause 10).
+func (p *planner) mayBeMistaken(reason string) bool {
+	stalled := reason == ReasonStalled || reason == ReasonHostLost
+	if !p.host.Isolated.IsZero() && len(p.Doors) > 1 {
+		return stalled || reason == ReasonDeadlineExceeded
+	}
+	return stalled && !p.hasPassed(p.host.Synced.Add(min(syncGrace, p.Deadline)))
 }
 
 // hasExpired reports whether ttlSecondsAfterFinished has passed. A Job is not deleted under a reachable host that is in its turn.

@@ -60,6 +60,12 @@ var mutations = map[mutant]mutation{
 	"noScope": before(func(p *simPlan) {
 		p.Scope.Hosts = slices.DeleteFunc(slices.Clone(p.Scope.Hosts), func(node string) bool { return p.Common.Roster[node].Out })
 	}),
+	"noReaped": before(func(p *simPlan) {
+		isReaped := func(node string) bool { return p.Scope.Absent[node] > 0 && p.Common.Roster[node].Out }
+		p.Scope.Hosts = slices.DeleteFunc(slices.Clone(p.Scope.Hosts), isReaped)
+		p.Scope.Absent = maps.Clone(p.Scope.Absent)
+		maps.DeleteFunc(p.Scope.Absent, func(node string, _ uint64) bool { return isReaped(node) })
+	}),
 	"noID":     eachOther(func(p *simPlan, _ string, w *daemonset.PeerStatus) { w.Status.Job.ID = idOf(p.Job) }),
 	"noOldPod": before(func(p *simPlan) { p.OldPods = nil }),
 	"noBegun":  {after: func(_ *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != Running }},
@@ -134,6 +140,16 @@ var mutations = map[mutant]mutation{
 	"noLost":   before(func(p *simPlan) { p.Record.Timers.Lost = nil; forgetRebootTimes(p) }),
 	"noStall":  before(func(p *simPlan) { p.Record.Timers.Idle = time.Time{} }),
 	"noTimers": {after: func(p *simPlan, d *Decision) { d.Save = d.Save && d.Record.State != p.Record.State }},
+	"noAlone": before(func(p *simPlan) {
+		if p.Synced.IsZero() {
+			p.Isolated = time.Time{}
+		}
+	}),
+	"noRestraint": before(func(p *simPlan) {
+		if !p.Synced.IsZero() {
+			p.Isolated = time.Time{}
+		}
+	}),
 	"noPatience": before(func(p *simPlan) {
 		p.Pods = slices.Clone(p.Pods)
 		for i := range p.Pods {
@@ -144,6 +160,26 @@ var mutations = map[mutant]mutation{
 	"noBootID":  before(func(p *simPlan) { p.Record.BootID = "none" }),
 	"noReady":   before(func(p *simPlan) { p.Machine.Ready = true }),
 	"noDaemons": before(func(p *simPlan) { p.Machine.Daemons = nil }),
+	"noEarlyDaemons": before(func(p *simPlan) {
+		if p.Record.State == "" {
+			p.Machine.Daemons = nil
+		}
+	}),
+	"noReadyFirst": before(func(p *simPlan) {
+		if p.Record.State == "" && !p.Machine.Ready {
+			p.Machine.Ready, p.Machine.Daemons = true, nil
+		}
+	}),
+	"noSkipWait": before(func(p *simPlan) {
+		if p.Machine.Required != nil && !*p.Machine.Required {
+			p.Machine.Daemons = nil
+		}
+	}),
+	"noRecount": before(func(p *simPlan) {
+		if p.Record.State == Running {
+			*p.Job.Spec.Parallelism = maxSimHosts
+		}
+	}),
 	"noStop": eachOther(func(_ *simPlan, _ string, w *daemonset.PeerStatus) {
 		if Cause(w.Status.Job.Cause).isFailedReboot() {
 			w.Status.Job.Cause = uint8(causePodFailed)

@@ -43,6 +43,7 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	p.Status, p.Send = p.buildStatus(), p.isStatusNeeded()
 	if p.isDoor {
 		p.survey(p.Status, p.wave)
+		p.runTimers() // this host's turn may have ended
 		p.coordinate()
 	}
 	p.Next = p.nextHosts()
@@ -119,6 +120,7 @@ const maxDetail = 1024
 // end records the host's result.
 func (p *planner) end(s State, why Cause, detail string) {
 	p.enter(s)
+	p.cause = causeNone // it no longer waits
 	p.Record.Cause, p.Record.Detail = why, detail[:min(len(detail), maxDetail)]
 }
 
@@ -131,7 +133,7 @@ func (p *planner) mayStart() bool {
 		p.cause = causeOldPod
 		return false
 	}
-	return true
+	return !p.Reboots() || p.host.Machine.Ready // clause 12: only then are its daemons known
 }
 
 func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }

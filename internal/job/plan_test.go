@@ -172,6 +172,32 @@ var reportCases = map[string]struct {
 			"b Interrupted 0: the host has not returned from its reboot", "c Missed 0: the Job finished before the host's turn",
 		},
 	},
+	"a pod breaks a daemon, and Continue does not apply": {
+		run: func(s stage) {
+			s.b.disturbs, s.b.badDaemon, s.b.required = true, true, false
+			s.createFor(s.a, simSpec{parallelism: 1, reboot: RebootIfRequired, continues: true}, s.b, s.c)
+			s.run()
+		},
+		took: simDeadline,
+		lines: []string{
+			"Failed RebootFailed: failed on b (no reboot was required, but the progress deadline passed while the host was waiting for default/daemon)",
+			"b Failed 1: no reboot was required, but the progress deadline passed while the host was waiting for default/daemon",
+			"c Missed 0: the Job finished before the host's turn",
+		},
+	},
+	"two hosts in their turns share what a failed host leaves of the parallelism": {
+		run: func(s stage) {
+			s.create(s.a, simSpec{parallelism: 2, reboot: RebootAlways})
+			s.settle()
+			s.powerOff(s.c)
+			s.advance(s.a)
+			s.advanceTimes(s.b, 1)
+		},
+		lines: []string{
+			"Blocked HostUnreachable: waiting for unreachable hosts: c", "a Rebooting 1: the reboot was requested",
+			"b Running 1: the reboot waits, because other hosts use up the parallelism: a, c", "c Waiting 0: the host is unreachable",
+		},
+	},
 	"a daemon does not return": {
 		run:  func(s stage) { s.b.badDaemon = true; s.createFor(s.a, rebootOnly, s.b); s.run() },
 		took: simDeadline,

@@ -3,6 +3,8 @@ package job
 import (
 	"slices"
 	"strings"
+
+	"github.com/picketd/picket/agent/daemonset"
 )
 
 // reboot requests the reboot, if the host needs one. The record is saved first, so the request is never repeated (clause 12).
@@ -14,25 +16,61 @@ func (p *planner) reboot() {
 	case conditional && m.Required == nil:
 		p.CheckRequired = true
 	case conditional && !*m.Required:
-		p.end(Succeeded, causeNotRequired, "")
+		p.skipReboot()
+	case p.areTooManyDown():
+		if p.isStepOverdue() {
+			p.giveUp()
+		}
 	default:
 		p.enter(Rebooting)
-		r := &p.Record
-		r.BootID, r.Daemons, p.Decision.Reboot = m.BootID, nil, true
-		for name, available := range m.Daemons {
-			if available {
-				r.Daemons = append(r.Daemons, name)
-			}
-		}
-		slices.Sort(r.Daemons)
+		p.noteDaemons()
+		p.Record.BootID, p.Decision.Reboot = m.BootID, true
 		p.observeReboot()
 	}
+}
+
+// noteDaemons adds the available DaemonSets to those that the end of the turn waits for (clause 12).
+func (p *planner) noteDaemons() {
+	names := slices.Clone(p.Record.Daemons)
+	for name, available := range p.host.Machine.Daemons {
+		if available {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	p.Record.Daemons = slices.Compact(names)
+}
+
+// skipReboot ends the turn of a host that requires no reboot, when the daemons that its pod may have disturbed are available (clause 13).
+func (p *planner) skipReboot() {
+	switch awaited := p.awaitedForService(); {
+	case awaited == "":
+		p.end(Succeeded, causeNotRequired, "")
+	case p.isStepOverdue():
+		p.end(Failed, causeDaemonsLost, awaited)
+	default:
+		p.cause, p.detail = causeAwaitingDaemons, awaited
+	}
+}
+
+// areTooManyDown reports whether other hosts have used up the parallelism since this host's turn began (clause 14). Of the hosts in their
+// turns, the first by name has priority. Hosts that yield to an older Job are not down, and that Job waits for the end of this turn.
+func (p *planner) areTooManyDown() bool {
+	down := p.names(func(h *host) bool {
+		unavailable := h.failed || !h.reported || h.job.Unavailable && p.Older == ""
+		return h.name != p.self && h.state != NotPlaced && (unavailable || h.state == Rebooting || h.state == Running && h.name < p.self)
+	})
+	if len(down) < p.Parallelism {
+		return false
+	}
+	p.cause, p.detail = causeHostsDown, daemonset.Named(down)
+	return true
 }
 
 // observeReboot ends the turn when the host is back in service, or the progress deadline has passed (clause 13).
 func (p *planner) observeReboot() {
 	r, m := &p.Record, p.host.Machine
-	rebooted, awaited := m.BootID != r.BootID, p.awaitedAfterReboot()
+	rebooted, awaited := m.BootID != r.BootID, p.awaitedForService()
 	switch {
 	case rebooted && awaited == "":
 		p.end(Succeeded, causeNone, "")
@@ -49,8 +87,8 @@ func (p *planner) observeReboot() {
 	}
 }
 
-// awaitedAfterReboot returns what is not available again; "" if the host is back in service.
-func (p *planner) awaitedAfterReboot() string {
+// awaitedForService returns what is not available again; "" if the host is back in service.
+func (p *planner) awaitedForService() string {
 	m := p.host.Machine
 	if !m.Ready || p.host.ShuttingDown {
 		return "its Node to be Ready"

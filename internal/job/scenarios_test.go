@@ -138,6 +138,13 @@ var scenarios = map[mutant]scenario{
 		s.takeOut(s.a, s.b, false)
 		s.settle()
 	}},
+	"noReaped": {why: "c is reaped before the Job is created", flaw: "use up the parallelism", run: func(s stage) {
+		s.powerOff(s.c)
+		s.takeOut(s.a, s.c, false)
+		s.settle()
+		s.create(s.a, rebootOnly)
+		s.settle()
+	}},
 	"noID": {why: "the hosts still have the results of an earlier Job of that name", flaw: "exceeds the parallelism", run: func(s stage) {
 		j := s.create(s.a, oneByOne)
 		s.run()
@@ -288,6 +295,20 @@ var scenarios = map[mutant]scenario{
 		s.c.dead, s.restless = true, true
 		s.end(s.a)
 	}},
+	"noAlone": {why: "the only door reboots, and the other hosts are dead", flaw: "never ends", run: func(s stage) {
+		s.createFor(s.a, rebootOnly, s.a)
+		s.settle()
+		s.leaveAlone(s.a)
+		s.end(s.a)
+	}},
+	"noRestraint": {why: "door a is cut off while the Job completes", flaw: "the isolated door a", doors: 2, run: func(s stage) {
+		s.createFor(s.a, oneByOne, s.b, s.c)
+		s.settle()
+		s.partition(0b001)
+		s.run()
+		s.partition(0)
+		s.end(s.a)
+	}},
 	"noPatience": {why: "a cannot pull the image", flaw: "never ends", run: func(s stage) {
 		s.a.badImage = true
 		s.create(s.a, oneByOne)
@@ -307,10 +328,32 @@ var scenarios = map[mutant]scenario{
 		s.settle()
 		s.advanceTimes(s.a, 2)
 	}},
-	"noDaemons": {why: "a is Ready, but its daemon is not available", flaw: "exceeds the parallelism", run: func(s stage) {
+	"noDaemons": {why: "a is Ready, but its daemon is not available", flaw: "lost its daemon", run: func(s stage) {
 		s.create(s.a, rebootOnly)
 		s.settle()
 		s.advanceTimes(s.a, 3)
+	}},
+	"noEarlyDaemons": {why: "a's pod breaks its daemon for good", flaw: "lost its daemon", run: func(s stage) {
+		s.a.disturbs, s.a.badDaemon = true, true
+		s.create(s.a, simSpec{parallelism: 1, reboot: RebootAlways})
+		s.end(s.a)
+	}},
+	"noReadyFirst": {why: "a does not know its daemons yet, and its pod breaks one", flaw: "lost its daemon", run: func(s stage) {
+		s.a.disturbs, s.a.badDaemon, s.a.ready = true, true, false
+		s.create(s.a, simSpec{parallelism: 1, reboot: RebootAlways})
+		s.end(s.a)
+	}},
+	"noSkipWait": {why: "a's pod breaks its daemon, and no reboot is required", flaw: "lost its daemon", run: func(s stage) {
+		s.a.disturbs, s.a.badDaemon, s.a.required = true, true, false
+		s.create(s.a, simSpec{parallelism: 1, reboot: RebootIfRequired})
+		s.end(s.a)
+	}},
+	"noRecount": {why: "c fails while b's pod is running", flaw: "use up the parallelism", run: func(s stage) {
+		s.createFor(s.a, simSpec{parallelism: 1, reboot: RebootAlways}, s.b, s.c)
+		s.settle()
+		s.powerOff(s.c)
+		s.settle()
+		s.advanceTimes(s.b, 1)
 	}},
 	"noStop": {why: "b's daemon does not recover, and the Job has Continue", flaw: "exceeds the parallelism", run: func(s stage) {
 		s.b.badDaemon = true

@@ -3,6 +3,7 @@ package job
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -110,6 +111,21 @@ func (s *simulation) checkOldest(h *simHost, j *simJob, r Record) {
 	}
 }
 
+// checkDaemon checks that a host does not succeed in a Job that reboots without the daemon that it had before its turn.
+func (s *simulation) checkDaemon(h *simHost, j *simJob, r Record) {
+	if j.reboot != "" && r.State == Succeeded && h.turnDaemon[j.index] && !h.daemon {
+		s.fail("%s succeeds although it has lost its daemon", h.node.Name)
+	}
+}
+
+// checkWriter checks that a door that reaches nobody does not overrule the other doors because time has passed.
+func (s *simulation) checkWriter(h *simHost, j *simJob, f *Finish) {
+	timer := f.Reason == ReasonStalled || strings.Contains(f.Message, "did not return") || strings.Contains(f.Message, "activeDeadlineSeconds")
+	if timer && s.seesNobody(h) && len(s.viewOf(h, j).Doors) > 1 {
+		s.fail("the isolated door %s fails the Job: %s", h.node.Name, f.Message)
+	}
+}
+
 func (s *simulation) checkPod(h *simHost, j *simJob) {
 	s.checkStart(h, j)
 	switch run := j.on[h.index]; {
@@ -141,11 +157,11 @@ func (s *simulation) checkReboot(h *simHost, j *simJob) {
 		case other.recovering == j && s.isKnownLost(h, j, other):
 			s.fail("%s goes down although %s did not return", h.node.Name, other.node.Name)
 		}
-		if j.scope.Has(simNames[i]) && h.failed[i] && stateOf(h.known(j, other)) != NotPlaced {
+		if j.scope.Has(simNames[i]) && h.failed[i] && stateOf(h.known(j, other)) != NotPlaced || other.rebootedBy == j && stateOf(h.known(j, other)) == Rebooting {
 			down++
 		}
 	}
-	if j.noPod && j.reboot == RebootAlways && h.state[j.index].Since.Equal(h.clock(s.now)) && down > int(j.on[h.index].allowed) {
+	if down > int(h.jobs[j.index].version.parallelism) {
 		s.fail("%s reboots although the hosts that are down use up the parallelism", h.node.Name)
 	}
 }

@@ -32,6 +32,9 @@ type simHost struct {
 	rebootedBy     *simJob // from the request until it is Ready again
 	recovering     *simJob // from the request until its DaemonSet is available again
 	hadDaemon      bool
+	// turnDaemon is set if its DaemonSet was available when its turn began.
+	turnDaemon [maxSimJobs]bool
+	disturbed  bool // a pod has stopped its DaemonSet
 
 	// Lasting faults.
 	dead, removed, wasOut bool
@@ -40,6 +43,7 @@ type simHost struct {
 	badImage, badCommand  bool
 	slowStart, slowStop   bool // its pods take a step to start, or to stop after their Job was deleted
 	badKernel, badDaemon  bool // it does not return from a reboot, or its daemon does not
+	disturbs              bool // the pod of a Job that reboots stops its daemon
 	unable, hangs         bool // it cannot reboot, or ignores the request
 
 	// The agent.
@@ -47,6 +51,7 @@ type simHost struct {
 	dirty        bool
 	wakeUp       time.Time
 	synced       time.Time
+	isolated     time.Time
 	failed       [maxSimHosts]bool
 	lostSince    [maxSimJobs][maxSimHosts]time.Time // since when its plans have seen a host as failed
 	saved, state [maxSimJobs]Record
@@ -75,7 +80,7 @@ func (s *simulation) startAgent(h *simHost) {
 		return
 	}
 	h.running, h.state, h.checked, h.wakeUp = true, h.saved, [maxSimJobs]bool{}, time.Time{}
-	h.failed, h.lostSince = [maxSimHosts]bool{}, [maxSimJobs][maxSimHosts]time.Time{}
+	h.failed, h.lostSince, h.isolated = [maxSimHosts]bool{}, [maxSimJobs][maxSimHosts]time.Time{}, time.Time{}
 	for _, pods := range h.pods {
 		for i := range pods {
 			if !pods[i].Started {
@@ -147,8 +152,8 @@ func (s *simulation) advance(h *simHost) bool {
 	case !h.ready:
 		h.ready, h.rebootedBy = true, nil
 		s.note(h, "is Ready")
-	case !h.daemon && !(h.badDaemon && h.recovering != nil):
-		h.daemon = true
+	case !h.daemon && !(h.badDaemon && (h.recovering != nil || h.disturbed)):
+		h.daemon, h.disturbed = true, false
 		s.note(h, "has its daemon")
 	default:
 		return slices.ContainsFunc(s.jobs, func(j *simJob) bool { return s.advancePod(h, j, h.badCommand) })
@@ -179,6 +184,9 @@ func (s *simulation) advancePod(h *simHost, j *simJob, fails bool) bool {
 		pod.Phase, pod.Started, pod.ExitCode = corev1.PodFailed, true, new(int32(3))
 	default:
 		pod.Phase, pod.Started, pod.ExitCode, j.on[h.index].succeeded = corev1.PodSucceeded, true, new(int32), true
+		if h.disturbs && j.reboot != "" {
+			h.daemon, h.disturbed = false, true
+		}
 	}
 	h.dirty = true
 	s.note(h, "a pod of %s advances", j.object.UID)
@@ -268,7 +276,7 @@ func (s *simulation) viewOf(h *simHost, j *simJob) View {
 }
 
 func (s *simulation) selfOf(h *simHost, j *simJob) Self {
-	self := Self{Node: h.node, Synced: h.synced, NewState: j.on[h.index].forgot}
+	self := Self{Node: h.node, Synced: h.synced, Isolated: h.isolated, NewState: j.on[h.index].forgot}
 	if j.reboot == "" {
 		return self
 	}
@@ -305,8 +313,10 @@ func (s *simulation) execute(h *simHost, j *simJob, d Decision) {
 		h.dirty = h.dirty || j.reboot != "" // for Machine.OtherTurn
 		if before == "" && !d.Record.Adopted {
 			run.allowed = h.jobs[k].version.parallelism
+			h.turnDaemon[k] = h.daemon
 			s.checkOldest(h, j, d.Record)
 		}
+		s.checkDaemon(h, j, d.Record)
 		if d.Record.State.isFinal() && run.ended.IsZero() {
 			run.ended = s.now
 		}
@@ -388,6 +398,7 @@ func (s *simulation) coordinate(h *simHost, j *simJob, d Decision) {
 	if d.Finish != nil {
 		s.note(h, "finishes %s: %s: %s", j.object.UID, d.Finish.Reason, d.Finish.Message)
 		s.checkFinish(j, d.Finish)
+		s.checkWriter(h, j, d.Finish)
 		if stored.finish, h.dirty = d.Finish, true; j.finish == nil {
 			j.finish = d.Finish
 		}

@@ -126,12 +126,12 @@ func (s *simulation) randomSpec(reboots bool) simSpec {
 	return spec
 }
 
-// disturb gives a host its labels, its clock and its lasting faults. The first two hosts always return, so that a door can sync.
+// disturb gives a host its labels, its clock and its lasting faults. The first two hosts return, so that a door can sync.
 func (s *simulation) disturb(h *simHost) {
 	h.relabel(!s.chance(8), s.random.IntN(3))
 	h.skew, h.required = time.Duration(s.random.Int64N(int64(2*maxSimSkew)))-maxSimSkew, !s.chance(3)
 	h.badImage, h.badCommand, h.badKernel = s.chance(40), s.chance(30), h.index > 1 && s.chance(10)
-	h.badDaemon, h.unable, h.hangs = s.chance(30), s.chance(60), s.chance(60)
+	h.badDaemon, h.unable, h.hangs, h.disturbs = s.chance(30), s.chance(60), s.chance(60), s.chance(3)
 	if h.index > 0 && s.chance(8) {
 		s.powerOff(h)
 	}
@@ -166,11 +166,26 @@ func runSchedule(seed uint64, without mutant, tracing bool) *simulation {
 	for _, h := range s.hosts {
 		h.frozen, h.full, h.dirty = h.frozen && s.chance(2), false, h.dirty || h.frozen
 	}
+	if len(doors) == 1 && s.chance(10) {
+		s.leaveAlone(doors[0])
+	}
 	if !slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.dead || h.removed || h.frozen || h.badKernel || h.badDaemon || h.hangs }) {
 		s.healed = s.now
 	}
 	s.end(doors[0])
 	return s
+}
+
+// leaveAlone ends all other hosts for good, and restarts the door's agent, which then cannot sync.
+func (s *simulation) leaveAlone(door *simHost) {
+	for _, h := range s.hosts {
+		if h != door {
+			s.powerOff(h)
+			h.dead = true
+		}
+	}
+	s.stopAgent(door)
+	s.startAgent(door)
 }
 
 // maxFlight is how many messages may be on their way.

@@ -297,6 +297,18 @@ func (s *simulation) detect(h, other *simHost) {
 	if !s.seesDoor(h) {
 		s.loseTouch(h)
 	}
+	switch alone := h.door && s.seesNobody(h); {
+	case alone:
+		h.isolated = h.clock(s.now)
+	case !h.isolated.IsZero() && !h.synced.IsZero():
+		h.isolated, h.synced = time.Time{}, h.clock(s.now)
+	default:
+		h.isolated = time.Time{}
+	}
+}
+
+func (s *simulation) seesNobody(h *simHost) bool {
+	return !slices.ContainsFunc(s.hosts, func(o *simHost) bool { return o != h && !h.failed[o.index] })
 }
 
 // create stores a new Job on a door, unless the door rejects it.
@@ -310,8 +322,8 @@ func (s *simulation) create(door *simHost, spec simSpec) *simJob {
 	object := spec.object(types.UID("uid"+strconv.Itoa(len(s.jobs))), door.clock(s.now))
 	var members []Candidate
 	for i, h := range s.hosts {
-		if e := door.roster[i]; e.Number > 0 && !e.Out {
-			members = append(members, Candidate{Node: h.node, Entry: e.Number, Absent: door.failed[i] || h.frozen})
+		if e := door.roster[i]; e.Number > 0 && (!e.Out || !h.removed) {
+			members = append(members, Candidate{Node: h.node, Entry: e.Number, Absent: e.Out || door.failed[i] || h.frozen})
 		}
 	}
 	v := &simVersion{simSpec: spec, generation: 1, hash: uint16(len(s.jobs)), object: object, scope: NewScope(object, members)}

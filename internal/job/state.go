@@ -70,31 +70,37 @@ const (
 	causeCannotSave
 	causeOldPod
 	causeTooLate
+	causeHostsDown
+	causeAwaitingDaemons
+	causeDaemonsLost
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
 var causes = [...]struct{ word, text string }{
-	causeWave:         {"Wave", "waiting for its wave"},
-	causeNotSynced:    {"NotSynced", "waiting until it reaches a door and has synced with its peers"},
-	causeOtherJob:     {"OtherReboot", "waiting for another Job that reboots hosts"},
-	causeDoorDown:     {"DoorUnreachable", "this door does not reboot while another door is unreachable"},
-	causeNewState:     {"NewState", "the host's state is newer than the Job, so the host cannot tell whether it has already run the Job"},
-	causePodFailed:    {"PodFailed", "the pod failed"},
-	causeNotStarted:   {"PodNotStarted", "the pod could not start"},
-	causePodLost:      {"PodLost", "the pod was deleted, or lost in a crash or shutdown, before it had a result"},
-	causeStopped:      {"PodStopped", "the pod was stopped"},
-	causeNotRequired:  {HostRebootNotRequired, "no reboot was required"},
-	causeSoaking:      {"Soaking", "its wave lasts at least until"},
-	causeCannotReboot: {"CannotReboot", "the host cannot reboot"},
-	causeNotRebooted:  {"NotRebooted", "the host was not rebooted, because the Job could not continue"},
-	causeGoingDown:    {"RebootRequested", "the reboot was requested"},
-	causeRecovering:   {"Recovering", "the host has rebooted, and is waiting for"},
-	causeNoReboot:     {"RebootFailed", "the reboot was requested, but did not happen"},
-	causeNotRecovered: {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
-	causeNoRuntime:    {"ContainerdUnreachable", "the host cannot list its containers"},
-	causeCannotSave:   {"CannotSave", "the host starts nothing, because it cannot write to its state file; see picket status"},
-	causeOldPod:       {"OldPod", "waiting until the pod of an earlier Job of this name has stopped"},
-	causeTooLate:      {"JobFinished", "the Job finished before the pod's containers could start"},
+	causeWave:            {"Wave", "waiting for its wave"},
+	causeNotSynced:       {"NotSynced", "waiting until it reaches a door and has synced with its peers"},
+	causeOtherJob:        {"OtherReboot", "waiting for another Job that reboots hosts"},
+	causeDoorDown:        {"DoorUnreachable", "this door does not reboot while another door is unreachable"},
+	causeNewState:        {"NewState", "the host's state is newer than the Job, so the host cannot tell whether it has already run the Job"},
+	causePodFailed:       {"PodFailed", "the pod failed"},
+	causeNotStarted:      {"PodNotStarted", "the pod could not start"},
+	causePodLost:         {"PodLost", "the pod was deleted, or lost in a crash or shutdown, before it had a result"},
+	causeStopped:         {"PodStopped", "the pod was stopped"},
+	causeNotRequired:     {HostRebootNotRequired, "no reboot was required"},
+	causeSoaking:         {"Soaking", "its wave lasts at least until"},
+	causeCannotReboot:    {"CannotReboot", "the host cannot reboot"},
+	causeNotRebooted:     {"NotRebooted", "the host was not rebooted, because the Job could not continue"},
+	causeGoingDown:       {"RebootRequested", "the reboot was requested"},
+	causeRecovering:      {"Recovering", "the host has rebooted, and is waiting for"},
+	causeNoReboot:        {"RebootFailed", "the reboot was requested, but did not happen"},
+	causeNotRecovered:    {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
+	causeNoRuntime:       {"ContainerdUnreachable", "the host cannot list its containers"},
+	causeCannotSave:      {"CannotSave", "the host starts nothing, because it cannot write to its state file; see picket status"},
+	causeOldPod:          {"OldPod", "waiting until the pod of an earlier Job of this name has stopped"},
+	causeTooLate:         {"JobFinished", "the Job finished before the pod's containers could start"},
+	causeHostsDown:       {"HostsDown", "the reboot waits, because other hosts use up the parallelism"},
+	causeAwaitingDaemons: {"AwaitingDaemons", "no reboot is required, but the host is waiting for"},
+	causeDaemonsLost:     {"DaemonsLost", "no reboot was required, but the progress deadline passed while the host was waiting for"},
 }
 
 func (c Cause) word() string {
@@ -108,7 +114,7 @@ func (c Cause) text(detail string) string {
 	switch {
 	case int(c) >= len(causes):
 		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)
-	case c == causeSoaking, c == causeRecovering, c == causeNotRecovered:
+	case c == causeSoaking, c.listsDaemons():
 		return causes[c].text + " " + detail
 	}
 	return joinReason(causes[c].text, detail)
@@ -120,11 +126,18 @@ func (c Cause) shortDetail(detail string) string {
 	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
 		return reason
 	}
-	if first, _, several := strings.Cut(detail, ", "); several && (c == causeRecovering || c == causeNotRecovered) {
+	if first, _, several := strings.Cut(detail, ", "); several && c.listsDaemons() {
 		return first[strings.IndexByte(first, '/')+1:] + " and more"
 	}
 	return detail
 }
 
-// isFailedReboot reports whether the host did not return to service from its reboot, or may still go down.
-func (c Cause) isFailedReboot() bool { return c == causeNoReboot || c == causeNotRecovered }
+// listsDaemons reports whether the detail is what the host lacks to be back in service.
+func (c Cause) listsDaemons() bool {
+	return c == causeRecovering || c == causeNotRecovered || c == causeAwaitingDaemons || c == causeDaemonsLost
+}
+
+// isFailedReboot reports whether the host did not return to service in its turn, or may still go down.
+func (c Cause) isFailedReboot() bool {
+	return c == causeNoReboot || c == causeNotRecovered || c == causeDaemonsLost
+}

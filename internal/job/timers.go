@@ -27,7 +27,7 @@ type Timers struct {
 
 // runTimers starts and stops the timers.
 func (p *planner) runTimers() {
-	if p.View.Finish != nil || p.host.Synced.IsZero() {
+	if p.View.Finish != nil || !p.isInformed() {
 		return
 	}
 	t := &p.Record.Timers

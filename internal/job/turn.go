@@ -22,16 +22,17 @@ func (p *planner) awaitTurn() {
 		r.Away, p.Save = ruling.Memory.Away, true
 	}
 	p.Raise, p.Blockers = ruling.Raise, append(ruling.Blockers, p.Blockers...)
-	switch {
-	case !ruling.Start:
-	case p.HasPod:
-		p.enter(Running)
-		p.createPod()
-	default:
-		p.enter(Running)
-		r.Next = p.now
-		p.continueTurn()
+	if !ruling.Start {
+		return
 	}
+	p.enter(Running)
+	p.noteDaemons()
+	if p.HasPod {
+		p.createPod()
+		return
+	}
+	r.Next = p.now
+	p.continueTurn()
 }
 
 // applyRule applies the rule without its clause 7: all hosts know each other from the scope.

@@ -39,6 +39,8 @@ type Self struct {
 	// Synced is since when the host has been up to date with the fleet; zero if it is not. That requires that it reaches a door, and has
 	// compared its objects with another host since its agent started, since it was reaped, and since it last reached no door.
 	Synced time.Time
+	// Isolated is since when this host is a door that reaches none of the other hosts; zero if that is not so. Synced restarts when it ends.
+	Isolated time.Time
 	// NewState is set if the host's state file may be newer than the Job, so that the host may have run the Job and forgotten it.
 	NewState bool
 	// ShuttingDown is set while the host shuts down. It then starts nothing.
@@ -52,7 +54,7 @@ type Self struct {
 type Machine struct {
 	BootID string
 	Ready  bool
-	// Daemons has the DaemonSets that are placed on the host, and whether their pods are available. It must be complete if Ready is set.
+	// Daemons has the DaemonSets that may keep a pod on the host, and whether their pods are available. It must be complete if Ready is set.
 	Daemons map[string]bool
 	// Unable is why the host cannot reboot, cannot tell whether it has to, or was refused a reboot; "" if none of these applies.
 	Unable string
@@ -151,7 +153,7 @@ type Record struct {
 	ExitCode *int32 `json:"exitCode,omitempty"`
 	// Next is set while the host is between two steps of its turn. It is the earliest time of the next attempt or, if Cause is 0, of the reboot.
 	Next time.Time `json:"next,omitzero"`
-	// BootID and Daemons are the boot ID and the available DaemonSets before the reboot.
+	// BootID is the boot ID before the reboot. Daemons are the DaemonSets that were available before the turn or before the reboot.
 	BootID  string   `json:"bootID,omitempty"`
 	Daemons []string `json:"daemons,omitempty"`
 	// Adopted is set if the host found a pod without a record. It then reports that pod's result, and starts nothing.
