@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/reboot/reboottest"
 	"github.com/picketd/picket/internal/fleetinfo"
@@ -190,5 +192,121 @@ func TestAHostCannotHideBehindAReboot(t *testing.T) {
 		if isHidden(""); isHidden(door.taskJob().UID) {
 			t.Error("a second announcement extends the deadline")
 		}
+	})
+}
+
+func TestRebootCountsAReapedHost(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door, second := f.hosts[0], f.hosts[1]
+		door.kill()
+		door.cfg.Cluster.ReapAfter = time.Minute
+		door.boot()
+		f.within(time.Minute, "all are ready", f.allReady)
+		f.hosts[2].kill()
+		f.within(5*time.Minute, "the host is reaped", func() bool {
+			return inLoop(door.testHost, func() bool { return door.loop.hosts.Roster["host-03"].Out })
+		})
+		door.apply(strings.Replace(rebootJob(job.RebootAlways), "kind: Job", "kind: Job, spec: {parallelism: 2}", 1))
+		f.awaitRequest(door)
+		time.Sleep(10 * time.Second)
+		f.expectReboots("1/rebooting 0 0")
+		door.powerOff()
+		door.powerOn()
+		f.awaitRequest(second)
+		second.powerOff()
+		second.powerOn()
+		f.expectJob(time.Minute, "Complete/HostsMissed: Succeeded Succeeded Missed")
+	})
+}
+
+// A NoSchedule taint lets a daemon continue, but not start again.
+func TestRebootKeepsTheDaemonsOfATaintedHost(t *testing.T) {
+	taint := func(door *fleetHost, name string) {
+		node := door.loop.NodeObject(name).DeepCopy()
+		node.Spec.Taints = []corev1.Taint{{Key: "full", Effect: corev1.TaintEffectNoSchedule}}
+		_, err := door.write(api.Write{Resource: nodes.Resource, Name: name, Object: node})
+		mustSucceed(door.t, err)
+		door.after(time.Second)
+	}
+	tolerating := strings.Replace(rebootJob(job.RebootAlways), "kind: Job", "kind: Job, spec: {template: {spec: {tolerations: [{operator: Exists}]}}}", 1)
+	t.Run("before the Job", func(t *testing.T) {
+		withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+			taint(f.hosts[0], "host-02")
+			f.hosts[0].apply(tolerating)
+			time.Sleep(time.Minute)
+			f.expectReboots("0 0 0")
+			if got := f.hosts[1].taskReport().Hosts[1].Message; !strings.Contains(got, "default/web would not start again") {
+				t.Errorf("the host reports %q", got)
+			}
+		})
+	})
+	t.Run("after the request", func(t *testing.T) {
+		withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+			door := f.hosts[0]
+			door.apply(tolerating)
+			f.awaitRequest(door)
+			taint(door, "host-01")
+			door.powerOff()
+			door.powerOn()
+			f.expectJob(3*time.Minute, "Failed/RebootFailed: Failed Missed Missed")
+		})
+	})
+}
+
+func TestRebootFinishesOnADoorThatCannotSync(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		f.hosts[1].kill()
+		f.hosts[2].kill()
+		door.after(time.Minute)
+		door.apply(strings.Replace(rebootJob(job.RebootAlways), "kind: Job", "kind: Job, spec: {parallelism: 3, ttlSecondsAfterFinished: 60}", 1))
+		f.awaitRequest(door)
+		door.powerOff()
+		door.powerOn()
+		f.expectJob(time.Minute, "Complete/HostsMissed: Succeeded Missed Missed")
+		f.expectJob(2*time.Minute, "no Job")
+	})
+}
+
+func TestRebootOfADeletedJobHoldsBackTheNextJob(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		door.apply(rebootJob(job.RebootAlways))
+		f.awaitRequest(door)
+		f.deleteTask()
+		door.kill() // systemd still has the request
+		door.boot()
+		door.after(2 * time.Minute)
+		door.apply(rebootJob(job.RebootAlways))
+		time.Sleep(30 * time.Second)
+		f.expectReboots("1 0 0")
+		door.powerOff()
+		door.powerOn()
+		f.within(time.Minute, "the next Job begins", func() bool { return door.firmware().Requests() == 2 })
+	})
+}
+
+func TestRebootThatWasRejectedCanBeRepeated(t *testing.T) {
+	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		door.firmware().Set(reboottest.State{RebootErr: errors.New("inhibited")})
+		for range 2 {
+			door.apply(rebootJob(job.RebootAlways))
+			f.expectJob(time.Minute, "Failed/RebootFailed: Failed Missed Missed")
+			f.deleteTask()
+		}
+	})
+}
+
+func TestIsolatedDoorDoesNotFailACompleteJob(t *testing.T) {
+	withJobs(t, 2, 1, func(t *testing.T, f *jobFleet) {
+		f.hosts[0].apply(taskOf(`picket.io/progress-deadline: "30"`, "activeDeadlineSeconds: 60", "nodeSelector: {kubernetes.io/hostname: host-03}"))
+		f.awaitTask(f.hosts[2])
+		f.net.Partition([]string{"host-01"}, namesOf(f.hosts[1:]))
+		f.exitTask(f.hosts[2], 0)
+		time.Sleep(2 * time.Minute)
+		f.net.Heal()
+		time.Sleep(time.Minute)
+		f.expectJob(0, "Complete/CompletionsReached: Succeeded")
 	})
 }

@@ -1,28 +1,23 @@
 package jobs
 
 import (
+	"cmp"
+	"fmt"
 	"reflect"
-	"time"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/reboot"
 	"github.com/picketd/picket/internal/job"
 )
 
-// shutdownBeginsWithin is how long a request for a reboot keeps other Jobs from rebooting this host, even if its own Job was deleted.
-const shutdownBeginsWithin = time.Minute
-
 // reboots connects the Jobs that reboot hosts to package reboot.
 type reboots struct {
 	m     *Manager
 	host  *reboot.Manager
 	stale bool // the Jobs that host knows may be outdated
-
-	requestedFor types.UID
-	requestedAt  time.Time
 }
 
 // rebootState is the part of a run that concerns its reboot.
@@ -99,25 +94,38 @@ func (b *reboots) observe(r *run) job.Machine {
 }
 
 func (b *reboots) machine(r *run) job.Machine {
-	m := b.m
+	m, requested := b.m, b.host.RequestedFor()
 	machine := job.Machine{
-		BootID: b.host.BootID(), Unable: b.host.Unable(), Required: r.reboot.required, Daemons: map[string]bool{},
+		BootID: b.host.BootID(), Unable: cmp.Or(r.reboot.failure, b.host.Unable()), Required: r.reboot.required, Daemons: map[string]bool{},
 		Ready:     m.localPods.Adopted && m.hosts.Status.Ready().Status == corev1.ConditionTrue,
-		OtherTurn: b.requestedFor != r.Job.Object.UID && m.Now().Sub(b.requestedAt) < shutdownBeginsWithin,
+		OtherTurn: requested != "" && requested != r.Job.Object.UID,
 	}
-	if r.reboot.failure != "" {
-		machine.Unable = r.reboot.failure
-	}
-	for name, d := range m.specs.Entries {
-		if d.Object != nil && d.Job == nil && (d.OwnStatus.HasPod || daemonset.Place(d.Object, m.Node.Current).ShouldRun) {
-			machine.Daemons[name.String()] = d.OwnStatus.Available && !d.OwnStatus.Unstable
-			machine.Ready = machine.Ready && d.OwnStatus.Generation > 0 // otherwise it has not been planned since the agent's start
-		}
+	if obstacles := b.addDaemons(&machine); len(obstacles) > 0 && (r.record.UID != r.Job.Object.UID || r.record.State != job.Rebooting) {
+		machine.Unable = cmp.Or(machine.Unable, slices.Min(obstacles))
 	}
 	for _, other := range m.runs {
 		machine.OtherTurn = machine.OtherTurn || other != r && other.reboots() && other.record.UID == other.Job.Object.UID && other.record.InTurn()
 	}
 	return machine
+}
+
+// addDaemons adds the DaemonSets of this host to a Machine. It returns a message for each available daemon that a reboot would end for good.
+func (b *reboots) addDaemons(machine *job.Machine) (obstacles []string) {
+	for name, d := range b.m.specs.Entries {
+		if d.Object == nil || d.Job != nil {
+			continue
+		}
+		own, placement := &d.OwnStatus, daemonset.Place(d.Object, b.m.Node.Current)
+		if own.HasPod || placement.ShouldContinue {
+			machine.Daemons[name.String()] = own.Available && !own.Unstable
+			machine.Ready = machine.Ready && own.Generation > 0 // otherwise it has not been planned since the agent's start
+		}
+		if own.Available && placement.ShouldContinue && !placement.ShouldRun { // other hosts receive only the first words
+			obstacles = append(obstacles, fmt.Sprintf("a taint blocks %s: the DaemonSet %s would not start again, because %s; remove the taint, "+
+				"or delete the pod", name.Name, name, placement.Reason))
+		}
+	}
+	return obstacles
 }
 
 // execute executes the part of a decision that concerns the reboot. The record is saved, and the status is sent.
@@ -137,7 +145,6 @@ func (b *reboots) execute(r *run, decision job.Decision) {
 		})
 	}
 	if decision.Reboot {
-		b.requestedFor, b.requestedAt = uid, b.m.Now()
 		b.announce()
 		b.host.Request(uid, func(err error) {
 			if isCurrent() {

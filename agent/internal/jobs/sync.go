@@ -17,6 +17,7 @@ type syncState struct {
 
 	level        syncLevel
 	levelSince   time.Time
+	isolated     time.Time // see job.Self; it is updated only while a Job needs it
 	waitingSince time.Time // since when update has polled; zero if it does not
 }
 
@@ -42,13 +43,13 @@ func (s *syncState) update(active bool, now time.Time) (sleep time.Duration) {
 	if s.first == nil && len(m.hosts.Roster) > 1 && s.hasCompared() {
 		s.recordFirstSync()
 	}
-	level := noJobs
+	level, isolated := noJobs, !s.isolated.IsZero()
 	if active {
-		level = s.currentLevel()
+		level, isolated = s.currentLevel()
 		m.Objects.Refresh() // what the comparison has brought
 		m.secrets.SyncSecrets()
 	}
-	if level != s.level {
+	if changed := s.setIsolated(isolated, now); changed || level != s.level {
 		s.level, s.levelSince = level, now
 		for _, r := range m.runs {
 			if active && r.Job != nil && r.Job.Finish == nil {
@@ -64,6 +65,17 @@ func (s *syncState) update(active bool, now time.Time) (sleep time.Duration) {
 		s.waitingSince = now
 	}
 	return max(now.Sub(s.waitingSince)/10, minSyncPoll)
+}
+
+// setIsolated records whether this door is isolated, and reports whether that has changed.
+func (s *syncState) setIsolated(isolated bool, now time.Time) (changed bool) {
+	changed = isolated == s.isolated.IsZero()
+	if !isolated {
+		s.isolated = time.Time{}
+	} else if changed {
+		s.isolated = now
+	}
+	return changed
 }
 
 // hasCompared reports whether this agent has compared its objects with another host, if there is one.
@@ -85,7 +97,8 @@ func (s *syncState) recordFirstSync() {
 	}
 }
 
-func (s *syncState) currentLevel() syncLevel {
+// currentLevel returns which Jobs this host may start, and whether it is a door that reaches none of the other hosts.
+func (s *syncState) currentLevel() (level syncLevel, isolated bool) {
 	m := s.m
 	others, reachable, door := false, false, m.Fleet.SelfIsDoor()
 	for name, e := range m.hosts.Roster {
@@ -96,17 +109,17 @@ func (s *syncState) currentLevel() syncLevel {
 	}
 	switch {
 	case !door:
-		return noJobs
+		return noJobs, false
 	case !others && len(m.Fleet.Roster.All()) <= len(m.hosts.Roster): // the loop may not have read of new hosts yet
-		return allJobs
+		return allJobs, false
 	case s.first == nil || !s.hasCompared():
 		if !reachable {
-			return ownJobs
+			return ownJobs, others
 		}
 	case !reachable, m.Fleet.CatchUp.Has(cluster.UpToDate):
-		return allJobs
+		return allJobs, others && !reachable
 	}
-	return noJobs
+	return noJobs, false
 }
 
 // since returns job.Self.Synced for a Job.

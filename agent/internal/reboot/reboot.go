@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/state"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
 
@@ -44,7 +45,8 @@ type Manager struct {
 	jobs      []Job
 	marks     marks
 	pending   *request
-	published bool // the stored Report has been written at a fleet level that includes Report.Reboot
+	requested types.UID // the Job for which systemd was asked in this boot
+	published bool      // the stored Report has been written at a fleet level that includes Report.Reboot
 }
 
 // request is a reboot that waits for RequestDelay.
@@ -68,6 +70,9 @@ func New(env *core.Env, hosts *hosts.Manager, machine Machine) *Manager {
 	env.Node.Report.Info.BootID = machine.BootID()
 	env.Node.Report.Reboot = nodes.RebootReport{Support: m.support(), Need: machine.Need(), Turn: stored.Reboot.Turn}
 	m.HostChanged(env.Node)
+	if r := env.State.RebootRequest(); r.BootID == m.BootID() {
+		m.requested = r.Job
+	}
 	return m
 }
 
@@ -156,6 +161,23 @@ func (m *Manager) Request(job types.UID, failed func(error)) {
 	m.pending = &request{job: job, due: m.Now().Add(RequestDelay), failed: failed}
 }
 
+// RequestedFor returns the Job for which this host is about to go down, even if that Job has ended or was deleted; "" if there is none.
+func (m *Manager) RequestedFor() types.UID {
+	if m.pending != nil {
+		return m.pending.job
+	}
+	return m.requested
+}
+
+// setRequested saves the Job for RequestedFor, so that it outlasts a restart of the agent.
+func (m *Manager) setRequested(job types.UID) error {
+	if err := m.State.SetRebootRequest(state.RebootRequest{Job: job, BootID: m.BootID()}); err != nil {
+		return fmt.Errorf("cannot write to the state file: %w", err)
+	}
+	m.requested = job
+	return nil
+}
+
 // RunDue updates the marks, and passes a request to systemd when it is due. It returns how long the loop may sleep.
 func (m *Manager) RunDue(now time.Time) time.Duration {
 	if m.machine != nil && !m.published && fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
@@ -179,6 +201,15 @@ func (m *Manager) execute(r request) {
 	if !unfinished || j.Began.IsZero() {
 		return
 	}
+	fail := func(err error) {
+		err = fmt.Errorf("cannot reboot: %w", err)
+		m.Warn("RebootFailed", err)
+		r.failed(err)
+	}
+	if err := m.setRequested(r.job); err != nil {
+		fail(err)
+		return
+	}
 	m.Inform("Rebooting", "rebooting this host for the Job "+j.Name)
 	m.inBackground(func(ctx context.Context) func() {
 		var err error
@@ -189,9 +220,7 @@ func (m *Manager) execute(r request) {
 		}
 		return func() {
 			if err != nil && !m.hosts.Status.GoingDown { // the shutdown may end systemctl before it has its response
-				err = fmt.Errorf("cannot reboot: %w", err)
-				m.Warn("RebootFailed", err)
-				r.failed(err)
+				fail(errors.Join(err, m.setRequested("")))
 			}
 		}
 	})

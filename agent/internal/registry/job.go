@@ -8,6 +8,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -65,14 +66,18 @@ func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *ob
 	return j, nil
 }
 
-// jobCandidates returns the members of the fleet. A reachable host whose status has not arrived yet is not absent.
+// jobCandidates returns the members of the fleet, including reaped ones. A reachable host whose status has not arrived yet is not absent.
 func jobCandidates(h *hosts.Manager) (members []job.Candidate) {
 	for name, entry := range h.Roster {
-		n, node := h.Nodes[name], h.NodeObject(name)
-		if entry.Out || n == nil || node == nil {
+		if entry.Out && !h.InFleet(name) {
 			continue
 		}
-		isAway := name != h.Node.Name && (!h.Members[name].Alive || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
+		n, node := h.Nodes[name], h.NodeObject(name)
+		if n == nil || node == nil { // it has just joined, and takes its turn like a host that returns
+			members = append(members, job.Candidate{Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, Entry: entry.Number, Absent: true})
+			continue
+		}
+		isAway := entry.Out || name != h.Node.Name && (!h.Members[name].Alive || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
 		members = append(members, job.Candidate{
 			Node: nodes.ForPlacement(node), Entry: entry.Number, Absent: isAway || n.Ready().Status == corev1.ConditionFalse,
 		})

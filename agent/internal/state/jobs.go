@@ -85,3 +85,22 @@ func (s *State) CorrectCreation(now time.Time) error {
 	s.existedAt = now.Truncate(time.Second)
 	return s.putJSON(bucketSequences, keyExistedAt, s.existedAt)
 }
+
+const keyRebootRequest = "rebootRequest"
+
+// RebootRequest is the last reboot that was passed to systemd, and not rejected.
+type RebootRequest struct {
+	Job    types.UID `json:"job,omitempty"`
+	BootID string    `json:"bootID,omitempty"` // of the boot that it ends
+}
+
+// RebootRequest returns the value of SetRebootRequest; zero if there is none.
+func (s *State) RebootRequest() (r RebootRequest) {
+	_, _ = s.getJSON(bucketSequences, keyRebootRequest, &r)
+	return r
+}
+
+// SetRebootRequest saves a request for a reboot.
+func (s *State) SetRebootRequest(r RebootRequest) error {
+	return s.putJSON(bucketSequences, keyRebootRequest, r)
+}
