@@ -14,11 +14,16 @@ import (
 // maxJobName is the longest namespace/name of a Job.
 const maxJobName = 63 + 1 + 253
 
+// markLinger is how long a mark outlasts its turn. The end of the turn may arrive before the news that the host and its daemons are back.
+// It is shorter than RequestDelay, so the mark is gone before the next host goes down.
+const markLinger = 1500 * time.Millisecond
+
 // marks decides which announced turns count. A mark suppresses problems and alerts, so a host's own announcement is not sufficient: a door
 // must have created the Job, and each host gets the Job's deadline only once.
 type marks struct {
 	announcing map[string]bool       // the hosts that announce a turn, or still have a mark
 	firstSeen  map[turnKey]time.Time // until the Job has ended
+	lingering  map[string]time.Time  // until when the hosts whose turn has ended keep their marks
 }
 
 type turnKey struct {
@@ -27,7 +32,7 @@ type turnKey struct {
 }
 
 func newMarks() marks {
-	return marks{announcing: map[string]bool{}, firstSeen: map[turnKey]time.Time{}}
+	return marks{announcing: map[string]bool{}, firstSeen: map[turnKey]time.Time{}, lingering: map[string]time.Time{}}
 }
 
 // HostChanged must be called when a host's Report has changed.
@@ -48,6 +53,10 @@ func (m *Manager) updateMarks(now time.Time) time.Duration {
 	}
 	for name := range m.marks.announcing {
 		n, known := m.hosts.Nodes[name]
+		if left := m.marks.linger(name, known && n.IsRebooting() && n.Report.Reboot.Turn.UID == "", now); left > 0 {
+			sleep = min(sleep, left)
+			continue
+		}
 		if !known || n.Report.Reboot.Turn.UID == "" {
 			delete(m.marks.announcing, name)
 		}
@@ -85,6 +94,20 @@ func (m *Manager) markOf(n *nodes.Node, now time.Time) fleetinfo.Reboot {
 	}
 	mark.Overdue = !now.Before(mark.Deadline)
 	return mark
+}
+
+// linger returns how much longer a host keeps its mark. ended is whether it still has the mark of a turn that has ended.
+func (s marks) linger(host string, ended bool, now time.Time) time.Duration {
+	until, ok := s.lingering[host]
+	if !ok {
+		until = now.Add(markLinger)
+	}
+	if !ended || !now.Before(until) {
+		delete(s.lingering, host)
+		return 0
+	}
+	s.lingering[host] = until
+	return until.Sub(now)
 }
 
 // since returns when a turn began: at the announced time, but not after this agent first saw the host announce a turn for that Job.
