@@ -25,13 +25,14 @@ func TestEveryAnnotationHasAnEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	unexplained := maps.Clone(inSource) // a name may have a row for each kind
 	for _, name := range quotedName.FindAllStringSubmatch(strings.Join(firstCell.FindAllString(string(page), -1), " "), -1) {
 		if !inSource[name[1]] {
 			t.Errorf("%s explains %s, which picket does not use", annotationsPage, name[1])
 		}
-		delete(inSource, name[1])
+		delete(unexplained, name[1])
 	}
-	for _, name := range slices.Sorted(maps.Keys(inSource)) {
+	for _, name := range slices.Sorted(maps.Keys(unexplained)) {
 		t.Errorf("%s has no row for %s", annotationsPage, name)
 	}
 }
