@@ -120,6 +120,11 @@ func (l *loop) Apply(o cluster.Object) error {
 		l.applyWithheld(ref)
 		return nil
 	}
+	return l.applyUserObject(ref, o)
+}
+
+// applyUserObject decodes an object of a kind that users write, and passes it to the manager of its kind.
+func (l *loop) applyUserObject(ref manifest.Ref, o cluster.Object) error {
 	object, b, err := objects.Read(o)
 	if err != nil {
 		return err
