@@ -160,6 +160,7 @@ func (j jobFleet) expectInterruptedEach() {
 	cmd.Stdout, cmd.Stderr = &out, &out
 	j.must(cmd.Start())
 	j.eventually("the command runs", func() bool { return j.starts("sleeps") != "" })
+	j.eventually("only the daemon and the command have records", func() bool { return j.podRecords(j.plain) == 2 })
 	j.run(j.door, "", "delete", "daemonset/web")
 	j.eventually("the daemon's files are removed", func() bool { return j.podRecords(j.plain) == 1 })
 	j.must(cmd.Process.Signal(os.Interrupt))
@@ -181,9 +182,13 @@ func (j jobFleet) expectEachBesideCutHost() {
 
 // podRecords counts the pods of a host. A record is removed after its pod's containers, mounts and files.
 func (f *realFleet) podRecords(h *lab.Host) int {
-	records, err := filepath.Glob(filepath.Join(h.DataDir(), "pods", "*.json"))
-	f.must(err)
-	return len(records)
+	count := 0
+	for _, pattern := range []string{"*.json", "*.job"} { // of DaemonSets, and of Jobs
+		records, err := filepath.Glob(filepath.Join(h.DataDir(), "pods", pattern))
+		f.must(err)
+		count += len(records)
+	}
+	return count
 }
 
 // BenchmarkEach compares the whole run of picket each on ten hosts with the time from the POST of a DaemonSet to the first instruction of
