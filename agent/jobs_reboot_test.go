@@ -20,14 +20,19 @@ import (
 // withMachines runs web on three hosts that can reboot.
 func withMachines(t *testing.T, doors int, test func(t *testing.T, f *jobFleet)) {
 	t.Helper()
-	withJobs(t, doors, 3-doors, func(t *testing.T, f *jobFleet) {
+	withMachinesOf(t, doors, 3-doors, test)
+}
+
+func withMachinesOf(t *testing.T, doors, plain int, test func(t *testing.T, f *jobFleet)) {
+	t.Helper()
+	withJobs(t, doors, plain, func(t *testing.T, f *jobFleet) {
 		for _, h := range f.hosts {
 			h.kill()
 			h.cfg.machine = &reboottest.Machine{}
 			h.boot()
 		}
 		f.within(time.Minute, "all are ready", f.allReady)
-		f.runWeb(3)
+		f.runWeb(int32(len(f.hosts)))
 		test(t, f)
 	})
 }
@@ -126,6 +131,33 @@ func TestRebootStopsForAHostThatDoesNotReturn(t *testing.T) {
 				if got := plain.taskSummary(); !strings.HasPrefix(got, job.JobFailed) {
 					t.Errorf("the Job is %s", got)
 				}
+			})
+		})
+	}
+}
+
+// The first host boots without its network, and succeeds as far as it can tell.
+func TestRebootOfTwoHostsStaysStoppedAfterALateReturn(t *testing.T) {
+	for _, doors := range []int{1, 2} {
+		t.Run(fmt.Sprint(doors, " doors"), func(t *testing.T) {
+			withMachinesOf(t, doors, 2-doors, func(t *testing.T, f *jobFleet) {
+				lost, second := f.hosts[0], f.hosts[1]
+				lost.apply(rebootJob(job.RebootAlways))
+				f.awaitRequest(lost)
+				lost.powerOff()
+				f.net.Partition([]string{"host-01"}, []string{"host-02"})
+				time.Sleep(80 * time.Second)
+				lost.powerOn()
+				time.Sleep(time.Minute)
+				if got := second.taskSummary(); doors == 2 && !strings.HasPrefix(got, "Failed/HostLost") {
+					t.Errorf("after the deadline, the Job is %s", got)
+				}
+				second.kill()
+				f.net.Heal()
+				second.boot()
+				time.Sleep(time.Minute)
+				f.expectReboots("1 0")
+				f.expectJob(0, "Failed/HostLost: Succeeded Missed")
 			})
 		})
 	}
@@ -240,6 +272,17 @@ func TestRebootKeepsTheDaemonsOfATaintedHost(t *testing.T) {
 			}
 		})
 	})
+	for required, want := range map[bool]string{false: threeSucceeded, true: "Failed/BackoffLimitExceeded: Succeeded Failed Missed"} {
+		t.Run(fmt.Sprint("required is ", required), func(t *testing.T) {
+			withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+				taint(f.hosts[0], "host-02")
+				f.hosts[1].firmware().Set(reboottest.State{Required: required})
+				f.hosts[0].apply(strings.Replace(tolerating, job.RebootAlways, job.RebootIfRequired, 1))
+				f.expectJob(time.Minute, want)
+				f.expectReboots("0 0 0")
+			})
+		})
+	}
 	t.Run("after the request", func(t *testing.T) {
 		withMachines(t, 1, func(t *testing.T, f *jobFleet) {
 			door := f.hosts[0]

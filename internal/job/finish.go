@@ -76,11 +76,13 @@ func (p *planner) isInformed() bool {
 }
 
 // mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
-// doors, because a failure would replace their finish (clause 10).
+// doors, because a failure would replace their finish (clause 10), unless they cannot complete the Job without it (clause 18).
 func (p *planner) mayBeMistaken(reason string) bool {
 	stalled := reason == ReasonStalled || reason == ReasonHostLost
 	if !p.host.Isolated.IsZero() && len(p.Doors) > 1 {
-		return stalled || reason == ReasonDeadlineExceeded
+		_, absent := p.Scope.Absent[p.self]
+		needed := p.Record.Timers.Overdue != "" && !absent
+		return !needed && (stalled || reason == ReasonDeadlineExceeded)
 	}
 	return stalled && !p.hasPassed(p.host.Synced.Add(min(syncGrace, p.Deadline)))
 }
@@ -122,10 +124,10 @@ func (p *planner) failure() (reason, message string) {
 		return ReasonDeadlineExceeded, "the Job was active for longer than activeDeadlineSeconds"
 	}
 	t := &p.Record.Timers
-	lost := p.names(func(h *host) bool {
-		since, listed := t.Lost[h.name]
-		return listed && p.hasPassed(since.Add(p.Deadline)) && (h.state.isInTurn() || !p.isPaused())
-	})
+	lost := p.overdueHosts()
+	if len(lost) == 0 {
+		lost = p.rememberedOverdue()
+	}
 	if len(lost) > 0 {
 		return ReasonHostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
 	}

@@ -204,6 +204,26 @@ var mutations = map[mutant]mutation{
 	"noFirstRaise": before(func(p *simPlan) { // entries begin at 2
 		p.Record.UID, p.Record.Stale = p.Job.UID, max(p.Record.Stale, 1)
 	}),
+	"noMemory": before(func(p *simPlan) {
+		t := &p.Record.Timers
+		t.Overdue, t.Lost = "", maps.Clone(t.Lost)
+		maps.DeleteFunc(t.Lost, func(node string, _ time.Time) bool { return !p.Others[node].Failed })
+	}),
+	"noWitness": eachOther(func(_ *simPlan, _ string, w *daemonset.PeerStatus) {
+		if Cause(w.Status.Job.Cause) == causeHostLost {
+			w.Status.Job.Cause = uint8(causeNone)
+		}
+	}),
+	"noLoneFinish": {after: func(p *simPlan, d *Decision) {
+		if !p.Isolated.IsZero() && len(p.Doors) > 1 {
+			d.Finish = nil
+		}
+	}},
+	"noLateReturn": before(func(p *simPlan) {
+		if p.Record.State == Rebooting && p.Machine.Ready {
+			p.Record.Since = p.now
+		}
+	}),
 	"noLaterRaise": {after: func(p *simPlan, d *Decision) {
 		if p.Record.Stale > 0 {
 			d.Record.Stale = p.Record.Stale

@@ -85,8 +85,8 @@ func (p *planner) observe() {
 	switch {
 	case r.State == "" && p.host.NewState && p.isAtMostOnce():
 		p.end(Missed, causeNewState, "") // clause 4
-	case r.State == "" && p.View.Finish == nil && p.placement.ShouldRun && p.Reboots() && p.host.Machine.Unable != "":
-		p.end(Failed, causeCannotReboot, p.host.Machine.Unable) // in its first status, so that no other host starts
+	case r.State == "" && p.View.Finish == nil && p.placement.ShouldRun && p.Reboots() && p.whyUnable() != "":
+		p.end(Failed, causeCannotReboot, p.whyUnable()) // in its first status, so that no other host starts
 	case r.State == Running && r.Next.IsZero():
 		p.observeAttempt()
 	case r.State == Rebooting:
@@ -172,6 +172,8 @@ func (p *planner) buildStatus() daemonset.Status {
 	switch {
 	case r.State == "" && (!p.inScope || !p.observed.PodsUnknown && !s.Placed):
 		state = NotPlaced
+	case r.Timers.Overdue != "" && !r.State.isFinal():
+		why, detail = causeHostLost, r.Timers.Overdue
 	case p.cause == causeNoRuntime:
 		why, detail = p.cause, ""
 	case r.State == "" && !p.Common.Stage.Admits(p.wave):

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -11,8 +12,8 @@ import (
 func (p *planner) reboot() {
 	m := p.host.Machine
 	switch conditional := p.Options.Reboot == RebootIfRequired; {
-	case m.Unable != "":
-		p.end(Failed, causeCannotReboot, m.Unable)
+	case p.whyUnable() != "":
+		p.end(Failed, causeCannotReboot, p.whyUnable())
 	case conditional && m.Required == nil:
 		p.CheckRequired = true
 	case conditional && !*m.Required:
@@ -27,6 +28,15 @@ func (p *planner) reboot() {
 		p.Record.BootID, p.Decision.Reboot = m.BootID, true
 		p.observeReboot()
 	}
+}
+
+// whyUnable returns why the host fails instead of rebooting; "" if it does not. An obstacle counts only when the reboot is certain.
+func (p *planner) whyUnable() string {
+	m := p.host.Machine
+	if p.Options.Reboot == RebootIfRequired && (m.Required == nil || !*m.Required) {
+		return m.Unable
+	}
+	return cmp.Or(m.Unable, m.Obstacle)
 }
 
 // noteDaemons adds the available DaemonSets to those that the end of the turn waits for (clause 12).
@@ -72,7 +82,7 @@ func (p *planner) observeReboot() {
 	r, m := &p.Record, p.host.Machine
 	rebooted, awaited := m.BootID != r.BootID, p.awaitedForService()
 	switch {
-	case rebooted && awaited == "":
+	case rebooted && awaited == "" && p.now.Before(r.Since.Add(p.Deadline)):
 		p.end(Succeeded, causeNone, "")
 	case !rebooted && m.Unable != "":
 		p.end(Failed, causeNoReboot, m.Unable)
@@ -81,7 +91,7 @@ func (p *planner) observeReboot() {
 	case !rebooted:
 		p.cause = causeGoingDown
 	case p.hasPassed(r.Since.Add(p.Deadline)):
-		p.end(Failed, causeNotRecovered, awaited)
+		p.end(Failed, causeNotRecovered, cmp.Or(awaited, "picketd"))
 	default:
 		p.cause, p.detail = causeRecovering, awaited
 	}

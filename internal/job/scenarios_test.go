@@ -115,6 +115,25 @@ func (s stage) loseRebootingHost() {
 	s.advanceTimes(s.b, 1)
 }
 
+// loseOnlyDoor reboots a, which then fails for longer than the deadline. The other agents restart before the deadline and after it.
+func (s stage) loseOnlyDoor() {
+	j := s.create(s.a, rebootOnly)
+	s.settle()
+	s.partition(0b001)
+	s.complete(s.a, j)
+	s.powerOff(s.a)
+	for range 2 {
+		s.wait(simDeadline * 2 / 3)
+		for _, h := range s.hosts[1:] {
+			s.stopAgent(h)
+			s.startAgent(h)
+		}
+	}
+	s.partition(0)
+	s.healed = s.now
+	s.end(s.a)
+}
+
 var (
 	oneByOne   = simSpec{parallelism: 1}
 	retried    = simSpec{parallelism: 1, backoffLimit: 1, continues: true}
@@ -279,7 +298,7 @@ var scenarios = map[mutant]scenario{
 		s.a.full = true
 		s.breakPromise()
 	}},
-	"noLost": {why: "b does not return, and the budget has room for c", flaw: "b did not return", run: func(s stage) {
+	"noLost": {why: "b does not return, and the budget has room for c", flaw: "after b has missed its deadline", run: func(s stage) {
 		s.loseRebootingHost()
 		s.wait(simDeadline + time.Minute)
 		s.end(s.a)
@@ -441,6 +460,24 @@ var scenarios = map[mutant]scenario{
 		s.delete(s.a, older)
 		s.merge(s.a, &acknowledgment, partStatuses)
 		s.plan(s.a)
+	}},
+	"noMemory":  {why: "the only door returns after the deadline", flaw: "after a has missed its deadline", run: stage.loseOnlyDoor},
+	"noWitness": {why: "the only door does not know that it was away", flaw: "stalls in a healthy fleet", run: stage.loseOnlyDoor},
+	"noLoneFinish": {why: "door a reboots, and door b reaches no host from then on", flaw: "never ends", doors: 2, run: func(s stage) {
+		s.create(s.a, rebootOnly)
+		s.settle()
+		s.leaveAlone(s.b)
+		s.end(s.b)
+	}},
+	"noLateReturn": {why: "all hosts lose power during a's reboot", flaw: "succeeds although it has missed", run: func(s stage) {
+		s.create(s.a, rebootOnly)
+		s.settle()
+		for _, h := range s.hosts {
+			s.powerOff(h)
+		}
+		s.wait(2 * simDeadline)
+		s.advanceTimes(s.a, 3)
+		s.end(s.a)
 	}},
 }
 

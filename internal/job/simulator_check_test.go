@@ -118,8 +118,40 @@ func (s *simulation) checkDaemon(h *simHost, j *simJob, r Record) {
 	}
 }
 
-// checkWriter checks that a door that reaches nobody does not overrule the other doors because time has passed.
+// checkInTime checks that a host that returns from its reboot after the deadline does not succeed.
+func (s *simulation) checkInTime(h *simHost, before, after Record) {
+	if before.State == Rebooting && after.State == Succeeded && h.clock(s.now).Sub(before.Since) > simDeadline {
+		s.fail("%s succeeds although it has missed its deadline", h.node.Name)
+	}
+}
+
+// watchDeadlines notes which host has missed the deadline while this one waited for its reboot, whether or not there was a door.
+func (s *simulation) watchDeadlines(h *simHost, j *simJob, v View, own State) {
+	counts := func(node string) bool {
+		_, absent := j.scope.Absent[node]
+		return j.scope.Has(node) && !absent
+	}
+	run, waits := &j.on[h.index], j.reboot != "" && v.Finish == nil && counts(h.node.Name) && (own == Waiting || own == Running)
+	mayPause := h.jobs[j.index].version.suspend || v.Older != "" || j.soak != ""
+	for i, other := range s.hosts {
+		switch since, state := &run.unreachable[i], stateOf(h.known(j, other)); {
+		case !waits || !h.failed[i] || !counts(other.node.Name) || state == NotPlaced:
+			*since = time.Time{}
+		case since.IsZero():
+			*since = s.now
+		case s.now.Sub(*since) >= simDeadline && (state.isInTurn() || !mayPause):
+			run.overdue = other.node.Name
+		}
+	}
+}
+
+// checkWriter checks that a door that reaches nobody does not overrule the other doors because time has passed. They cannot have completed
+// a Job that still has to reboot this door.
 func (s *simulation) checkWriter(h *simHost, j *simJob, f *Finish) {
+	if _, absent := j.scope.Absent[h.node.Name]; j.reboot != "" && j.scope.Has(h.node.Name) && !absent && j.on[h.index].reboots == 0 &&
+		h.state[j.index].State != Succeeded {
+		return
+	}
 	timer := f.Reason == ReasonStalled || strings.Contains(f.Message, "did not return") || strings.Contains(f.Message, "activeDeadlineSeconds")
 	if timer && s.seesNobody(h) && len(s.viewOf(h, j).Doors) > 1 {
 		s.fail("the isolated door %s fails the Job: %s", h.node.Name, f.Message)
@@ -143,6 +175,8 @@ func (s *simulation) checkReboot(h *simHost, j *simJob) {
 		s.fail("%s reboots twice", name)
 	case !j.noPod && !run.succeeded, j.reboot == RebootIfRequired && !h.required:
 		s.fail("%s reboots without a reason", name)
+	case run.overdue != "":
+		s.fail("%s goes down after %s has missed its deadline", name, run.overdue)
 	}
 	down := 1
 	for i, other := range s.hosts {

@@ -81,6 +81,13 @@ func (s *simulation) startAgent(h *simHost) {
 	}
 	h.running, h.state, h.checked, h.wakeUp = true, h.saved, [maxSimJobs]bool{}, time.Time{}
 	h.failed, h.lostSince, h.isolated = [maxSimHosts]bool{}, [maxSimJobs][maxSimHosts]time.Time{}, time.Time{}
+	for k, j := range s.jobs {
+		for i, name := range simNames {
+			if _, saved := h.saved[k].Timers.Lost[name]; !saved {
+				j.on[h.index].unreachable[i] = time.Time{}
+			}
+		}
+	}
 	for _, pods := range h.pods {
 		for i := range pods {
 			if !pods[i].Started {
@@ -228,8 +235,10 @@ func (s *simulation) decide(h *simHost, j *simJob) Decision {
 	}
 	d := s.planWithout(h, v, self, o)
 	if !d.Save || !h.full && s.random.IntN(1000) >= s.crashes {
+		s.watchDeadlines(h, j, v, stateOf(d.Status.Job))
 		return d
 	}
+	j.on[h.index].unreachable = [maxSimHosts]time.Time{} // the timers are dropped with the decision
 	self.CannotSave, h.dirty = true, true
 	if d = s.planWithout(h, v, self, o); d.Record.State != o.Record.State && d.Record.State != "" {
 		d.Send, d.Stage, d.Finish = false, 0, nil
@@ -317,6 +326,7 @@ func (s *simulation) execute(h *simHost, j *simJob, d Decision) {
 			s.checkOldest(h, j, d.Record)
 		}
 		s.checkDaemon(h, j, d.Record)
+		s.checkInTime(h, h.state[k], d.Record)
 		if d.Record.State.isFinal() && run.ended.IsZero() {
 			run.ended = s.now
 		}

@@ -106,6 +106,9 @@ type simRun struct {
 	ended                     time.Time // when its record first had a result
 	forgot                    bool      // it has lost its disk since the creation of the Job
 	late                      bool      // all other hosts had the finish while it was out of touch
+	// unreachable is since when it has not reached each host, and overdue a host that it has not reached for the deadline. See watchDeadlines.
+	unreachable [maxSimHosts]time.Time
+	overdue     string
 }
 
 // simStored is what a host stores of one Job.

@@ -73,6 +73,7 @@ const (
 	causeHostsDown
 	causeAwaitingDaemons
 	causeDaemonsLost
+	causeHostLost
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
@@ -101,6 +102,7 @@ var causes = [...]struct{ word, text string }{
 	causeHostsDown:       {"HostsDown", "the reboot waits, because other hosts use up the parallelism"},
 	causeAwaitingDaemons: {"AwaitingDaemons", "no reboot is required, but the host is waiting for"},
 	causeDaemonsLost:     {"DaemonsLost", "no reboot was required, but the progress deadline passed while the host was waiting for"},
+	causeHostLost:        {ReasonHostLost, "the host does not reboot, because another host did not return within the progress deadline"},
 }
 
 func (c Cause) word() string {

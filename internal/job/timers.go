@@ -16,6 +16,8 @@ const (
 type Timers struct {
 	// Lost has the hosts that count and are unreachable, and since when.
 	Lost map[string]time.Time `json:"lost,omitempty"`
+	// Overdue is the first host of Lost that has missed the deadline of a Job that reboots. It stays when that host returns (clause 18).
+	Overdue string `json:"overdue,omitempty"`
 	// Idle is since when no host has been in its turn although the Job is not paused; zero if that is not so. Only doors have it.
 	Idle time.Time `json:"idle,omitzero"`
 	// Progress grows with each result, stage and version. Idle restarts then.
@@ -27,10 +29,16 @@ type Timers struct {
 
 // runTimers starts and stops the timers.
 func (p *planner) runTimers() {
-	if p.View.Finish != nil || !p.isInformed() {
+	if p.View.Finish != nil || !p.isInformed() && !p.mayGoDown() {
 		return
 	}
 	t := &p.Record.Timers
+	p.noteOverdue() // the deadline may have passed while the agent was stopped
+	lost := p.lostHosts(t.Lost)
+	t.Unsaved, t.Lost = t.Unsaved || !maps.EqualFunc(lost, t.Lost, time.Time.Equal), lost
+	if p.noteOverdue(); !p.isInformed() {
+		return
+	}
 	progress, busy := p.Common.Generation+uint64(p.Common.Stage.Number), false
 	for i := range p.hosts {
 		h := &p.hosts[i]
@@ -46,9 +54,42 @@ func (p *planner) runTimers() {
 	case idle.IsZero() || progress > t.Progress || idle.After(p.now):
 		idle = p.now
 	}
-	lost := p.lostHosts(t.Lost)
-	t.Unsaved = t.Unsaved || !idle.Equal(t.Idle) || !maps.EqualFunc(lost, t.Lost, time.Time.Equal)
-	t.Idle, t.Lost, t.Progress = idle, lost, max(progress, t.Progress)
+	t.Unsaved = t.Unsaved || !idle.Equal(t.Idle)
+	t.Idle, t.Progress = idle, max(progress, t.Progress)
+}
+
+// mayGoDown reports whether this host counts for a Job that reboots, and has its reboot still ahead.
+func (p *planner) mayGoDown() bool {
+	state := stateOf(p.own.Job)
+	return p.Reboots() && (state == Waiting || state == Running) && !p.common.Excluded(p.self)
+}
+
+// noteOverdue saves that a host has missed the deadline, because there may be no door that can write the finish (clause 18).
+func (p *planner) noteOverdue() {
+	if t := &p.Record.Timers; t.Overdue == "" && p.mayGoDown() {
+		if nodes := p.overdueHosts(); len(nodes) > 0 {
+			t.Overdue, p.Save = nodes[0], true
+		}
+	}
+}
+
+// overdueHosts returns the hosts whose timers have expired.
+func (p *planner) overdueHosts() []string {
+	return p.names(func(h *host) bool {
+		since, listed := p.Record.Timers.Lost[h.name]
+		return listed && p.hasPassed(since.Add(p.Deadline)) && (h.state.isInTurn() || !p.isPaused())
+	})
+}
+
+// rememberedOverdue returns a host that has missed the deadline according to this host's record or another host's status; nil if none has.
+func (p *planner) rememberedOverdue() []string {
+	if node := p.Record.Timers.Overdue; node != "" {
+		return []string{node}
+	}
+	if witnesses := p.names(func(h *host) bool { return h.cause() == causeHostLost }); len(witnesses) > 0 {
+		return []string{p.statusOf(witnesses[0]).Status.Detail}
+	}
+	return nil
 }
 
 // lostHosts returns the next value of Timers.Lost.

@@ -58,6 +58,8 @@ type Machine struct {
 	Daemons map[string]bool
 	// Unable is why the host cannot reboot, cannot tell whether it has to, or was refused a reboot; "" if none of these applies.
 	Unable string
+	// Obstacle is why a reboot would end a daemon for good; "" if it would not.
+	Obstacle string
 	// Required is whether the host needs a reboot; nil if that is not known. See Decision.CheckRequired.
 	Required *bool
 	// OtherTurn is set if the record of another Job that reboots is in its turn, or a reboot was requested for another Job in this boot.

@@ -100,8 +100,12 @@ func (b *reboots) machine(r *run) job.Machine {
 		Ready:     m.localPods.Adopted && m.hosts.Status.Ready().Status == corev1.ConditionTrue,
 		OtherTurn: requested != "" && requested != r.Job.Object.UID,
 	}
-	if obstacles := b.addDaemons(&machine); len(obstacles) > 0 && (r.record.UID != r.Job.Object.UID || r.record.State != job.Rebooting) {
-		machine.Unable = cmp.Or(machine.Unable, slices.Min(obstacles))
+	var awaited []string
+	if r.record.UID == r.Job.Object.UID {
+		awaited = r.record.Daemons
+	}
+	if obstacles := b.addDaemons(&machine, awaited); len(obstacles) > 0 {
+		machine.Obstacle = slices.Min(obstacles)
 	}
 	for _, other := range m.runs {
 		machine.OtherTurn = machine.OtherTurn || other != r && other.reboots() && other.record.UID == other.Job.Object.UID && other.record.InTurn()
@@ -109,8 +113,9 @@ func (b *reboots) machine(r *run) job.Machine {
 	return machine
 }
 
-// addDaemons adds the DaemonSets of this host to a Machine. It returns a message for each available daemon that a reboot would end for good.
-func (b *reboots) addDaemons(machine *job.Machine) (obstacles []string) {
+// addDaemons adds the DaemonSets of this host to a Machine. It returns a message for each daemon that a reboot would end for good, if
+// it is available, or is awaited because it was available when the turn began.
+func (b *reboots) addDaemons(machine *job.Machine, awaited []string) (obstacles []string) {
 	for name, d := range b.m.specs.Entries {
 		if d.Object == nil || d.Job != nil {
 			continue
@@ -120,7 +125,8 @@ func (b *reboots) addDaemons(machine *job.Machine) (obstacles []string) {
 			machine.Daemons[name.String()] = own.Available && !own.Unstable
 			machine.Ready = machine.Ready && own.Generation > 0 // otherwise it has not been planned since the agent's start
 		}
-		if own.Available && placement.ShouldContinue && !placement.ShouldRun { // other hosts receive only the first words
+		needed := own.Available || own.HasPod && slices.Contains(awaited, name.String())
+		if needed && placement.ShouldContinue && !placement.ShouldRun { // other hosts receive only the first words
 			obstacles = append(obstacles, fmt.Sprintf("a taint blocks %s: the DaemonSet %s would not start again, because %s; remove the taint, "+
 				"or delete the pod", name.Name, name, placement.Reason))
 		}
