@@ -13,7 +13,7 @@ groups:
     rules:
       # The hosts that a Job is rebooting, as any host reports them. The alerts about such a host wait until it is back or overdue.
       - record: job_instance:picket_host_rebooting:max
-        expr: max by (job, instance) (label_replace(picket_host_rebooting{job=~"picket.*"}, "instance", "$1", "node", "(.+)"))
+        expr: max by (job, instance) (label_replace(max by (job, node) (picket_host_rebooting{job=~"picket.*"}), "instance", "$1", "node", "(.+)"))
 
       - alert: PicketNotScraped
         expr: absent(up{job=~"picket.*"} == 1)

@@ -22,6 +22,7 @@ tests:
       - {series: 'up{job="pods", instance="host-01"}', values: '0x30'}
       - {series: 'up{job="picket", instance="host-09"}', values: '0x30'}
       - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x19 stale'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-03", node="host-09"}', values: '1x19 stale'} # every host reports it
       - {series: 'picket_host_rebooting{job="picket-b", instance="host-01", node="host-02"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketHostDown", alertstate="firing"})
@@ -180,7 +181,7 @@ tests:
     input_series:
       - {series: 'kube_job_status_failed{job="picket", instance="host-01", namespace="default", job_name="reboot", reason="RebootFailed"}', values: '_x10 1x20'}
       - {series: 'kube_job_status_failed{job="picket", instance="host-02", namespace="default", job_name="reboot", reason="RebootFailed"}', values: '_x10 1x20'}
-      - {series: 'kube_job_status_failed{job="picket", instance="host-01", namespace="default", job_name="once", reason="BackoffLimitExceeded"}', values: '1x30'}
+      - {series: 'kube_job_status_failed{job="picket", instance="host-01", namespace="default", job_name="once", reason="DeadlineExceeded"}', values: '1x30'}
     promql_expr_test:
       - expr: count by (job_name) (ALERTS{alertname="PicketRebootFailed", alertstate="firing"})
         eval_time: 9m
