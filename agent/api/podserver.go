@@ -41,8 +41,10 @@ type podServer struct {
 	open        sync.Map // net.Conn to *podConnection
 	// kubeletSlots counts the requests for the kubelet API by pod and path.
 	kubeletSlots *limit.Limiter
-	// active is read-locked by every running request.
-	active sync.RWMutex
+
+	mu      sync.Mutex
+	stopped bool           // no request may begin
+	active  sync.WaitGroup // the running requests
 }
 
 // podConnection counts against the share of the first pod that uses it.
@@ -96,8 +98,10 @@ func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config)
 	context.AfterFunc(ctx, func() { _ = server.Close() }) // pods retry, so no request needs time to finish
 	err := server.ServeTLS(limit.New(maxPodsConnections).Listen(l), "", "")
 	cancel()
-	p.active.Lock()
-	defer p.active.Unlock()
+	p.mu.Lock()
+	p.stopped = true
+	p.mu.Unlock()
+	p.active.Wait()
 	p.budgets.flush()
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
@@ -105,9 +109,22 @@ func (p *podServer) run(ctx context.Context, l net.Listener, config *tls.Config)
 	return fmt.Errorf("cannot serve the pod API on %s: %w", l.Addr(), err)
 }
 
+// beginRequest adds a request to active, unless the server has stopped.
+func (p *podServer) beginRequest() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.stopped {
+		p.active.Add(1)
+	}
+	return !p.stopped
+}
+
 func (p *podServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p.active.RLock()
-	defer p.active.RUnlock()
+	if !p.beginRequest() {
+		response.Error(w, apierrors.NewServiceUnavailable("picketd is shutting down"))
+		return
+	}
+	defer p.active.Done()
 	defer p.server.recoverPanic(w, r)
 	now := time.Now()
 	setDeadlines(w, now.Add(readTimeout), now.Add(writeTimeout))
