@@ -5,6 +5,7 @@ package agent
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -13,8 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/reboot/reboottest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/scripts/promtest"
 )
 
@@ -82,17 +85,21 @@ func labelsOf(series string) map[string]bool {
 	return found
 }
 
-// scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, a container and a Job that fail, and hosts that have just
-// gone down.
+// scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, a container, a Job and a reboot that fail, and hosts
+// that have just gone down.
 func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		first := f.hosts[0]
+		f.makeRebootable()
+		first.firmware().Set(reboottest.State{RebootErr: errors.New("inhibited")})
 		f.guard()
+		first.apply(strings.Replace(rebootJob(job.RebootAlways), "name: task", "name: kernel", 1))
+		f.within(time.Minute, "the reboot fails", func() bool { return first.scrape("kube_job_failed") != "" })
 		f.addEphemeral("spot-1", pki.EphemeralValidity)
 		first.apply(webUpdating("busybox", "1", waved)) // with all reasons for which an update may wait
 		f.within(time.Minute, "web runs", func() bool { return first.webReady(3, 3) })
 		first.apply(taskOf("", "activeDeadlineSeconds: 1", ""))
-		f.within(time.Minute, "the Job fails", func() bool { return first.scrape("kube_job_failed") != "" })
+		f.within(time.Minute, "the Job fails", func() bool { return strings.Contains(first.scrape("kube_job_failed"), `"task"`) })
 		f.within(time.Minute, "its container waits", func() bool {
 			for _, c := range first.fake.List() {
 				first.fake.Exit(c.ID, 1)

@@ -26,15 +26,21 @@ func withMachines(t *testing.T, doors int, test func(t *testing.T, f *jobFleet))
 func withMachinesOf(t *testing.T, doors, plain int, test func(t *testing.T, f *jobFleet)) {
 	t.Helper()
 	withJobs(t, doors, plain, func(t *testing.T, f *jobFleet) {
-		for _, h := range f.hosts {
-			h.kill()
-			h.cfg.machine = &reboottest.Machine{}
-			h.boot()
-		}
-		f.within(time.Minute, "all are ready", f.allReady)
+		f.makeRebootable()
 		f.runWeb(int32(len(f.hosts)))
 		test(t, f)
 	})
+}
+
+// makeRebootable restarts each agent on a machine that can reboot.
+func (f *testFleet) makeRebootable() {
+	f.t.Helper()
+	for _, h := range f.hosts {
+		h.kill()
+		h.cfg.machine = &reboottest.Machine{}
+		h.boot()
+	}
+	f.within(time.Minute, "all are ready", f.allReady)
 }
 
 func (h *fleetHost) firmware() *reboottest.Machine { return h.cfg.machine.(*reboottest.Machine) }
