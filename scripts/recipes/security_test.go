@@ -64,6 +64,7 @@ func stolenKubeconfig(r *reader) {
 
 	r.run(r.printedIn(security, "Report a vulnerability", "picketd --version"))
 	r.until(r.printedIn(security, "Security model", "picket status"), "Nothing is wrong")
+	r.contains(r.run(r.printedIn(security, "Who is trusted", "picket each")+" host-07 -- echo hello"), "hello")
 	openDashboard(r, r.printedIn(security, "Who is trusted", "picket dashboard"))
 }
 
