@@ -102,7 +102,8 @@ func (p *planner) isAckUnused() bool {
 	}
 	held := p.view.Waves[wave-1].Hold
 	for node, peer := range p.rule.Peers {
-		if !peer.Placed || peer.Wave > wave || !p.view.Common.isCounted(node) {
+		later := peer.Wave > wave || peer.Aside && !peer.Available && peer.Home > wave // an unavailable host does not report its wave
+		if !peer.Placed || later || !p.view.Common.isCounted(node) {
 			continue
 		}
 		if peer.Old {
