@@ -18,7 +18,7 @@ import (
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
-const Known = 7
+const Known = 8
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
@@ -26,8 +26,10 @@ type Features uint
 const (
 	// Level6 has all that f29c854 added to the first release, such as protected Secrets, revocations, waves and pinned tags.
 	Level6 Features = 6
-	// Level7 has the additions of the release after f29c854.
+	// Level7 has the additions of 4239f6f, such as join tokens, Jobs, overrides and pruning.
 	Level7 Features = 7
+	// Level8 has the additions of the release after 4239f6f.
+	Level8 Features = 8
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.
