@@ -17,12 +17,12 @@ import (
 )
 
 // Apply does what kubectl apply does: it merges modified (as returned by Decode) into current by comparing both with the manifest
-// that was applied last. Fields that others own (labels set through the API, defaults) stay; fields that were removed from the
+// that was applied last. Fields that others own (such as labels set through the API) stay; fields that were removed from the
 // manifest are removed. The result is defaulted and validated against current; an error is then an Errors. If current is nil, the
 // object is created. changed is false if the merged object is semantically equal to the current one, including the last-applied
-// annotation. An object too large for the annotation (kubectl apply refuses those) replaces the current one.
+// annotation. If either object is too large for the annotation (kubectl apply refuses those), modified replaces current.
 func Apply(current, modified Object) (merged Object, changed bool, err error) {
-	if _, ok := modified.GetAnnotations()[corev1.LastAppliedConfigAnnotation]; !ok {
+	if !hasLastApplied(modified) {
 		modified = modified.DeepCopyObject().(Object)
 		if err := addLastApplied(modified); err != nil {
 			return nil, false, err
@@ -38,7 +38,7 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	if RefOf(current) != RefOf(modified) {
 		return nil, false, fmt.Errorf("cannot apply %s to %s", RefOf(modified), RefOf(current))
 	}
-	if _, ok := modified.GetAnnotations()[corev1.LastAppliedConfigAnnotation]; !ok {
+	if !hasLastApplied(modified) || isTooLargeToMerge(current) {
 		merged = modified.DeepCopyObject().(Object)
 	} else if merged, err = threeWayMerge(current, modified); err != nil {
 		return nil, false, fmt.Errorf("cannot apply %s: %w", RefOf(modified), err)
@@ -87,11 +87,15 @@ func threeWayMerge(current, modified Object) (Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := json.Marshal(withoutDerivedDefaults(current, last))
+	now, err := json.Marshal(withoutDefaultPolicies(current))
 	if err != nil {
 		return nil, err
 	}
-	if last, wanted, now, err = prepareMerge(last, wanted, now, schema); err != nil {
+	implied, err := impliedBy(current)
+	if err != nil {
+		return nil, err
+	}
+	if last, wanted, now, err = prepareMerge(last, wanted, now, implied, schema); err != nil {
 		return nil, err
 	}
 	patch, err := strategicpatch.CreateThreeWayMergePatch(last, wanted, now, schema, true)
@@ -112,34 +116,18 @@ func threeWayMerge(current, modified Object) (Object, error) {
 	return merged, nil
 }
 
-// withoutDerivedDefaults removes defaults that were derived from another field of the last applied manifest, so that they follow when that
-// field changes. kubectl leaves them as they are: an imagePullPolicy survives a change of the tag from which it was derived. Here a
-// file must mean the same on every host, whatever was applied there before, so that all hosts create the same version from it.
-func withoutDerivedDefaults(current Object, original []byte) Object {
-	ds, ok := current.(*appsv1.DaemonSet)
-	var was appsv1.DaemonSet
-	if !ok || kjson.UnmarshalCaseSensitivePreserveInts(original, &was) != nil {
-		return current
+// isTooLargeToMerge reports whether an object has no last-applied annotation because its manifest does not fit into it.
+func isTooLargeToMerge(obj Object) bool {
+	if hasLastApplied(obj) {
+		return false
 	}
-	implied := was.DeepCopy()
-	Default(implied)
-	ds = ds.DeepCopy()
-	if was.Spec.UpdateStrategy.RollingUpdate == nil &&
-		apiequality.Semantic.DeepEqual(ds.Spec.UpdateStrategy.RollingUpdate, implied.Spec.UpdateStrategy.RollingUpdate) {
-		ds.Spec.UpdateStrategy.RollingUpdate = nil
-	}
-	policies := map[string]corev1.PullPolicy{}
-	for i, c := range was.Spec.Template.Spec.Containers {
-		if c.ImagePullPolicy == "" {
-			policies[c.Name] = implied.Spec.Template.Spec.Containers[i].ImagePullPolicy
-		}
-	}
-	for i := range ds.Spec.Template.Spec.Containers {
-		if c := &ds.Spec.Template.Spec.Containers[i]; c.ImagePullPolicy == policies[c.Name] {
-			c.ImagePullPolicy = ""
-		}
-	}
-	return ds
+	obj = obj.DeepCopyObject().(Object)
+	return addLastApplied(obj) == nil && !hasLastApplied(obj)
+}
+
+func hasLastApplied(obj Object) bool {
+	_, ok := obj.GetAnnotations()[corev1.LastAppliedConfigAnnotation]
+	return ok
 }
 
 // lastAppliedWithItself returns what kubectl sends: the manifest as written, with that text in its own annotation.

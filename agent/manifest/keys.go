@@ -23,10 +23,10 @@ var secondaryKeys = map[string]struct{ field, implied string }{
 	"topologyKey":   {"whenUnsatisfiable", "DoNotSchedule"},
 }
 
-// prepareMerge prepares the documents of a three-way merge.
-func prepareMerge(last, wanted, now []byte, schema strategicpatch.LookupPatchMeta) (_, _, _ []byte, err error) {
-	var documents [3]map[string]any
-	for i, text := range [][]byte{last, wanted, now} {
+// prepareMerge prepares the documents of a three-way merge. implied is the result of impliedBy.
+func prepareMerge(last, wanted, now, implied []byte, schema strategicpatch.LookupPatchMeta) (_, _, _ []byte, err error) {
+	var documents [4]map[string]any
+	for i, text := range [][]byte{last, wanted, now, implied} {
 		if len(text) == 0 {
 			text = []byte("{}")
 		}
@@ -34,10 +34,13 @@ func prepareMerge(last, wanted, now []byte, schema strategicpatch.LookupPatchMet
 			return nil, nil, nil, err
 		}
 		walkKeyedLists(documents[i], schema, makeKeysUnique)
+		resolveAccountAlias(documents[i])
 	}
+	claimStringData(documents[0])
+	removeDefaults(documents[2], documents[0], documents[3], schema)
 	addEmptyCollections(documents[0], documents[1], schema)
 	var texts [3][]byte
-	for i := range documents {
+	for i := range texts {
 		if texts[i], err = json.Marshal(documents[i]); err != nil {
 			return nil, nil, nil, err
 		}
@@ -63,7 +66,7 @@ func makeKeysUnique(items []map[string]any, key string) {
 			continue
 		}
 		unique := string(value)
-		if b, ok := secondaryKeys[key]; ok && item[b.field] != nil && item[b.field] != b.implied {
+		if b, ok := secondaryKeys[key]; ok && item[b.field] != nil && item[b.field] != "" && item[b.field] != b.implied {
 			unique += fmt.Sprint(keySeparator, item[b.field])
 		}
 		if seen[unique]++; seen[unique] > 1 {

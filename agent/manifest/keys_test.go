@@ -185,7 +185,7 @@ func TestMergeKeysComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	const document = `{"spec":{"template":{"spec":{"containers":[{"env":[{"name":"A"},{"name":"A"}],"name":"web","ports":[{"containerPort":53,"protocol":"UDP"},{"containerPort":53}]}]}}}}`
-	_, _, keyed, err := prepareMerge(nil, nil, []byte(document), schema)
+	_, _, keyed, err := prepareMerge(nil, nil, []byte(document), nil, schema)
 	if err != nil || !strings.Contains(string(keyed), `"containerPort":53}`) || strings.Contains(string(keyed), `"containerPort":53,`) {
 		t.Errorf("%v: %s", err, keyed)
 	}

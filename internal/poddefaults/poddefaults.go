@@ -70,6 +70,22 @@ func defaultContainer(c *corev1.Container) {
 	}
 }
 
+// UnsetPullPolicies removes the pull policies that Set would set again.
+func UnsetPullPolicies(spec *corev1.PodSpec) {
+	for _, containers := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
+		for i := range containers {
+			if c := &containers[i]; c.ImagePullPolicy == pullPolicy(c.Image) {
+				c.ImagePullPolicy = ""
+			}
+		}
+	}
+	for _, v := range spec.Volumes {
+		if v.Image != nil && v.Image.PullPolicy == pullPolicy(strings.TrimSpace(v.Image.Reference)) {
+			v.Image.PullPolicy = ""
+		}
+	}
+}
+
 // pullPolicy returns Always for the tag latest, also if no tag is given, else IfNotPresent. HostImage is never pulled.
 func pullPolicy(image string) corev1.PullPolicy {
 	if image == HostImage {
