@@ -78,6 +78,7 @@ func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
 func (s Status) OfPod() Status {
 	s.View, s.Tag, s.Generation, s.Kept = Digest{}, [4]byte{}, 0, false
 	s.Placed, s.Updated, s.Updating, s.Aside, s.Stuck, s.OnlyConfig = false, false, false, false, false, false
+	s.Verdict = verdictNone
 	s.LabelsChanged, s.Job = false, JobStatus{ID: s.Job.ID, ExitCode: s.Job.ExitCode, Exited: s.Job.Exited}
 	if s.Ready {
 		s.Code, s.Detail = CodeNone, ""

@@ -24,13 +24,13 @@ const (
 // Class returns the class of a status. revision is the current one; the fields that the receiver sets must be set.
 func (s Status) Class(ds *appsv1.DaemonSet, revision string) Class {
 	switch {
-	case s.HasPod && (!s.Updated || s.Revision != revision), s.Updating, s.Stuck, s.Aside, s.Code == CodeSoaking:
+	case s.HasPod && (!s.Updated || s.Revision != revision), s.Updating, s.Stuck, s.Aside, s.Code == CodeSoaking, s.Verdict >= verdictFailing:
 		return ClassPending
 	case s.Silent != "", s.Unheard, s.Generation != ds.Generation, s.Placed != s.HasPod:
 		return ClassTroubled
 	case !s.Placed:
 		return ClassAway
-	case s.Ready && s.Available && !s.Unstable:
+	case s.Ready && s.Available && !s.Unstable && s.Verdict == verdictNone:
 		return ClassDone
 	}
 	return ClassTroubled
@@ -45,7 +45,8 @@ func Concerns(settled bool, before, now Class) bool {
 // NeedsOthers reports whether Plan may need Others, which are expensive to collect, although no host is in ClassPending.
 func (v *View) NeedsOthers(o Observed) bool {
 	isOld := func(pod Pod) bool { return !v.isCurrent(pod) }
-	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || slices.ContainsFunc(o.Pods, isOld)
+	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || o.Memory.Watch.Revision != "" ||
+		slices.ContainsFunc(o.Pods, isOld)
 }
 
 // Rest summarizes the hosts in ClassDone and ClassAway for SumWith.

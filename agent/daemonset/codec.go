@@ -114,12 +114,13 @@ const (
 	markOverride // its number follows
 	markLabelsChanged
 	markKept
-	markUnknown // a byte with this or a higher bit has no marks
+	markVerdict                    // the first of three bits, from level 8
+	markUnknown = markVerdict << 3 // a byte with this or a higher bit has no marks
 )
 
 func (s *Status) marks() byte {
 	return byte(bitIf(s.Unstable, markUnstable) | bitIf(s.Override != 0, markOverride) | bitIf(s.LabelsChanged, markLabelsChanged) |
-		bitIf(s.Kept, markKept))
+		bitIf(s.Kept, markKept) | uint16(s.Verdict)*markVerdict%markUnknown)
 }
 
 func (s *Status) flagBits() uint16 {
@@ -215,6 +216,7 @@ func (r *reader) readPod(s *Status, bits uint16) {
 	s.Created, s.LastRestart = r.readTime(), r.readTime()
 	if marks := r.readBytes(1)[0]; marks < markUnknown {
 		s.Unstable, s.LabelsChanged, s.Kept = marks&markUnstable != 0, marks&markLabelsChanged != 0, marks&markKept != 0
+		s.Verdict = verdict(marks / markVerdict)
 		if marks&markOverride != 0 {
 			s.Override = r.readBytes(1)[0]
 		}

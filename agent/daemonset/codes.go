@@ -31,6 +31,7 @@ const (
 	CodeOther       Code = 20 // the pod has a reason without a code
 	CodeMinReady    Code = 21
 	CodeProbe       Code = 22
+	CodeFailedLate  Code = 23 // the pod is ready, but has not recovered yet
 
 	// Not up to date or, without a pod, why none is created.
 	CodeReplacing  Code = 32
@@ -123,6 +124,9 @@ var codeInfos = [...]codeInfo{
 	}},
 
 	CodeProbe: {"ReadinessProbe", func(w messageArgs) string { return w.notReadyMessage("its readiness probe fails", w.localDetail) }},
+	CodeFailedLate: {"FailedAfterUpdate", func(w messageArgs) string {
+		return "pod " + w.pod + " failed after its update, and has not stayed ready for long enough since then"
+	}},
 
 	CodeReplacing: {"Replacing", func(w messageArgs) string {
 		if w.status.OnlyConfig {

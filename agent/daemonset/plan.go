@@ -220,6 +220,7 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	} else if p.awaitsRecovery(old) {
 		return
 	}
+	p.watchSuccessor(old)
 	fresh := p.Memory.Since.IsZero()
 	ran := available || fresh && p.Memory.Updating // in the host's turn, a pod that has just become ready does not count as available yet
 	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.revisionToCreate()
@@ -257,6 +258,9 @@ func (p *planner) createPod(message string) {
 	revision := p.revisionToCreate()
 	if p.ruling.Pending && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
+	}
+	if revision == p.view.Revision {
+		p.watchCreated()
 	}
 	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
 		message += "; the pod gets the current ConfigMaps and Secrets before its wave begins, because earlier contents are not stored"
@@ -297,6 +301,8 @@ func (p *planner) availableAt(pod Pod) time.Time {
 		after = max(after, probationTime) // it has failed once
 	case p.Memory.Updating:
 		after = max(after, settleTime(pod))
+	case pod.Unstable && p.isCurrent(pod) && p.Memory.Watch.Revision == pod.Revision && !p.Memory.Watch.Ignored:
+		after = max(after, probationTime) // no host takes its turn between two crashes
 	}
 	since := pod.ReadySince
 	if since.After(p.now) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 )
@@ -120,6 +121,10 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	switch {
 	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == outcomeAvailable:
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, so its pod template is not the cause", current.Revision)
+	case onlyConfigFailed(statuses, from):
+		return nil, from, fmt.Sprintf("revision %d ran on all hosts before its ConfigMaps or Secrets changed", current.Revision)
+	case isOutage(ds, statuses):
+		return nil, from, "pods that are not updated have failed too, so the update may not be the cause"
 	case len(earlier) == 0:
 		return nil, from, "all earlier revisions have also failed"
 	}
@@ -156,4 +161,26 @@ func reliesOnPrevious(ds *appsv1.DaemonSet, statuses []Status) (available bool) 
 		available = available || s.Available
 	}
 	return available
+}
+
+// onlyConfigFailed reports whether all pods have the revision, and some have failed late after a change of only ConfigMaps or Secrets.
+func onlyConfigFailed(statuses []Status, revision string) bool {
+	return anyStatus(statuses, (*Status).failedLate) && onlyConfig(statuses, (*Status).failedLate) &&
+		!anyStatus(statuses, func(s *Status) bool { return s.Placed && s.HasPod && s.Silent == "" && s.Revision != revision })
+}
+
+// isOutage reports whether stuck hosts have seen old pods fail too, and no stuck host blames the revision.
+func isOutage(ds *appsv1.DaemonSet, statuses []Status) bool {
+	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.Verdict == verdictOutage }) &&
+		!anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.Verdict.allowsRollback() })
+}
+
+// RolledBackFrom returns the revision that failed, if an automatic rollback made the current revision current; otherwise "". history is
+// sorted, see NextHistory.
+func RolledBackFrom(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) string {
+	from, to, _ := strings.Cut(ds.Annotations[AnnotationRolledBack], ">")
+	if last := len(history) - 1; last < 1 || RevisionHash(history[last]) != to || RevisionHash(history[last-1]) != from {
+		return ""
+	}
+	return from
 }

@@ -32,6 +32,7 @@ func (p *planner) applyRule() {
 	p.settleTurn()
 	p.endGatedTurn()
 	p.checkDeadline()
+	p.updateWatch()
 	t := p.newTurn()
 	p.rule = t
 	p.recordSoakState()
@@ -115,7 +116,7 @@ func (p *planner) ownState() SelfState {
 		own.Old = own.Old || !p.isCurrent(pod)
 	}
 	ds := p.view.DaemonSet
-	own.Stuck = p.Memory.Stuck && !Paused(ds) && !(p.Memory.Broken && p.runsElsewhere())
+	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate() && len(p.pods) > 0)
 	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
 	if turn && !p.Memory.Updating && !live[0].Undecided {
 		own.Aside = p.prepareFailure().code != CodeNone
@@ -205,7 +206,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
 		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet, SteppedAside: s.hasSteppedAside(),
-		Kept: s.Kept,
+		Kept: s.Kept, FailedLate: s.failedLate() && s.Revision == revision,
 	}
 }
 
@@ -303,12 +304,14 @@ func waitDetail(nodes []string) string {
 
 // hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.
 func (p *planner) hasStuckHost() bool {
-	if p.own.Stuck {
+	if p.own.Stuck && p.Memory.Watch.Verdict.allowsRollback() {
 		return true
 	}
 	for _, node := range sortedKeys(p.view.Others) {
 		s := p.view.Others[node].Status
-		if !s.Stuck || s.View != p.view.Digest {
+		// After the last turn, hosts no longer acknowledge changes of the roster.
+		current := s.View == p.view.Digest || s.failedLate() && p.rule.Peers[node].Version == p.view.Common.Version()
+		if !s.Stuck || !current || !s.Verdict.allowsRollback() {
 			continue
 		}
 		at := s.Since.Add(rollbackDelay)

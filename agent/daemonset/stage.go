@@ -66,7 +66,7 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 			if t.isMissing(node) && p.Home >= wave && waves[p.Home-1].isGate() {
 				next = min(next, p.Home) // clause m
 			}
-		case !t.allowsStageEnd(p, open):
+		case !t.allowsStageEnd(p, open), open && p.FailedLate:
 			return 0, false
 		case p.Placed && p.Old:
 			pending = true

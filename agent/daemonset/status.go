@@ -23,6 +23,7 @@ func (p *planner) buildStatus() Status {
 		s.Since = p.Memory.Since
 	}
 	s.OnlyConfig = p.Memory.OnlyConfig || ok && !s.Updated && pod.Revision == p.view.Revision
+	p.setVerdictFields(&s)
 	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
 	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
 	why := p.statusCause(s, pod)
@@ -119,6 +120,8 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 		return cause{code: CodeFinished, detail: formatTime(p.Failures.backoffEnd()), localDetail: strconv.Itoa(p.Failures.Count)}
 	case !s.Ready:
 		return notReadyCause(pod.Reason)
+	case s.failedLate():
+		return cause{code: CodeFailedLate}
 	case !s.Available:
 		return cause{code: CodeMinReady, detail: formatTime(p.availableAt(pod)), localDetail: strconv.Itoa(int(p.view.DaemonSet.Spec.MinReadySeconds))}
 	case !s.Updated && p.heldByWave:

@@ -20,7 +20,7 @@ type Peer struct {
 	Aside     bool // it abstains: it will not start its update under this view
 	Available bool
 	Updating  bool
-	Stuck     bool // it is in its turn, and the deadline has passed
+	Stuck     bool // its new pod has missed the deadline, or has failed late
 	Done      bool // its pod is of the current revision, and available
 	Kept      bool // it has relabeled its pod, which the revision does not change
 	Old       bool // it runs a pod of another revision than the one that is current here
@@ -28,6 +28,8 @@ type Peer struct {
 	Wave      uint // the closed wave that it last reported waiting for; 0 if none
 	Home      uint // its wave according to its labels; 0 if that is not known
 	Reaped    bool // it is out of the roster because it was unreachable for long, and can return by itself
+	// FailedLate is set if its pod of the current revision has failed after its turn, and halts the update. A pause does not clear it.
+	FailedLate bool
 	// SteppedAside is set if it abstains only because a failed peer does not know it (clause 13).
 	SteppedAside bool
 	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for a while, directly or through other hosts.
@@ -86,12 +88,16 @@ type Memory struct {
 	Isolation Isolation `json:",omitzero"`
 	// OthersUnable is since when this host, whose pod is relabeled, has known of a host that cannot create the pod of this version.
 	OthersUnable time.Time `json:",omitzero"`
+	// Watch is the state of the new pod after the turn.
+	Watch watch `json:",omitzero"`
 	// Away is the view under which the host last abstained (clause 10). With a full disk it may be unsaved: see StartupState.
 	Away Digest
 }
 
 // afterTurn returns the part of the memory that outlasts a turn.
-func (m Memory) afterTurn() Memory { return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation} }
+func (m Memory) afterTurn() Memory {
+	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch}
+}
 
 // AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.
 type AckedViews struct {
@@ -229,7 +235,7 @@ func (r *Ruling) canStart(t Turn) bool {
 		if !t.isKnownBy(node, p, r.Said) {
 			r.Stranger, failedStranger = cmp.Or(r.Stranger, node), failedStranger || p.Failed
 		}
-		if p.hasAcked(t.Digest) && p.Stuck && r.Halted == "" {
+		if t.isHaltedBy(p) && r.Halted == "" {
 			r.Halted = node
 		}
 		placed += int(oneIf(t.addsToBudget(p)))
@@ -248,6 +254,12 @@ func (r *Ruling) canStart(t Turn) bool {
 		return false
 	}
 	return t.View.isCounted(t.Self) && r.Stranger == "" && r.Halted == "" && len(r.Blockers) < budget
+}
+
+// isHaltedBy reports whether a peer halts the update (clause 8). A late failure outlasts views and versions, so the peer need not have
+// acknowledged this view. But an unreachable peer cannot report that a later version has changed its Secrets.
+func (t Turn) isHaltedBy(p Peer) bool {
+	return p.hasAcked(t.Digest) && p.Stuck || p.FailedLate && (!p.Failed || p.Version == t.View.Version())
 }
 
 // addsToBudget reports whether a percentage refers to a peer (clause 6). A failed peer counts against the budget under all later views of

@@ -33,6 +33,8 @@ type View struct {
 	Ran     bool
 	// Fallback is the result of the function Fallback.
 	Fallback string
+	// RolledBackFrom is the result of the function RolledBackFrom.
+	RolledBackFrom string
 	// Others are the other hosts, by name. Peers is an optional cache of PeerStatus.Peer for each of them.
 	Others map[string]PeerStatus
 	Peers  map[string]Peer
@@ -104,7 +106,7 @@ type Pod struct {
 	// ReadyContainers has bit i set while the template's container i is ready. Init containers come first; there is no bit for
 	// containers after the sixteenth.
 	ReadyContainers uint16
-	// Unstable: it has the condition PodUnstable. The planner only reports that.
+	// Unstable: it has the condition PodUnstable.
 	Unstable bool
 	// Override is that of the pod's Origin. LabelsChanged: a new pod of its revision would have another Origin. The planner only reports them.
 	Override      uint8
@@ -217,7 +219,7 @@ type Status struct {
 	Generation int64   // of that version
 	Placed     bool
 	Aside      bool // it abstains, so it does not start under this view: for example, it cannot create the next pod
-	Stuck      bool // it has replaced a pod, and no pod was available within the progress deadline
+	Stuck      bool // it has replaced a pod, and no pod was available within the progress deadline, or the new pod has failed late
 	OnlyConfig bool // only ConfigMaps or Secrets are new to its pod: it ran this template before
 
 	HasPod    bool
@@ -237,9 +239,10 @@ type Status struct {
 	LastRestart     time.Time
 	ReadyContainers uint16 // see Pod
 	Created         time.Time
-	Unstable        bool  // see PodUnstable
-	Override        uint8 // of Revision, see Pod
-	LabelsChanged   bool  // see Pod
+	Unstable        bool    // see PodUnstable
+	Override        uint8   // of Revision, see Pod
+	LabelsChanged   bool    // see Pod
+	Verdict         verdict // about a pod that is watched after its update
 
 	Code   Code      // why not available or not updated
 	Detail string    // the subject of Code, cut to maxDetail bytes: a taint, a label, a time

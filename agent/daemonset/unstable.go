@@ -10,7 +10,7 @@ import (
 )
 
 // A pod is unstable while one of its containers fails repeatedly; package pod has the rule. An unstable pod that is ready counts as
-// ready and available, as in Kubernetes, and no rollout depends on it. These conditions exist only while they are true.
+// ready and available, as in Kubernetes, unless an update watches it (watch.go). These conditions exist only while they are true.
 const (
 	// PodUnstable is the condition of the pod, on its own host.
 	PodUnstable corev1.PodConditionType = "picket.io/Unstable"

@@ -55,7 +55,7 @@ func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 			if node == own.Node {
 				s = own
 			}
-			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet)))
+			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet))) || s.isLeftBroken()
 		}
 	}
 	blockers := map[Code][]string{}

@@ -180,8 +180,11 @@ func (p *planner) endGatedTurn() {
 // isOverdue implements Turn.Overdue.
 func (p *planner) isOverdue(node string) bool {
 	s := p.view.Others[node].Status
-	return s.HasPod && !s.Ready && p.hasExpired(s.Since)
+	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBroken()
 }
+
+// isLeftBroken reports whether an earlier update has left the host with a failed pod, which may be ready from time to time.
+func (s *Status) isLeftBroken() bool { return s.Verdict >= verdictFailing && !s.Updated }
 
 // hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
 func (p *planner) hasExpired(since time.Time) bool {

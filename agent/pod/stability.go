@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// A container that fails repeatedly can be ready most of the time. It is reported as unstable, which affects neither restarts nor rollouts.
+// A container that fails repeatedly can be ready most of the time. It is reported as unstable, which does not affect its restarts.
 
 const (
 	// repeatedWithin: a container is unstable if it fails again within this time after it has recovered from a failure.

@@ -32,6 +32,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 		v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
 		v.Fallback = daemonset.Fallback(d.Revisions)
 	}
+	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
 	v.Generation, v.Revision, v.Received = d.Object.Generation, specs.CurrentRevision(d.Revisions), d.ChangedAt
 	v.Config, v.Common, v.Digest = d.RestartConfig(), d.Common, d.Digest
 	return v

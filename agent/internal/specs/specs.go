@@ -52,6 +52,7 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
 			d.Memory.Rollout.Since = m.Now() // the time without an agent does not count against the progress deadline
 		}
+		d.Memory.Rollout.Watch.Restart(m.Now())
 		m.Entries[name] = d
 	}
 	return d

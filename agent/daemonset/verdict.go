@@ -1,0 +1,109 @@
+package daemonset
+
+import "time"
+
+// This file decides whether the failure of a watched pod halts the update or fails the revision.
+
+// verdict is what a host has concluded about its watched pod. The numbers are sent and stored.
+type verdict uint8
+
+const (
+	verdictNone      verdict = iota
+	verdictDisrupted         // the pod has recently restarted or become unready, once
+	verdictFailing           // the pod has failed, but too few other pods have
+	verdictHalted            // the update halts, and the host waits to see whether old pods fail too
+	verdictOutage            // old pods fail too, so the update halts without a rollback
+	verdictFailed            // the revision has failed
+)
+
+func (v verdict) halts() bool { return v >= verdictHalted }
+
+// allowsRollback reports whether a stuck host with this verdict blames the revision.
+func (v verdict) allowsRollback() bool { return v != verdictHalted && v != verdictOutage }
+
+const (
+	// failureShare: one in this many pods has to fail. In a large fleet, some pod always fails for reasons of its own.
+	failureShare = 10
+	// outageDelay is how long a host waits for the statuses of old pods that failed together with its own pod.
+	outageDelay = 5 * time.Second
+)
+
+// haltsUpdate reports whether this host's pod has the current revision, and has failed in a way that halts the update.
+func (p *planner) haltsUpdate() bool { return p.Memory.Watch.Verdict.halts() && p.watchesCurrent() }
+
+// failedLate reports the same of the host that sent the status.
+func (s *Status) failedLate() bool { return s.Verdict.halts() && s.Updated }
+
+// judgeUpdate advances the verdict about a failed pod of the current revision.
+func (p *planner) judgeUpdate(pod Pod) {
+	w := &p.Memory.Watch
+	if w.Verdict == verdictFailing && p.enoughHaveFailed() {
+		w.setVerdict(verdictHalted, p.now)
+	}
+	if !w.Verdict.halts() || p.awaitsStatuses() {
+		return
+	}
+	switch failing, disrupted := p.oldPodsFail(); {
+	case failing:
+		w.setVerdict(verdictOutage, p.now)
+		w.OutageEnded = time.Time{}
+	case w.Verdict == verdictOutage:
+		if w.OutageEnded.IsZero() {
+			w.OutageEnded = p.now
+		}
+		// The pod may be in a long back-off when the outage ends.
+		if end := w.OutageEnded.Add(repeatTime + minWatchTime); p.hasPassed(end) && (!pod.Ready || pod.lastDisruption().After(end)) {
+			w.setVerdict(verdictFailed, p.now)
+		}
+	case !disrupted && p.hasPassed(w.Changed.Add(outageDelay)), p.hasPassed(w.Changed.Add(minWatchTime)):
+		w.setVerdict(verdictFailed, p.now)
+	}
+}
+
+// enoughHaveFailed reports whether the failed pods, including this host's pod, halt the update. In the first wave, one pod is enough.
+func (p *planner) enoughHaveFailed() bool {
+	if stage := p.view.Common.Stage; stage.Waves > 1 && stage.Number == 1 && p.ownWave() == 1 {
+		return true
+	}
+	updated, failed := 1, 1
+	for _, w := range p.view.Others {
+		if s := &w.Status; !w.Reaped && s.Updated && !s.Kept && s.Revision == p.view.Revision {
+			updated++
+			failed += int(oneIf(s.Verdict >= verdictFailing))
+		}
+	}
+	return failed*failureShare >= updated && !p.awaitsStatuses()
+}
+
+// oldPodsFail reports whether the pods that the update has not reached fail too, or have been disrupted and may be about to fail. One pod
+// among several is not enough. Pods that an earlier update broke do not count.
+func (p *planner) oldPodsFail() (failing, disrupted bool) {
+	var old, failures, disruptions int
+	for _, w := range p.view.Others {
+		s := &w.Status
+		if w.Failed || !s.Placed || !s.HasPod || s.Terminating || s.Updating || s.Updated && s.Revision == p.view.Revision || s.Verdict == verdictFailed {
+			continue
+		}
+		old++
+		switch {
+		case s.Unstable || !s.Ready && p.hasPassed(s.Since.Add(probationTime)):
+			failures++
+		case !s.Ready || !p.hasPassed(s.LastRestart.Add(minWatchTime)):
+			disruptions++
+		}
+	}
+	enough := func(n int) bool { return n > 0 && n >= min(old, 2) && n*failureShare >= old }
+	return enough(failures), enough(failures + disruptions)
+}
+
+// setVerdictFields adds the verdict to a status that has a pod. A pod that halts the update is not available, even while it is ready.
+func (p *planner) setVerdictFields(s *Status) {
+	w := p.Memory.Watch
+	if w.Verdict == verdictNone || w.Revision != s.Revision || p.view.DaemonSet == nil {
+		return
+	}
+	s.Verdict, s.OnlyConfig = w.Verdict, s.OnlyConfig || s.Updated && w.OnlyConfig
+	if s.failedLate() && !s.Terminating {
+		s.Available, s.Since = false, w.Changed
+	}
+}
