@@ -12,7 +12,9 @@ import (
 // These are the values of AnnotationOutcome.
 const (
 	outcomeAvailable = "Available" // on all hosts
-	outcomeFailed    = "Failed"    // on some host, by the deadline
+	outcomeFailed    = "Failed"    // on some host, by the deadline or while it was watched
+	// outcomeProvisional: the current revision was available on all hosts at a write that did not replace it. It can still fail late.
+	outcomeProvisional = "Provisional"
 )
 
 // revisionOutcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
@@ -56,14 +58,75 @@ func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses 
 
 // JudgeInWaves is Judge for a DaemonSet that may have waves. A revision is not available everywhere while hosts wait for their wave.
 func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status, stage Stage) []*appsv1.ControllerRevision {
-	last, outcome := len(history)-1, revisionOutcome(ds, statuses, stage)
-	if last < 0 || outcome == "" || outcomeOf(history[last]) == outcome {
+	last := len(history) - 1
+	if last < 0 {
+		return history
+	}
+	before := outcomeOf(history[last])
+	outcome := cmp.Or(revisionOutcome(ds, statuses, stage), before)
+	switch pods := healthOf(history[last], statuses); {
+	case pods.halting > 0, before != outcomeAvailable && pods.isMajority(pods.unstable):
+		outcome = outcomeFailed
+	case before != outcomeAvailable && outcome != outcomeFailed && pods.disrupted > 1 && pods.isMajority(pods.disrupted):
+		outcome = "" // most pods have failed once, and have not had the time to fail again
+	}
+	return withOutcome(history, last, outcome)
+}
+
+// DeferOutcome keeps a revision from counting as available on all hosts until it is replaced, because its pods may still be watched.
+// before is the stored history, and next is the result of Judge and NextHistory for it. Neither is changed.
+func DeferOutcome(before, next []*appsv1.ControllerRevision, level uint) []*appsv1.ControllerRevision {
+	if level < watchLevel || len(before) == 0 {
+		return next
+	}
+	was := before[len(before)-1]
+	switch i := slices.IndexFunc(next, func(r *appsv1.ControllerRevision) bool { return r.Name == was.Name }); {
+	case i < 0:
+	case i < len(next)-1 && outcomeOf(next[i]) == outcomeProvisional:
+		return withOutcome(next, i, outcomeAvailable)
+	case i == len(next)-1 && outcomeOf(next[i]) == outcomeAvailable && outcomeOf(was) != outcomeAvailable:
+		return withOutcome(next, i, outcomeProvisional)
+	}
+	return next
+}
+
+// withOutcome returns the history with another outcome of one revision. It does not change its argument.
+func withOutcome(history []*appsv1.ControllerRevision, i int, outcome string) []*appsv1.ControllerRevision {
+	if outcomeOf(history[i]) == outcome {
 		return history
 	}
 	history = slices.Clone(history)
-	history[last] = history[last].DeepCopy()
-	setAnnotation(&history[last].ObjectMeta.Annotations, AnnotationOutcome, outcome)
+	history[i] = history[i].DeepCopy()
+	delete(history[i].Annotations, AnnotationOutcome)
+	if outcome != "" {
+		setAnnotation(&history[i].ObjectMeta.Annotations, AnnotationOutcome, outcome)
+	}
 	return history
+}
+
+// health counts the pods of one revision on reachable hosts. Each count includes the counts after it.
+type health struct{ all, disrupted, unstable, failing, halting int32 }
+
+func (h health) isMajority(n int32) bool { return 2*n > h.all }
+
+// healthOf also reads statuses of earlier versions. It ignores failures of relabeled pods, and those after a change of only ConfigMaps or
+// Secrets.
+func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
+	revision := RevisionHash(r)
+	for i := range statuses {
+		s := &statuses[i]
+		if !s.HasPod || s.Revision != revision || s.Silent != "" {
+			continue
+		}
+		h.all++
+		if !s.OnlyConfig && !s.Kept {
+			h.disrupted += oneIf(s.isUnstable() || s.Verdict >= verdictDisrupted)
+			h.unstable += oneIf(s.isUnstable() || s.Verdict >= verdictFailing)
+			h.failing += oneIf(s.Verdict >= verdictFailing)
+			h.halting += oneIf(s.Verdict.halts())
+		}
+	}
+	return h
 }
 
 func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[AnnotationOutcome] }
@@ -86,7 +149,7 @@ func Fallback(history []*appsv1.ControllerRevision) string {
 	var available, notFailed, earlier string
 	for i, r := range history {
 		switch hash := RevisionHash(r); {
-		case outcomeOf(r) == outcomeAvailable:
+		case outcomeOf(r) == outcomeAvailable, outcomeOf(r) == outcomeProvisional:
 			available = hash
 		case i == len(history)-1:
 		case outcomeOf(r) == outcomeFailed:
@@ -115,7 +178,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, "", "there is no earlier revision"
 	}
 	current, earlier := history[last], slices.DeleteFunc(slices.Clone(history[:last]), func(r *appsv1.ControllerRevision) bool {
-		return outcomeOf(r) == outcomeFailed
+		pods := healthOf(r, statuses) // they may have failed after the revision was replaced
+		return outcomeOf(r) == outcomeFailed || pods.isMajority(pods.failing)
 	})
 	from = RevisionHash(current)
 	switch {

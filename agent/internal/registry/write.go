@@ -176,7 +176,8 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) 
 	ref := manifest.RefOf(ds)
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	b.Revisions = daemonset.NextHistoryDefaulted(m.judgeRevisions(name, b.Revisions), ds, m.progress.RevisionsOf(name), manifest.DefaultTemplate)
+	next := daemonset.NextHistoryDefaulted(m.judgeRevisions(name, b.Revisions), ds, m.progress.RevisionsOf(name), manifest.DefaultTemplate)
+	b.Revisions = daemonset.DeferOutcome(b.Revisions, next, m.Fleet.Level())
 	for _, r := range b.Revisions {
 		if r.CreationTimestamp.IsZero() {
 			r.CreationTimestamp = metav1.NewTime(m.Now())
