@@ -191,6 +191,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, from, "pods that are not updated have failed too, so the update may not be the cause"
 	case len(earlier) == 0:
 		return nil, from, "all earlier revisions have also failed"
+	case RolledBackFrom(ds, history) != "":
+		return nil, from, fmt.Sprintf("revision %d is itself the result of an automatic rollback", current.Revision)
 	}
 	to := earlier[len(earlier)-1]
 	for _, r := range earlier {

@@ -90,9 +90,33 @@ func (p *planner) recordSoakState() {
 }
 
 // isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
-// whatever happens to its pod. A revision that was available on all hosts before needs no waves.
+// whatever happens to its pod.
 func (p *planner) isGated() bool {
-	return p.Placement.ShouldRun && !p.view.Ran && p.view.Common.Stage.isGated(p.ownWave())
+	return p.Placement.ShouldRun && p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves()
+}
+
+// needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
+// Any other old pod would get a change that no wave has released, such as a new Secret.
+func (p *planner) needsNoWaves() bool {
+	failed := p.view.RolledBackFrom
+	if p.view.Ran || failed == "" || p.view.Common.Level < watchLevel {
+		return p.view.Ran
+	}
+	found := false
+	for _, pod := range p.pods {
+		if !p.isCurrent(pod) && pod.Revision != failed {
+			return false
+		}
+		found = found || pod.Revision == failed
+	}
+	for _, w := range p.view.Others {
+		old := w.Peer(p.view.Revision).Old
+		if old && w.Status.Revision != failed {
+			return false
+		}
+		found = found || old
+	}
+	return found
 }
 
 // awaitsWave reports whether an update is in progress and the host's wave has not begun.
@@ -236,6 +260,6 @@ func (p *planner) advanceStage() {
 		return
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
-	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.view.Ran)
+	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
 	p.Untried = p.rule.isUntried(self, p.view.Waves)
 }
