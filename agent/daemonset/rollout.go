@@ -36,6 +36,7 @@ func (p *planner) applyRule() {
 	t := p.newTurn()
 	p.rule = t
 	p.recordSoakState()
+	p.recordHalt()
 	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
 	p.Memory, p.Said, p.Raise, p.Blockers, p.Returned = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers, p.ruling.Returned

@@ -90,13 +90,15 @@ type Memory struct {
 	OthersUnable time.Time `json:",omitzero"`
 	// Watch is the state of the new pod after the turn.
 	Watch watch `json:",omitzero"`
+	// Halted is the revision and View.Config of an update that another host has halted before it reached this host.
+	Halted string `json:",omitempty"`
 	// Away is the view under which the host last abstained (clause 10). With a full disk it may be unsaved: see StartupState.
 	Away Digest
 }
 
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory {
-	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch}
+	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted}
 }
 
 // AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.

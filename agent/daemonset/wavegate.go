@@ -130,6 +130,8 @@ func (p *planner) revisionToCreate() string {
 	switch {
 	case p.isGated():
 		return p.gatedRevision()
+	case p.Memory.Halted != "":
+		return cmp.Or(p.mostCommonRevision(0), p.view.Fallback, p.view.Revision)
 	case p.awaitsWave() && !p.Memory.Anew:
 		return cmp.Or(p.mostCommonRevision(0), p.view.Revision)
 	}
@@ -180,9 +182,12 @@ func (p *planner) mostCommonRevision(wave uint) (most string) {
 	return most
 }
 
-// awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated, or for the progress deadline
-// if the host's wave is next. A pod that an update has just created and that is not ready is not kept.
+// awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated or the update is halted, or for
+// the progress deadline if the host's wave is next. A pod that an update has just created and that is not ready is not kept.
 func (p *planner) awaitsRecovery(old Pod) bool {
+	if p.Memory.Halted != "" {
+		return true
+	}
 	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.revisionToCreate() {
 		return false
 	}

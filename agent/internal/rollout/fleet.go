@@ -29,9 +29,9 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	m.progress.RefreshView(name, d)
 	if len(d.Waves) > 0 {
 		v.Waves, v.TooOld = d.Waves, m.progress.HostsWithoutWaves(d)
-		v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
-		v.Fallback = daemonset.Fallback(d.Revisions)
 	}
+	v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
+	v.Fallback = daemonset.Fallback(d.Revisions)
 	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
 	v.Generation, v.Revision, v.Received = d.Object.Generation, specs.CurrentRevision(d.Revisions), d.ChangedAt
 	v.Config, v.Common, v.Digest = d.RestartConfig(), d.Common, d.Digest
