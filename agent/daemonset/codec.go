@@ -114,13 +114,13 @@ const (
 	markOverride // its number follows
 	markLabelsChanged
 	markKept
-	markVerdict                    // the first of three bits, from level 8
-	markUnknown = markVerdict << 3 // a byte with this or a higher bit has no marks
+	markVerdict                                       // the first of three bits, from level 8
+	markUnknown = byte(verdictFailed+1) * markVerdict // a byte with this or a higher value has no marks
 )
 
 func (s *Status) marks() byte {
 	return byte(bitIf(s.Unstable, markUnstable) | bitIf(s.Override != 0, markOverride) | bitIf(s.LabelsChanged, markLabelsChanged) |
-		bitIf(s.Kept, markKept) | uint16(s.Verdict)*markVerdict%markUnknown)
+		bitIf(s.Kept, markKept) | uint16(s.Verdict)*markVerdict)
 }
 
 func (s *Status) flagBits() uint16 {

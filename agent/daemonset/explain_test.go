@@ -150,6 +150,7 @@ func TestReasons(t *testing.T) {
 			t.Errorf("%v, heard elsewhere: got %q (%q)\nwant %q (%q)", c.code, got.Explain("web"), got.Detail, named(c.remote), s.Detail)
 		}
 	}
+	seen[CodeFailedLate] = true // TestLateFailuresNeedATenth
 	seen[CodeNoRevision] = true // TestWithoutHistoryNothingIsReplaced
 	for c := CodeNone; c < CodeContainerCreating; c++ {
 		if (c == CodeNone || c.isKnown()) && !seen[c] && c < CodeUnheard { // the rest: TestWhyNot
@@ -169,7 +170,7 @@ func TestCodesAreForEver(t *testing.T) {
 		}
 	}
 	const want = "Deleted NodeName OS NodeSelector NodeAffinity NodeAffinityUnreadable Taint Evicted - " +
-		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe - Replacing Paused OnDelete Surging OthersHere NoRevision " +
+		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate - Replacing Paused OnDelete Surging OthersHere NoRevision " +
 		"SurgePodFails - " +
 		"Unheard Failed Quiet Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave NoWaves Soaking - " +
 		"ContainerCreating PodInitializing CrashLoopBackOff ErrImagePull ImagePullBackOff ErrImageNeverPull InvalidImageName " +

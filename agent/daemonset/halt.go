@@ -30,5 +30,5 @@ func (p *planner) isUntouchedByUpdates() bool {
 		}
 	}
 	m := p.Memory
-	return p.Placement.ShouldRun && p.view.RolledBackFrom == "" && !m.Updating && m.Since.IsZero() && !m.Watch.Verdict.halts() && !p.watchesCurrent()
+	return p.Placement.ShouldRun && p.view.RolledBackFrom == "" && !m.Updating && m.Since.IsZero() && !m.Watch.Verdict.Halts() && !p.watchesCurrent()
 }

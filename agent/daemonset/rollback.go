@@ -123,7 +123,7 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 			h.disrupted += oneIf(s.isUnstable() || s.Verdict >= verdictDisrupted)
 			h.unstable += oneIf(s.isUnstable() || s.Verdict >= verdictFailing)
 			h.failing += oneIf(s.Verdict >= verdictFailing)
-			h.halting += oneIf(s.Verdict.halts())
+			h.halting += oneIf(s.Verdict.Halts())
 		}
 	}
 	return h

@@ -16,7 +16,8 @@ const (
 	verdictFailed            // the revision has failed
 )
 
-func (v verdict) halts() bool { return v >= verdictHalted }
+// Halts reports whether the pod has failed in a way that halts the update to its revision.
+func (v verdict) Halts() bool { return v >= verdictHalted }
 
 // allowsRollback reports whether a stuck host with this verdict blames the revision.
 func (v verdict) allowsRollback() bool { return v != verdictHalted && v != verdictOutage }
@@ -29,10 +30,10 @@ const (
 )
 
 // haltsUpdate reports whether this host's pod has the current revision, and has failed in a way that halts the update.
-func (p *planner) haltsUpdate() bool { return p.Memory.Watch.Verdict.halts() && p.watchesCurrent() }
+func (p *planner) haltsUpdate() bool { return p.Memory.Watch.Verdict.Halts() && p.watchesCurrent() }
 
 // failedLate reports the same of the host that sent the status.
-func (s *Status) failedLate() bool { return s.Verdict.halts() && s.Updated }
+func (s *Status) failedLate() bool { return s.Verdict.Halts() && s.Updated }
 
 // judgeUpdate advances the verdict about a failed pod of the current revision.
 func (p *planner) judgeUpdate(pod Pod) {
@@ -40,7 +41,7 @@ func (p *planner) judgeUpdate(pod Pod) {
 	if w.Verdict == verdictFailing && p.enoughHaveFailed() {
 		w.setVerdict(verdictHalted, p.now)
 	}
-	if !w.Verdict.halts() || p.awaitsStatuses() {
+	if !w.Verdict.Halts() || p.awaitsStatuses() {
 		return
 	}
 	switch failing, disrupted := p.oldPodsFail(); {

@@ -82,7 +82,7 @@ func (p *planner) followPod(pod Pod) {
 	w, stage := &p.Memory.Watch, p.view.Common.Stage
 	switch {
 	case w.Revision == pod.Revision:
-	case pod.Kept && w.Verdict.halts():
+	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
 	case p.isCurrent(pod) && !pod.Kept && !stage.isReleased() && !stage.isAhead(p.ownWave()):
 		p.beginWatch(pod.Unstable, false) // the pod is from before the fleet level was raised, or the memory was lost
@@ -171,7 +171,7 @@ func (p *planner) judgePod(pod Pod) {
 			w.extendTo(last.Add(repeatTime))
 		}
 	case w.Started.IsZero():
-		if p.hasExpired(w.Since) && !pod.Ready {
+		if end := w.Since.Add(progressDeadline(p.view.DaemonSet)); p.hasPassed(end) && (!pod.Ready || pod.Unstable && last.After(end)) {
 			w.setVerdict(verdictFailing, p.now)
 		}
 	case pod.Ready && (!last.After(w.Started) || !pod.Unstable && p.hasPassed(last.Add(repeatTime))):
@@ -187,7 +187,7 @@ func (p *planner) judgePod(pod Pod) {
 // isWatchOver reports whether the watch time has passed, the update has ended, and no failure is still to be judged.
 func (p *planner) isWatchOver(pod Pod) bool {
 	switch w := p.Memory.Watch; {
-	case w.Verdict.halts() || !p.hasPassed(w.Until):
+	case w.Verdict.Halts() || !p.hasPassed(w.Until):
 		return false
 	case w.Verdict == verdictFailing:
 		if !p.hasPassed(w.Changed.Add(p.watchTime())) {

@@ -111,6 +111,8 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
 	reason := ""
 	switch {
+	case now.Stuck && !before.Stuck && now.Verdict.Halts():
+		reason = "FailedAfterUpdate"
 	case now.Stuck && !before.Stuck:
 		reason = "ProgressDeadlineExceeded"
 	case now.Code == before.Code && now.Detail == before.Detail:
