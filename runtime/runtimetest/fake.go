@@ -31,6 +31,7 @@ type Fake struct {
 	silent      map[string]bool
 	exec        func(id string, e runtime.ExecConfig) (int, error)
 	send        func(runtime.Event)
+	onStart     func(runtime.ContainerConfig)
 	collection  runtime.ImageCollection
 	refused     string
 	layers      map[string]int64
@@ -208,6 +209,9 @@ func (f *Fake) StartContainer(ctx context.Context, id string) error {
 		return runtime.ErrNotFound
 	}
 	c.State, c.StartedAt = runtime.ContainerRunning, time.Now()
+	if f.onStart != nil {
+		f.onStart(f.configs[id])
+	}
 	return nil
 }
 

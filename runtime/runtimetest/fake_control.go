@@ -53,6 +53,13 @@ func (f *Fake) SetExec(exec func(id string, e runtime.ExecConfig) (int, error)) 
 	f.exec = exec
 }
 
+// SetOnStart sets a function that is called whenever a container starts. It must not call the Fake.
+func (f *Fake) SetOnStart(onStart func(runtime.ContainerConfig)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.onStart = onStart
+}
+
 // SetCollection sets the result of CollectImages.
 func (f *Fake) SetCollection(c runtime.ImageCollection) {
 	f.mu.Lock()

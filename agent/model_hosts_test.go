@@ -1,0 +1,296 @@
+package agent
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing/synctest"
+	"time"
+
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+)
+
+// lateCrash is how long a daemon with the failure failsLate works.
+const lateCrash = time.Minute
+
+// modelHost is a host whose containers run a simulated daemon.
+type modelHost struct {
+	*gitHost
+	name             string
+	canary, database bool
+
+	started   sync.Map             // *modelProcess by container ID; the agent's goroutines add and read
+	processes []*modelProcess      // those that ran at the last observation
+	brokenAt  map[string]time.Time // when a late failure begins, by what the daemon sees
+
+	disturbed bool // in this step, it was without a working pod for a reason other than the change
+	away      bool // the first door cannot know its state
+}
+
+// modelProcess is the daemon in one container.
+type modelProcess struct {
+	config  runtime.ContainerConfig
+	unready bool // never changes
+	view    containerView
+	links   map[string]string // the target of each volume's link "..data" when the volume was read
+	failure axisValue
+	seen    bool
+	exitAt  time.Time // zero if it keeps running
+}
+
+func (m *modelRun) addHost(door bool) {
+	i := len(m.machines)
+	h := &modelHost{name: fmt.Sprintf("host-%02d", i+1), canary: i == m.canary, database: i != (m.canary+1)%3, brokenAt: map[string]time.Time{}}
+	h.disturbed, h.away = m.wanted != nil, m.wanted != nil
+	h.gitHost = &gitHost{fleetHost: m.prepare(h.name, door)}
+	m.t.Cleanup(func() { m.must(pod.RemoveTree(h.dir)) })
+	h.cfg.Manifests, h.cfg.Node.Labels["canary"] = m.t.TempDir(), fmt.Sprint(h.canary)
+	if h.database {
+		h.cfg.Node.Labels["role"] = "db"
+	}
+	h.peerHandler = func(a *Agent) http.Handler {
+		h.a = a
+		a.prepareManifests(slog.New(slog.DiscardHandler))
+		return a.peerHandler()
+	}
+	h.fake.UseTags(&m.registry)
+	h.fake.SetSend(func(runtime.Event) { m.wake() })
+	h.fake.SetOnStart(func(c runtime.ContainerConfig) {
+		h.started.Store(c.ID, startProcess(c))
+		m.wake()
+	})
+	h.fake.SetExec(func(id string, _ runtime.ExecConfig) (int, error) {
+		if h.process(id).unready {
+			return 1, nil
+		}
+		return 0, nil
+	})
+	m.hosts, m.machines = append(m.hosts, h.fleetHost), append(m.machines, h)
+	m.startAgent(h)
+}
+
+func (m *modelRun) startAgent(h *modelHost) {
+	h.boot()
+	if h == m.door() {
+		m.connect()
+	}
+	m.scan(h)
+}
+
+// door returns the host that the user's clients use.
+func (m *modelRun) door() *modelHost { return m.machines[0] }
+
+func (h *modelHost) process(id string) *modelProcess {
+	p, _ := h.started.Load(id)
+	return p.(*modelProcess)
+}
+
+func startProcess(c runtime.ContainerConfig) *modelProcess {
+	p := &modelProcess{config: c, links: map[string]string{}}
+	p.view = containerView{
+		name: c.Name, image: path.Base(c.Image), variables: entriesText(p.variables("APP_")),
+		configVariables: entriesText(p.variables("CONF_")), secretVariables: entriesText(p.variables("SECRET_")),
+	}
+	p.readFiles()
+	p.failure = failureIn(fmt.Sprint(p.view))
+	p.unready = p.failure == failsProbe
+	return p
+}
+
+func (p *modelProcess) variables(prefix string) map[string]string {
+	found := map[string]string{}
+	for _, entry := range p.config.Env {
+		if entry, ok := strings.CutPrefix(entry, prefix); ok {
+			name, value, _ := strings.Cut(entry, "=")
+			found[name] = value
+		}
+	}
+	return found
+}
+
+// readFiles updates the view. A file that cannot be read is empty, which no manifest expects.
+func (p *modelProcess) readFiles() {
+	for _, mount := range p.config.Mounts {
+		switch mount.Destination {
+		case "/conf":
+			p.readVolume(mount.Source, &p.view.configFiles)
+		case "/secret":
+			p.readVolume(mount.Source, &p.view.secretFiles)
+		case "/single":
+			content, _ := os.ReadFile(mount.Source)
+			p.view.subPath = string(content)
+		}
+	}
+}
+
+func (p *modelProcess) readVolume(dir string, text *string) {
+	link, err := os.Readlink(dir + "/..data")
+	if err == nil && link == p.links[dir] {
+		return
+	}
+	files := map[string]string{}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), "..") {
+			content, _ := os.ReadFile(filepath.Join(dir, e.Name()))
+			files[e.Name()] = string(content)
+		}
+	}
+	p.links[dir], *text = link, entriesText(files)
+}
+
+func failureIn(text string) axisValue {
+	for _, failure := range []axisValue{failsAtOnce, failsLate, failsProbe} {
+		if strings.Contains(text, string(failure)) {
+			return failure
+		}
+	}
+	return failsNever
+}
+
+// observe updates the processes of a host.
+func (m *modelRun) observe(h *modelHost) {
+	h.processes = h.processes[:0]
+	for _, c := range h.running() {
+		p := h.process(c.ID)
+		h.processes = append(h.processes, p)
+		before := p.view
+		if p.readFiles(); p.seen && p.view == before {
+			continue
+		}
+		m.logf("%s: %s/%s sees %v", h.name, p.config.Pod.Name, c.Name, p.view)
+		if m.rereads && p.failure == failsNever && failureIn(p.view.configFiles) != failsProbe {
+			p.failure = failureIn(p.view.configFiles)
+		}
+		if p.seen = true; p.exitAt.IsZero() {
+			p.exitAt = m.crashTime(h, p)
+		}
+	}
+}
+
+func (m *modelRun) crashTime(h *modelHost, p *modelProcess) time.Time {
+	soon := time.Now().Add(10 * time.Millisecond)
+	switch key := fmt.Sprint(p.view); p.failure {
+	case failsAtOnce:
+		return soon
+	case failsLate:
+		if h.brokenAt[key].IsZero() || m.recovers {
+			h.brokenAt[key] = time.Now().Add(lateCrash)
+		}
+		return slices.MaxFunc([]time.Time{soon, h.brokenAt[key]}, time.Time.Compare)
+	}
+	return time.Time{}
+}
+
+func (m *modelRun) wake() {
+	select {
+	case m.woken <- struct{}{}:
+	default:
+	}
+}
+
+// advance waits until a container starts or exits, but at most for limit. It then checks the invariants, while all agents are idle.
+func (m *modelRun) advance(limit time.Duration) {
+	for _, h := range m.machines {
+		for _, p := range h.processes {
+			if !p.exitAt.IsZero() {
+				limit = min(limit, time.Until(p.exitAt))
+			}
+		}
+	}
+	select {
+	case <-m.woken:
+	case <-time.After(min(limit, time.Second)):
+	}
+	synctest.Wait()
+	for _, h := range m.machines {
+		m.observe(h)
+	}
+	m.checkInvariants()
+	m.crashNext()
+}
+
+// crashNext ends at most one process, because the agents may then remove others.
+func (m *modelRun) crashNext() {
+	for _, h := range m.machines {
+		for _, p := range h.processes {
+			if !p.exitAt.IsZero() && !p.exitAt.After(time.Now()) {
+				m.noteCrash(h)
+				h.fake.Exit(p.config.ID, 1)
+				return
+			}
+		}
+	}
+}
+
+func (m *modelRun) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		m.advance(time.Until(end))
+	}
+}
+
+func (m *modelRun) await(what string, ok func() bool) {
+	m.t.Helper()
+	end := time.Now().Add(10 * time.Minute)
+	for m.advance(0); !ok(); m.advance(time.Second) {
+		if time.Now().After(end) {
+			m.failf("%s: not within 10 minutes", what)
+		}
+	}
+}
+
+// during keeps the daemons and the checks running during a call that takes time.
+func (m *modelRun) during(what string, call func() error) {
+	result := make(chan error, 1)
+	go func() {
+		result <- call()
+		m.wake()
+	}()
+	m.await(what, func() bool { return len(result) > 0 })
+	m.must(<-result)
+}
+
+// disturb causes the event of a step, and returns when all hosts are connected again.
+func (m *modelRun) disturb(step modelStep) {
+	h := m.machines[step.victim]
+	m.logf("%s (%s)", step.meanwhile, h.name)
+	for _, other := range m.machines {
+		other.away = step.meanwhile != amidNewHost && (other == h || h == m.door() && step.meanwhile != amidRestart)
+	}
+	switch step.meanwhile {
+	case amidRestart:
+		m.await("a container runs", func() bool { synctest.Wait(); return len(h.running()) > 0 })
+		h.disturbed = true
+		h.fake.Exit(h.running()[0].ID, 137)
+	case amidReboot:
+		h.disturbed = true
+		h.kill()
+		h.fake.Reboot()
+		m.pass(step.outage)
+		m.startAgent(h)
+	case amidAgentRestart:
+		h.kill()
+		m.pass(time.Second)
+		m.startAgent(h)
+	case amidNewHost:
+		m.addHost(false)
+	case amidPartition:
+		m.net.Partition([]string{h.name}, slices.DeleteFunc(namesOf(m.hosts), func(name string) bool { return name == h.name }))
+		m.pass(step.outage)
+		m.net.Heal()
+	}
+	m.pass(time.Second)
+	m.await("the hosts are connected", func() bool { return m.allReady() && m.statusesArrived() })
+	m.pass(time.Second)
+	for _, h := range m.machines {
+		h.away = false
+	}
+	m.record(step.meanwhile)
+}

@@ -1,0 +1,282 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/runtime/runtimetest"
+)
+
+// modelRun executes a sequence. Only the test's goroutine uses it, except for wake and logf.
+type modelRun struct {
+	*testFleet
+	modelSequence
+	modelExpectation
+	machines []*modelHost
+	registry runtimetest.Tags
+	woken    chan struct{}
+	began    time.Time
+
+	client   kubernetes.Interface
+	owner    axisValue
+	deployed modelApp // Helm's last successful release
+	shared   bool     // several clients have written the objects, so prune may keep them
+	releases int
+	pending  string          // the record of the release for which Helm waits
+	written  map[string]bool // all objects that the user has ever written
+	verdicts modelVerdicts
+	executed axisValues // in this step
+}
+
+// runSequence returns the values that each step has executed.
+func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
+	m := &modelRun{testFleet: f, modelSequence: q, woken: make(chan struct{}, 1), began: time.Now(), owner: q.installer, written: map[string]bool{}}
+	m.logf("%+v", q)
+	for _, door := range []bool{true, q.twoDoors, false} {
+		m.addHost(door)
+	}
+	m.await("the hosts are connected", m.allReady)
+	first := m.newVersion(q.firstApp(), failsNever)
+	first.released = true
+	m.submit(m.owner, first, 0)
+	m.complete()
+	for n := range q.steps {
+		m.executed = slices.Clone(q.policy)
+		m.runStep(n)
+		executed = append(executed, m.executed)
+	}
+	if q.job != "" {
+		m.runJob()
+	}
+	return executed
+}
+
+func (m *modelRun) record(values ...axisValue) { m.executed = append(m.executed, values...) }
+
+func (m *modelRun) logf(format string, args ...any) {
+	fmt.Fprintf(m.t.Output(), "%8.3f %s\n", time.Since(m.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+func (m *modelRun) must(err error) {
+	if err != nil {
+		m.t.Helper()
+		m.t.Fatal(err)
+	}
+}
+
+func (m *modelRun) runStep(n int) {
+	step, good := m.steps[n], m.good
+	m.logf("step %+v, policy %v", step, m.policy)
+	if step.owner != m.owner {
+		m.handOver(step.owner)
+	}
+	client := m.owner
+	if step.writer == viaSet {
+		client = viaSet
+	}
+	revert := m.prepareRevert(step)
+	m.beginChange(client, step, m.newVersion(m.edited(good.app, n, step.failure, 1), step.failure))
+	switch {
+	case step.meanwhile == amidCorrection:
+	case step.failure != failsNever:
+		m.awaitFailure()
+	case revert != nil:
+		m.await("the change runs or is held", func() bool { return m.verdicts.held || m.allRun(m.wanted) })
+	}
+	if step.writer == viaPrune {
+		m.prune()
+	}
+	if revert != nil {
+		m.revert(step, revert)
+	}
+	if step.failure != failsNever || step.meanwhile == amidCorrection || revert != nil {
+		m.submit(client, m.newVersion(m.edited(good.app, n, failsNever, 2), failsNever), step.gap)
+		if step.meanwhile == amidCorrection {
+			m.record(amidCorrection)
+		}
+	}
+	m.complete()
+	m.removeUnused(client)
+	if client == viaSet && n+1 < len(m.steps) {
+		m.adopt()
+	}
+	m.checkStored()
+}
+
+// beginChange writes the change of a step, and causes the step's event.
+func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion) {
+	if m.policy.has(policyPause) {
+		m.setPaused(true)
+	}
+	if v.failure == failsToPull {
+		for _, image := range []string{v.app.image, v.app.override} {
+			if strings.HasSuffix(image, string(failsToPull)) {
+				m.registry.Remove(runtimetest.Digest(image, ""))
+			}
+		}
+	}
+	m.submit(client, v, step.gap)
+	m.record(client, step.change, v.failure)
+	if step.writer == viaPrune {
+		m.prune()
+		m.record(viaPrune)
+	}
+	switch m.pass(step.delay); step.meanwhile {
+	case amidNothing:
+		m.record(amidNothing)
+	case amidCorrection:
+	default:
+		m.disturb(step)
+	}
+	if m.paused {
+		m.pass(3 * time.Second)
+		m.setPaused(false)
+	}
+}
+
+// submit writes a version. Clients begin to wait when all of it is written.
+func (m *modelRun) submit(client axisValue, v *modelVersion, gap time.Duration) {
+	m.versions, m.wanted = append(m.versions, v), nil
+	m.write(client, v.app, gap)
+	m.wanted = v
+	m.advance(0)
+}
+
+// awaitFailure waits for the halt or the rollback.
+func (m *modelRun) awaitFailure() {
+	bad := m.wanted
+	if m.policy.has(policyRollback) && !m.failureEscapes() {
+		m.await("Undone: the rollback begins", func() bool { return m.newestRevision() == m.goodRevision })
+		m.await("Undone: the last good pods run after the rollback", func() bool { return m.allRun(m.good) })
+		bad.retired = true
+		m.pass(12 * time.Second) // the restored pods become available
+		m.checkUndone()
+	} else {
+		m.await("the daemon crashes", func() bool { return bad.failure != failsLate || m.failureKnown(bad) })
+		m.pass(20 * time.Second)
+	}
+	m.checkFailureReported()
+}
+
+// prepareRevert returns the function that takes the step's change back; nil if the step has none.
+func (m *modelRun) prepareRevert(step modelStep) func() {
+	switch step.writer {
+	case viaUndo:
+		return func() {
+			if m.newestRevision() == m.goodRevision { // after a rollback, or if only a Secret has changed
+				m.undo(m.goodRevision)
+			} else {
+				m.undo("")
+			}
+		}
+	case viaRestore:
+		saved := m.door().backup()
+		return func() {
+			m.logf("restore")
+			if _, refused := m.door().restore(saved.Objects, backup.Options{Replace: true}); refused != "" {
+				m.failf("Undone: restore: %s", refused)
+			}
+		}
+	}
+	return nil
+}
+
+func (m *modelRun) revert(step modelStep, revert func()) {
+	changed := m.wanted
+	m.wanted = nil
+	m.endRelease("failed")
+	revert()
+	m.record(step.writer)
+	if step.writer == viaUndo && m.failureEscapes() {
+		m.pass(5 * time.Second)
+		return
+	}
+	m.await("Undone: the last good pods run after "+string(step.writer), func() bool {
+		m.promoteIfHeld(m.good)
+		return m.allRun(m.good)
+	})
+	m.pass(3 * time.Second)
+	m.await("Undone: the last good pods stay", func() bool { return m.allRun(m.good) })
+	changed.retired = true
+}
+
+func (m *modelRun) promoteIfHeld(v *modelVersion) {
+	if m.verdicts.held {
+		v.released = true
+		result, err := m.door().promote(false)
+		m.logf("promote: %s %v", result, err)
+	}
+}
+
+// complete waits until the wanted version runs on all hosts, and all clients report that. It is then the last good version.
+func (m *modelRun) complete() {
+	m.await("Repairable: the good change runs and is reported as a success", func() bool {
+		m.promoteIfHeld(m.wanted)
+		return m.verdicts.allSucceed() && m.allRunExactly(m.wanted) && m.door().fleetStatus().OK
+	})
+	m.pass(3 * time.Second)
+	m.deployed = m.wanted.app
+	m.endRelease("deployed")
+	m.expectOnly(m.wanted)
+}
+
+// removeUnused deletes the objects that the manifests no longer have.
+func (m *modelRun) removeUnused(client axisValue) {
+	for _, id := range slices.Sorted(maps.Keys(m.written)) {
+		switch {
+		case slices.Contains(m.good.app.uses(), id) || m.stored(id) == nil:
+		case client == viaFile && !m.shared:
+			m.await("Repairable: prune deletes "+id, func() bool {
+				if m.prune(); m.stored(id) != nil {
+					m.pass(m.deadline()) // a rollback may still need it
+				}
+				return m.stored(id) == nil
+			})
+		default:
+			m.send(client, http.MethodDelete, id, "", nil)
+		}
+	}
+}
+
+// handOver lets another client take the unchanged objects over. That must neither restart nor delete anything.
+func (m *modelRun) handOver(owner axisValue) {
+	previous := m.owner
+	m.owner = owner
+	if m.policy.has(policyConfig) { // a new label of a Secret restarts the pods
+		m.wanted, m.original = nil, nil
+	}
+	for _, id := range m.good.app.uses() { // kubectl label and annotate, as Helm requires
+		metadata := m.document(m.good.app, id, owner)["metadata"].(jsonMap)
+		annotations := jsonMap{"meta.helm.sh/release-name": nil, "meta.helm.sh/release-namespace": nil}
+		maps.Copy(annotations, metadata["annotations"].(jsonMap))
+		m.patchMetadata(id, jsonMap{"labels": metadata["labels"], "annotations": annotations})
+	}
+	m.adopt()
+	if previous == viaFile {
+		m.putFile("")
+		m.prune()
+	}
+	m.pass(time.Second)
+	m.wanted = m.good
+	m.complete()
+	m.record(viaNewOwner)
+}
+
+// adopt writes the running version through the owner, after another client has written it.
+func (m *modelRun) adopt() {
+	m.shared = true
+	m.write(m.owner, m.good.app, 0)
+	m.endRelease("deployed")
+	if m.owner == viaServerSide || m.owner == viaHelm4 {
+		for _, id := range m.good.app.uses() {
+			m.dropOtherManagers(id)
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/longtest"
+)
+
+// soakSequences is the number of sequences in `make soak`.
+const soakSequences = 5000
+
+// TestChangeModel tests that a bad change stops at the canary, is undone completely, and is reported as a failure. See
+// docs/design/testing.md. Its files are:
+//
+//	model_axes_test.go     draws a sequence from a seed
+//	model_app_test.go      the user's manifests, and what their containers must see
+//	model_steps_test.go    what the user does
+//	model_clients_test.go  the requests of kubectl and Helm, and manifest files
+//	model_hosts_test.go    the hosts, and the daemon in their containers
+//	model_checks_test.go   invariants 1, 2, 4 and 5
+//	model_reports_test.go  invariant 3
+//	model_jobs_test.go     the invariants for a Job
+func TestChangeModel(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	if os.Geteuid() != 0 {
+		t.Skip("subPath and Secret volumes need root")
+	}
+	seeds, selected := modelSeeds(t)
+	missing, completed := allValuePairs(), 0
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestChangeModel -v", seed)
+			withNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *testFleet) {
+				for _, executed := range runSequence(f, drawSequence(seed)) {
+					for _, pair := range executed.pairs() {
+						delete(missing, pair)
+					}
+				}
+				completed++
+			})
+		})
+	}
+	t.Logf("%d of %d sequences passed", completed, len(seeds))
+	if !selected && completed == len(seeds) && len(missing) > 0 {
+		t.Errorf("these pairs of values did not occur: %q", slices.Sorted(maps.Keys(missing)))
+	}
+}
+
+// modelSeeds returns the seeds to run, and whether PICKET_SEED has selected them.
+func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
+	list := os.Getenv("PICKET_SEED")
+	if selected = list != ""; !selected {
+		if os.Getenv("PICKET_SOAK") == "" {
+			return sampleSeeds(), false
+		}
+		list = fmt.Sprint("1-", soakSequences)
+	}
+	parse := func(text string) uint64 {
+		n, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			t.Fatalf("PICKET_SEED must list seeds or ranges, such as 7,100-199: %v", err)
+		}
+		return n
+	}
+	for item := range strings.SplitSeq(list, ",") {
+		ends := strings.SplitN(item, "-", 2)
+		for seed, last := parse(ends[0]), parse(ends[len(ends)-1]); seed <= last; seed++ {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds, selected
+}
+
+// sampleSeeds greedily selects seeds of the soak until they have all of its combinations.
+func sampleSeeds() (seeds []uint64) {
+	ids, bySeed := map[string]int{}, make([][]int, soakSequences+1)
+	for seed := uint64(1); seed <= soakSequences; seed++ {
+		for _, name := range drawSequence(seed).combinations() {
+			if _, known := ids[name]; !known {
+				ids[name] = len(ids)
+			}
+			bySeed[seed] = append(bySeed[seed], ids[name])
+		}
+	}
+	for covered := make([]bool, len(ids)); slices.Contains(covered, false); {
+		best := 0
+		for seed := range bySeed {
+			bySeed[seed] = slices.DeleteFunc(bySeed[seed], func(id int) bool { return covered[id] })
+			if len(bySeed[seed]) > len(bySeed[best]) {
+				best = seed
+			}
+		}
+		for _, id := range bySeed[best] {
+			covered[id] = true
+		}
+		seeds = append(seeds, uint64(best))
+	}
+	return seeds
+}
