@@ -31,7 +31,7 @@ const (
 	CodeOther       Code = 20 // the pod has a reason without a code
 	CodeMinReady    Code = 21
 	CodeProbe       Code = 22
-	CodeFailedLate  Code = 23 // the pod is ready, but has not recovered yet
+	CodeFailedLate  Code = 23 // the pod is ready or missing, and has not recovered yet
 
 	// Not up to date or, without a pod, why none is created.
 	CodeReplacing  Code = 32
@@ -125,6 +125,9 @@ var codeInfos = [...]codeInfo{
 
 	CodeProbe: {"ReadinessProbe", func(w messageArgs) string { return w.notReadyMessage("its readiness probe fails", w.localDetail) }},
 	CodeFailedLate: {"FailedAfterUpdate", func(w messageArgs) string {
+		if !w.status.HasPod {
+			return "no pod is running yet: the previous pod failed after its update"
+		}
 		return "pod " + w.pod + " failed after its update, and has not stayed ready for long enough since then"
 	}},
 

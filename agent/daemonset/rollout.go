@@ -117,7 +117,7 @@ func (p *planner) ownState() SelfState {
 		own.Old = own.Old || !p.isCurrent(pod)
 	}
 	ds := p.view.DaemonSet
-	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate() && len(p.pods) > 0)
+	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate())
 	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
 	if turn && !p.Memory.Updating && !live[0].Undecided {
 		own.Aside = p.prepareFailure().code != CodeNone
@@ -207,7 +207,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
 		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet, SteppedAside: s.hasSteppedAside(),
-		Kept: s.Kept, FailedLate: s.failedLate() && s.Revision == revision,
+		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod),
 	}
 }
 
@@ -312,7 +312,7 @@ func (p *planner) hasStuckHost() bool {
 		s := p.view.Others[node].Status
 		// After the last turn, hosts no longer acknowledge changes of the roster.
 		current := s.View == p.view.Digest || s.failedLate() && p.rule.Peers[node].Version == p.view.Common.Version()
-		if !s.Stuck || !current || !s.Verdict.allowsRollback() {
+		if !s.Stuck || !current || !s.allowsRollback() {
 			continue
 		}
 		at := s.Since.Add(rollbackDelay)

@@ -110,6 +110,8 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	switch {
 	case !s.Placed:
 		return p.Placement.cause
+	case !s.HasPod && p.haltsUpdate():
+		return cause{code: CodeFailedLate}
 	case !s.HasPod && p.blocked.code != CodeNone:
 		return p.blocked
 	case !s.HasPod:

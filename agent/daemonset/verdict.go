@@ -32,8 +32,13 @@ const (
 // haltsUpdate reports whether this host's pod has the current revision, and has failed in a way that halts the update.
 func (p *planner) haltsUpdate() bool { return p.Memory.Watch.Verdict.Halts() && p.watchesCurrent() }
 
-// failedLate reports the same of the host that sent the status.
-func (s *Status) failedLate() bool { return s.Verdict.Halts() && s.Updated }
+// failedLate reports the same of the host that sent the status. A status without a pod has no verdict, only the code.
+func (s *Status) failedLate() bool { return s.Verdict.Halts() && s.Updated || s.Code == CodeFailedLate }
+
+// allowsRollback reports whether a stuck host is known to blame the revision.
+func (s *Status) allowsRollback() bool {
+	return s.Verdict.allowsRollback() && (s.HasPod || !s.failedLate())
+}
 
 // judgeUpdate advances the verdict about a failed pod of the current revision.
 func (p *planner) judgeUpdate(pod Pod) {
@@ -97,10 +102,13 @@ func (p *planner) oldPodsFail() (failing, disrupted bool) {
 	return enough(failures), enough(failures + disruptions)
 }
 
-// setVerdictFields adds the verdict to a status that has a pod. A pod that halts the update is not available, even while it is ready.
+// setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
 func (p *planner) setVerdictFields(s *Status) {
 	w := p.Memory.Watch
-	if w.Verdict == verdictNone || w.Revision != s.Revision || p.view.DaemonSet == nil {
+	if !s.HasPod && p.haltsUpdate() {
+		s.OnlyConfig, s.Since = w.OnlyConfig, w.Changed
+	}
+	if w.Verdict == verdictNone || w.Revision != s.Revision {
 		return
 	}
 	s.Verdict, s.OnlyConfig = w.Verdict, s.OnlyConfig || s.Updated && w.OnlyConfig

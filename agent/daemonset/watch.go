@@ -81,6 +81,8 @@ func (p *planner) watchCreated() {
 func (p *planner) followPod(pod Pod) {
 	w, stage := &p.Memory.Watch, p.view.Common.Stage
 	switch {
+	case p.view.RolledBackFrom != "" && p.isCurrent(pod) && !w.OnlyConfig:
+		*w = watch{} // the failed update has not reached this pod
 	case w.Revision == pod.Revision:
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
@@ -149,6 +151,9 @@ func (p *planner) recordStart(pod Pod) {
 		w.Started, w.Until = p.now, p.now.Add(p.watchTime())
 	case p.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
 		w.Started = p.now
+		if w.Since.Before(w.Until) {
+			w.extendTo(p.now.Add(minWatchTime)) // a failure may need that much uptime
+		}
 	}
 }
 
@@ -193,10 +198,10 @@ func (p *planner) isWatchOver(pod Pod) bool {
 		if !p.hasPassed(w.Changed.Add(p.watchTime())) {
 			return false // more hosts may fail
 		}
-	case !w.Ignored && !pod.Ready && (w.Verdict == verdictDisrupted || w.Since.Before(w.Until)):
+	case !w.Ignored && (!pod.Ready || w.Started.IsZero()) && (w.Verdict == verdictDisrupted || w.Since.Before(w.Until)):
 		return false
 	}
-	return !p.updateContinues()
+	return !p.watchesCurrent() || !p.updateContinues()
 }
 
 // updateContinues reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.

@@ -111,7 +111,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
 	reason := ""
 	switch {
-	case now.Stuck && !before.Stuck && now.Verdict.Halts():
+	case now.Stuck && !before.Stuck && d.Memory.Rollout.Watch.Verdict.Halts():
 		reason = "FailedAfterUpdate"
 	case now.Stuck && !before.Stuck:
 		reason = "ProgressDeadlineExceeded"

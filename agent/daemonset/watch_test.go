@@ -1,0 +1,147 @@
+package daemonset
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+)
+
+// newWatcher returns a host that has replaced its pod a minute ago, in a fleet whose other hosts are done.
+func newWatcher(t *testing.T, level uint, hosts int) *updater {
+	var others []string
+	for i := range hosts - 1 {
+		others = append(others, fmt.Sprintf("host-%02d", i+2))
+	}
+	u := newUpdater(t, makeDS(), others...)
+	u.view.DaemonSet.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationDeadline: "15"}
+	u.view.Common.Level = level
+	u.expect("", takeDown)
+	for _, node := range others {
+		u.hear(node, done)
+	}
+	u.o.Pods = []Pod{makePod(2, revB, readySince(u.now))}
+	u.planAfter(5 * time.Second)
+	u.planAfter(55 * time.Second)
+	return u
+}
+
+func (u *updater) planAfter(d time.Duration) Decision {
+	u.now = u.now.Add(d)
+	return u.plan()
+}
+
+// crashAgain makes the pod unstable, and returns the decision when the pod has been ready again for a while.
+func (u *updater) crashAgain() Decision {
+	u.now = u.now.Add(time.Second)
+	pod := &u.o.Pods[0]
+	pod.Unstable, pod.LastRestart, pod.ReadySince = true, u.now, u.now
+	u.plan()
+	return u.planAfter(probationTime)
+}
+
+func TestLateFailuresNeedATenth(t *testing.T) {
+	u := newWatcher(t, watchLevel, 20)
+	if d := u.crashAgain(); d.Status.Stuck || d.Rollback {
+		t.Fatal("one of 20 pods fails the update")
+	}
+	u.hear("host-07", tells(func(s *Status) { s.Unstable = true }))
+	if u.crashAgain().Status.Stuck {
+		t.Fatal("a pod that is not watched counts")
+	}
+	u.hear("host-07", tells(func(s *Status) { s.Verdict = verdictFailing }))
+	if d := u.crashAgain(); !d.Status.Stuck || !d.Rollback || d.Status.Available {
+		t.Fatalf("two of 20 pods do not fail the update: %+v", d.Status)
+	}
+	u.expect("pod web-2 failed after its update")
+}
+
+func TestLateFailuresThatAreIgnored(t *testing.T) {
+	if d := newWatcher(t, watchLevel-1, 2).crashAgain(); d.Status.Verdict != verdictNone || d.Memory.Watch != (watch{}) {
+		t.Errorf("below the level: %+v", d.Memory)
+	}
+	for name, change := range map[string]func(*updater){
+		"relabeled":        func(u *updater) { u.view.Revision, u.o.Pods[0].Revision, u.o.Pods[0].Kept = "cccc", "cccc", true },
+		"after a rollback": func(u *updater) { u.view.RolledBackFrom = "cccc" },
+		"after the watch":  func(u *updater) { u.planAfter(minWatchTime) },
+		"after a long reboot": func(u *updater) {
+			u.o.Memory.Watch.Restart(u.now.Add(time.Hour))
+			u.planAfter(time.Hour)
+			u.planAfter(time.Minute)
+		},
+	} {
+		u := newWatcher(t, watchLevel, 2)
+		change(u)
+		if d := u.crashAgain(); d.Status.Stuck || d.Rollback {
+			t.Errorf("%s: %+v", name, d.Memory)
+		}
+	}
+}
+
+func TestLateFailureAfterARebootInTheWatch(t *testing.T) {
+	u := newWatcher(t, watchLevel, 2)
+	u.o.Memory.Watch.Restart(u.now.Add(time.Minute))
+	for _, d := range []time.Duration{time.Minute, 6 * time.Second, 4 * time.Second, time.Minute} {
+		u.planAfter(d)
+	}
+	if !u.crashAgain().Rollback {
+		t.Error("the reboot has used up the watch")
+	}
+}
+
+// A host that shuts down removes its pod.
+func TestLateFailureOutlastsThePod(t *testing.T) {
+	u := newWatcher(t, watchLevel, 2)
+	u.hear("host-02", tells(func(s *Status) { s.Revision, s.Updated, s.Unstable = revA, false, true }))
+	u.crashAgain()
+	u.o.Pods = nil
+	s := heard(t, u.plan().Status)
+	if !s.Stuck || !(PeerStatus{Status: s}).Peer(revB).FailedLate {
+		t.Errorf("the halt has ended: %+v", s)
+	}
+	door := newUpdater(t, u.view.DaemonSet, "host-02")
+	door.hear("host-02", func(w *PeerStatus) { w.Status = s })
+	if door.planAfter(time.Hour).Rollback {
+		t.Error("a door rolls back during an outage")
+	}
+}
+
+func TestLateFailureThatOutlastsAnOutage(t *testing.T) {
+	u := newWatcher(t, watchLevel, 2)
+	u.hear("host-02", tells(func(s *Status) { s.Revision, s.Updated, s.Unstable = revA, false, true }))
+	u.crashAgain()
+	u.hear("host-02", tells(func(s *Status) { s.Unstable = false }))
+	if d := u.crashAgain(); !d.Status.Stuck || d.Rollback {
+		t.Errorf("the pod has no time to recover: %+v", d.Memory)
+	}
+	u.planAfter(7 * time.Minute)
+	if !u.crashAgain().Rollback {
+		t.Error("the revision is never rolled back")
+	}
+}
+
+func TestVerdictsAreEncoded(t *testing.T) {
+	for v := range verdictFailed + 1 {
+		s := largest()
+		s.Verdict, s.Kept, s.Override = v, true, 3
+		if got := heard(t, s); got.Verdict != v || !got.Kept || got.Override != 3 {
+			t.Errorf("%d is decoded as %+v", v, got)
+		}
+	}
+}
+
+func TestRollbackStartsNoOtherRollback(t *testing.T) {
+	var history []*appsv1.ControllerRevision
+	ds := makeDS()
+	for _, image := range []string{"a", "b", "c"} {
+		ds.Spec.Template.Spec.Containers[0].Image = image
+		history = NextHistory(history, ds, nil)
+	}
+	back, _, _ := Rollback(ds, history, became(badly))
+	history = NextHistory(Judge(history, ds, became(badly)), back, nil)
+	if again, _, whyNot := Rollback(back, history, became(badly)); again != nil || !strings.Contains(whyNot, "result of an automatic rollback") {
+		t.Errorf("the reason is %q", whyNot)
+	}
+}
