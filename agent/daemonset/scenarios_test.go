@@ -20,7 +20,7 @@ import (
 //	turn a       a learns what would turn its order round   persist a    what is on a's disk if it tells more than it keeps
 //	stick a      a passes its deadline                      config a     a writes a ConfigMap that restarts the pods
 //	fill a       a's disk does not take what a says         budget a 1   a writes the next version, with maxUnavailable 1
-//	raise a      a raises its entry
+//	raise a      a raises its entry                         late a       a's new pod fails after its turn
 //	mute a       a cannot raise its entry                   lift a       a lets those count again that it knows better of
 //
 // and in waves, with the zone of each host, which is its wave:
@@ -134,6 +134,10 @@ var scenarios = []scenario{
 		why:     "a does not get well: b would be the second to fail",
 		without: noHalt, hosts: 3, budget: 2, starts: "a",
 		script: "write a 1; hear b a; hear c a; hear a b; hear a c; start a; stick a; hear b a; start b",
+	}, {
+		why:     "the new pod of a has failed, and a has not acknowledged the next view yet, in which the budget has room for b",
+		without: noLate, hosts: 3, budget: 2, starts: "a",
+		script: "write a 1; hear b a; hear c a; hear a b; hear a c; start a; finish a; late a; hear b a; raise c; hear b c; start b",
 	}, {
 		why:     "c went on without a; a, which counts again, has c's word from before that, and waits for the next",
 		without: noLift, hosts: 3, budget: 1, starts: "c",
@@ -411,6 +415,7 @@ var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
 	"group":   func(r *scenarioRun, i, _ int) { r.regroup(i, 1-r.hosts[i].group) },
 	"word":    func(r *scenarioRun, i, j int) { r.hearWord(i, j, r.hosts[j].words) },
 	"stick":   func(r *scenarioRun, i, _ int) { r.stick(i) },
+	"late":    func(r *scenarioRun, i, _ int) { r.failLate(i) },
 	"fill":    func(r *scenarioRun, i, _ int) { r.fill(i) },
 	"mute":    func(r *scenarioRun, i, _ int) { r.silence(i) },
 	"lift":    func(r *scenarioRun, i, _ int) { r.lift(i) },

@@ -79,6 +79,9 @@ func (s *simulation) witness(i int) {
 	h := s.hosts[i]
 	s.follow(i)
 	for j, w := range h.words {
+		if j != i && w.peer.FailedLate && w.runs == s.current(h.common) && !h.failed[j] && s.view(h.common).common.isCounted(simNames[j]) {
+			s.flaw = fmt.Sprintf("%s starts though it knows that the new pod of %s has failed", simNames[i], simNames[j])
+		}
 		if j != i && w.peer.Stuck && w.peer.View == s.view(h.common).digest && s.view(h.common).common.isCounted(simNames[j]) {
 			s.flaw = fmt.Sprintf("%s starts though it knows that %s is stuck", simNames[i], simNames[j])
 		}

@@ -88,7 +88,7 @@ func (s *simulation) mustWaitForDead(i int) bool {
 		case !view.common.isCounted(simNames[j]):
 		case !o.down:
 			placed |= uint8(oneIf(s.places(j))) << j
-		case p.Stuck && p.View == view.digest, !s.canTellItIsKnown(h, p):
+		case p.Stuck && p.View == view.digest, p.FailedLate && p.Version == view.common.Version(), !s.canTellItIsKnown(h, p):
 			return true
 		case view.common.Stage.Inherited && !view.common.Stage.isOpen(simWaves[s.versions[h.common.version].waves][o.zone]) &&
 			(p.Updating || p.Version != view.common.Version()):

@@ -46,7 +46,7 @@ func (s *simulation) word(i int) Peer {
 		Aside:     h.aside || h.ruling.Abstain || s.isEarly(i) && s.without != noGate,
 		Available: h.available && (!updating || h.second), Updating: updating, Stuck: h.stuck,
 		Done: h.available && !updating && h.runs == s.current(h.common), SteppedAside: h.ruling.Abstain,
-		Kept: s.isKept(i),
+		Kept: s.isKept(i), FailedLate: h.failedLate && !h.available && h.runs == s.current(h.common) && s.places(i),
 	}
 	if s.without == noUpdating && !word.Placed {
 		word.Updating = false
@@ -116,7 +116,7 @@ func (s *simulation) isSettled(i int) bool {
 
 // class is what a word is to a host for which a revision is the current one: only whether it is pending matters to the rule.
 func (w simWord) class(current int) Class {
-	if p := w.peer; p.Told && w.runs != noPod && w.runs != current || p.Updating || p.Stuck || p.Aside || p.Soaking {
+	if p := w.peer; p.Told && w.runs != noPod && w.runs != current || p.Updating || p.Stuck || p.FailedLate || p.Aside || p.Soaking {
 		return ClassPending
 	}
 	return ClassDone
@@ -234,7 +234,7 @@ func (s *simulation) finish(i, revision int) {
 	h := s.hosts[i]
 	s.finished += int(oneIf(h.updating))
 	h.runs, h.updating, h.second, h.forgot, h.stuck, h.available, h.memory.Updating = revision, false, false, false, false, true, false
-	h.soaked, h.pod, h.kept = 0, s.podOf(revision, h.group), false
+	h.soaked, h.pod, h.kept, h.failedLate = 0, s.podOf(revision, h.group), false, false
 
 	s.note("%s is available with revision %d", simNames[i], h.runs)
 	s.settle(i)

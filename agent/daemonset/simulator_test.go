@@ -33,6 +33,7 @@ const (
 	noUpdating mutant = "a host that updates and is not placed any more does not count"
 	noShare    mutant = "a percentage is of all hosts, whether they acknowledged or not"
 	noHalt     mutant = "a host that is stuck stops nobody"
+	noLate     mutant = "a pod that has failed late halts only the view that its host has acknowledged"
 	noLift     mutant = "a view whose exclusion was lifted is the one before that"
 	noDoubt    mutant = "who may have forgotten that it shall not start does not ask anew"
 	noSecond   mutant = "a host that runs two pods does not count"
@@ -72,7 +73,7 @@ const (
 
 var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
-	noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
+	noLate, noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
 	noKeep, noRunning, noOnce,
 	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noInherit, noCanary, noKeptGate, noKeptLost,
 }
@@ -160,20 +161,21 @@ type simHost struct {
 	memory   Memory
 	said     AckedViews // unless the disk is full
 	// What its containerd has; it outlives the agent.
-	exists    bool
-	runs      int // a revision, see simulation.current
-	available bool
-	placed    bool
-	aside     bool
-	excused   bool // at some time it was not placed, or could not create a pod
-	updating  bool
-	second    bool // it runs a new pod beside the old one
-	zone      int  // which says its wave
-	soaked    int  // the revision that its pod has run for the soak time, plus one
-	proved    int  // the last that was
-	forgot    bool // noIntent: its agent does not know that it is updating
-	stuck     bool
-	started   simCommon // the view it took its pod down under
+	exists     bool
+	runs       int // a revision, see simulation.current
+	available  bool
+	placed     bool
+	aside      bool
+	excused    bool // at some time it was not placed, or could not create a pod
+	updating   bool
+	second     bool // it runs a new pod beside the old one
+	zone       int  // which says its wave
+	soaked     int  // the revision that its pod has run for the soak time, plus one
+	proved     int  // the last that was
+	forgot     bool // noIntent: its agent does not know that it is updating
+	stuck      bool
+	failedLate bool      // its pod has failed after its turn, and has not recovered
+	started    simCommon // the view it took its pod down under
 	// In memory.
 	lostDisk      bool
 	outbid        bool // it has raised its entry above one that it received, and has not applied the rule since
@@ -337,6 +339,7 @@ func (s *simulation) turn(i int) Turn {
 		p := h.words[j].peer
 		p.Failed, p.Quiet = h.failed[j], h.quiet[j]
 		p.Old = p.Told && h.words[j].runs != s.current(h.common) && h.words[j].runs != noPod
+		p.FailedLate = p.FailedLate && !p.Old
 		if p.Reaped = h.common.isOut(j) && s.reaped[j]; p.Reaped {
 			p.Old, p.Failed = false, true
 		}
@@ -389,6 +392,8 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		p.Placed = p.Placed && (!p.Failed || p.View == view.digest)
 	case noHalt:
 		p.Stuck = false
+	case noLate:
+		p.FailedLate = p.FailedLate && p.View == view.digest
 	case noLost:
 		p.Wave = 0
 	case noKeptLost:

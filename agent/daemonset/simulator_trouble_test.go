@@ -14,7 +14,7 @@ var simPowers = []struct {
 	{do: (*simulation).taint, concerns: []mutant{noEntry, noDoubt, noUpdating, noOwnWord, noShare}},
 	{do: (*simulation).label},
 	{do: (*simulation).standAside, concerns: []mutant{noEntry, noCanary}},
-	{do: (*simulation).arriveNew, concerns: []mutant{noAbstain, noWitness}},
+	{do: (*simulation).arriveNew, concerns: []mutant{noLate, noAbstain, noWitness}},
 	{do: (*simulation).remove},
 	{do: (*simulation).leave},
 	{do: (*simulation).wipe, concerns: []mutant{noWipe}, wipes: true},
@@ -24,6 +24,7 @@ var simPowers = []struct {
 	{do: (*simulation).fill, concerns: []mutant{noDoubt}},
 	{do: (*simulation).flap, concerns: []mutant{noWitness}},
 	{do: (*simulation).stick, concerns: []mutant{noHalt}},
+	{do: (*simulation).failLate, concerns: []mutant{noLate}},
 	{do: (*simulation).rollBack},
 	{do: (*simulation).push, concerns: []mutant{noStranger, noWord, noSecond, noWitness}},
 	{do: (*simulation).change, concerns: []mutant{noConfig}},
@@ -252,6 +253,18 @@ func (s *simulation) stick(int) {
 			h.stuck = true
 			s.note("%s is stuck", simNames[i])
 			s.settle(i)
+			return
+		}
+	}
+}
+
+// failLate fails the pod of a host that has finished its turn. The host does not report that it is stuck, as in a paused update.
+func (s *simulation) failLate(int) {
+	for i, h := range s.hosts {
+		if s.up(i) && !s.level6 && h.available && !h.updating && h.runs == s.current(h.common) && !s.isKept(i) {
+			h.failedLate = true
+			s.note("the next failure of %s halts the update", simNames[i])
+			s.fail(i)
 			return
 		}
 	}
