@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo,rbac}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -96,6 +96,7 @@ linters:
             - github.com/picketd/picket/agent/fleetlevel$
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
+            - github.com/picketd/picket/agent/internal/rbac$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$

@@ -13,8 +13,8 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
-	"github.com/picketd/picket/agent/api/internal/rbac"
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/rbac"
 )
 
 // call is one request with its caller and parsed path.
