@@ -169,7 +169,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 func (a *Agent) prepareManifests(audit *slog.Logger) {
 	a.files = filesync.NewConsumer(a.loop.fileSync)
 	a.directory = manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
-	a.pruner = &pruner.Pruner{Env: a.loop.Env, Hosts: a.loop.hosts, Progress: a.loop.progress, Files: a.files, Directory: a.directory, Audit: audit}
+	a.pruner = &pruner.Pruner{Env: a.loop.Env, Specs: a.loop.specs, Hosts: a.loop.hosts, Progress: a.loop.progress, Files: a.files, Directory: a.directory, Audit: audit}
 }
 
 // makeDirectories creates the agent's directories. The data directory is private because it holds Secrets.

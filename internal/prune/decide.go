@@ -17,7 +17,7 @@ type Input struct {
 	Doors []Door
 	// Stored has the existing objects among those that the doors have dropped.
 	Stored map[Ref]Stored
-	// Uses lists the objects that each DaemonSet, with its running revisions, each bare pod and each Service refers to.
+	// Uses lists the objects that each DaemonSet, Job, bare pod and Service depends on, directly or indirectly.
 	Uses map[Ref][]Ref
 
 	AllowEmpty bool
@@ -52,6 +52,9 @@ func Decide(in Input) Result {
 		c := candidates[ref]
 		if user, used := users[ref]; used && c.Reason == "" {
 			c.Reason, c.Message = InUse, user.String()+" still uses it"
+			if strings.HasSuffix(ref.Kind, "RoleBinding") {
+				c.Command = deleteCommand(ref) + "  # only to revoke the permissions of running pods"
+			}
 		}
 		if c.Reason == "" {
 			result.Objects = append(result.Objects, c.Object)

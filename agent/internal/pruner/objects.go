@@ -1,27 +1,17 @@
 package pruner
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
-	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -59,84 +49,6 @@ func describeStored(o cluster.Object) prune.Stored {
 	serverSide := func(e metav1.ManagedFieldsEntry) bool { return e.Operation == metav1.ManagedFieldsOperationApply }
 	stored.ByHand = objects.HistoryOf(o).ByHand(object) || slices.ContainsFunc(object.GetManagedFields(), serverSide)
 	return stored
-}
-
-// listUses returns the value of prune.Input.Uses.
-func (p *Pruner) listUses() (map[prune.Ref][]prune.Ref, error) {
-	uses := map[prune.Ref][]prune.Ref{}
-	for _, o := range p.Store.All() {
-		if o.Deleted || !strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") {
-			continue
-		}
-		object, body, err := objects.Read(o)
-		if err != nil {
-			return nil, err
-		}
-		ds := object.(*appsv1.DaemonSet)
-		if uses[prune.Ref(manifest.RefOf(ds))], err = p.usedByDaemonSet(ds, body.Revisions); err != nil {
-			return nil, err
-		}
-	}
-	for _, j := range core.ListCached[*batchv1.Job](p.Env, objects.ResourceJobs) {
-		if !manifest.IsJobFinished(j) {
-			uses[prune.Ref(manifest.RefOf(j))] = usedByTemplate(j.Namespace, &j.Spec.Template)
-		}
-	}
-	for _, s := range core.ListCached[*corev1.Service](p.Env, objects.ResourceServices) {
-		user := prune.Ref(manifest.RefOf(s))
-		for _, ref := range registry.RangesNeededBy(p.Env, s) {
-			uses[user] = append(uses[user], prune.Ref(ref))
-		}
-	}
-	all := core.OwnPods(p.Env)
-	for _, n := range p.Hosts.Nodes {
-		all = append(all, n.Report.Pods...)
-	}
-	for _, pod := range all {
-		if pods.IsBare(pod) && !pods.IsFinished(pod) {
-			uses[prune.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}] = usedByPod(pod.Namespace, &pod.Spec)
-		}
-	}
-	return uses, nil
-}
-
-// usedByDaemonSet returns the objects that the template refers to, or a revision that a host still runs.
-func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) ([]prune.Ref, error) {
-	refs := usedByTemplate(ds.Namespace, &ds.Spec.Template)
-	running := p.Progress.RevisionsOf(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
-	for _, r := range revisions {
-		if !slices.Contains(running, r.Labels[appsv1.ControllerRevisionHashLabelKey]) {
-			continue
-		}
-		template, err := daemonset.Template(r)
-		if err != nil {
-			return nil, fmt.Errorf("cannot read revision %d of %s: %w", r.Revision, manifest.RefOf(ds), err)
-		}
-		refs = append(refs, usedByTemplate(ds.Namespace, template)...)
-	}
-	return refs, nil
-}
-
-// usedByTemplate is usedByPod for a template and all its overrides.
-func usedByTemplate(namespace string, template *corev1.PodTemplateSpec) (refs []prune.Ref) {
-	for part := range overrides.Parts(template) {
-		refs = append(refs, usedByPod(namespace, part)...)
-	}
-	return refs
-}
-
-// usedByPod returns the ConfigMaps, the Secrets, the ServiceAccount and the RuntimeClass of a pod.
-func usedByPod(namespace string, spec *corev1.PodSpec) (refs []prune.Ref) {
-	for _, ref := range manifest.PodRefs(namespace, spec) {
-		refs = append(refs, prune.Ref(ref))
-	}
-	if name := cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount); name != "" {
-		refs = append(refs, prune.Ref{Kind: manifest.KindServiceAccount, Namespace: namespace, Name: name})
-	}
-	if spec.RuntimeClassName != nil {
-		refs = append(refs, prune.Ref{Kind: manifest.KindRuntimeClass, Name: *spec.RuntimeClassName})
-	}
-	return refs
 }
 
 // hashObjects returns the value of prune.Inventory.Objects. Nodes do not affect pruning, and hosts forget them at different times.

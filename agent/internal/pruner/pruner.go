@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/progress"
+	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/prune"
@@ -38,6 +39,7 @@ const (
 // Pruner implements api.Pruner. Its exported methods run outside the agent's loop, and are safe for concurrent use.
 type Pruner struct {
 	*core.Env
+	Specs     *specs.Manager
 	Hosts     *hosts.Manager
 	Progress  *progress.Manager
 	Files     *filesync.Consumer
@@ -145,7 +147,7 @@ func (p *Pruner) attempt(ctx context.Context, r prune.Request, quiet time.Durati
 // decideAndDelete runs in the loop, so that no object changes between the decision and the deletion. It deletes all objects or none.
 func (p *Pruner) decideAndDelete(in prune.Input, r prune.Request) (result prune.Result, err error) {
 	if in.Stored = p.readDropped(in.Doors); len(in.Stored) > 0 {
-		if in.Uses, err = p.listUses(); err != nil {
+		if in.Uses, err = p.listUses(in.Stored); err != nil {
 			return result, err
 		}
 	}

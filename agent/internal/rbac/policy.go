@@ -25,7 +25,7 @@ func (p Policy) Rules(u User, namespace string) (rules []rbacv1.PolicyRule, prob
 		if !slices.ContainsFunc(subjects, func(s rbacv1.Subject) bool { return u.is(s, binding.Namespace) }) {
 			return
 		}
-		granted, found := p.roleRules(ref, binding.Namespace)
+		granted, found := p.roleRules(ref, binding.Namespace, map[string]bool{})
 		if !found {
 			problems = append(problems, fmt.Sprintf("%s %q refers to %s %q, which does not exist", kind, binding.Name, ref.Kind, ref.Name))
 		}
@@ -58,7 +58,8 @@ func (u User) is(s rbacv1.Subject, namespace string) bool {
 	return false
 }
 
-func (p Policy) roleRules(ref rbacv1.RoleRef, namespace string) (rules []rbacv1.PolicyRule, found bool) {
+// roleRules returns the rules of a role, and adds the ClusterRoles that contribute to them to visited.
+func (p Policy) roleRules(ref rbacv1.RoleRef, namespace string, visited map[string]bool) (rules []rbacv1.PolicyRule, found bool) {
 	if ref.Kind == "Role" {
 		for _, role := range p.Roles {
 			if role.Namespace == namespace && role.Name == ref.Name {
@@ -77,7 +78,7 @@ func (p Policy) roleRules(ref rbacv1.RoleRef, namespace string) (rules []rbacv1.
 	if i < 0 {
 		return nil, false
 	}
-	return aggregate(all[i], all, map[string]bool{}), true
+	return aggregate(all[i], all, visited), true
 }
 
 func indexOf(roles []*rbacv1.ClusterRole, name string) int {

@@ -14,12 +14,17 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 )
 
-// RangesNeededBy returns the ServiceCIDRs that are the only ones to contain an address of a Service.
-func RangesNeededBy(env *core.Env, s *corev1.Service) (needed []manifest.Ref) {
+// RangesNeededBy returns the ServiceCIDRs that are about to be deleted, and contain an address of a Service that no other range contains.
+func RangesNeededBy(env *core.Env, s *corev1.Service, isDeleted func(manifest.Ref) bool) (needed []manifest.Ref) {
 	for _, text := range manifest.ClusterIPs(s) {
-		ranges := core.ListCached[*networkingv1.ServiceCIDR](env, objects.ResourceServiceCIDRs)
-		if ranges = slices.DeleteFunc(ranges, func(c *networkingv1.ServiceCIDR) bool { return !rangeContains(c, text) }); len(ranges) == 1 {
-			needed = append(needed, manifest.RefOf(ranges[0]))
+		var ranges []manifest.Ref
+		for _, c := range core.ListCached[*networkingv1.ServiceCIDR](env, objects.ResourceServiceCIDRs) {
+			if rangeContains(c, text) {
+				ranges = append(ranges, manifest.RefOf(c))
+			}
+		}
+		if !slices.ContainsFunc(ranges, func(ref manifest.Ref) bool { return !isDeleted(ref) }) {
+			needed = append(needed, ranges...)
 		}
 	}
 	return needed
@@ -32,7 +37,7 @@ func (m *Manager) checkRangeUnused(deleted manifest.Object) error {
 		return nil
 	}
 	for _, s := range core.ListCached[*corev1.Service](m.Env, objects.ResourceServices) {
-		if slices.Contains(RangesNeededBy(m.Env, s), manifest.RefOf(c)) {
+		if len(RangesNeededBy(m.Env, s, func(ref manifest.Ref) bool { return ref == manifest.RefOf(c) })) > 0 {
 			return apierrors.NewForbidden(objects.ResourceServiceCIDRs, c.Name,
 				fmt.Errorf("%s has an address from this range: delete the range's Services first", manifest.RefOf(s)))
 		}

@@ -1,0 +1,81 @@
+package agent
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/internal/prune"
+)
+
+func TestPruneKeepsThePermissionsOfRunningPods(t *testing.T) {
+	object := func(kind, metadata, rest string) string {
+		return "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: " + kind + ", metadata: {name: " + metadata + "}, " + rest + "}\n"
+	}
+	rule := func(resource string) string {
+		return `rules: [{apiGroups: [""], verbs: [get], resources: [` + resource + "]}]"
+	}
+	bind := func(kind, role, subject string) string {
+		return object(kind+"Binding", "to-"+role, "roleRef: {kind: "+kind+", name: "+role+"}, subjects: [{"+subject+"}]")
+	}
+	const account = "kind: ServiceAccount, namespace: default, name: "
+	withGitFleet(t, 1, func(_ *testing.T, f *gitFleet) {
+		f.put("roles.yaml", object("Role", "pods", rule("pods"))+bind("Role", "pods", account+"default")+
+			object("Role", "unused", rule("pods"))+bind("Role", "unused", account+"other")+
+			object("Role", "old", rule("services"))+bind("Role", "old", account+"default")+
+			object("ClusterRole", "part, labels: {of: sum}", rule("nodes"))+
+			object("ClusterRole", "sum", "aggregationRule: {clusterRoleSelectors: [{matchLabels: {of: sum}}]}")+
+			bind("ClusterRole", "sum", `kind: Group, name: "system:serviceaccounts"`))
+		f.put("roles.yaml", object("Role", "renamed", rule("services"))+bind("Role", "renamed", account+"default"))
+		f.doors[0].expect(prune.Request{}, "old unused to-old to-unused part:InUse sum:InUse to-sum:InUse pods:InUse to-pods:InUse")
+		f.put("web.yaml", "")
+		f.doors[0].expect(prune.Request{}, "part sum to-sum settings web pods to-pods")
+	})
+}
+
+func TestPruneKeepsWhatAnUndoNeeds(t *testing.T) {
+	withGitFleet(t, 1, func(t *testing.T, f *gitFleet) {
+		h := f.doors[0]
+		h.after(time.Minute)
+		old := h.running()[0].ID
+		f.put("web.yaml", "---\n"+strings.Replace(webWith("next"), "spec: {selector", "spec: {minReadySeconds: 300, selector", 1)+configMapOf("next"))
+		h.after(time.Minute)
+		if running := h.running(); len(running) != 1 || running[0].ID == old {
+			t.Fatalf("the pod was not replaced: %v", running)
+		}
+		h.expect(prune.Request{}, "settings:InUse")
+		h.after(5 * time.Minute)
+		h.expect(prune.Request{}, "settings")
+	})
+}
+
+func TestPruneKeepsWhatThePodsOfAFailedJobUse(t *testing.T) {
+	withGitFleet(t, 2, func(_ *testing.T, f *gitFleet) {
+		h, jobs := f.doors[0], &jobFleet{testFleet: f.testFleet}
+		f.put("login.yaml", "---\n{apiVersion: v1, kind: Secret, metadata: {name: login}}\n")
+		h.after(time.Minute)
+		h.apply(taskOf("", "parallelism: 2", "imagePullSecrets: [{name: login}]"))
+		jobs.awaitTask(f.hosts[1])
+		jobs.exitTask(f.hosts[0], 1)
+		jobs.expectJob(time.Minute, "Failed/BackoffLimitExceeded: Failed Running")
+		f.put("login.yaml", "")
+		h.expect(prune.Request{}, "login:InUse")
+		jobs.exitTask(f.hosts[1], 0)
+		h.after(time.Minute)
+		h.expect(prune.Request{}, "login")
+	})
+}
+
+func TestPruneKeepsARangeForEachService(t *testing.T) {
+	rangeOf := func(name string) string {
+		return "---\n{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: " + name + "}, spec: {cidrs: [10.96.0.0/24]}}\n"
+	}
+	withGitFleet(t, 1, func(_ *testing.T, f *gitFleet) {
+		f.put("ranges.yaml", rangeOf("a")+rangeOf("b"))
+		f.put("dns.yaml", "---\n{apiVersion: v1, kind: Service, metadata: {name: dns}, spec: {selector: {app: web}, ports: [{port: 53}]}}\n")
+		f.put("ranges.yaml", "")
+		f.doors[0].expect(prune.Request{}, "a:InUse b:InUse")
+		f.put("ranges.yaml", rangeOf("c"))
+		f.doors[0].expect(prune.Request{}, "a b")
+	})
+}
