@@ -106,7 +106,7 @@ func findCandidates(in Input) map[Ref]Kept {
 		case now.Unreadable:
 			c.Reason, c.Message, c.Command = Unreadable, "this door cannot read it", "picket status"
 		case now.ByHand || !unchanged[ref]:
-			c.Reason, c.Message, c.Command = ChangedByHand, "a different manifest was applied to it manually", deleteCommand(ref)
+			c.Reason, c.Message, c.Command = ChangedByHand, "a different manifest was applied to it manually or by a tool such as Helm", deleteCommand(ref)
 		case ref.Kind == "Namespace":
 			c.Reason, c.Message, c.Command = Namespace, "namespaces are never pruned", deleteCommand(ref)+"  # also deletes everything in it"
 		}

@@ -20,6 +20,20 @@ import (
 // ContentID returns the value of prune.Dropped.Content for a stored object.
 func ContentID(o cluster.Object) string { return hex.EncodeToString(o.Content[:16]) }
 
+// source is the file that defined an object, with the contents that the object had before that file's.
+type source struct {
+	path  string
+	older []objects.Content
+}
+
+// contentOf returns the ContentID of an object, or "" if someone has replaced the file's content by an older one.
+func (s source) contentOf(o cluster.Object) string {
+	if slices.Contains(s.older, o.Content) {
+		return ""
+	}
+	return ContentID(o)
+}
+
 // Dropped returns the existing objects that the files of this host have stopped defining. It is safe for concurrent use.
 func (f *Consumer) Dropped() []prune.Dropped {
 	return slices.DeleteFunc(f.manager.State.Dropped(), f.isDeleted)
@@ -36,11 +50,11 @@ func (f *Consumer) forgetFiles(paths []string) (map[string]state.AppliedFile, er
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{}
+	files := map[string]source{}
 	for _, path := range slices.Sorted(maps.Keys(gone)) {
 		delete(f.applied, path)
-		for key := range gone[path].Older {
-			files[key] = path
+		for key, older := range gone[path].Older {
+			files[key] = source{path, older}
 		}
 	}
 	if err := f.updateDropped(files); err != nil {
@@ -51,10 +65,10 @@ func (f *Consumer) forgetFiles(paths []string) (map[string]state.AppliedFile, er
 
 // dropRemoved drops the objects that were removed from a file.
 func (f *Consumer) dropRemoved(path string, before, after state.Contents) error {
-	files := map[string]string{}
-	for key := range before {
+	files := map[string]source{}
+	for key, older := range before {
 		if _, stays := after[key]; !stays {
-			files[key] = path
+			files[key] = source{path, older}
 		}
 	}
 	if len(files) == 0 {
@@ -63,9 +77,9 @@ func (f *Consumer) dropRemoved(path string, before, after state.Contents) error 
 	return f.updateDropped(files)
 }
 
-// updateDropped adds the objects in files, which maps store keys to paths, and forgets those that are deleted or that an applied file
+// updateDropped adds the objects in files, by their store keys, and forgets those that are deleted or that an applied file
 // defines. Callers run it before they replace the records of the files, so that a crash loses no object.
-func (f *Consumer) updateDropped(files map[string]string) error {
+func (f *Consumer) updateDropped(files map[string]source) error {
 	m := f.manager
 	if !m.Fleet.SelfIsDoor() {
 		return nil
@@ -73,11 +87,11 @@ func (f *Consumer) updateDropped(files map[string]string) error {
 	f.dropping.Lock()
 	defer f.dropping.Unlock()
 	saved := m.State.Dropped()
-	list := slices.DeleteFunc(slices.Clone(saved), func(d prune.Dropped) bool { return files[objects.Key(manifest.Ref(d.Ref))] != "" })
+	list := slices.DeleteFunc(slices.Clone(saved), func(d prune.Dropped) bool { return files[objects.Key(manifest.Ref(d.Ref))].path != "" })
 	for _, key := range slices.Sorted(maps.Keys(files)) {
 		if ref, err := objects.RefOf(key); err == nil {
 			o, _ := m.Store.Get(key)
-			list = append(list, prune.Dropped{Ref: prune.Ref(ref), File: files[key], Birth: o.Birth, Content: ContentID(o)})
+			list = append(list, prune.Dropped{Ref: prune.Ref(ref), File: files[key].path, Birth: o.Birth, Content: files[key].contentOf(o)})
 		}
 	}
 	if len(list) > 0 {

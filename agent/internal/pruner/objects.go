@@ -20,6 +20,9 @@ import (
 // permanentNamespaces cannot be deleted, so it would not help to list them.
 var permanentNamespaces = []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic}
 
+// annotationHelmRelease is on every object of a Helm release. An adoption may change nothing else.
+const annotationHelmRelease = "meta.helm.sh/release-name"
+
 // readDropped returns the existing objects among those that the doors have dropped.
 func (p *Pruner) readDropped(doors []prune.Door) map[prune.Ref]prune.Stored {
 	stored := map[prune.Ref]prune.Stored{}
@@ -45,9 +48,10 @@ func describeStored(o cluster.Object) prune.Stored {
 	if stored.Unreadable = err != nil || o.Withheld; stored.Unreadable {
 		return stored
 	}
-	// A server-side apply leaves the last-applied annotation alone, and so does not appear in the history.
+	// A server-side apply and Helm's patches leave the last-applied annotation alone, and so do not appear in the history.
 	serverSide := func(e metav1.ManagedFieldsEntry) bool { return e.Operation == metav1.ManagedFieldsOperationApply }
-	stored.ByHand = objects.HistoryOf(o).ByHand(object) || slices.ContainsFunc(object.GetManagedFields(), serverSide)
+	_, inRelease := object.GetAnnotations()[annotationHelmRelease]
+	stored.ByHand = inRelease || objects.HistoryOf(o).ByHand(object) || slices.ContainsFunc(object.GetManagedFields(), serverSide)
 	return stored
 }
 
