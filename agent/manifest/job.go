@@ -7,6 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -21,7 +22,7 @@ const (
 )
 
 // defaultJob differs from Kubernetes in three ways: no command is retried unless the Job says so, restartPolicy is optional, and
-// completions stays unset, because the number of hosts determines it.
+// completions is not stored, because the number of hosts determines it.
 func defaultJob(j *batchv1.Job) {
 	setIfNil(&j.Spec.Parallelism, 1)
 	setIfNil(&j.Spec.BackoffLimit, 0)
@@ -57,11 +58,15 @@ func KeepJobSelector(obj, old Object) {
 	}
 }
 
-// CopyJobStatus copies what the API adds to a stored Job: the status, and the annotations with the counts of hosts. If from is nil, it
-// removes them.
+// CopyJobStatus copies what the API adds to a stored Job: the status, the completions, and the annotations with the counts of hosts. If
+// from is nil, it removes them. Completions that a user has written stay, so that validation refuses them.
 func CopyJobStatus(to, from *batchv1.Job) {
 	if from == nil {
 		from = &batchv1.Job{}
+	}
+	_, served := to.Annotations[job.AnnotationHosts]
+	if to.Spec.Completions == nil || served && (from.Spec.Completions == nil || !apiequality.Semantic.DeepEqual(to.Status, from.Status)) {
+		to.Spec.Completions = from.Spec.Completions // to has none, or those of another moment
 	}
 	from.Status.DeepCopyInto(&to.Status)
 	for _, key := range jobCountAnnotations {

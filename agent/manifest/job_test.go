@@ -185,3 +185,20 @@ func TestDirectoryRefusesJobs(t *testing.T) {
 		t.Errorf("the check reports %v, %v", checked, err)
 	}
 }
+
+func TestOnlyTheAPISetsCompletions(t *testing.T) {
+	served := onceWith(t, onceRunOn, onceRunOn+", picket.io/hosts: '3'", onceTemplate, "  completions: 3\n"+onceTemplate)
+	Default(served)
+	patched, earlier := served.DeepCopy(), served.DeepCopy()
+	*patched.Spec.Completions, *earlier.Spec.Completions, earlier.Status.Active = 1, 4, 1
+	for name, j := range map[string]*batchv1.Job{"manifest": onceWith(t), "copy": served.DeepCopy(), "earlier copy": earlier, "patch": patched} {
+		Default(j)
+		CopyJobStatus(j, served)
+		if errs := validateJob(j, served); (len(errs) > 0) != (j == patched) || SameSpec(j, served) == (j == patched) {
+			t.Errorf("%s: %v, with the spec %+v", name, errs, j.Spec)
+		}
+		if CopyJobStatus(j, nil); j.Spec.Completions != nil {
+			t.Errorf("%s: the completions are stored", name)
+		}
+	}
+}

@@ -44,7 +44,11 @@ func validateJob(j, old *batchv1.Job) field.ErrorList {
 		return field.ErrorList{field.Required(annotationsPath.Key(job.AnnotationRunOn),
 			hints[KindJob]+" (to install a chart without its hook Jobs, use helm --no-hooks)")}
 	}
-	errs := slices.Concat(validateJobAnnotations(j), validateJobCounts(&j.Spec), refuseJobFields(&j.Spec))
+	written := j.Spec
+	if _, served := j.Annotations[job.AnnotationHosts]; served && (old == nil || ptr.Equal(written.Completions, old.Spec.Completions)) {
+		written.Completions = nil // see CopyJobStatus
+	}
+	errs := slices.Concat(validateJobAnnotations(j), validateJobCounts(&j.Spec), refuseJobFields(&written))
 	if old != nil {
 		return append(errs, validateJobUpdate(j, old)...) // the template has not changed
 	}

@@ -374,3 +374,16 @@ func BenchmarkPlan(b *testing.B) {
 		})
 	}
 }
+
+// Helm 3 reads no conditions: a Job is done when status.succeeded has reached spec.completions.
+func TestOnlyACompleteJobReachesItsCompletions(t *testing.T) {
+	for _, state := range []string{JobRunning, JobSuspended, JobHeld, JobBlocked, JobFailing, JobFailed, JobComplete} {
+		for _, counts := range []Counts{{}, {Desired: 3, Succeeded: 2, Missed: 1}, {Desired: 3, Succeeded: 3}} {
+			j := &batchv1.Job{}
+			(&Report{State: state, Counts: counts}).ApplyTo(j, time.Time{})
+			if done := j.Spec.Completions == nil || j.Status.Succeeded >= *j.Spec.Completions; done != (state == JobComplete) {
+				t.Errorf("%s with %+v is done: %t", state, counts, done)
+			}
+		}
+	}
+}

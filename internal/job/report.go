@@ -237,8 +237,8 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 	return waves
 }
 
-// ApplyTo sets the status of the Job that the API serves, and the annotations that Desired and MissedHosts read. It replaces the map of
-// annotations. A condition that j already has keeps its time.
+// ApplyTo sets the status of the Job that the API serves, its completions, and the annotations that Desired and MissedHosts read. It replaces
+// the map of annotations. A condition that j already has keeps its time.
 func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 	j.Annotations = maps.Clone(j.Annotations)
 	metav1.SetMetaDataAnnotation(&j.ObjectMeta, AnnotationHosts, strconv.Itoa(int(r.Counts.Desired)))
@@ -246,9 +246,12 @@ func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 		j.Annotations[AnnotationMissed] = strconv.Itoa(int(r.Counts.Missed))
 	}
 	s := batchv1.JobStatus{StartTime: r.Started.DeepCopy(), Active: r.Counts.Running, Succeeded: r.Counts.Succeeded, Failed: r.Counts.Failed}
+	// Helm 3 reads no conditions: it waits until status.succeeded reaches spec.completions. Only a complete Job may look like that.
+	completions := max(r.Counts.Desired, s.Succeeded+1)
 	if r.State == JobComplete {
-		s.CompletionTime = r.Finished.DeepCopy()
+		s.CompletionTime, completions = r.Finished.DeepCopy(), s.Succeeded
 	}
+	j.Spec.Completions = &completions
 	for _, kind := range conditionsByState[r.State] {
 		since := metav1.NewTime(now.Truncate(time.Second))
 		if i := slices.IndexFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == kind }); i >= 0 {
