@@ -93,6 +93,8 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref)):
 		cause, _, _ := strings.Cut(i.Warning, "; the image that is present")
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
+	case IsOfJob(p.pod): // the other hosts must run the copy that this host tries
+		p.reportDigest(r.Ref, i)
 	}
 	return i, err
 }

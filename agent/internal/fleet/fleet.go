@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -327,14 +326,14 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
 // if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
-// DaemonSet was deleted, as are the stage and the finish of a deleted Job. The objects of forgotten hosts are obsolete too. These
+// DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts are obsolete too. These
 // conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if isOfForgottenHost(f, o) {
 		return true
 	}
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
-		ds, known := f.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
+		ds, known := f.Store.Get(objects.WorkloadKey(name))
 		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
 	}
 	if name, ok := objects.ParseFinishKey(o.Key); ok {

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/rollout"
 	"github.com/picketd/picket/agent/internal/secrets"
 	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/tags"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
@@ -35,6 +36,7 @@ type Manager struct {
 	localPods *localpods.Manager
 	progress  *progress.Manager
 	secrets   *secrets.Manager
+	tags      *tags.Manager
 	rollout   *rollout.Manager
 
 	runs        map[types.NamespacedName]*run // by the name of the entry
@@ -66,10 +68,10 @@ type run struct {
 // New returns a Manager.
 func New(
 	env *core.Env, specs *specs.Manager, hosts *hosts.Manager, rebooter *reboot.Manager, localPods *localpods.Manager,
-	progress *progress.Manager, secrets *secrets.Manager, rollout *rollout.Manager,
+	progress *progress.Manager, secrets *secrets.Manager, tags *tags.Manager, rollout *rollout.Manager,
 ) (*Manager, error) {
 	m := &Manager{
-		Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, rollout: rollout,
+		Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, tags: tags, rollout: rollout,
 		runs: map[types.NamespacedName]*run{},
 	}
 	m.sync, m.reboots = syncState{m: m, first: env.State.FirstSync()}, reboots{m: m, host: rebooter, stale: true}
@@ -121,6 +123,9 @@ func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) e
 	ds := job.AsDaemonSet(object)
 	r.SetObject(ds, daemonset.NextHistory(nil, ds, nil), int64(b.Since), m.Now())
 	r.Job = &specs.Job{Object: object, Scope: b.Scope, Birth: o.Birth}
+	if err := m.tags.ApplyImages(r.name); err != nil {
+		m.Warn("UnreadableObject", err)
+	}
 	m.progress.OtherPods.SetDaemonSet(ds, r.Revisions)
 	for _, w := range manifest.Warnings(object) {
 		m.Events.Record(r.Reference(), corev1.EventTypeWarning, "FieldNotHonoured", w.Field+": "+w.Text)
@@ -162,6 +167,7 @@ func (m *Manager) ApplyDeletion(ref manifest.Ref) {
 func (r *run) dropJob() {
 	r.m.Events.Forget(r.Job.Object.UID)
 	r.m.reboots.invalidate(r)
+	r.m.tags.Digests.Set(r.name, objects.Images{})
 	r.m.secrets.InvalidateNeeds()
 	if r.m.nextForget.IsZero() {
 		r.m.nextForget = r.m.Now().Add(core.Tick)

@@ -43,6 +43,7 @@ func (r *run) plan(ctx context.Context, now time.Time) {
 			return
 		}
 		r.stopPods("its Job was deleted", r.Job.Object.UID, now)
+		m.tags.ResolveImages(ctx, r.name, r.Entry, now)
 		r.execute(ctx, r.decide(now), now)
 	}
 	r.retirePods(now)

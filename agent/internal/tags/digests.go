@@ -1,6 +1,7 @@
 package tags
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -80,10 +81,14 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 
 // lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
+	imported := ""
 	if pod.IsOfJob(p) {
-		return i.importedFor(p, ref), true, nil
+		policy, tagged := InTemplate(&corev1.PodTemplateSpec{Spec: p.Spec})[ref]
+		if imported = importedDigest(i.Get(objects.Imports), ref, policy); !tagged || !i.pinsJobs() {
+			return imported, true, nil
+		}
 	}
-	revision := p.Labels[appsv1.ControllerRevisionHashLabelKey]
+	revision := revisionOf(p)
 	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
 		return "", true, nil
 	}
@@ -96,16 +101,7 @@ func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bo
 	if digest, known = digests[ref]; digest == objects.DigestPending {
 		digest, known = "", false
 	}
-	return digest, known, i.changed
-}
-
-// importedFor returns the digest of an imported image for a Job's pod, so that the pod can get it from another host. Otherwise the tags
-// of a Job are not pinned: each host follows the pull policy.
-func (i *digestCache) importedFor(p *corev1.Pod, ref string) string {
-	if policy, tagged := InTemplate(&corev1.PodTemplateSpec{Spec: p.Spec})[ref]; !tagged || policy == corev1.PullAlways {
-		return ""
-	}
-	return i.Get(objects.Imports).Latest(runtime.NormalImage(ref))
+	return cmp.Or(digest, imported), known, i.changed
 }
 
 // Await implements pod.Tags.
@@ -130,7 +126,7 @@ func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
 	}
 	go func() {
 		_ = i.manager.Do(context.Background(), func() error { // fails only when the agent stops
-			i.manager.storeLookups(pods.Owner(p), p.Labels[appsv1.ControllerRevisionHashLabelKey], confirmedLookups(map[string]string{ref: digest}))
+			i.manager.storeLookups(pods.Owner(p), revisionOf(p), confirmedLookups(map[string]string{ref: digest}))
 			return nil
 		})
 	}()
@@ -138,7 +134,7 @@ func (i *digestCache) Found(p *corev1.Pod, ref, digest string) {
 
 // Throttled implements pod.TagLookups.
 func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
-	f := i.Get(pods.Owner(p)).Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
+	f := i.Get(pods.Owner(p)).Failures(revisionOf(p))[ref]
 	if f.Wait(i.manager.Now()) == 0 {
 		return nil
 	}
@@ -149,7 +145,7 @@ func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
 func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
 	images := i.Get(pods.Owner(p))
 	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
-	return metav1.GetControllerOf(p) == nil || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
+	return metav1.GetControllerOf(p) == nil || pod.IsOfJob(p) || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
 }
 
 // PrefetchLocal resolves the tags of a DaemonSet in this host's containerd, so that the loop need not wait for that when it writes the

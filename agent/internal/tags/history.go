@@ -23,7 +23,7 @@ type imageHistory struct {
 	users      map[string][]int // specs.Tags.Overrides of the current revision; nil without overrides
 }
 
-// NewImageHistory reads the history of a DaemonSet. d is nil for a DaemonSet that does not exist yet.
+// NewImageHistory reads the history of a DaemonSet. d is nil for a DaemonSet that does not exist yet. A Job has no history.
 func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHistory {
 	h := imageHistory{images: images}
 	for _, r := range m.Digests.Get(objects.Imports).Revisions {
@@ -31,7 +31,7 @@ func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHis
 			h.imports.Revisions = append(h.imports.Revisions, r)
 		}
 	}
-	if d != nil && d.Object != nil {
+	if d != nil && d.Object != nil && d.Job == nil {
 		h.revisions, h.generation, h.statuses = d.Revisions, d.Object.Generation, m.progress.StatusesOf(d)
 		if d.HasOverrides() {
 			h.users = currentTags(d).Overrides

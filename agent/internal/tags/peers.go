@@ -44,9 +44,15 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 			h.Running = append(h.Running, i.Host) // no other host may have the image
 		}
 	}
-	for _, d := range m.specs.Entries {
-		if d.Object != nil && d.Job == nil {
+	for name, d := range m.specs.Entries {
+		switch {
+		case d.Object == nil:
+		case d.Job == nil:
 			h.Running = m.addHolders(h.Running, alike, d, repository)
+		case d.Job.MayRunHere && len(h.Running) < maxImageHolders && repositoryUsers(&d.Object.Spec.Template, repository) != nil:
+			if o, _ := m.Store.Get(objects.ImagesKey(name)); slices.Contains(alike, o.Origin) && !slices.Contains(h.Running, o.Origin) {
+				h.Running = append(h.Running, o.Origin) // the digest may be that of this door's local copy
+			}
 		}
 	}
 	return h

@@ -46,8 +46,12 @@ func (m *Manager) PinnedImages() ([]string, error) {
 			if err != nil {
 				return nil, err // unknown images may be needed
 			}
+			revision := daemonset.RevisionHash(r)
+			if d.Job != nil {
+				revision = currentRevision(d)
+			}
 			if spec := overrides.Spec(template, overrides.Of(template).Match(m.Node.Current.Labels)); spec != nil {
-				pinImages(pinned, spec, m.Digests.Get(name).Of(daemonset.RevisionHash(r)))
+				pinImages(pinned, spec, m.Digests.Get(name).Of(revision))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package tags
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -68,7 +68,10 @@ type tagResolver struct {
 
 // ResolveImages looks up the tags of the current revision, if this host is a door and a lookup is due.
 func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
-	revision := specs.CurrentRevision(d.Revisions)
+	if d.Job != nil && (d.Job.Finish != nil || !m.Digests.pinsJobs()) {
+		return
+	}
+	revision := currentRevision(d)
 	if !m.Digests.IsEnabled() && m.Digests.Get(name).Of(revision) == nil || revision == "" || m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
@@ -83,7 +86,7 @@ func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, 
 }
 
 func (r tagResolver) tagStates() (list []tagState) {
-	revision, images := specs.CurrentRevision(r.d.Revisions), r.manager.Digests.Get(r.name)
+	revision, images := currentRevision(r.d), r.manager.Digests.Get(r.name)
 	for ref, policy := range currentTags(r.d).Policies {
 		t := tagState{ref: ref, revision: revision, policy: policy}
 		t.doubted = policy == corev1.PullAlways && r.d.Resolving.Revision == revision && r.d.Resolving.Doubted[ref]
@@ -175,7 +178,7 @@ func (r tagResolver) isSyncedOrOnlyMember() bool {
 func (r tagResolver) runningDigests() map[string]string {
 	digests := map[string]string{}
 	for _, h := range r.manager.localPods.Pods.ByUID.Of(r.name) {
-		if h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] != r.d.Resolving.Revision || h.Stop != nil {
+		if revisionOf(h.Pod) != r.d.Resolving.Revision || h.Stop != nil {
 			continue
 		}
 		for _, c := range pods.ContainerStatuses(h.Pod) {
@@ -214,7 +217,9 @@ func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 	revision, retry, secrets := state.Revision, !tags[0].isNew(), manifest.PullSecrets(&r.d.Object.Spec.Template)
 	lookups := make([]tagLookup, len(tags))
 	for n, t := range tags {
-		lookups[n] = t.newLookup(h, running[t.ref])
+		if lookups[n] = t.newLookup(h, running[t.ref]); r.d.Job != nil {
+			lookups[n].running = cmp.Or(running[t.ref], importedDigest(h.imports, t.ref, t.policy))
+		}
 	}
 	state.InProgress = true
 	go func() {
@@ -249,12 +254,16 @@ func confirmedLookups(digests map[string]string) (lookups []tagLookup) {
 // storeLookups stores the results of lookups for all hosts, unless the revision was replaced or its digests are final.
 func (m *Manager) storeLookups(name types.NamespacedName, revision string, lookups []tagLookup) {
 	m.Objects.Refresh() // another door may have been faster
-	if d, ok := m.specs.Entries[name]; ok && d.Object != nil && specs.CurrentRevision(d.Revisions) == revision && m.CheckWritable(core.AnyKey) == nil {
+	if d, ok := m.specs.Entries[name]; ok && d.Object != nil && currentRevision(d) == revision && m.CheckWritable(core.AnyKey) == nil {
 		tagResolver{m, name, d}.storeResults(lookups)
 	}
 }
 
 func (r tagResolver) storeResults(lookups []tagLookup) {
+	if r.d.Job != nil {
+		r.storeJobResults(lookups)
+		return
+	}
 	h, tags := r.readHistory(), r.tagStates()
 	images, unpullable := h.images, r.unpullableDigests(h)
 	moved, at := map[string]string{}, time.Time{}

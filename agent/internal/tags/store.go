@@ -35,10 +35,10 @@ func (m *Manager) CheckPinningSupport() {
 	}
 }
 
-// ApplyImages applies the stored digests of a DaemonSet. It ignores the digests of an earlier DaemonSet with the same name.
+// ApplyImages applies the stored digests of a DaemonSet or Job. It ignores the digests of an earlier one with the same name.
 func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	o, there := m.Store.Get(objects.ImagesKey(name))
-	ds, _ := m.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindDaemonSet, Namespace: name.Namespace, Name: name.Name}))
+	ds, _ := m.Store.Get(objects.WorkloadKey(name))
 	if !there || ds.Deleted || objects.ImagesAreOlder(o.Version, ds.Birth) {
 		m.Digests.Set(name, objects.Images{})
 		return nil
@@ -53,7 +53,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	if !ok || d.Object == nil {
 		return nil
 	}
-	revision := specs.CurrentRevision(d.Revisions)
+	revision := currentRevision(d)
 	now, was := ImagesOfRevision(images, revision), ImagesOfRevision(before, revision)
 	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && fleetlevel.HostBelow7(n.Report.Level) && d.Resolving.Revision == revision && len(now.failures) == 0 {
 		doubtDigests(&d.Resolving, was, now)
@@ -61,14 +61,16 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
 		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
 	}
-	m.specs.PublishDaemonSet(d)
+	if d.Job == nil {
+		m.specs.PublishDaemonSet(d)
+	}
 	c := now.Condition()
 	if !maps.Equal(now.digests, was.digests) {
 		m.localPods.Pods.ByUID.ImagesChanged(name)
 	} else if c.Reason == was.Condition().Reason {
 		return nil
 	}
-	if was.digests != nil && c.Reason != "" && o.Origin == m.Node.Name && !m.StartedAt.IsZero() && o.Time.After(m.StartedAt) { // digests that needed no lookup get no event
+	if d.Job == nil && was.digests != nil && c.Reason != "" && o.Origin == m.Node.Name && !m.StartedAt.IsZero() && o.Time.After(m.StartedAt) { // digests that needed no lookup get no event
 		kind, reason := corev1.EventTypeNormal, string(ConditionImages)
 		if len(now.failures) > 0 {
 			kind, reason = corev1.EventTypeWarning, c.Reason
@@ -137,6 +139,6 @@ func (m *Manager) WriteImages(name types.NamespacedName, generation uint64, imag
 		err = m.Commit([]cluster.Write{w})
 	}
 	if err != nil {
-		m.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot save the image digests of DaemonSet %s, so hosts may run different images: %w", name, err))
+		m.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot save the image digests of %s, so hosts may run different images: %w", objects.WorkloadRef(name), err))
 	}
 }
