@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo,rbac}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo,rbac}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,revisionmeta,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -33,6 +33,7 @@ linters:
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/podreason$
+            - github.com/picketd/picket/internal/revisionmeta$
         job: # the planner of Jobs
           list-mode: lax
           files: ["**/internal/job/*.go", "!$test"]
@@ -75,6 +76,7 @@ linters:
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/typo$
+            - github.com/picketd/picket/internal/revisionmeta$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
           files: ["**/agent/pod/*.go", "!$test"]
@@ -106,6 +108,7 @@ linters:
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
+            - github.com/picketd/picket/internal/revisionmeta$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/imageshare/*.go", "!$test"]
@@ -132,6 +135,7 @@ linters:
             - github.com/picketd/picket/internal/overridecheck$
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
+            - github.com/picketd/picket/internal/revisionmeta$
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax
           files: ["**/agent/internal/{endpoints,events,fleet,metrics,nodes,objects,others,overwritten,podapi,pods,quota,state}/*.go", "!$test"]

@@ -325,7 +325,8 @@ func (c Config) podConfig(env *core.Env) *pod.Config {
 		podAPI = issuer
 	}
 	return &pod.Config{
-		Runtime: env.Runtime, Objects: core.ConfigReader{Cache: env.Cache}, Host: func() pod.Host { return host }, Dir: c.data().podsDir(), SeccompDir: c.data().seccompDir(),
+		Runtime: env.Runtime, Objects: core.PodConfigReader{ConfigReader: core.ConfigReader{Cache: env.Cache}, Store: env.Store},
+		Host: func() pod.Host { return host }, Dir: c.data().podsDir(), SeccompDir: c.data().seccompDir(),
 		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
 		API:              podAPI,
 		FlushLog:         env.Runtime.FlushLog,

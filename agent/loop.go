@@ -99,7 +99,8 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 			l.Warn("StateDamaged", err)
 		}
 	}
-	f.Grants = fleet.Grants{Cache: l.Cache, Fleet: f}.MayRead
+	grants := fleet.Grants{Cache: l.Cache, Fleet: f}
+	f.Grants, f.IsReadHere = grants.MayRead, grants.IsReadHere
 	l.hosts.ReadRoster()
 	l.loadObjects()
 	l.secrets.ReportStateKeys()
@@ -259,7 +260,7 @@ func (l *loop) runRound(ctx context.Context) time.Duration {
 	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
 		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
 		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
-		l.compactor.CompactTask(), l.services.CheckTask(), l.jobs.ForgetTask(),
+		l.compactor.CompactTask(), l.services.CheckTask(), l.jobs.ForgetTask(), l.registry.ConfigsTask(),
 	} {
 		if !t.Due.IsZero() && !now.Before(t.Due) {
 			t.Run()

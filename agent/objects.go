@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/leases"
@@ -95,6 +96,10 @@ func (l *loop) Apply(o cluster.Object) error {
 	}
 	if name, ok := objects.ParseFinishKey(o.Key); ok {
 		return l.jobs.ApplyFinish(name)
+	}
+	if s, ok := objects.ParseSnapshotKey(o.Key); ok {
+		l.applyConfigChange(s.DaemonSet.Namespace)
+		return nil
 	}
 	if objects.IsRevocation(o.Key) || o.Key == objects.HashKey {
 		return nil // their users read the store
@@ -174,6 +179,7 @@ func (l *loop) BeforeCommit(writes []cluster.Write) []cluster.Write {
 func (l *loop) applyConfigChange(namespace string) {
 	l.Defaults.Publish(namespace)
 	l.secrets.ContentsChanged()
+	l.registry.CheckConfigsSoon()
 	l.localPods.Pods.ByUID.ObjectsChanged(namespace)
 	for name, d := range l.specs.Entries {
 		if name.Namespace == namespace {
@@ -190,12 +196,18 @@ func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
 			l.Cache.Delete(objects.ResourceRevisions, old.Namespace, old.Name)
 		}
 	}
+	hadSnapshots := len(configs.Current(d.Revisions)) > 0
+	d.AwaitRest(b, l.Now())
 	d.SetObject(object, b.Revisions, int64(b.Since), l.Now())
 	l.secrets.InvalidateNeeds()
 	if err := l.tags.ApplyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
 		l.Warn("UnreadableObject", err)
 	}
 	l.specs.PublishRevisions(d)
+	l.registry.CheckConfigsSoon()
+	if hadSnapshots && !daemonset.RestartsOnConfig(object) {
+		l.localPods.Pods.ByUID.ObjectsChanged(object.Namespace)
+	}
 	l.localPods.Pods.UpdateOwner(object)
 	l.specs.PublishDaemonSet(d)
 	l.progress.OtherPods.SetDaemonSet(object, b.Revisions)
@@ -263,6 +275,7 @@ func (l *loop) applyLevel(o cluster.Object) {
 			l.hosts.PublishNode(n)
 		}
 	}
+	l.registry.CheckConfigsSoon()
 	l.localPods.Pods.Config.LongIDs.Store(level6)
 	if level6 && !l.localPods.Pods.UnstableInStatus {
 		l.localPods.Pods.UnstableInStatus = true

@@ -40,6 +40,8 @@ type Write struct {
 	GracePeriodSeconds *int64
 	// Foreground keeps a deleted DaemonSet or Job in the cache, as terminating, until its pods are gone.
 	Foreground bool
+	// Undo is set if Object is a DaemonSet that returns to one of its revisions, including the contents of its ConfigMaps.
+	Undo bool
 	// Author is the name in the client's certificate or "unix-socket", for the audit log.
 	Author string
 	// DryRun checks everything and changes nothing.

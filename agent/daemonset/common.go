@@ -36,6 +36,9 @@ func (d Digest) rosterTag() uint32 {
 // rosterTagLevel is fleetlevel.Level7. Clauses 6 and 7 of docs/design/rollouts.md changed with it, and clause 13 was added.
 const rosterTagLevel = 7
 
+// snapshotLevel is fleetlevel.Level8. From it on, a revision includes the contents of its ConfigMaps.
+const snapshotLevel = 8
+
 func (c Common) hasRosterTag() bool { return c.Level >= rosterTagLevel }
 
 // Version is the compact identity of a version of a DaemonSet. A change of a ConfigMap that restarts the pods is a new version.

@@ -263,7 +263,11 @@ func (p *planner) createPod(message string) {
 		p.watchCreated()
 	}
 	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
-		message += "; the pod gets the current ConfigMaps and Secrets before its wave begins, because earlier contents are not stored"
+		unversioned := "Secrets"
+		if p.view.Common.Level < snapshotLevel {
+			unversioned = "ConfigMaps and Secrets"
+		}
+		message += "; the pod gets the current " + unversioned + " before its wave begins, because earlier contents are not stored"
 	}
 	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
 }

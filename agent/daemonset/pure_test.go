@@ -29,9 +29,10 @@ var allowedImports = map[string][]string{
 	"strings":         nil,
 	"time":            {"Time", "Duration", "Millisecond", "Second", "Minute", "RFC3339", "Unix", "ParseDuration", "Parse", "TimeOnly"},
 
-	"github.com/google/uuid":                       {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
-	"github.com/picketd/picket/internal/overrides": nil,
-	"github.com/picketd/picket/internal/podreason": nil,
+	"github.com/google/uuid":                          {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
+	"github.com/picketd/picket/internal/overrides":    nil,
+	"github.com/picketd/picket/internal/podreason":    nil,
+	"github.com/picketd/picket/internal/revisionmeta": nil,
 
 	"k8s.io/api/apps/v1":                                      nil,
 	"k8s.io/api/core/v1":                                      nil,

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // These are the values of AnnotationOutcome.
@@ -132,11 +135,11 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[AnnotationOutcome] }
 
 // Earlier returns the revisions before the current one, oldest first, and whether the current revision has been available on all hosts. ran
-// is false with RestartsOnConfig, because the ConfigMaps and Secrets may have changed. history is sorted, see NextHistory.
+// is false with RestartsOnConfig if the revision has no snapshots: its ConfigMaps may have changed. history is sorted, see NextHistory.
 func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlier []string, ran bool) {
 	for i, r := range history {
 		if i == len(history)-1 {
-			return earlier, outcomeOf(r) == outcomeAvailable && !RestartsOnConfig(ds)
+			return earlier, outcomeOf(r) == outcomeAvailable && (!RestartsOnConfig(ds) || metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents))
 		}
 		earlier = append(earlier, RevisionHash(r))
 	}

@@ -169,7 +169,13 @@ func (r resolver) secretKey(ref *corev1.SecretKeySelector) (string, bool, error)
 
 // configMap returns a ConfigMap of the pod's namespace. If it does not exist and is optional, the result is empty.
 func (r resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, error) {
-	if o, ok := r.objects.ConfigMap(r.pod.Namespace, name); ok {
+	if revisions, ok := r.objects.(revisionObjects); ok {
+		if o, err := revisions.ConfigMapFor(r.pod, name); err != nil {
+			return nil, configError("%w", err)
+		} else if o != nil {
+			return o, nil
+		}
+	} else if o, ok := r.objects.ConfigMap(r.pod.Namespace, name); ok {
 		return o, nil
 	}
 	if isTrue(optional) {

@@ -44,6 +44,12 @@ type Objects interface {
 	Secret(namespace, name string) (*corev1.Secret, bool)
 }
 
+// revisionObjects are Objects whose ConfigMaps depend on the pod's revision. ConfigMapFor returns nil if the ConfigMap does not exist, and an
+// error if its content is unknown, so that an optional ConfigMap is not taken as empty.
+type revisionObjects interface {
+	ConfigMapFor(pod *corev1.Pod, name string) (*corev1.ConfigMap, error)
+}
+
 // Tags resolves the image tags in a pod's template to digests. It is safe for concurrent use.
 type Tags interface {
 	// Digest returns the digest that all hosts use for a reference, or "" if each host follows the pull policy. known is false until the

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // restoreCommand is `picket restore` with its flags.
@@ -156,11 +157,12 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 // maxBatchBytes limits the objects in one request, so that the agent processes each request quickly.
 const maxBatchBytes = 1 << 20
 
-// splitBatches divides the objects into requests. DaemonSets come last: their pods need the other objects. So do
+// splitBatches divides the objects into requests. DaemonSets come last, with their snapshots: their pods need the other objects. So do
 // ClusterCIDRs, or doors would assign new pod ranges before the former ones are restored.
 func splitBatches(objects []backup.Object) [][]backup.Object {
 	isLast := func(o backup.Object) bool {
-		return strings.HasPrefix(o.Key, manifest.KindDaemonSet+"/") || strings.HasPrefix(o.Key, clustercidr.Kind+"/")
+		kind, _, _ := strings.Cut(o.Key, "/")
+		return kind == manifest.KindDaemonSet || kind == revisionmeta.KindSnapshot || kind == clustercidr.Kind
 	}
 	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) })
 	var all [][]backup.Object

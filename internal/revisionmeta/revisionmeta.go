@@ -2,8 +2,12 @@
 package revisionmeta
 
 const (
-	// AnnotationSnapshots, on a pod template and on its ControllerRevision, lists the contents of the revision's ConfigMaps.
+	// AnnotationSnapshots, on a pod template, is a fingerprint that distinguishes revisions which differ only in their Contents.
 	AnnotationSnapshots = "picket.io/config-snapshots"
+	// AnnotationContents, on a ControllerRevision and on its pods, lists the Contents that the pods read.
+	AnnotationContents = "picket.io/config-contents"
+	// AnnotationChanges, on a ControllerRevision, names the keys of ConfigMaps that changed when the revision became current.
+	AnnotationChanges = "picket.io/config-changes"
 	// AnnotationSkipped, on a DaemonSet, lists the contents that its ConfigMaps had when an undo or a rollback restored other contents.
 	AnnotationSkipped = "picket.io/config-skipped"
 	// AnnotationFailed, on a DaemonSet, marks an automatic rollback that no user has dealt with yet.
@@ -12,3 +16,9 @@ const (
 
 // ConditionOutdated is the condition of a DaemonSet whose current revision has earlier contents than its ConfigMaps.
 const ConditionOutdated = "ConfigOutdated"
+
+// ReasonDeleted is the reason of ConditionOutdated if a required ConfigMap no longer exists. A restart of the rollout does not help then.
+const ReasonDeleted = "ConfigMapDeleted"
+
+// KindSnapshot begins the key of a snapshot in the store and in backups. It is not a kind of the API.
+const KindSnapshot = "ConfigSnapshot"

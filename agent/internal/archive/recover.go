@@ -209,7 +209,7 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 	var writes []cluster.Write
 	for _, o := range list {
 		_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
-		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsRestorable(o) || o.Withheld {
+		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsSnapshotKey(o.Key) && !objects.IsRestorable(o) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage

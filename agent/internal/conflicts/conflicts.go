@@ -190,7 +190,11 @@ func (m *Manager) writeMerged(winner, loser cluster.Object, merged manifest.Obje
 	if ref, _ := objects.RefOf(loser.Key); !objects.ConfigKinds[ref.Kind] {
 		w.Hash = registry.DescentHash(w.Hash, winner, loser)
 	}
-	if err := m.Commit([]cluster.Write{w}); err != nil {
+	writes, err := m.registry.WithRevisions([]cluster.Write{w})
+	if err == nil {
+		err = m.Commit(writes)
+	}
+	if err != nil {
 		return err
 	}
 	m.Log.Info("merged a conflicting write", "object", loser.Key, "author", loser.Author, "origin", loser.Origin)

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/services"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 var (
@@ -43,11 +44,16 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 	if p, err = mergeInto(into, base, loser); err != nil {
 		return p, true, err
 	}
-	p.Clashes = slices.DeleteFunc(p.Clashes, func(c api.Clash) bool { return services.WasReassigned(p.Object, c.Field) })
+	p.Clashes = slices.DeleteFunc(p.Clashes, func(c api.Clash) bool { return services.WasReassigned(p.Object, c.Field) || isDerived(c.Field) })
 	if errs := manifest.Validate(p.Object, into); len(errs) > 0 {
 		return p, false, errs.ToAggregate()
 	}
 	return p, false, nil
+}
+
+// isDerived reports whether the registry computes a field from the merged ConfigMaps, so that no user's change is lost with it.
+func isDerived(field string) bool {
+	return strings.HasSuffix(field, revisionmeta.AnnotationSnapshots) || strings.HasSuffix(field, revisionmeta.AnnotationSkipped)
 }
 
 // sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/nodes"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // ConfigReader returns ConfigMaps, Secrets, RuntimeClasses and Services to the pods' workers. It reads the cache, never the loop.
@@ -21,6 +22,25 @@ func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool
 	obj, _ := c.Cache.Get(objects.ResourceConfigMaps, namespace, name)
 	cm, ok := obj.(*corev1.ConfigMap)
 	return cm, ok
+}
+
+// PodConfigReader is a ConfigReader that gives a pod the contents of its revision.
+type PodConfigReader struct {
+	ConfigReader
+	Store objects.Getter
+}
+
+// ConfigMapFor returns a ConfigMap as a pod sees it; nil if it does not exist for the pod.
+func (c PodConfigReader) ConfigMapFor(p *corev1.Pod, name string) (*corev1.ConfigMap, error) {
+	switch id, listed := objects.PodContents(c.Cache, p)[name]; {
+	case !listed:
+		live, _ := c.ConfigMap(p.Namespace, name)
+		return live, nil
+	case id == revisionmeta.Absent:
+		return nil, nil
+	default:
+		return objects.Snapshot{DaemonSet: pods.Owner(p), ConfigMap: name, ID: id}.Read(c.Store)
+	}
 }
 
 // RuntimeHandler implements pod.RuntimeClasses.

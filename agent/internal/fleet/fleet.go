@@ -47,6 +47,8 @@ type Connection struct {
 	// then the host keeps the contents that it has.
 	Needs  atomic.Pointer[map[string]Need]
 	Grants func(node, key string) bool // set by the loop before Join
+	// IsReadHere is Grants.IsReadHere. The loop sets it with Grants.
+	IsReadHere func(objects.Snapshot) bool
 
 	// Wire replaces the network in tests. A nil field means the real one.
 	Wire struct {
@@ -326,11 +328,14 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
 // if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
-// DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts are obsolete too. These
-// conditions are permanent. Safe for concurrent use.
+// DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts and unused snapshots are obsolete
+// too. These conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if isOfForgottenHost(f, o) {
 		return true
+	}
+	if s, ok := objects.ParseSnapshotKey(o.Key); ok {
+		return f.isUnusedSnapshot(s, o)
 	}
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		ds, known := f.Store.Get(objects.WorkloadKey(name))

@@ -35,6 +35,9 @@ type Grants struct {
 // MayRead reports whether a host may have the content of a ConfigMap or Secret. It is the policy behind cluster.Privacy.May, which
 // objectReplica.records in cluster/replica.go enforces.
 func (g Grants) MayRead(node, key string) bool {
+	if s, ok := objects.ParseSnapshotKey(key); ok {
+		return g.mayReadSnapshot(node, s)
+	}
 	ref, err := objects.RefOf(key)
 	return err == nil && g.anyPod(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)

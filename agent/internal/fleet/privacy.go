@@ -27,7 +27,7 @@ func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
 		Private: func(key string) bool {
 			kind, _, _ := strings.Cut(key, "/")
-			return (objects.ConfigKinds[kind] || key == objects.HashKey) && f.IsProtected()
+			return (objects.ConfigKinds[kind] || key == objects.HashKey || objects.IsSnapshotKey(key)) && f.IsProtected()
 		},
 		Door:   f.SelfIsDoor,
 		Needs:  f.IsNeeded,

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // changePod applies what clients may change in an existing pod: its labels, annotations and deadline, and new ephemeral containers.
@@ -73,7 +74,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 // the annotations that the client has omitted or cannot see.
 func keepOwnAnnotations(p, wanted *corev1.Pod) error {
 	hidden := []string{daemonset.AnnotationConfig, daemonset.AnnotationCopied}
-	for _, key := range append(hidden, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode, pod.AnnotationClassRequired) {
+	for _, key := range append(hidden, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode, pod.AnnotationClassRequired, revisionmeta.AnnotationContents) {
 		value, had := p.Annotations[key]
 		if given, ok := wanted.Annotations[key]; ok && given != value && !slices.Contains(hidden, key) {
 			return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name, field.ErrorList{field.Forbidden(

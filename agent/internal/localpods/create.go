@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // CreatePod starts a pod of a revision: the warm pod if it exists, or else a new pod. It does not wait for the disk: if a power failure
@@ -47,7 +48,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 // warmOf returns the warm pod of a revision; nil if there is none, or if a change of its ConfigMaps or Secrets would replace it.
 func (m *Manager) warmOf(name types.NamespacedName, d *specs.Entry, revision string) *pods.Pod {
 	return m.Pods.ByUID.WarmOf(name, revision, func(h *pods.Pod) bool {
-		return d.RestartConfig() == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == m.specs.ConfigOf(d, h.Pod)
+		return d.RestartConfig() == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == m.specs.ConfigOf(h.Pod)
 	})
 }
 
@@ -96,7 +97,10 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 			manifest.DefaultPod(p)
 			pod.RequireRuntimeClass(p)
 			m.setOverhead(p)
-			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, m.specs.ConfigOf(d, p))
+			if contents := revision.Annotations[revisionmeta.AnnotationContents]; contents != "" {
+				metav1.SetMetaDataAnnotation(&p.ObjectMeta, revisionmeta.AnnotationContents, contents)
+			}
+			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, m.specs.ConfigOf(p))
 			return p, nil
 		}
 	}

@@ -30,6 +30,14 @@ type Body struct {
 	UID types.UID `json:"uid,omitempty"`
 	// Scope has the hosts of a Job, as the door that created the Job saw them.
 	Scope job.Scope `json:"scope,omitzero"`
+	// Tentative is set if this version of a DaemonSet has a new revision that the client's next write may complete.
+	Tentative *Tentative `json:"tentative,omitempty"`
+}
+
+// Tentative marks a revision that may have the ConfigMap of a change without its template, or the reverse.
+type Tentative struct {
+	// FormerNumber is the revision's number before it became current; 0 for a new revision.
+	FormerNumber int64 `json:"formerNumber,omitempty"`
 }
 
 // Key returns the store's key of an object.

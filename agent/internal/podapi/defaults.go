@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	defaultAccount  = "default"
-	rootCAConfigMap = "kube-root-ca.crt"
+	defaultAccount = "default"
+	// RootCAConfigMap is the CA bundle of the pod API. Each host provides its own, and none is stored.
+	RootCAConfigMap = "kube-root-ca.crt"
 )
 
 // Defaults publishes the ServiceAccount and the ConfigMap that every namespace has. They are in the cache only, and never stored. Its
@@ -36,7 +37,7 @@ func (d Defaults) Publish(namespace string) {
 	ns, exists := cache.Get(objects.Resources[manifest.KindNamespace], "", namespace)
 	if !exists {
 		cache.Delete(accounts, namespace, defaultAccount)
-		cache.Delete(objects.ResourceConfigMaps, namespace, rootCAConfigMap)
+		cache.Delete(objects.ResourceConfigMaps, namespace, RootCAConfigMap)
 		return
 	}
 	meta := func(kind, name string) metav1.ObjectMeta {
@@ -49,7 +50,7 @@ func (d Defaults) Publish(namespace string) {
 	}
 	if ca, err := d.Issuer.CACertificate(); err == nil { // else PublishAll follows when the keys are loaded
 		cache.Set(objects.ResourceConfigMaps, &corev1.ConfigMap{
-			ObjectMeta: meta(manifest.KindConfigMap, rootCAConfigMap), Data: map[string]string{corev1.ServiceAccountRootCAKey: string(ca)},
+			ObjectMeta: meta(manifest.KindConfigMap, RootCAConfigMap), Data: map[string]string{corev1.ServiceAccountRootCAKey: string(ca)},
 		})
 	}
 }
@@ -66,7 +67,7 @@ func (d Defaults) PublishAll() {
 
 // CheckWrite refuses to store the ConfigMap, because the write would have no effect.
 func (d Defaults) CheckWrite(w api.Write) error {
-	if d.Issuer == nil || w.Resource != objects.ResourceConfigMaps || w.Name != rootCAConfigMap {
+	if d.Issuer == nil || w.Resource != objects.ResourceConfigMaps || w.Name != RootCAConfigMap {
 		return nil
 	}
 	return apierrors.NewForbidden(w.Resource, w.Name, errors.New("this name is reserved for the CA bundle of each host's pod API: use another name"))

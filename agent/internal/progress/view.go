@@ -5,6 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
 )
@@ -50,9 +51,9 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {
 	o, _ := m.Store.Get(objects.WorkloadKey(name))
 	c = daemonset.Common{Generation: o.Version.Generation, Hash: o.Version.Hash, Roster: m.hosts.Roster, Names: m.hosts.RosterNames, Exclusions: map[string]daemonset.Exclusion{}, Level: m.Fleet.Level()}
-	versions, changes, config := m.specs.ConfigVersions(d.ConfigRefs())
+	config = m.specs.ConfigHash(d.ConfigRefs(), configs.Current(d.Revisions))
 	if daemonset.RestartsOnConfig(d.Object) {
-		c.Configs, c.Changes = versions, changes
+		c.Configs, c.Changes = m.specs.ConfigVersions(d.ConfigRefs())
 	}
 	for node := range m.Excluded[name] {
 		if _, listed := c.Roster[node]; !listed && m.isObsolete(objects.ExclusionKey(name, node)) {

@@ -20,7 +20,7 @@ import (
 // The limits of a fleet. docs/reference/limits.md lists the resulting memory usage.
 const (
 	MaxObjects = 5000
-	MaxBytes   = 64 << 20 // as stored: with the last applied manifest, managed fields and revisions
+	MaxBytes   = 64 << 20 // as stored: with the last applied manifest, managed fields, revisions and their snapshots
 )
 
 // Store is the part of cluster.Store that has the objects.
@@ -41,7 +41,17 @@ func Of(store Store) *Usage { return &Usage{store: store} }
 
 // isLimited reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
 func isLimited(key string) bool {
-	return objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/")
+	return objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/") || objects.IsSnapshotKey(key)
+}
+
+// AddAll is Add for each write of a transaction.
+func (u *Usage) AddAll(writes []cluster.Write) error {
+	for _, w := range writes {
+		if err := u.Add(w); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Add counts a write, or returns the error for the user. A fleet that is already above a limit can still update every object.
@@ -53,12 +63,16 @@ func (u *Usage) Add(w cluster.Write) error {
 	}
 	u.countStored()
 	ref, _ := objects.RefOf(w.Key)
+	fix := "delete or shrink large ConfigMaps and Secrets"
+	if s, ok := objects.ParseSnapshotKey(w.Key); ok { // it is a part of an update, and only its bytes count
+		ref, isNew, fix = s.Source(), false, fix+", or lower the revisionHistoryLimit of DaemonSet "+s.DaemonSet.Name+", whose revisions have copies"
+	}
 	switch {
 	case isNew && u.objects >= MaxObjects:
 		return quotaError("%s: exceeded quota: the fleet has %d objects, and the limit is %d: delete objects that are no longer needed", ref, u.objects, MaxObjects)
 	case u.bytes+growth > MaxBytes && (isNew || u.bytes <= MaxBytes):
-		return quotaError("%s: exceeded quota: the fleet's objects would have %.1f MiB, and the limit is %d MiB: delete or shrink large ConfigMaps and Secrets",
-			ref, float64(u.bytes+growth)/(1<<20), MaxBytes>>20)
+		return quotaError("%s: exceeded quota: the fleet's objects would have %.1f MiB, and the limit is %d MiB: %s",
+			ref, float64(u.bytes+growth)/(1<<20), MaxBytes>>20, fix)
 	case isNew:
 		u.objects++
 	}
@@ -72,8 +86,11 @@ func (u *Usage) countStored() {
 	}
 	u.counted = true
 	for _, o := range u.store.All() {
-		if !o.Deleted && isLimited(o.Key) {
-			u.objects, u.bytes = u.objects+1, u.bytes+len(o.Body)
+		if o.Deleted || !isLimited(o.Key) {
+			continue
+		}
+		if u.bytes += len(o.Body); !objects.IsSnapshotKey(o.Key) {
+			u.objects++
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/internal/nodes"
@@ -40,7 +41,7 @@ func (m *Manager) CreateBackup() backup.File {
 	}
 	withheld := 0
 	for _, o := range m.Store.All() {
-		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) {
+		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) && !m.isListedSnapshot(o) {
 			continue
 		}
 		if o.Withheld {
@@ -76,7 +77,7 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) (
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
 	usage := quota.Of(m.Store)
 	for _, o := range list {
-		w, outcome, err := m.restoreOne(o, options)
+		w, outcome, err := m.restoreOne(o, options, writes)
 		if err == nil && len(w.Body) > cluster.MaxBody {
 			err = &cluster.TooLargeError{Key: o.Key, Size: len(w.Body)}
 		}
@@ -95,19 +96,29 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) (
 		case w.Key != "":
 			writes = append(writes, w)
 		}
-		results = append(results, result)
+		if err != nil || !objects.IsSnapshotKey(o.Key) { // users see a snapshot as a part of its DaemonSet's history
+			results = append(results, result)
+		}
 	}
 	if options.DryRun {
 		return results, nil
 	}
-	if err := m.Commit(writes); err != nil {
+	writes, err := m.WithRevisions(writes)
+	if err == nil {
+		err = m.Commit(writes)
+	}
+	if err != nil {
 		return nil, core.AsStatus(err)
 	}
 	return results, nil
 }
 
-// restoreOne returns the write that restores an object; the write is empty if there is nothing to do.
-func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
+// restoreOne returns the write that restores an object; the write is empty if there is nothing to do. after are the writes so far.
+func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cluster.Write) (w cluster.Write, _ backup.Outcome, err error) {
+	if s, ok := objects.ParseSnapshotKey(o.Key); ok {
+		w, err = m.restoreSnapshot(s, o)
+		return w, backup.Restored, err
+	}
 	if name, ok := nodes.OfRangeKey(o.Key); ok {
 		return podranges.Restore(m.hosts, name, o, options)
 	}
@@ -116,7 +127,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 		return w, "", err
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
-	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object)); err != nil {
+	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object), m.checkSnapshotLevel(len(configs.Current(b.Revisions)) > 0)); err != nil {
 		return w, "", err
 	}
 	if is := manifest.RefOf(object); is != ref {
@@ -145,7 +156,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options) (w cluster
 		}
 	}
 	if known && !previous.Deleted && !previous.Withheld {
-		return m.restoreOver(previous, o, object, b, options)
+		return m.restoreOver(previous, o, object, b, options, after)
 	}
 	w, err = restoreMissing(previous, o, b)
 	return w, backup.Restored, err
@@ -191,12 +202,14 @@ func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (c
 
 // restoreOver compares an object of a backup with the current object. If they are equal, only the missing history is restored: a manifest
 // file may have recreated the object.
-func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object manifest.Object, b objects.Body, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
+func (m *Manager) restoreOver(
+	previous cluster.Object, o backup.Object, object manifest.Object, b objects.Body, options backup.Options, after []cluster.Write,
+) (w cluster.Write, _ backup.Outcome, err error) {
 	current, old, err := objects.Read(previous)
 	if err != nil {
 		return w, "", err
 	}
-	equal := manifest.Hash(current) == manifest.Hash(object)
+	equal := manifest.Hash(withoutFingerprint(current)) == manifest.Hash(withoutFingerprint(object))
 	unknown := append(objects.UnknownFields(previous), manifest.UnknownFields(b.Object)...)
 	if len(unknown) > 0 {
 		equal = SameJSON(old.Object, b.Object)
@@ -213,7 +226,7 @@ func (m *Manager) restoreOver(previous cluster.Object, o backup.Object, object m
 	if equal {
 		outcome, author, object = backup.HistoryRestored, previous.Author, current
 	}
-	if w, err = m.PrepareWrite(author, object, b.Revisions...); err != nil {
+	if w, err = m.prepare(change{author: author, object: object, after: after, earlier: b.Revisions}); err != nil {
 		return w, "", err
 	}
 	past := contentsIn(o.Past)

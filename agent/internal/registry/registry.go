@@ -24,6 +24,9 @@ type Manager struct {
 
 	terminating       map[manifest.Ref]bool // deleted objects that users see until their pods are gone
 	DeletedNamespaces map[string]time.Time  // deleted namespaces that still had objects then, see loop.deleteEmptiedNamespaces
+
+	nextConfigCheck time.Time            // see ConfigsTask; zero is never
+	corrected       map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
 }
 
 // New returns a Manager.
@@ -31,7 +34,7 @@ func New(
 	env *core.Env, specs *specs.Manager, hosts *hosts.Manager, localPods *localpods.Manager, progress *progress.Manager,
 	secrets *secrets.Manager,
 ) *Manager {
-	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets}
+	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
 	return m
 }

@@ -14,10 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/podranges"
@@ -56,11 +54,14 @@ func (m *Manager) WriteObject(w api.Write) error {
 		if err := cmp.Or(m.checkLevel(manifest.RefOf(object), object), checkJob(m.Env, object)); err != nil {
 			return err
 		}
-		write, err := m.PrepareWrite(w.Author, object)
-		if err != nil {
+		writes, err := m.prepareAll(w.Author, w.Undo, object)
+		if err != nil || w.Undo {
 			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
 		}
-		return quota.Of(m.Store).Add(write)
+		return quota.Of(m.Store).AddAll(writes)
+	}
+	if ds, ok := object.(*appsv1.DaemonSet); ok && w.Undo {
+		return m.PutEarlier(w.Author, ds)
 	}
 	return m.PutObjects(w.Author, object)
 }
@@ -87,6 +88,10 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 		previous.Key = objects.Key(ref)
 		writes = append(writes, objects.Tombstone(previous, w.Author))
 	}
+	writes, err := m.WithRevisions(writes)
+	if err != nil {
+		return err
+	}
 	if w.Foreground && (kind == manifest.KindDaemonSet || kind == manifest.KindJob) {
 		m.terminating[refs[0]] = true
 	}
@@ -109,26 +114,60 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 	if err := m.Objects.BeforePut(); err != nil {
 		return err
 	}
-	writes, usage := make([]cluster.Write, 0, len(list)), quota.Of(m.Store)
 	for _, object := range list {
 		if err := podranges.CheckClusterCIDR(m.hosts, object, false); err != nil {
 			return err
 		}
-		w, err := m.PrepareWrite(author, object)
-		if err == nil {
-			err = usage.Add(w)
-		}
-		if err != nil {
-			return err
-		}
-		writes = append(writes, w)
+	}
+	writes, err := m.prepareAll(author, false, list...)
+	if err = cmp.Or(err, quota.Of(m.Store).AddAll(writes)); err != nil {
+		return err
 	}
 	return m.Commit(writes)
 }
 
-// PrepareWrite encodes an object for the store. A DaemonSet is stored together with its revision history, to which earlier revisions of a
-// backup are added.
-func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ...*appsv1.ControllerRevision) (cluster.Write, error) {
+// PutEarlier saves a DaemonSet that returns to one of its revisions, with that revision's contents of ConfigMaps. No quota prevents that.
+func (m *Manager) PutEarlier(author string, ds *appsv1.DaemonSet) error {
+	writes, err := m.prepareAll(author, true, ds)
+	if err != nil {
+		return err
+	}
+	return m.Commit(writes)
+}
+
+// prepareAll returns the transaction that stores objects. DaemonSets come last, because their revisions depend on the ConfigMaps.
+func (m *Manager) prepareAll(author string, undo bool, list ...manifest.Object) (writes []cluster.Write, _ error) {
+	for _, last := range []bool{false, true} {
+		for _, object := range list {
+			if _, isDaemonSet := object.(*appsv1.DaemonSet); isDaemonSet != last {
+				continue
+			}
+			w, err := m.prepare(change{author: author, object: object, undo: undo, after: writes})
+			if err != nil {
+				return nil, err
+			}
+			writes = append(writes, w)
+		}
+	}
+	return m.WithRevisions(writes)
+}
+
+// change is a write before it is encoded.
+type change struct {
+	author  string
+	object  manifest.Object
+	undo    bool                         // see PutEarlier
+	after   []cluster.Write              // the earlier writes of its transaction
+	earlier []*appsv1.ControllerRevision // revisions of a backup, which are added to the history
+}
+
+// PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.
+func (m *Manager) PrepareWrite(author string, object manifest.Object) (cluster.Write, error) {
+	return m.prepare(change{author: author, object: object})
+}
+
+func (m *Manager) prepare(c change) (cluster.Write, error) {
+	author, object := c.author, c.object
 	ref := manifest.RefOf(object)
 	if err := cmp.Or(m.checkLevel(ref, object), checkJob(m.Env, object)); err != nil {
 		return cluster.Write{}, err
@@ -140,24 +179,25 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 			return cluster.Write{}, err
 		}
 	}
+	var was manifest.Object
 	if exists && !previous.Deleted {
 		if fields := objects.UnknownFields(previous); len(fields) > 0 {
 			return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
 		}
-		if was, old, err := objects.Read(previous); err == nil {
-			b.Created, b.Revisions = old.Created, withEarlier(old.Revisions, earlier)
-			if manifest.SameSpec(was, object) {
-				b.Since = old.Since
-			}
+		if stored, old, err := objects.Read(previous); err == nil {
+			was, b.Since, b.Created, b.Revisions = stored, old.Since, old.Created, withEarlier(old.Revisions, c.earlier)
 		}
-	}
-	if b.Object, err = manifest.Encode(object); err != nil {
-		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
 	if ds, ok := object.(*appsv1.DaemonSet); ok {
-		if err := m.addHistory(&b, ds.DeepCopy()); err != nil {
-			return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
-		}
+		object, err = m.addHistory(&b, ds, c)
+	} else {
+		b.Object, err = manifest.Encode(object)
+	}
+	if err != nil {
+		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
+	}
+	if !manifest.SameSpec(was, object) {
+		b.Since = 0
 	}
 	bytes, err := json.Marshal(b)
 	if err != nil {
@@ -168,33 +208,6 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object, earlier ..
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
 		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
 	}, nil
-}
-
-// addHistory updates the revisions in the body of a DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's
-// template, so that a host that can only compare bytes does not see a new revision.
-func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet) (err error) {
-	ref := manifest.RefOf(ds)
-	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
-	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	next := daemonset.NextHistoryDefaulted(m.judgeRevisions(name, b.Revisions), ds, m.progress.RevisionsOf(name), manifest.DefaultTemplate)
-	b.Revisions = daemonset.DeferOutcome(b.Revisions, next, m.Fleet.Level())
-	for _, r := range b.Revisions {
-		if r.CreationTimestamp.IsZero() {
-			r.CreationTimestamp = metav1.NewTime(m.Now())
-		}
-	}
-	b.Object, err = daemonset.WithTemplate(b.Object, b.Revisions[len(b.Revisions)-1])
-	return err
-}
-
-// judgeRevisions returns a DaemonSet's revisions, with the result of the rollout so far recorded on the current revision.
-func (m *Manager) judgeRevisions(name types.NamespacedName, revisions []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
-	d, ok := m.specs.Entries[name]
-	if !ok || d.Object == nil {
-		return revisions
-	}
-	m.progress.RefreshView(name, d)
-	return daemonset.JudgeInWaves(revisions, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
 }
 
 // versionHash returns the hash of the version that a write creates. Usually it is the hash of the content. If the object had the same

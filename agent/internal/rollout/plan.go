@@ -71,7 +71,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.ByUID.HasActive(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
-	for _, until := range []time.Time{m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now)} {
+	for _, until := range []time.Time{
+		d.TentativeUntil(), m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now),
+	} {
 		if now.Before(until) {
 			d.WakeUpBy(until)
 			return
@@ -88,7 +90,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	began := m.Now()
 	view := m.plannerView(name, d)
 	if d.Object != nil {
-		m.localPods.Pods.BackfillConfig(name, func(p *corev1.Pod) string { return m.specs.ConfigOf(d, p) })
+		m.localPods.Pods.BackfillConfig(name, m.specs.ConfigOf)
 		m.localPods.DiscardOutdatedWarm(name, d)
 		m.relabelUnchanged(ctx, name, d, now)
 	}
@@ -104,6 +106,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
+	view.Ran = view.Ran && !hasNewSecrets(view, observed)
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
 	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
 	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {

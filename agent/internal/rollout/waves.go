@@ -53,6 +53,17 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	}
 }
 
+// hasNewSecrets reports whether a pod of the current revision is being replaced for a changed Secret. The waves have not tried that Secret,
+// even if the revision was available on all hosts before.
+func hasNewSecrets(v daemonset.View, o daemonset.Observed) bool {
+	for _, other := range v.Others {
+		if s := other.Status; s.OnlyConfig && s.Revision == v.Revision && !s.Updated {
+			return true
+		}
+	}
+	return v.Config != "" && slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Revision == v.Revision && p.Config != v.Config })
+}
+
 // WriteStage stores the stage of an update in waves, unless a later stage is stored.
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))

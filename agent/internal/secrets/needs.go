@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/objects"
@@ -45,11 +46,17 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 			for _, ref := range manifest.PodRefs(name.Namespace, d.SpecFor(m.Node.Current)) {
 				found[objects.Key(ref)] = fleet.NeedCurrent
 			}
+			for _, key := range configs.SnapshotKeys(name, d.SpecFor(m.Node.Current), configs.Current(d.Revisions)) {
+				found[key] = fleet.NeedCurrent
+			}
 		}
 	}
 	for _, h := range m.localPods.Pods.ByUID {
 		if h.Retired {
 			continue
+		}
+		for _, key := range configs.SnapshotKeys(pods.Owner(h.Pod), &h.Pod.Spec, objects.PodContents(m.Cache, h.Pod)) {
+			found[key] = fleet.NeedCurrent
 		}
 		for _, ref := range manifest.PodRefs(h.Pod.Namespace, &h.Pod.Spec) {
 			key := objects.Key(ref)

@@ -34,6 +34,7 @@ type Entry struct {
 	confirmAt       time.Time // see ScheduleConfirmation; zero if none is scheduled
 	sender          statusSender
 	variants        variants
+	tentative       tentative
 
 	// Written by package rollout:
 	Memory         state.Memory

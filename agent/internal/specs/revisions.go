@@ -2,7 +2,9 @@ package specs
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -12,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // RevisionNamed finds a revision by the hash that its pods carry.
@@ -24,40 +27,43 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 	return nil, fmt.Errorf("revision %q is not in the history", hash)
 }
 
-// PublishRevisions publishes a DaemonSet's history. A ConfigMap or Secret that restarted the pods creates no revision; the current revision
-// shows it as a change cause.
+// PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps.
 func (m *Manager) PublishRevisions(d *Entry) {
 	if d.Job != nil {
 		return
 	}
+	const cause = "kubernetes.io/change-cause"
 	for i, r := range d.Revisions {
+		causes := []string{r.Annotations[cause], r.Annotations[revisionmeta.AnnotationChanges]}
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
-			r = m.withRestart(r, d.ConfigRefs())
+			causes = append(causes, m.lastRestart(r, d.ConfigRefs()))
 		}
-		m.Cache.Set(objects.ResourceRevisions, r)
+		shown := *r
+		shown.Annotations = maps.Clone(r.Annotations)
+		if text := strings.Join(slices.DeleteFunc(causes, func(c string) bool { return c == "" }), "; "); text != "" {
+			metav1.SetMetaDataAnnotation(&shown.ObjectMeta, cause, text)
+		}
+		m.Cache.Set(objects.ResourceRevisions, &shown)
 	}
 }
 
-// withRestart returns a copy of a revision. Its change cause names the last change of a ConfigMap or Secret that restarted the pods.
-func (m *Manager) withRestart(r *appsv1.ControllerRevision, refs []manifest.Ref) *appsv1.ControllerRevision {
+// lastRestart describes the last change that restarted the pods without a revision: of a Secret, or of a ConfigMap without a snapshot.
+func (m *Manager) lastRestart(r *appsv1.ControllerRevision, refs []manifest.Ref) string {
 	var last cluster.Object
+	contents := revisionmeta.ContentsOf(r)
 	for _, ref := range refs {
+		if _, listed := contents[ref.Name]; listed && ref.Kind == manifest.KindConfigMap {
+			continue
+		}
 		o, ok := m.Store.Get(objects.Key(ref))
 		if changed := o.Version.Generation > o.Birth; ok && changed && o.Time.After(r.CreationTimestamp.Time) && o.Time.After(last.Time) {
 			last = o
 		}
 	}
-	r = r.DeepCopy()
 	if last.Key == "" {
-		return r
+		return ""
 	}
-	const cause = "kubernetes.io/change-cause"
-	text := fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
-	if own := r.Annotations[cause]; own != "" {
-		text = own + "; " + text
-	}
-	metav1.SetMetaDataAnnotation(&r.ObjectMeta, cause, text)
-	return r
+	return fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
 }
 
 // HasRevision reports whether the list has a revision of that name.

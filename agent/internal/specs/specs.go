@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -32,6 +33,7 @@ func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision strin
 func (m *Manager) PublishDaemonSet(d *Entry) {
 	shown := d.Object.DeepCopy()
 	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
+	configs.AddCondition(shown, d.Revisions, metav1.NewTime(d.ChangedAt).Rfc3339Copy())
 	m.completeStatus(shown, CurrentRevision(d.Revisions))
 	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // variants caches what is expensive to derive from a template with overrides. Its fields are set on demand.
@@ -92,20 +93,33 @@ func (d *Entry) templateOf(revision string) (template *corev1.PodTemplateSpec) {
 	return template
 }
 
-// ConfigOf returns the value that daemonset.AnnotationConfig has on a pod with the current ConfigMaps and Secrets. With overrides it
-// covers only the objects of that pod, so that a change of an object restarts only the pods that use it.
-func (m *Manager) ConfigOf(d *Entry, p *corev1.Pod) string {
-	if !d.HasOverrides() {
-		return d.Config
-	}
-	_, _, contents := m.ConfigVersions(manifest.PodConfigRefs(p.Namespace, &p.Spec))
-	return contents
+// ConfigOf returns the value that daemonset.AnnotationConfig has on a pod with the current ConfigMaps and Secrets. It covers only the
+// objects of that pod, which may have an override or an earlier revision.
+func (m *Manager) ConfigOf(p *corev1.Pod) string {
+	return m.ConfigHash(manifest.PodConfigRefs(p.Namespace, &p.Spec), objects.PodContents(m.Cache, p))
 }
 
-// ConfigVersions returns the versions of ConfigMaps and Secrets, how often they were written, and a short hash of their contents. The
-// versions include deleted objects, so that no host mistakes a later state for an earlier state.
-func (m *Manager) ConfigVersions(refs []manifest.Ref) (versions []byte, changes uint64, contents string) {
+// ConfigHash returns a short hash of the contents of ConfigMaps and Secrets. A snapshot counts as the version that it was taken from, so the
+// first snapshot of a ConfigMap restarts no pod.
+func (m *Manager) ConfigHash(refs []manifest.Ref, snapshots revisionmeta.Contents) string {
 	sum := sha256.New()
+	for _, ref := range refs {
+		var hash []byte
+		if id, listed := snapshots[ref.Name]; listed && ref.Kind == manifest.KindConfigMap {
+			hash, _ = hex.DecodeString(id) // no pod can be created with an invalid ID
+		} else if o, ok := m.Store.Get(objects.Key(ref)); ok && !o.Deleted {
+			hash = o.Version.Hash[:]
+		}
+		if len(hash) > 0 {
+			sum.Write(append([]byte(objects.Key(ref)), hash...))
+		}
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:5])
+}
+
+// ConfigVersions returns the versions of ConfigMaps and Secrets, and how often they were written. The versions include deleted objects, so
+// that no host mistakes a later state for an earlier state.
+func (m *Manager) ConfigVersions(refs []manifest.Ref) (versions []byte, changes uint64) {
 	for _, ref := range refs {
 		o, ok := m.Store.Get(objects.Key(ref))
 		if !ok {
@@ -115,9 +129,6 @@ func (m *Manager) ConfigVersions(refs []manifest.Ref) (versions []byte, changes 
 		versions = append(versions, o.Key...)
 		versions = binary.BigEndian.AppendUint64(append(versions, 0), o.Version.Generation)
 		versions = append(versions, o.Version.Hash[:]...)
-		if !o.Deleted {
-			sum.Write(append([]byte(o.Key), o.Version.Hash[:]...))
-		}
 	}
-	return versions, changes, hex.EncodeToString(sum.Sum(nil)[:5])
+	return versions, changes
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // These labels and annotations describe where a pod comes from, and not how it runs. Relabeling updates them.
@@ -19,6 +20,7 @@ var (
 	revisionLabels      = []string{appsv1.ControllerRevisionHashLabelKey, "pod-template-generation"}
 	revisionAnnotations = []string{
 		overrides.AnnotationFromNode, daemonset.AnnotationRestartOnPlacement, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode,
+		revisionmeta.AnnotationSnapshots,
 	}
 )
 
@@ -35,7 +37,7 @@ func Next(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision, running *co
 	}
 	allowed := ignoresPlacement(before) || ignoresPlacement(after) ||
 		(overrides.Used(before.Annotations) || overrides.Used(after.Annotations)) && samePlacement(&before.Spec, &after.Spec)
-	if !allowed {
+	if !allowed || !sameContents(running, from, to) {
 		return nil, nil
 	}
 	// Users can add labels and annotations to a running pod, so its metadata is compared as it was created.
@@ -70,6 +72,14 @@ func Relabeled(running, next *corev1.Pod) *corev1.Pod {
 		p.Generation++
 	}
 	return p
+}
+
+// sameContents reports whether two revisions have the same snapshots of the ConfigMaps that a pod uses.
+func sameContents(p *corev1.Pod, from, to *appsv1.ControllerRevision) bool {
+	before, after := revisionmeta.ContentsOf(from), revisionmeta.ContentsOf(to)
+	return !slices.ContainsFunc(manifest.PodConfigRefs(p.Namespace, &p.Spec), func(ref manifest.Ref) bool {
+		return ref.Kind == manifest.KindConfigMap && before[ref.Name] != after[ref.Name]
+	})
 }
 
 func ignoresPlacement(template *corev1.PodTemplateSpec) bool {

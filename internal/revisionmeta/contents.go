@@ -1,0 +1,64 @@
+package revisionmeta
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Contents maps the names of ConfigMaps to the IDs of their snapshots. An ID is the hash of the ConfigMap's version, in hexadecimal, when it
+// first had that content.
+type Contents map[string]string
+
+// Absent is the ID of a ConfigMap that does not exist.
+const Absent = ""
+
+// ContentsOf returns the contents of a revision or a pod. Pods read a ConfigMap that is not listed as it is now.
+func ContentsOf(o metav1.Object) Contents {
+	return ParseContents(o.GetAnnotations()[AnnotationContents])
+}
+
+// ParseContents is the inverse of Contents.String.
+func ParseContents(text string) Contents {
+	c := Contents{}
+	for item := range strings.SplitSeq(text, ",") {
+		if name, id, ok := strings.Cut(item, "="); ok {
+			c[name] = id
+		}
+	}
+	return c
+}
+
+// String returns the value of an annotation: "NAME=ID,NAME=ID", sorted.
+func (c Contents) String() string {
+	var items []string
+	for _, name := range c.Names() {
+		items = append(items, name+"="+c[name])
+	}
+	return strings.Join(items, ",")
+}
+
+// Names returns the names of the ConfigMaps, sorted.
+func (c Contents) Names() []string { return slices.Sorted(maps.Keys(c)) }
+
+// Fingerprint returns a template's AnnotationSnapshots.
+func Fingerprint(t *corev1.PodTemplateSpec) string { return t.Annotations[AnnotationSnapshots] }
+
+// SetFingerprint sets a template's AnnotationSnapshots; "" removes it.
+func SetFingerprint(t *corev1.PodTemplateSpec, value string) {
+	t.Annotations = maps.Clone(t.Annotations)
+	if delete(t.Annotations, AnnotationSnapshots); value != "" {
+		metav1.SetMetaDataAnnotation(&t.ObjectMeta, AnnotationSnapshots, value)
+	}
+}
+
+// SameTemplate reports whether two templates are equal apart from their fingerprints.
+func SameTemplate(a, b *corev1.PodTemplateSpec) bool {
+	other := *b
+	SetFingerprint(&other, Fingerprint(a))
+	return equality.Semantic.DeepEqual(a, &other)
+}
