@@ -193,6 +193,8 @@ func (i *digestCache) knownAtOnce(h imageHistory, revision string, template *cor
 		switch before := h.previousImage(ref, revision); {
 		case h.images.Next(ref) != "":
 			digests[ref] = h.images.Next(ref) // it was imported, or a door restarts the DaemonSet for it
+		case !stored && h.unchangedDigest(template, ref) != "":
+			digests[ref] = h.unchangedDigest(template, ref)
 		case policy == corev1.PullAlways || stored:
 		case before.dropped, before.digest != "" && h.CannotPull() && !h.isImported(ref, before.digest):
 			digests[ref] = objects.DigestPending

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -18,6 +19,7 @@ type imageHistory struct {
 	images     objects.Images
 	imports    objects.Images               // only imports on hosts that are in the fleet
 	revisions  []*appsv1.ControllerRevision // the current one is the last
+	template   *corev1.PodTemplateSpec      // of the current revision; nil if there is none
 	generation int64
 	statuses   []daemonset.Status
 	users      map[string][]int // specs.Tags.Overrides of the current revision; nil without overrides
@@ -33,6 +35,7 @@ func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHis
 	}
 	if d != nil && d.Object != nil && d.Job == nil {
 		h.revisions, h.generation, h.statuses = d.Revisions, d.Object.Generation, m.progress.StatusesOf(d)
+		h.template = &d.Object.Spec.Template
 		if d.HasOverrides() {
 			h.users = currentTags(d).Overrides
 		}
@@ -84,6 +87,18 @@ func (h imageHistory) previousImage(ref, revision string) (p previousImage) {
 		p.digest = h.imports.Latest(runtime.NormalImage(ref))
 	}
 	return p
+}
+
+// unchangedDigest returns the confirmed digest of a tag in the current revision, if a template differs from that revision only in the
+// contents of its ConfigMaps; otherwise "". Such a change must not bring another image.
+func (h imageHistory) unchangedDigest(template *corev1.PodTemplateSpec, ref string) string {
+	current := specs.CurrentRevision(h.revisions)
+	digest := h.images.Of(current)[ref]
+	if _, failed := h.images.Failures(current)[ref]; failed || h.template == nil || !objects.IsDigest(digest) || h.CannotPull() ||
+		!revisionmeta.SameTemplate(h.template, template) {
+		return ""
+	}
+	return digest
 }
 
 func hasTag(r *appsv1.ControllerRevision, ref string) bool {
