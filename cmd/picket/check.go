@@ -103,6 +103,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	report.addCNINeeds(files, target)
+	report.addUncoveredConfig(files)
 	if target != nil && target.client != nil {
 		level := sync.OnceValues(func() (*fleetlevel.Status, error) { return fetchLevel(cmd.Context(), c.factory) })
 		if err := report.addUpgradeNeeds(files, level); err != nil {

@@ -71,6 +71,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams), newRebootCommand(f, conn, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
+	addConfigHistory(f)
 	replaceUndoWarning(root, f, streams)
 	addNodeLogs(root, f, streams.Out)
 	root.AddCommand(newSupportBundleCommand(f, streams))
