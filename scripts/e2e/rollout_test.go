@@ -319,3 +319,19 @@ func TestRealUpdateThroughCrashes(t *testing.T) {
 		})
 	}
 }
+
+// The pods are ready for nearly the whole progress deadline, and become unstable only after it.
+func TestRealLateCrashIsRolledBack(t *testing.T) {
+	f, dir := newRolloutFleet(t)
+	door := f.Hosts[0]
+	bad := rolloutSet(dir, "bad", `picket.io/on-failure: Rollback, picket.io/progress-deadline: "15"`)
+	f.run(door, strings.Replace(bad, "command: [", `command: [/bin/sh, -c, 'trap exit TERM; sleep 14 & wait; exit 1', `, 1), "apply", "-f", "-")
+	f.eventually("it is rolled back", func() bool {
+		return f.run(door, "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == "0"
+	})
+	f.eventually("all hosts run the first revision", func() bool {
+		return f.run(door, "", "get", "pods", "-o", "jsonpath={.items[*].metadata.annotations.version}") == "0 0 0" && len(f.silent(f.Hosts)) == 0
+	})
+	f.run(door, rolloutSet(dir, "corrected", ""), "apply", "-f", "-")
+	f.rolledOut(door)
+}
