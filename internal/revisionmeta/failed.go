@@ -1,0 +1,43 @@
+package revisionmeta
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// ReasonRolledBack is the rollout state, and the reason in the conditions, of a DaemonSet that has AnnotationFailed.
+const ReasonRolledBack = "RolledBack"
+
+// HasFailed reports whether the last update of a DaemonSet was rolled back, and no user has dealt with that yet.
+func HasFailed(ds *appsv1.DaemonSet) bool {
+	return metav1.HasAnnotation(ds.ObjectMeta, AnnotationFailed)
+}
+
+// AcceptCommand returns the command that accepts the revision that a rollback has restored.
+func AcceptCommand(ds *appsv1.DaemonSet) string {
+	command := "picket annotate ds/" + ds.Name + " " + AnnotationFailed + "-"
+	if ds.Namespace != metav1.NamespaceDefault {
+		command += " -n " + ds.Namespace
+	}
+	return command
+}
+
+// annotationOutcome is daemonset.AnnotationOutcome; that package imports this one.
+const annotationOutcome = "picket.io/outcome"
+
+// IsFailedRevision reports whether an earlier revision of a DaemonSet is known to have failed.
+func IsFailedRevision(ds *appsv1.DaemonSet, r *appsv1.ControllerRevision) bool {
+	return r.Annotations[annotationOutcome] == "Failed" || HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey]
+}
+
+// UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest
+// that has not failed, else nil. history is sorted, and ends with the current revision.
+func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (to *appsv1.ControllerRevision) {
+	ran := func(r *appsv1.ControllerRevision) bool { return r.Annotations[annotationOutcome] == "Available" }
+	for _, r := range history[:max(0, len(history)-1)] {
+		if !IsFailedRevision(ds, r) && (to == nil || ran(r) || !ran(to)) {
+			to = r
+		}
+	}
+	return to
+}
