@@ -70,7 +70,7 @@ func yamlProblems(err error) []string {
 
 // appliedChange returns the change that a manifest makes to an object.
 func (c *call) appliedChange(opts writeOptions, current Object, wanted *unstructured.Unstructured, warnings []string) (objectChange, error) {
-	after, err := c.mergeApplied(opts, current, wanted)
+	after, err := c.mergeRestored(opts, current, wanted)
 	if err != nil {
 		return objectChange{}, err
 	}

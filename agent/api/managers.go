@@ -19,6 +19,7 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/spec"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
+	"github.com/picketd/picket/agent/internal/restored"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -41,6 +42,10 @@ func Manage(before, after Object, manager string) {
 			return
 		}
 		before = empty.(Object)
+	}
+	if len(before.GetManagedFields()) == 0 && (manager == restored.ByRollback || manager == restored.ByUndo) { // the next manifest needs them
+		before = before.DeepCopyObject().(Object)
+		Manage(nil, before, "before-first-apply")
 	}
 	fields.UpdateNoErrors(before, after, managerName(manager))
 }

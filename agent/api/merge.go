@@ -63,6 +63,7 @@ func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 	if err != nil {
 		return MergeResult{}, err
 	}
+	lost, winner = withoutObsoleteRollback(base, lost, winner), withoutObsoleteRollback(base, winner, lost)
 	var three [3]*typed.TypedValue
 	var applied [3]string
 	for i, object := range []manifest.Object{base, lost, winner} {

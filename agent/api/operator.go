@@ -2,6 +2,7 @@ package api
 
 import (
 	"maps"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -19,8 +20,9 @@ const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 // operatorRefusal returns why an operator may not make an update, or "" if it is allowed. Operators may change labels and annotations,
 // cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
 func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
-	if before.GetAnnotations()[corev1.LastAppliedConfigAnnotation] != after.GetAnnotations()[corev1.LastAppliedConfigAnnotation] {
-		return "operators may not change the last applied configuration (" + corev1.LastAppliedConfigAnnotation + ")"
+	const key = corev1.LastAppliedConfigAnnotation
+	if strings.TrimSpace(before.GetAnnotations()[key]) != strings.TrimSpace(after.GetAnnotations()[key]) { // see restored.RequestPatch
+		return "operators may not change the last applied configuration (" + key + ")"
 	}
 	switch before.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
@@ -41,7 +43,7 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 		allowed += ", and cordon or uncordon the node"
 	case *appsv1.DaemonSet:
 		now := rest.(*appsv1.DaemonSet)
-		if isRestartOnly(was, now) || o.isRevision(was, now) {
+		if isRestartOnly(was, now) || o.revisionOf(was, now) != nil {
 			now.Spec.Template = was.Spec.Template
 		}
 		allowed += ", and restart or undo a rollout"
@@ -64,8 +66,8 @@ func withoutRestart(ds *appsv1.DaemonSet) *corev1.PodTemplateSpec {
 	return &t
 }
 
-// isRevision reports whether the new template is one of the DaemonSet's own revisions.
-func (o *objectWriter) isRevision(was, now *appsv1.DaemonSet) bool {
+// revisionOf returns the DaemonSet's own revision that has the new template; nil if there is none.
+func (o *objectWriter) revisionOf(was, now *appsv1.DaemonSet) *appsv1.ControllerRevision {
 	for _, obj := range o.cache.List(appsv1.Resource("controllerrevisions"), was.Namespace, nil, nil) {
 		rev, ok := obj.(*appsv1.ControllerRevision)
 		if !ok || !metav1.IsControlledBy(rev, was) {
@@ -79,8 +81,8 @@ func (o *objectWriter) isRevision(was, now *appsv1.DaemonSet) bool {
 		then.Spec.Template = *template
 		manifest.Default(then)
 		if apiequality.Semantic.DeepEqual(then.Spec.Template, now.Spec.Template) {
-			return true
+			return rev
 		}
 	}
-	return false
+	return nil
 }

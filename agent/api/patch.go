@@ -63,8 +63,8 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 			return objectChange{}, err
 		}
 		change := objectChange{object: after, requested: after.DeepCopyObject().(Object), warnings: warnings, strategic: kind == types.StrategicMergePatchType}
-		Manage(current, after, c.fieldManager(opts))
-		return change, nil
+		err = o.managePatch(c, c.fieldManager(opts), current, &change, body)
+		return change, err
 	})
 }
 

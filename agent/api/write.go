@@ -163,7 +163,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	if c.dryRun {
 		written = fillDryRun(written)
 	}
-	warnings = append(warnings, o.proxy.warnings(o.node, obj, written)...)
+	warnings = slices.Concat(warnings, o.proxy.warnings(o.node, obj, written), o.beginRelease(c, written))
 	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings, o.unprotectedSecretWarnings(c, written)))
 	response.DropRepeatedWarnings(w) // a pod's host repeats most of this host's warnings
 	return c.writeObject(w, http.StatusCreated, written)
@@ -333,6 +333,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	manifest.Default(obj)
 	manifest.KeepAddresses(obj, before)
 	manifest.KeepJobSelector(obj, before)
+	endFailure(obj, before)
 	specUnchanged := manifest.SameSpec(before, obj) // if true, the warnings about the spec were already sent
 	if _, hasGeneration := manifest.Workload(before); hasGeneration && !specUnchanged {
 		obj.SetGeneration(obj.GetGeneration() + 1)
