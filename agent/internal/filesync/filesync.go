@@ -48,7 +48,7 @@ func New(
 // previous file; it is empty for a new path.
 func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manifest.Object) (state.Contents, error) {
 	author := objects.FileAuthor + path
-	var changed []manifest.Object
+	var changed, outdated []manifest.Object
 	var replacements []replacement
 	var doubtful []cluster.Object // versions that the file replaces, although it may be older
 	for _, object := range wanted {
@@ -73,9 +73,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			changed = append(changed, current) // marks the content as that of a file
 		case merged == nil && err == nil: // nothing would change
 		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
-			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use picket apply, "+
-				"or change the object in the file",
-				path, ref, describeChange(previous, object)))
+			outdated = append(outdated, object)
 		case err != nil:
 			return nil, err
 		default:
@@ -85,6 +83,10 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			}
 		}
 	}
+	for _, r := range m.retries(author, wanted, replacements) {
+		changed, replacements = append(changed, r.after), append(replacements, r)
+	}
+	m.warnAboutOutdated(path, outdated, replacements)
 	if err := m.services.AdmitAndPut(author, changed); err != nil {
 		return nil, err
 	}
@@ -101,6 +103,17 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		older[key] = past[:max(0, past.Index(object))]
 	}
 	return older, m.conflicts.Overwrites.Save()
+}
+
+// warnAboutOutdated reports the objects of a file that are not applied. A DaemonSet reports its rollback itself.
+func (m *Manager) warnAboutOutdated(path string, outdated []manifest.Object, replacements []replacement) {
+	for _, object := range outdated {
+		ref := manifest.RefOf(object)
+		if stored, _ := m.Store.Get(objects.Key(ref)); !isReplaced(replacements, ref) && !isRolledBack(stored, object) && !isApplied(stored, object) {
+			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use picket apply, "+
+				"or change the object in the file", path, ref, describeChange(stored, object)))
+		}
+	}
 }
 
 // warnAboutWrites reports the warnings that the API would return for the objects that a file has written.
@@ -121,7 +134,7 @@ func (m *Manager) mergeFile(author string, object manifest.Object, previous clus
 			return nil, nil, err
 		}
 	}
-	merged, changed, err := manifest.Apply(current, object)
+	merged, changed, err := applyObject(current, object, author)
 	if err != nil || !changed {
 		return current, nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 const (
@@ -98,14 +99,14 @@ func (f *Consumer) compareFile(file *appliedFile, patience time.Duration) {
 		return
 	}
 	for _, object := range file.objects {
-		if now, exists := f.manager.Store.Get(objects.Key(manifest.RefOf(object))); exists && !isApplied(now, object) {
+		if now, exists := f.manager.Store.Get(objects.Key(manifest.RefOf(object))); exists && !isApplied(now, object) && !isRolledBack(now, object) {
 			outdated = append(outdated, fmt.Sprintf("%s was %s", manifest.RefOf(object), describeChange(now, object)))
 		}
 	}
 	file.compared, file.outdated = versions, strings.Join(outdated, ", ")
 }
 
-// isApplied reports whether applying a file's object would change nothing except the last-applied annotation.
+// isApplied reports whether applying a file's object would change nothing except the records of earlier writes.
 func isApplied(now cluster.Object, object manifest.Object) bool {
 	if now.Deleted {
 		return false
@@ -114,7 +115,7 @@ func isApplied(now cluster.Object, object manifest.Object) bool {
 	if err != nil || now.Withheld {
 		return true // the object that cannot be read is reported elsewhere
 	}
-	merged, changed, err := manifest.Apply(current, object)
+	merged, changed, err := applyObject(current, object, "")
 	if err != nil || !changed {
 		return err == nil
 	}
@@ -122,7 +123,10 @@ func isApplied(now cluster.Object, object manifest.Object) bool {
 	for _, o := range []manifest.Object{merged, current} {
 		annotations := maps.Clone(o.GetAnnotations())
 		delete(annotations, corev1.LastAppliedConfigAnnotation)
+		delete(annotations, revisionmeta.AnnotationFailed)
+		delete(annotations, revisionmeta.AnnotationSkipped)
 		o.SetAnnotations(annotations)
+		o.SetManagedFields(nil)
 	}
 	return apiequality.Semantic.DeepEqual(merged, current)
 }
