@@ -18,6 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/rand"
+
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // defaultHistoryLimit is Kubernetes' default of revisionHistoryLimit.
@@ -145,6 +147,8 @@ func newRevision(ds *appsv1.DaemonSet, data []byte, number int64, history []*app
 	annotations := maps.Clone(ds.Annotations)
 	delete(annotations, corev1.LastAppliedConfigAnnotation)
 	delete(annotations, AnnotationRolledBack)
+	delete(annotations, revisionmeta.AnnotationFailed)
+	delete(annotations, revisionmeta.AnnotationSkipped)
 	name := ds.Name + "-" + hash
 	return &appsv1.ControllerRevision{
 		ObjectMeta: metav1.ObjectMeta{

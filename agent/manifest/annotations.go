@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/typo"
 )
 
@@ -148,6 +149,9 @@ func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	}
 }
 
+// rollbackAnnotations are those that picketd sets when it restores a revision.
+var rollbackAnnotations = []string{daemonset.AnnotationRolledBack, revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped}
+
 // checkAnnotations warns about picket.io annotations that have no effect, because they are unknown or in the wrong place.
 func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
@@ -157,7 +161,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "has no effect on the %s itself: move it to spec.template.metadata.annotations", d.ref.Kind)
 		} else if isJobOnlyAnnotation(key) && d.ref.Kind != KindJob {
 			d.warn(path.Key(key), "has an effect only on a Job")
-		} else if key != daemonset.AnnotationRolledBack && !slices.Contains(jobCountAnnotations, key) {
+		} else if !slices.Contains(rollbackAnnotations, key) && !slices.Contains(jobCountAnnotations, key) {
 			d.checkSpelling(key, path)
 		}
 	}

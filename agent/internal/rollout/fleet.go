@@ -11,11 +11,14 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/events"
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/restored"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 const bumpInterval = time.Second
@@ -85,16 +88,19 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	}
 	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.StatusesOf(d)) // any host may have a relabeled pod
 	if back == nil {
-		if text := fmt.Sprintf("revision %s did not become available within its progress deadline, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
+		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
 			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)
 		}
 		return
 	}
-	const author = "picketd (automatic rollback)"
-	api.Manage(d.Object, back, author)
-	if err := m.registry.PutObjects(author, back); errors.Is(err, cluster.ErrUnseen) {
+	api.Manage(d.Object, back, restored.ByRollback)
+	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not end the failure
+		back.Annotations[revisionmeta.AnnotationFailed] = from
+		restored.RequestPatch(back)
+	}
+	if err := m.registry.PutObjects(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
@@ -102,7 +108,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	text := fmt.Sprintf("revision %s did not become available within its progress deadline and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
+	text := fmt.Sprintf("revision %s failed and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
 }
