@@ -184,6 +184,7 @@ func (l *loop) applyConfigChange(namespace string) {
 	for name, d := range l.specs.Entries {
 		if name.Namespace == namespace {
 			d.InvalidateView()
+			l.progress.ConfigChanged(name, d)
 			l.specs.PublishRevisions(d)
 		}
 	}

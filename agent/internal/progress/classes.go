@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
@@ -74,7 +76,10 @@ func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, repor
 	}
 	s = m.withLiveness(s, node)
 	s.Unheard = !reported || s.Generation < d.Object.Generation
-	return s.Class(d.Object, specs.CurrentRevision(d.Revisions)), s.Since
+	if class = s.Class(d.Object, specs.CurrentRevision(d.Revisions)); d.LacksConfig(&s) {
+		class = max(class, daemonset.ClassTroubled)
+	}
+	return class, s.Since
 }
 
 // classifyHost updates the class of another host after the host has changed.
@@ -105,6 +110,9 @@ func (m *Manager) classifyAs(d *specs.Entry, node string, s daemonset.Status, re
 func (m *Manager) RefreshClasses(d *specs.Entry) {
 	if !d.ClassesStale {
 		return
+	}
+	if d.Doubts.ConfigUnobserved && d.Object != nil { // Entry.LacksConfig reads the view
+		m.RefreshView(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, d)
 	}
 	d.Classes, d.Peers, d.ClassesStale, d.StatusStale = specs.Classes{}, specs.PeerCache{}, false, true
 	for node := range m.hosts.Nodes {

@@ -98,8 +98,8 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	}
 	status, at := daemonset.SumWith(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
-	if !reflect.DeepEqual(status, d.Object.Status) {
-		d.Object.Status = status
+	if doubts := d.DoubtsOf(statuses); doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
+		d.Object.Status, d.Doubts = status, doubts
 		m.specs.PublishDaemonSet(d)
 	}
 }

@@ -46,6 +46,18 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	d.Digest, d.ViewStale = d.Common.Digest(), false
 }
 
+// ConfigChanged publishes that no host has observed a changed Secret or ConfigMap yet, if the change restarts the DaemonSet's pods. The
+// writer must not read the status of the previous rollout as the result of its change.
+func (m *Manager) ConfigChanged(name types.NamespacedName, d *specs.Entry) {
+	if d.Object == nil || d.Job != nil || !daemonset.RestartsOnConfig(d.Object) {
+		return
+	}
+	if now, _ := m.CommonOf(name, d); now.Changes != d.Common.Changes {
+		d.Doubts.ConfigUnobserved, d.ClassesStale = true, true
+		m.specs.PublishDaemonSet(d)
+	}
+}
+
 // CommonOf returns the part of a DaemonSet's view that is equal on all hosts with the same objects, and a hash of the ConfigMaps and
 // Secrets that its template refers to.
 func (m *Manager) CommonOf(name types.NamespacedName, d *specs.Entry) (c daemonset.Common, config string) {

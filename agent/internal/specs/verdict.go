@@ -1,0 +1,90 @@
+package specs
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// kubectl and Helm judge an update by the counts and the observed generation alone. This file keeps these fields of a published DaemonSet
+// from looking complete while the user's change does not run.
+
+// conditionStalled makes the clients that use kstatus, such as Helm 4, stop waiting.
+const conditionStalled appsv1.DaemonSetConditionType = "Stalled"
+
+// Doubts are the facts that a DaemonSet's counts do not show.
+type Doubts struct {
+	// Failing counts the updated pods that do not work, although a client would accept them.
+	Failing int32
+	// ConfigUnobserved is set while a reachable host has not acted on a change of a Secret or ConfigMap that creates no generation.
+	ConfigUnobserved bool
+}
+
+// DoubtsOf returns the Doubts about the notable statuses.
+func (d *Entry) DoubtsOf(statuses []daemonset.Status) (doubts Doubts) {
+	lenient := d.Object.Annotations["meta.helm.sh/release-name"] != "" // Helm 3 accepts maxUnavailable pods that are not ready
+	for i := range statuses {
+		s := &statuses[i]
+		if lenient && s.Placed && s.HasPod && s.Updated && !s.Available && (s.Silent == "" || s.Updating) {
+			doubts.Failing++
+		}
+		doubts.ConfigUnobserved = doubts.ConfigUnobserved || d.LacksConfig(s)
+	}
+	return doubts
+}
+
+// LacksConfig reports whether a reachable host has acted on the current generation, but not on the current Secrets and ConfigMaps.
+func (d *Entry) LacksConfig(s *daemonset.Status) bool {
+	now := d.Common.Version()
+	return d.Common.Changes > 0 && s.Silent == "" && s.Placed && s.Generation == int64(now.Generation) && s.Tag != now.Tag
+}
+
+// addVerdict corrects the status of the DaemonSet that clients see.
+func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
+	s, failed := &shown.Status, revisionmeta.HasFailed(shown)
+	if d.Doubts.ConfigUnobserved || failed && s.DesiredNumberScheduled == 0 {
+		s.ObservedGeneration = min(s.ObservedGeneration, shown.Generation-1)
+	}
+	if s.UpdatedNumberScheduled == s.DesiredNumberScheduled {
+		s.UpdatedNumberScheduled = max(0, s.UpdatedNumberScheduled-d.Doubts.Failing)
+	}
+	if failed {
+		s.UpdatedNumberScheduled = 0
+		d.addFailure(shown)
+	}
+}
+
+// addFailure sets the conditions of a rolled back update. A fault that blocks the rollback itself stays visible.
+func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
+	failed := "the update"
+	if r, err := RevisionNamed(d.Revisions, shown.Annotations[revisionmeta.AnnotationFailed]); err == nil {
+		failed = fmt.Sprintf("revision %d", r.Revision)
+	}
+	set := func(kind appsv1.DaemonSetConditionType, status corev1.ConditionStatus) {
+		c := appsv1.DaemonSetCondition{
+			Type: kind, Status: status, Reason: revisionmeta.ReasonRolledBack, LastTransitionTime: metav1.NewTime(d.ChangedAt.Truncate(time.Second)),
+			Message: failed + " failed and was rolled back. Apply a corrected version, or accept the restored revision with: " + revisionmeta.AcceptCommand(shown),
+		}
+		all := shown.Status.Conditions
+		switch i := slices.IndexFunc(all, func(o appsv1.DaemonSetCondition) bool { return o.Type == kind }); {
+		case i < 0:
+			shown.Status.Conditions = append(all, c)
+		case kind != daemonset.ConditionBlocked || !isFault(all[i]):
+			all[i] = c
+		}
+	}
+	set(daemonset.ConditionProgressing, corev1.ConditionFalse)
+	set(daemonset.ConditionBlocked, corev1.ConditionTrue)
+	set(conditionStalled, corev1.ConditionTrue)
+}
+
+func isFault(blocked appsv1.DaemonSetCondition) bool {
+	return blocked.Status == corev1.ConditionTrue && blocked.Reason != daemonset.BlockedByWave && blocked.Reason != daemonset.BlockedByPause
+}
