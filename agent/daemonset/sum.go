@@ -256,15 +256,11 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		return func(*Status) bool { return state == is && !Paused(ds) }
 	}
 	stuck := func(s *Status) bool { return isStuck(ds, s) }
-	halted := "halted: a new pod did not become available within the progress deadline. Apply a working version"
-	if onlyConfig(statuses, stuck) {
-		halted = "halted: a new pod did not become available within the progress deadline after ConfigMaps or Secrets changed. Fix them and apply them again"
-	}
 	for _, blocker := range []struct {
 		reason, message string
 		match           func(*Status) bool
 	}{
-		{BlockedByStuckHost, halted, stuck},
+		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck},
 		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses)},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate},
@@ -282,6 +278,25 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		}
 	}
 	return c
+}
+
+// haltedMessage returns why hosts are stuck, and the remedy.
+func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
+	halted := "halted: a new pod did not become available within the progress deadline"
+	if hasLateFailure(ds, statuses) {
+		halted = "halted: a new pod did not stay available"
+	}
+	switch {
+	case isOutage(ds, statuses):
+		return halted + ", and old pods fail too. Check the services that the pods depend on"
+	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
+		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
+	}
+	return halted + ". Apply a working version"
+}
+
+func hasLateFailure(ds *appsv1.DaemonSet, statuses []Status) bool {
+	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.failedLate() })
 }
 
 // behindMessage is the text for a host that is behind. It has no generation, because a change outside the spec has none that users know.

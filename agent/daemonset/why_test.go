@@ -102,7 +102,7 @@ func TestWhyInOneSentence(t *testing.T) {
 			},
 			[]Status{whyWord("a", current, true), whyWord("b", current, true)},
 			RolloutComplete,
-			"complete: 2 of 2 pods are updated to revision 2 and available; rolled back from revision 1, which did not become available in time", "",
+			"complete: 2 of 2 pods are updated to revision 2 and available; rolled back from revision 1, which failed", "",
 		},
 		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, RolloutBlocked, "blocked: 0 of 2 pods are updated; a, b cannot create the new pod", "picket rollout undo ds/web"},
 		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, RolloutBlocked, "blocked: 1 of 2 pods are updated; a cannot create the new pod", ""},

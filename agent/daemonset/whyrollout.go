@@ -6,6 +6,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // maxHostsNamed limits how many hosts one sentence lists.
@@ -44,7 +46,26 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	if unstable := b.matchingHosts((*Status).isUnstable); len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
+	if revisionmeta.HasFailed(b.ds) {
+		return b.describeFailure(r)
+	}
 	r.Message += b.rolledBack()
+	return r
+}
+
+// describeFailure describes an update that was rolled back. r describes the rollout of the restored revision.
+func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
+	failed := "the update"
+	if number := b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed]); number > 0 {
+		failed = fmt.Sprintf("revision %d", number)
+	}
+	if r.State == RolloutComplete {
+		r.Message = fmt.Sprintf("%d of %d pods run the restored revision %d", r.Updated, r.Desired, r.Revision)
+	}
+	r.State, r.Message = revisionmeta.ReasonRolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
+	if r.Command == "" {
+		r.Command = revisionmeta.AcceptCommand(b.ds) + "  # accepts the restored revision; or apply a corrected version"
+	}
 	return r
 }
 
@@ -65,7 +86,7 @@ func (b whyBuilder) rolledBack() string {
 	if current, _ := b.currentRevision(); to == "" || to != current {
 		return ""
 	}
-	return fmt.Sprintf("; rolled back from revision %d, which did not become available in time", b.revisionNumber(from))
+	return fmt.Sprintf("; rolled back from revision %d, which failed", b.revisionNumber(from))
 }
 
 // notRolledBack returns why an automatic rollback does not happen although the DaemonSet asks for it.
@@ -95,7 +116,11 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == BlockedByStuckHost:
 		stuck := func(w *Status) bool { return isStuck(b.ds, w) }
 		hint, command := b.undoAdvice(stuck)
-		return Named(b.matchingHosts(stuck)) + " did not become available in time" + b.notRolledBack() + hint, command
+		failure := " did not become available in time"
+		if hasLateFailure(b.ds, b.statuses) {
+			failure = " did not stay available"
+		}
+		return Named(b.matchingHosts(stuck)) + failure + b.notRolledBack() + hint, command
 	case len(b.updatingHosts()) > 0:
 	case reason == BlockedByLostHost:
 		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
@@ -121,13 +146,16 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	return "", ""
 }
 
-// undoAdvice returns the command that restores the previous revision if there is one, or a hint if that would not help.
+// undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
 	if onlyConfig(b.statuses, cannot) {
 		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
 	}
-	if len(b.history) < 2 {
+	switch to := revisionmeta.UndoTarget(b.ds, b.history); {
+	case to == nil:
 		return "", ""
+	case to != b.history[len(b.history)-2]:
+		return "", fmt.Sprintf("%s --to-revision=%d", rolloutCommand(b.ds, "undo"), to.Revision)
 	}
 	return "", rolloutCommand(b.ds, "undo")
 }

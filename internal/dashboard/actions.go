@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // actionRequest is the body that a page posts. Without Sure it requests a confirmation. Exactly repeats that field of the confirmation: the
@@ -151,6 +152,10 @@ func planUndo(ctx context.Context, u user, namespace, name string) (plan, error)
 		return plan{}, &Refusal{http.StatusConflict, "cannot roll back " + name + ": it has no previous revision"}
 	}
 	to := revisions[len(revisions)-2]
+	if revisionmeta.IsFailedRevision(ds, &to) {
+		return plan{}, &Refusal{http.StatusConflict, fmt.Sprintf("cannot roll back %s: its previous revision %d has failed. "+
+			"Apply a corrected version, or choose another revision with picket rollout undo --to-revision", name, to.Revision)}
+	}
 	p := planPatch(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw))
 	p.exactly = fmt.Sprintf("This restores revision %d (%s).", to.Revision, strings.Join(imagesOf(to), ", "))
 	p.diff = diffRevisions(revisions[len(revisions)-1], to)

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // daemonSetTitles has the titles for the reasons of pods and rollouts that have a more specific title than the default.
@@ -30,6 +31,8 @@ var daemonSetTitles = map[string]string{
 	daemonset.HostNoPod:                               "Pod is missing",
 	daemonset.ReasonUnstable:                          "Pod is unstable",
 	daemonset.RolloutBlocked:                          "Rollout is blocked",
+	revisionmeta.ReasonRolledBack:                     "Update was rolled back",
+	revisionmeta.ConditionOutdated:                    "Configuration is outdated",
 	daemonset.ImagesFallback:                          "Image tag lookup failed",
 	daemonset.ImagesRefused:                           "Image tag lookup failed",
 	daemonset.ImagesUnreachable:                       "Image tag lookup failed",

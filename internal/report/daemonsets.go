@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
@@ -55,6 +56,9 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
 	}
+	if p, outdated := OutdatedConfig(ds); outdated {
+		s.add(p)
+	}
 	s.DaemonSets = append(s.DaemonSets, line)
 }
 
@@ -64,6 +68,10 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: "NotAvailable", Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
 	state, waits := daemonset.RolloutProgressing, false
 	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
+	case isRolledBack(ds):
+		p.Reason, p.Message = revisionmeta.ReasonRolledBack, progress.Message
+		s.add(p)
+		return p.Reason
 	case ds.Status.ObservedGeneration < ds.Generation:
 	case isComplete(ds):
 		state = daemonset.RolloutComplete
@@ -93,12 +101,12 @@ func whyCommand(ds *appsv1.DaemonSet) string {
 	return "picket why ds/" + ds.Name + NamespaceFlag(ds.Namespace)
 }
 
-// addWhy adds the problems of the pods. It adds the rollout itself if it is blocked, or if it is progressing and no pod explains that. Pods
-// of unreachable hosts are omitted, because the hosts are reported.
+// addWhy adds the problems of the pods. It adds the rollout itself if it is blocked or rolled back, or if it is progressing and no pod
+// explains that. Pods of unreachable hosts are omitted, because the hosts are reported.
 func (s *Status) addWhy(why *daemonset.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
-	if why.Rollout.State == daemonset.RolloutBlocked {
+	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == revisionmeta.ReasonRolledBack {
 		s.add(rollout)
 	}
 	explained := false

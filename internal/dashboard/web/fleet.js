@@ -81,7 +81,7 @@ function headline() {
  * @param {string} cells
  */
 export function toneOf({ state, desired, available }, cells) {
-  if (state === "Blocked" || cells.includes("f") || (desired > 0 && available === 0 && state !== "WaitingForReboot")) return "bad";
+  if (state === "Blocked" || state === "RolledBack" || cells.includes("f") || (desired > 0 && available === 0 && state !== "WaitingForReboot")) return "bad";
   return state === "Complete" ? "good" : "busy";
 }
 
@@ -130,7 +130,7 @@ function rollout(s) {
   if (!r.state) return "loading…";
   if (r.state === "Complete") return s.cells.includes("f") ? "complete, but pods are unstable" : h("span", { class: "quiet" }, "complete");
   if (r.state === "Progressing" && !/[ouf]/.test(s.cells) && s.cells.includes("s")) return h("span", { class: "quiet" }, "complete on all reachable hosts");
-  return [waves(s.waves), r.message, s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`), r.command && r.state !== "Blocked" && command(r.command)]; // that of a blocked one is among the problems
+  return [waves(s.waves), r.message, s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`), r.command && r.state !== "Blocked" && r.state !== "RolledBack" && command(r.command)]; // that of a blocked one is among the problems
 }
 
 const waveMarks = { Done: "✓", Open: "↻", Soaking: "◔", Held: "‖", Stuck: "✕", Waiting: "◦" };

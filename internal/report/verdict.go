@@ -1,0 +1,47 @@
+package report
+
+import (
+	"fmt"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// RolloutError returns why waiting for a rollout is pointless: the update was rolled back, or has halted.
+func RolloutError(ds *appsv1.DaemonSet) error {
+	if isRolledBack(ds) {
+		return fmt.Errorf("daemon set %q: %s", ds.Name, ConditionOf(ds, daemonset.ConditionProgressing).Message)
+	}
+	switch reason, message := BlockedReason(ds); reason {
+	case daemonset.BlockedByStuckHost:
+		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
+	case daemonset.BlockedByStuckWave:
+		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
+	}
+	return nil
+}
+
+func isRolledBack(ds *appsv1.DaemonSet) bool {
+	return ConditionOf(ds, daemonset.ConditionProgressing).Reason == revisionmeta.ReasonRolledBack
+}
+
+// BlockedReason returns why a rollout is blocked; "" if it is not, or if some hosts have not observed the current generation.
+func BlockedReason(ds *appsv1.DaemonSet) (reason, message string) {
+	blocked := ConditionOf(ds, daemonset.ConditionBlocked)
+	if ds.Status.ObservedGeneration < ds.Generation || blocked.Status != corev1.ConditionTrue {
+		return "", ""
+	}
+	return blocked.Reason, blocked.Message
+}
+
+// OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
+func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
+	c := ConditionOf(ds, revisionmeta.ConditionOutdated)
+	return Problem{
+		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # tries the current contents again",
+	}, c.Status == corev1.ConditionTrue
+}
