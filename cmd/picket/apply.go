@@ -10,8 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/resource"
@@ -23,6 +25,7 @@ import (
 	"k8s.io/kubectl/pkg/validation"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/report"
 )
 
@@ -69,14 +72,51 @@ func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptio
 		case !waits:
 		case j != nil:
 			err = awaitAppliedJob(cmd.Context(), f, streams.ErrOut, j, timeout)
-		default:
-			err = awaitRollout(f, streams, info, timeout)
+		case info.Mapping.GroupVersionKind.Kind == manifest.KindDaemonSet:
+			err = awaitRollout(f, streams, types.NamespacedName{Namespace: info.Namespace, Name: info.Name}, hasOnDeleteStrategy(info), timeout)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	if !waits {
+		return nil
+	}
+	restarted, err := restartedBy(cmd.Context(), f, applied)
+	for _, ds := range restarted {
+		onDelete := ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
+		if err := awaitRollout(f, streams, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, onDelete, timeout); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// restartedBy returns the daemon sets that roll out the applied ConfigMaps and Secrets, unless they were applied too.
+func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Info) (restarted []appsv1.DaemonSet, err error) {
+	refs, namespaces := sets.New[manifest.Ref](), sets.New[string]()
+	for _, info := range applied {
+		ref := manifest.Ref{Kind: info.Mapping.GroupVersionKind.Kind, Namespace: info.Namespace, Name: info.Name}
+		if refs.Insert(ref); ref.Kind == manifest.KindConfigMap || ref.Kind == manifest.KindSecret {
+			namespaces.Insert(ref.Namespace)
+		}
+	}
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return nil, err
+	}
+	for _, namespace := range sets.List(namespaces) {
+		list, err := client.AppsV1().DaemonSets(namespace).List(ctx, metav1.ListOptions{})
+		if err != nil {
+			return nil, fmt.Errorf("cannot find the daemon sets that use the applied ConfigMaps and Secrets: %w", err)
+		}
+		for _, ds := range list.Items {
+			if daemonset.RestartsOnConfig(&ds) && !refs.Has(manifest.RefOf(&ds)) && refs.HasAny(manifest.ConfigRefs(&ds)...) {
+				restarted = append(restarted, ds)
+			}
+		}
+	}
+	return restarted, nil
 }
 
 // disableOpenAPI makes apply skip the OpenAPI documents, which take longer to load than the rest of the command. Validation needs them only
@@ -91,11 +131,8 @@ func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 
 // awaitRollout runs rollout status without its output, except for the message that the next wave needs a promotion. It adds why pods fail,
 // and warns if no host runs the daemon set.
-func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied *resource.Info, timeout time.Duration) error {
-	if applied.Mapping.GroupVersionKind != appsv1.SchemeGroupVersion.WithKind("DaemonSet") {
-		return nil
-	}
-	if hasOnDeleteStrategy(applied) {
+func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied types.NamespacedName, onDelete bool, timeout time.Duration) error {
+	if onDelete {
 		fmt.Fprintf(streams.ErrOut, "Warning: not waiting for daemon set %q: its update strategy is OnDelete, so its pods are replaced only when you delete them\n", applied.Name)
 		return nil
 	}
@@ -114,11 +151,16 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if viewer == nil {
 		return err
 	}
+	if p, outdated := report.OutdatedConfig(&viewer.lastObserved); outdated && err == nil {
+		return fmt.Errorf("daemon set %q: %s\n    %s", applied.Name, p.Message, p.Command)
+	} else if outdated {
+		err = fmt.Errorf("%w\n%s", err, p.Message)
+	}
 	fmt.Fprint(streams.ErrOut, escapeControls(viewer.heldMessage))
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
-	why, whyErr := fetchDiagnosedWhy(context.Background(), f, types.NamespacedName{Namespace: applied.Namespace, Name: applied.Name})
+	why, whyErr := fetchDiagnosedWhy(context.Background(), f, applied)
 	if whyErr != nil {
 		return cmp.Or(err, whyErr)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -64,7 +63,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		if v.heldMessage, err = heldMessage(&ds), haltedError(&ds); v.heldMessage != "" {
+		if v.heldMessage, err = heldMessage(&ds), report.RolloutError(&ds); v.heldMessage != "" {
 			text, done = v.heldMessage, true
 		}
 	}
@@ -81,31 +80,12 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 
 // heldMessage returns a message if the rollout waits for a promotion, and "" otherwise. A wave that runs a fallback image is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
-	reason, message := blockedReason(ds)
+	reason, message := report.BlockedReason(ds)
 	if reason != daemonset.BlockedByWave || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
 	s := ds.Status
 	return fmt.Sprintf("daemon set %q: %d of %d pods are updated; %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
-}
-
-func haltedError(ds *appsv1.DaemonSet) error {
-	switch reason, message := blockedReason(ds); reason {
-	case daemonset.BlockedByStuckHost:
-		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave:
-		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
-	}
-	return nil
-}
-
-// blockedReason returns why a rollout is blocked; "" if it is not, or if some hosts have not observed the current generation.
-func blockedReason(ds *appsv1.DaemonSet) (reason, message string) {
-	blocked := report.ConditionOf(ds, daemonset.ConditionBlocked)
-	if ds.Status.ObservedGeneration < ds.Generation || blocked.Status != corev1.ConditionTrue {
-		return "", ""
-	}
-	return blocked.Reason, blocked.Message
 }
 
 // triggerRefresh wakes refreshLoop, and starts it on the first call. It blocks kubectl's watch only for the last refresh.

@@ -15,6 +15,8 @@ import (
 	"k8s.io/kubectl/pkg/cmd/rollout"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
+
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // kubectlRollbacker is kubectl's original RollbackerFn.
@@ -33,15 +35,20 @@ func replaceUndoWarning(root *cobra.Command, f cmdutil.Factory, streams generici
 	parent.AddCommand(rollout.NewCmdRolloutUndo(root.Name(), f, quiet))
 }
 
-// warningRollbacker warns after it has rolled back a DaemonSet that was applied from a manifest.
+// warningRollbacker warns after it has rolled back a DaemonSet that was applied from a manifest. After an automatic rollback the
+// previous revision is the failed revision, so a script that undoes a failed update must change nothing.
 type warningRollbacker struct {
 	polymorphichelpers.Rollbacker
 	errOut io.Writer
 }
 
 func (r warningRollbacker) Rollback(obj runtime.Object, annotations map[string]string, revision int64, dryRun cmdutil.DryRunStrategy) (string, error) {
-	result, err := r.Rollbacker.Rollback(obj, annotations, revision, dryRun)
 	ds, ok := obj.(*appsv1.DaemonSet)
+	if ok && revision == 0 && revisionmeta.HasFailed(ds) {
+		fmt.Fprintln(r.errOut, "To accept the restored revision, run: "+revisionmeta.AcceptCommand(ds))
+		return "skipped rollback (the failed update is already rolled back; use --to-revision to choose another revision)", nil
+	}
+	result, err := r.Rollbacker.Rollback(obj, annotations, revision, dryRun)
 	if ok && result == "rolled back" && dryRun == cmdutil.DryRunNone && metav1.HasAnnotation(ds.ObjectMeta, corev1.LastAppliedConfigAnnotation) {
 		fmt.Fprintln(r.errOut, "Warning: if your manifest file still has the newer version, applying it again repeats the update")
 	}
