@@ -99,6 +99,7 @@ linters:
             - github.com/picketd/picket/agent/internal/decodelimit$
             - github.com/picketd/picket/agent/internal/droppedfields$
             - github.com/picketd/picket/agent/internal/rbac$
+            - github.com/picketd/picket/agent/internal/restored$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$

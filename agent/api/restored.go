@@ -63,6 +63,7 @@ func (o *objectWriter) recordUndo(before *appsv1.DaemonSet, change *objectChange
 	delete(after.Annotations, revisionmeta.AnnotationFailed)
 	Manage(before, after, restored.ByUndo)
 	restored.RequestPatch(after)
+	change.undo = true
 	return true
 }
 
@@ -87,13 +88,21 @@ func (c *call) mergeRestored(opts writeOptions, current Object, wanted *unstruct
 	return after, err
 }
 
-// endFailure ends the failure of a rolled back update if a write changes the pod template. A client cannot begin a failure, which a
-// manifest that was exported during one would do. before is nil on create.
-func endFailure(obj, before Object) {
-	if ds, ok := obj.(*appsv1.DaemonSet); ok && revisionmeta.HasFailed(ds) {
-		if was, ok := before.(*appsv1.DaemonSet); !ok || !revisionmeta.HasFailed(was) || !restored.SameTemplate(was, ds) {
-			delete(ds.Annotations, revisionmeta.AnnotationFailed)
+// maintainRevisionMeta sets the annotations of a DaemonSet that belong to the server. before is nil on create. A new pod template ends a
+// failure, and takes the current ConfigMaps. A manifest that was exported earlier neither begins a failure nor changes the fingerprint.
+func (c *call) maintainRevisionMeta(change objectChange, before Object) {
+	ds, ok := change.object.(*appsv1.DaemonSet)
+	if !ok || change.undo {
+		return
+	}
+	was, exists := before.(*appsv1.DaemonSet)
+	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped} {
+		if !exists || was.Annotations[key] == "" || !revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template) {
+			delete(ds.Annotations, key)
 		}
+	}
+	if exists && c.user.role >= admin { // an operator's change of it is refused
+		revisionmeta.SetFingerprint(&ds.Spec.Template, revisionmeta.Fingerprint(&was.Spec.Template))
 	}
 }
 

@@ -49,6 +49,7 @@ type objectChange struct {
 	requested Object   // as the client sent it, see droppedfields.Find
 	warnings  []string // about the request's body
 	strategic bool     // requested is the result of a strategic merge patch
+	undo      bool     // see Write.Undo
 }
 
 // droppedWarnings returns a warning for each requested field that was not stored. before is nil on create.
@@ -138,6 +139,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		return apierrors.NewBadRequest("resourceVersion should not be set on objects to be created")
 	}
 	obj.SetResourceVersion("")
+	c.maintainRevisionMeta(change, nil)
 	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
 	if err == nil {
 		err = cmp.Or(admitRuntimeClass(o.hostClient, c, obj), o.checkRestartPolicies(c, obj))
@@ -244,6 +246,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		if err != nil {
 			return err
 		}
+		c.maintainRevisionMeta(change, before)
 		warnings, err := defaultAndValidate(c, after, before, change.warnings)
 		if err != nil {
 			response.Warn(w, warnings)
@@ -260,7 +263,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)
 		}
-		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), DryRun: c.dryRun})
+		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), Undo: change.undo, DryRun: c.dryRun})
 		if apierrors.IsConflict(err) && !pinned && attempt < writeAttempts {
 			continue
 		}
@@ -333,7 +336,6 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 	manifest.Default(obj)
 	manifest.KeepAddresses(obj, before)
 	manifest.KeepJobSelector(obj, before)
-	endFailure(obj, before)
 	specUnchanged := manifest.SameSpec(before, obj) // if true, the warnings about the spec were already sent
 	if _, hasGeneration := manifest.Workload(before); hasGeneration && !specUnchanged {
 		obj.SetGeneration(obj.GetGeneration() + 1)

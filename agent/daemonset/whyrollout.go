@@ -149,6 +149,10 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
 	if onlyConfig(b.statuses, cannot) {
+		if last := len(b.history) - 1; last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
+			return "; only Secrets changed, so fix them and apply them again. Secrets are never rolled back, and reach mounted files at once: " +
+				"for configuration in a Secret, use a new name for each content", ""
+		}
 		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
 	}
 	switch to := revisionmeta.UndoTarget(b.ds, b.history); {

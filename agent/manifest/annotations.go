@@ -170,7 +170,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: set it in the metadata.annotations of a Job")
 		} else if isRolloutAnnotation(key) {
 			d.warn(templateAnnotationsPath.Key(key), "has no effect on the pod template: move it to the %s's metadata.annotations", d.ref.Kind)
-		} else {
+		} else if key != revisionmeta.AnnotationSnapshots {
 			d.checkSpelling(key, templateAnnotationsPath)
 		}
 	}

@@ -40,8 +40,12 @@ func BlockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 // OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
 func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 	c := ConditionOf(ds, revisionmeta.ConditionOutdated)
-	return Problem{
+	p := Problem{
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
 		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # tries the current contents again",
-	}, c.Status == corev1.ConditionTrue
+	}
+	if c.Reason == revisionmeta.ReasonDeleted {
+		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap"
+	}
+	return p, c.Status == corev1.ConditionTrue
 }

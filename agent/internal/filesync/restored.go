@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -16,18 +17,27 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// applyObject is manifest.Apply, but also takes over the fields that a rollback or an undo has restored.
+// applyObject is manifest.Apply, but also takes over the fields that a rollback or an undo has restored. It ignores the annotations of the
+// server in a file that was exported.
 func applyObject(current, object manifest.Object, author string) (merged manifest.Object, changed bool, err error) {
-	ds, ok := current.(*appsv1.DaemonSet)
-	if !ok || !restored.IsPending(ds) {
-		return manifest.Apply(current, object)
+	was, exists := current.(*appsv1.DaemonSet)
+	if exists && restored.IsPending(was) {
+		adopted := was.DeepCopy()
+		if err := restored.Adopt(adopted, restored.LastApplied(object.(*appsv1.DaemonSet)), author); err != nil {
+			return nil, false, err
+		}
+		current, changed = adopted, true
 	}
-	ds = ds.DeepCopy()
-	if err := restored.Adopt(ds, restored.LastApplied(object.(*appsv1.DaemonSet)), author); err != nil {
-		return nil, false, err
+	merged, differs, err := manifest.Apply(current, object)
+	if ds, ok := merged.(*appsv1.DaemonSet); ok {
+		delete(ds.Annotations, revisionmeta.AnnotationFailed)
+		delete(ds.Annotations, revisionmeta.AnnotationSkipped)
+		if exists {
+			revisionmeta.SetFingerprint(&ds.Spec.Template, revisionmeta.Fingerprint(&was.Spec.Template))
+			differs = differs && !apiequality.Semantic.DeepEqual(was, ds)
+		}
 	}
-	merged, _, err = manifest.Apply(ds, object)
-	return merged, true, err
+	return merged, changed || differs, err
 }
 
 // isRolledBack reports whether a file's object is the last manifest of a DaemonSet that reports a failed update.

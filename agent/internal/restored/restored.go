@@ -7,13 +7,11 @@ package restored
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/picketd/picket/internal/revisionmeta"
@@ -72,14 +70,4 @@ func release(ds *appsv1.DaemonSet, manager string) {
 	delete(ds.Annotations, revisionmeta.AnnotationFailed)
 	delete(ds.Annotations, revisionmeta.AnnotationSkipped)
 	handOver(ds, manager)
-}
-
-// SameTemplate reports whether two DaemonSets have the same pod template, apart from the contents of their ConfigMaps.
-func SameTemplate(a, b *appsv1.DaemonSet) bool {
-	written := func(t corev1.PodTemplateSpec) corev1.PodTemplateSpec {
-		t.Annotations = maps.Clone(t.Annotations)
-		delete(t.Annotations, revisionmeta.AnnotationSnapshots)
-		return t
-	}
-	return apiequality.Semantic.DeepEqual(written(a.Spec.Template), written(b.Spec.Template))
 }

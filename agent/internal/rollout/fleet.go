@@ -100,7 +100,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		back.Annotations[revisionmeta.AnnotationFailed] = from
 		restored.RequestPatch(back)
 	}
-	if err := m.registry.PutObjects(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
+	if err := m.registry.PutEarlier(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
