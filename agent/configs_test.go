@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 const (
@@ -297,6 +298,18 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 			h.expectConfig("1/a/a")
 		}
 	})
+	withUpgradedHost(t, func(t *testing.T, h *testHost) { // a ConfigMap that is missing was not deleted
+		h.restore(slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return o.Key == "ConfigMap/default/ship" }), backup.Options{})
+		if h.expectConfig("1/a/a"); h.outdatedConfig().Reason != "EarlierContents" {
+			t.Errorf("%+v", h.outdatedConfig())
+		}
+	})
+	withUpgradedHost(t, func(t *testing.T, h *testHost) { // a snapshot that is missing is not replaced by the live content
+		h.restore(slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return objects.IsSnapshotKey(o.Key) }), backup.Options{})
+		if h.expectConfig("0 containers"); !strings.Contains(fmt.Sprint(h.eventsOf("FailedMount")), "picket rollout restart") {
+			t.Errorf("%q", h.eventsOf("FailedMount"))
+		}
+	})
 	withHost(t, func(t *testing.T, h *testHost) {
 		if _, refused := h.restore(file.Objects, backup.Options{}); !strings.Contains(refused, "daemonset/default/web refused snapshots") {
 			t.Errorf("a fleet whose upgrade is not finished: %s", refused)
@@ -329,5 +342,42 @@ func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 		}
 		h.undoWeb()
 		h.expectConfig("1/a/a")
+	})
+}
+
+func TestAChangedConfigMapKeepsTheImage(t *testing.T) {
+	withTags(t, 1, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
+		f.raise()
+		h := f.hosts[0]
+		imageWith := func(value string) string {
+			tags.Move("busybox:latest", value)
+			h.apply(shipConfig(value) + webWithConfig("busybox:latest", onConfig))
+			h.after(time.Minute)
+			if seen, _ := h.seenConfig(); !strings.HasSuffix(seen, "/"+value+"/"+value) {
+				t.Fatalf("the container sees %s", seen)
+			}
+			return h.onlyPod().Status.ContainerStatuses[0].ImageID
+		}
+		if before, after := imageWith("a"), imageWith("b"); before == "" || before != after {
+			t.Errorf("the image %s became %s", before, after)
+		}
+	})
+}
+
+// After an undo, the revision needs no waves, but its next Secret does.
+func TestASecretFollowsTheWavesAfterAnUndo(t *testing.T) {
+	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+		door, canary := f.hosts[0], f.hosts[1]
+		text := strings.Replace(webWithConfig("busybox:1", onConfigHeld), "envFrom: [", "envFrom: [{secretRef: {name: login}}, ", 1)
+		door.apply(loginOf + "\n---\n" + shipConfig("a") + text)
+		id := door.expectConfig("1/a/a")
+		door.apply(shipConfig("b"))
+		canary.expectConfig("1/b/b")
+		door.undoWeb()
+		before := canary.expectConfig("1/a/a")
+		door.apply(strings.Replace(loginOf, loginValue, "next", 1))
+		if canary.expectConfig("1/a/a") == before || door.expectConfig("1/a/a") != id {
+			t.Error("the Secret has not restarted exactly the canary")
+		}
 	})
 }

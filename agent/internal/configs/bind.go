@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -152,6 +153,10 @@ func (b *Binding) findRevision(match func(i int) bool) int {
 func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Contents {
 	live, known := revisionmeta.Contents{}, listedSnapshots(b.DaemonSet, b.History)
 	for _, name := range b.configMaps(template) {
+		if _, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored { // without a tombstone, it may only be damaged or late
+			live[name] = cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
+			continue
+		}
 		now := snapshotOf(b.DaemonSet, name, b.versionID(b.tx, name))
 		if i := slices.IndexFunc(known, func(s objects.Snapshot) bool { return s.ConfigMap == name && b.hasSameData(s, now) }); i >= 0 {
 			now = known[i]

@@ -41,7 +41,7 @@ func (m *Manager) CreateBackup() backup.File {
 	}
 	withheld := 0
 	for _, o := range m.Store.All() {
-		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) && !m.isListedSnapshot(o) {
+		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) && !m.isBackedUpSnapshot(o) {
 			continue
 		}
 		if o.Withheld {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -17,11 +18,13 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// isListedSnapshot reports whether an object is a snapshot that its DaemonSet lists.
-func (m *Manager) isListedSnapshot(o cluster.Object) bool {
+// isBackedUpSnapshot reports whether an object is a snapshot that its DaemonSet lists. The lost snapshot of an earlier revision does not
+// count, because no user could make the backup complete again.
+func (m *Manager) isBackedUpSnapshot(o cluster.Object) bool {
 	s, ok := objects.ParseSnapshotKey(o.Key)
+	d, known := m.specs.Entries[s.DaemonSet]
 	ds, _ := m.Store.Get(objects.WorkloadKey(s.DaemonSet))
-	return ok && s.IsListedIn(ds.Body)
+	return ok && s.IsListedIn(ds.Body) && (!o.Withheld || known && configs.Current(d.Revisions)[s.ConfigMap] == s.ID)
 }
 
 // restoreSnapshot returns the write of a missing snapshot. Hosts keep it at least until the next version of its DaemonSet.
@@ -31,7 +34,7 @@ func (m *Manager) restoreSnapshot(s objects.Snapshot, o backup.Object) (cluster.
 		return cluster.Write{}, err
 	}
 	stored, exists := m.Store.Get(o.Key)
-	if exists && !stored.Withheld && m.isListedSnapshot(stored) {
+	if exists && !stored.Withheld && m.isBackedUpSnapshot(stored) {
 		return cluster.Write{}, nil
 	}
 	ds, _ := m.Store.Get(objects.WorkloadKey(s.DaemonSet))

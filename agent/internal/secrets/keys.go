@@ -35,7 +35,8 @@ func (m *Manager) ReportStateKeys() {
 // checkLocked publishes which Secrets and ConfigMaps cannot be decrypted. Another host may have restored them since the last call.
 func (m *Manager) checkLocked() {
 	locked, with := m.Store.Locked()
-	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey }) // doors generate a new hash key
+	// Users can apply neither of these again. Doors generate a new hash key, and a pod reports a snapshot that it lacks.
+	locked = slices.DeleteFunc(locked, func(key string) bool { return key == objects.HashKey || objects.IsSnapshotKey(key) })
 	m.LockedMessage, m.lockedStale = "", false
 	if len(locked) > 0 {
 		m.LockedMessage = m.MissingKeyError(locked, with, m.Fleet.DB.Path()).Error()
