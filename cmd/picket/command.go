@@ -30,7 +30,6 @@ func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (stri
 	conn := &connection{flags: flags, lookupEnv: lookupEnv, machine: thisMachine(), warnings: streams.ErrOut, defaultCache: *flags.CacheDir}
 	flags.WithWrapConfigFn(conn.configure)
 
-	escapeRolloutHistory()
 	// Without arguments and a plugin handler, kubectl reads no preferences and runs no plugins.
 	root := withoutPlugins(func() *cobra.Command {
 		return kubectl.NewKubectlCommand(kubectl.KubectlOptions{ConfigFlags: flags, IOStreams: streams})
@@ -71,7 +70,7 @@ func addPicketCommands(root *cobra.Command, conn *connection, streams genericioo
 	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams), newRebootCommand(f, conn, streams))
 	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
 	pauseDaemonSets(root, f)
-	addConfigHistory(f)
+	extendRolloutHistory(f)
 	replaceUndoWarning(root, f, streams)
 	addNodeLogs(root, f, streams.Out)
 	root.AddCommand(newSupportBundleCommand(f, streams))

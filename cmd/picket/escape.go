@@ -7,10 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
-
-	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/cli-runtime/pkg/genericclioptions"
-	"k8s.io/kubectl/pkg/polymorphichelpers"
 )
 
 // escapeControls makes text from objects and hosts safe to print: whoever wrote it must not control the reader's terminal. ASCII control
@@ -60,24 +56,4 @@ func exitWithMessage(message string, code int) {
 		fmt.Fprintln(os.Stderr, escapeControls(strings.TrimSuffix(shortenError(message), "\n")))
 	}
 	os.Exit(code)
-}
-
-// kubectlHistoryViewer is kubectl's original HistoryViewerFn.
-var kubectlHistoryViewer = polymorphichelpers.HistoryViewerFn
-
-// escapeRolloutHistory makes rollout history escape change causes, which kubectl prints unchanged.
-func escapeRolloutHistory() {
-	polymorphichelpers.HistoryViewerFn = func(getter genericclioptions.RESTClientGetter, mapping *meta.RESTMapping) (polymorphichelpers.HistoryViewer, error) {
-		viewer, err := kubectlHistoryViewer(getter, mapping)
-		return escapingHistoryViewer{viewer}, err
-	}
-}
-
-type escapingHistoryViewer struct {
-	polymorphichelpers.HistoryViewer
-}
-
-func (v escapingHistoryViewer) ViewHistory(namespace, name string, revision int64) (string, error) {
-	text, err := v.HistoryViewer.ViewHistory(namespace, name, revision)
-	return escapeControls(text), err
 }

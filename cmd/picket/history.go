@@ -16,23 +16,24 @@ import (
 // kubectlHistoryViewer is kubectl's original HistoryViewerFn.
 var kubectlHistoryViewer = polymorphichelpers.HistoryViewerFn
 
-// addConfigHistory makes rollout history --revision name the changed keys of ConfigMaps, which the pod template does not show.
-func addConfigHistory(f cmdutil.Factory) {
+// extendRolloutHistory makes rollout history --revision name the changed keys of ConfigMaps, which the pod template does not show. It also
+// escapes change causes, which kubectl prints unchanged.
+func extendRolloutHistory(f cmdutil.Factory) {
 	polymorphichelpers.HistoryViewerFn = func(getter genericclioptions.RESTClientGetter, mapping *meta.RESTMapping) (polymorphichelpers.HistoryViewer, error) {
 		viewer, err := kubectlHistoryViewer(getter, mapping)
-		return configHistoryViewer{viewer, f}, err
+		return historyViewer{viewer, f}, err
 	}
 }
 
-type configHistoryViewer struct {
+type historyViewer struct {
 	polymorphichelpers.HistoryViewer
 	factory cmdutil.Factory
 }
 
-func (v configHistoryViewer) ViewHistory(namespace, name string, revision int64) (string, error) {
+func (v historyViewer) ViewHistory(namespace, name string, revision int64) (string, error) {
 	text, err := v.HistoryViewer.ViewHistory(namespace, name, revision)
 	if err != nil || revision <= 0 {
-		return text, err
+		return escapeControls(text), err
 	}
 	client, err := v.factory.KubernetesClientSet()
 	if err != nil {
@@ -45,8 +46,8 @@ func (v configHistoryViewer) ViewHistory(namespace, name string, revision int64)
 	for _, r := range all.Items {
 		owner, changes := metav1.GetControllerOf(&r), r.Annotations[revisionmeta.AnnotationChanges]
 		if owner != nil && owner.Name == name && r.Revision == revision && changes != "" {
-			text += "Changed Configuration:\n  " + strings.ReplaceAll(escapeControls(changes), "; ", "\n  ") + "\n"
+			text += "Changed Configuration:\n  " + strings.ReplaceAll(changes, "; ", "\n  ") + "\n"
 		}
 	}
-	return text, nil
+	return escapeControls(text), nil
 }
