@@ -186,6 +186,9 @@ func TestAbsentConfigMaps(t *testing.T) {
 			h.expectConfig("0 containers")
 			h.apply(shipConfig("a"))
 			id := h.expectConfig("1/a/a")
+			if s := h.daemonSet("web").Status; s.UpdatedNumberScheduled != 1 {
+				t.Errorf("the pod has started with the ConfigMap, but waits for an update: %+v", s)
+			}
 			remove(h)
 			h.fake.Exit(id, 1)
 			if h.expectConfig("1/a/a"); h.outdatedConfig().Reason != revisionmeta.ReasonDeleted {

@@ -48,7 +48,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 // warmOf returns the warm pod of a revision; nil if there is none, or if a change of its ConfigMaps or Secrets would replace it.
 func (m *Manager) warmOf(name types.NamespacedName, d *specs.Entry, revision string) *pods.Pod {
 	return m.Pods.ByUID.WarmOf(name, revision, func(h *pods.Pod) bool {
-		return d.RestartConfig() == "" || h.Pod.Annotations[daemonset.AnnotationConfig] == m.specs.ConfigOf(h.Pod)
+		return d.RestartConfig() == "" || m.specs.HasCurrentConfig(h.Pod)
 	})
 }
 
@@ -100,7 +100,10 @@ func (m *Manager) NewPod(d *specs.Entry, hash string) (*corev1.Pod, error) {
 			if contents := revision.Annotations[revisionmeta.AnnotationContents]; contents != "" {
 				metav1.SetMetaDataAnnotation(&p.ObjectMeta, revisionmeta.AnnotationContents, contents)
 			}
-			metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, m.specs.ConfigOf(p))
+			delete(p.Annotations, daemonset.AnnotationConfig) // the template may have one
+			if config := m.specs.InitialConfigOf(p); config != "" {
+				metav1.SetMetaDataAnnotation(&p.ObjectMeta, daemonset.AnnotationConfig, config)
+			}
 			return p, nil
 		}
 	}

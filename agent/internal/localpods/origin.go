@@ -55,14 +55,14 @@ func (m *Manager) Observed(name types.NamespacedName, d *specs.Entry) daemonset.
 		o := &observed.Pods[i]
 		p := m.Pods.ByUID[types.UID(o.UID)].Pod
 		origin := daemonset.OriginOf(p)
-		if o.Override = uint8(origin.Override); o.Config == m.specs.ConfigOf(p) {
+		if o.Override = uint8(origin.Override); m.specs.HasCurrentConfig(p) {
 			o.Config = d.Config
 		}
 		next, varies := d.OriginFor(o.Revision, m.Node.Current)
 		o.LabelsChanged = varies && origin != next && !lacksOnlyTopology(p, next)
 	}
 	for i := range observed.Warm {
-		if w := &observed.Warm[i]; w.Config == m.specs.ConfigOf(m.Pods.ByUID[types.UID(w.UID)].Pod) {
+		if w := &observed.Warm[i]; m.specs.HasCurrentConfig(m.Pods.ByUID[types.UID(w.UID)].Pod) {
 			w.Config = d.Config
 		}
 	}

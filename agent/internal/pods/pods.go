@@ -309,15 +309,19 @@ func Owner(p *corev1.Pod) types.NamespacedName {
 	}
 }
 
-// BackfillConfig adds the config annotation to pods that lack it, because an older release created them or their record was lost. It
-// assumes that they have the current config.
+// BackfillConfig adds the config annotation to pods that lack it: they have waited for a ConfigMap or Secret, an older release created them,
+// or their record was lost. It assumes that they have the current config. configOf returns "" if that is not known yet.
 func (s *Set) BackfillConfig(name types.NamespacedName, configOf func(*corev1.Pod) string) {
 	for _, h := range s.ByUID {
 		if _, marked := h.Pod.Annotations[daemonset.AnnotationConfig]; marked || Owner(h.Pod) != name {
 			continue
 		}
+		config := configOf(h.Pod)
+		if config == "" {
+			continue
+		}
 		h.Pod = h.Pod.DeepCopy()
-		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, configOf(h.Pod))
+		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
 		if err := s.Records.Save(h.Record, false); err != nil {
 			s.log.Warn("cannot save the version of the pod's ConfigMaps and Secrets in its record", "pod", h.Pod.Name, "error", err)
 		}

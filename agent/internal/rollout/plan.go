@@ -90,7 +90,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	began := m.Now()
 	view := m.plannerView(name, d)
 	if d.Object != nil {
-		m.localPods.Pods.BackfillConfig(name, m.specs.ConfigOf)
+		m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
 		m.localPods.DiscardOutdatedWarm(name, d)
 		m.relabelUnchanged(ctx, name, d, now)
 	}

@@ -5,10 +5,12 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/revisionmeta"
@@ -97,6 +99,25 @@ func (d *Entry) templateOf(revision string) (template *corev1.PodTemplateSpec) {
 // objects of that pod, which may have an override or an earlier revision.
 func (m *Manager) ConfigOf(p *corev1.Pod) string {
 	return m.ConfigHash(manifest.PodConfigRefs(p.Namespace, &p.Spec), objects.PodContents(m.Cache, p))
+}
+
+// InitialConfigOf is ConfigOf for a pod that lacks the annotation. It returns "" while the pod waits for a required ConfigMap or Secret: the
+// pod will start with that object, so its arrival must not begin an update.
+func (m *Manager) InitialConfigOf(p *corev1.Pod) string {
+	contents := objects.PodContents(m.Cache, p)
+	for _, ref := range manifest.NeededConfigs(&appsv1.DaemonSet{ObjectMeta: p.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}) {
+		provided := ref.Kind == manifest.KindConfigMap && (ref.Name == podapi.RootCAConfigMap || contents[ref.Name] != revisionmeta.Absent)
+		if o, ok := m.Store.Get(objects.Key(ref)); !provided && (!ok || o.Deleted) {
+			return ""
+		}
+	}
+	return m.ConfigOf(p)
+}
+
+// HasCurrentConfig reports whether a pod has the current ConfigMaps and Secrets, or will start with them.
+func (m *Manager) HasCurrentConfig(p *corev1.Pod) bool {
+	config := p.Annotations[daemonset.AnnotationConfig]
+	return config == "" || config == m.ConfigOf(p)
 }
 
 // ConfigHash returns a short hash of the contents of ConfigMaps and Secrets. A snapshot counts as the version that it was taken from, so the
