@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The rollout of DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} is blocked: {{ $labels.reason }}"
-          description: The rollout cannot continue. Hosts that it has not reached keep their old pods.
+          description: The rollout cannot continue, or was rolled back. Hosts that it has not reached keep their old pods.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketrolloutblocked
 
       - alert: PicketJobFailed

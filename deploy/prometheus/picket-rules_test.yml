@@ -150,6 +150,7 @@ tests:
     input_series:
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="web", reason="HostLost"}', values: '0x9 1x20'}
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="web", reason="HostStuck"}', values: '0x30'}
+      - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="log", reason="RolledBack"}', values: '0x9 1x20'}
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="db", reason="Paused"}', values: '1x30'}
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="db", reason="WaveHeld"}', values: '1x30'}
     promql_expr_test:
@@ -159,6 +160,7 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{daemonset="web", reason="HostLost"}', value: 1}
+          - {labels: '{daemonset="log", reason="RolledBack"}', value: 1}
 
   - name: PicketJobFailed
     interval: 1m
