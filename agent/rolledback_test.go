@@ -195,6 +195,9 @@ func TestARollbackIsAFailureUntilItIsAccepted(t *testing.T) {
 		f.hosts[0].file("web.yaml", config+webRollingBack("skipped", "busybox:none"))
 		f.hosts[0].file("web.yaml", config+bad)
 		f.expectRolledBack()
+		if !f.hosts[0].has(`picket_rollout_blocked{daemonset="web",namespace="default",reason="RolledBack"} 1`) {
+			t.Error(f.hosts[0].scrape("picket_rollout_blocked"))
+		}
 		generation := f.hosts[0].daemonSet("web").Generation
 		f.hosts[1].file("web.yaml", config+bad)
 		f.patchWeb(pki.Operator, types.MergePatchType, "kubectl", `{"metadata":{"labels":{"a":"b"},"annotations":{"picket.io/paused":"true"}}}`)

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+func TestCommandsAfterARestoredRevision(t *testing.T) {
+	host := startHost(t)
+	expect := func(command, stdin string, code int, want string) {
+		t.Helper()
+		cmd := process(t, host, strings.Fields(command)...)
+		cmd.Stdin = strings.NewReader(stdin)
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+			t.Errorf("%s: exit code %d, want %d and %q:\n%s", command, cmd.ProcessState.ExitCode(), code, want, out)
+		}
+	}
+	publish := func(annotation string, updated int32, c appsv1.DaemonSetCondition) {
+		ds := appliedSet(host, "1")
+		ds.Annotations[annotation] = "true"
+		ds.Status = appsv1.DaemonSetStatus{
+			ObservedGeneration: ds.Generation, DesiredNumberScheduled: 1, NumberAvailable: 1, UpdatedNumberScheduled: updated, Conditions: []appsv1.DaemonSetCondition{c},
+		}
+		host.Cache.Set(apitest.DaemonSets, ds)
+	}
+	const wait = "apply --wait --timeout=1m -f -"
+	object := func(kind, name string) string {
+		return "apiVersion: v1\nkind: " + kind + "\nmetadata: {name: " + name + "}\n"
+	}
+	expect("apply -f -", strings.Replace(webManifest, `VERSION"`, `1", envFrom: [{configMapRef: {name: used}}, {secretRef: {name: used}}]`, 1), 0, "created")
+	expect(wait, object("ConfigMap", "used"), 0, "created") // it restarts no pod
+
+	publish("picket.io/restart-on-config", 1, appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, Message: "earlier contents"})
+	expect(wait, object("ConfigMap", "used"), 1, "earlier contents\n    picket rollout restart ds/web")
+	expect(wait, object("ConfigMap", "unused"), 0, "created")
+	expect("why ds/web", "", 0, "earlier contents\n    picket rollout restart ds/web")
+	expect("status", "", 1, "picket rollout restart ds/web")
+	expect("rollout status ds/web", "", 0, "successfully") // an undo has succeeded
+
+	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: daemonset.ConditionProgressing, Reason: revisionmeta.ReasonRolledBack, Message: "it failed"})
+	expect(wait, object("Secret", "used"), 1, "it failed")
+	expect("rollout status ds/web --timeout=1m", "", 1, "it failed")
+	expect("rollout undo ds/web", "", 0, "already rolled back")
+	expect(strings.TrimPrefix(revisionmeta.AcceptCommand(appliedSet(host, "1")), "picket "), "", 0, "annotated")
+	if revisionmeta.HasFailed(appliedSet(host, "1")) {
+		t.Error("the printed command does not accept the rollback")
+	}
+}
