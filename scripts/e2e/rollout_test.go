@@ -271,6 +271,10 @@ func TestRealBadUpdates(t *testing.T) {
 			f.eventually("it is rolled back", func() bool {
 				return f.run(f.Hosts[i%3], "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == fmt.Sprint("good-", i)
 			})
+			if _, err := f.picket(f.Hosts[i%3], "", "rollout", "status", "ds/web", "--timeout=60s"); err == nil || !strings.Contains(err.Error(), "rolled back") {
+				t.Errorf("rollout status after the rollback: %v", err)
+			}
+			f.run(f.Hosts[i%3], "", "annotate", "ds/web", "picket.io/update-failed-")
 			f.rolledOut(f.Hosts[i%3])
 			w.end()
 			if w.most > 1 {
