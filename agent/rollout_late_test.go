@@ -278,7 +278,7 @@ func TestLateFailureReturnsToTheLastGoodRevision(t *testing.T) {
 
 // A revision that uses a Secret with restart-on-config normally follows the waves, even if it ran before.
 func TestLateFailureWithSecrets(t *testing.T) {
-	withLateFleet(t, func(_ *testing.T, f *lateFleet) {
+	withLateFleet(t, func(t *testing.T, f *lateFleet) {
 		secret := func(value string) {
 			f.door.apply("{apiVersion: v1, kind: Secret, metadata: {name: s}, stringData: {K: " + value + "}}")
 		}
@@ -306,7 +306,10 @@ func TestLateFailureWithSecrets(t *testing.T) {
 		before := f.door.running()[0].ID
 		secret("d")
 		f.during(30*time.Second, "the next Secret follows the waves", func() bool { return f.door.running()[0].ID == before })
-		f.promoteOnDoor()
+		if _, err := f.door.promote(false); err != nil {
+			t.Fatal(err)
+		}
+		f.until(time.Minute, "the last wave", func() bool { return f.door.runs("busybox:2") && f.door.running()[0].ID != before })
 	})
 }
 
