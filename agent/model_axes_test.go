@@ -123,6 +123,8 @@ type modelStep struct {
 	owner, writer, change, failure, meanwhile axisValue
 
 	inSecret bool          // the key or object is that of a Secret, not of a ConfigMap
+	retries  bool          // after a rollback, the user first applies the same manifests again
+	returns  bool          // the correction is the last good manifests, as after `git revert`
 	gap      time.Duration // between the requests for the ConfigMap and for the DaemonSet
 	delay    time.Duration // from the change to the event
 	outage   time.Duration // of a reboot or partition
@@ -172,6 +174,9 @@ func drawStep(r *rand.Rand, owner, change axisValue) modelStep {
 	}
 	if slices.Contains(modelOwners, step.writer) {
 		step.owner = step.writer
+		step.retries = r.IntN(4) == 0 && step.owner != viaFile && step.failure != failsLate
+		// In Kubernetes too, Helm 3 does not remove what a failed release has added.
+		step.returns = r.IntN(4) == 0 && (step.owner != viaHelm3 || axisValues{editImage, editConfigMap, editBoth, editSecret}.has(change))
 	} else if step.writer == viaPrune {
 		step.owner = viaFile
 	}
@@ -207,6 +212,12 @@ func (q modelSequence) combinations() (all []string) {
 		rollsBack := q.policy.has(policyRollback) && s.failure != failsNever && s.meanwhile != amidCorrection
 		if rollsBack && s.writer == s.owner && s.change == renamedContainer {
 			add("bookkeeping", s.owner)
+		}
+		if rollsBack && s.retries != s.returns {
+			add("after a rollback", s.owner, s.retries)
+		}
+		if rollsBack && s.failure == failsLate && s.writer == viaPrune && s.change == renamedObject && !q.hasWaves() {
+			add("prune before a late failure")
 		}
 		if rollsBack && s.failure == failsLate && s.change == editImage {
 			add("late", q.policy.has(policySoak), q.policy.has(policyHold), q.recovers)

@@ -29,6 +29,7 @@ type modelExpectation struct {
 	versions     []*modelVersion                // good, and those written since
 	wanted       *modelVersion                  // the version for which clients wait; nil if none waits
 	paused       bool
+	deleted      []string // the objects that the user has deleted although pods use them
 	down         []string // the hosts that a bad version has taken down
 }
 
@@ -191,7 +192,7 @@ func (m *modelRun) checkDependencies(h *modelHost) {
 	}
 	for _, p := range h.processes {
 		for id := range strings.SplitSeq(p.variables("APP_USES")[""], ",") {
-			if id != "" && m.stored(id) == nil {
+			if id != "" && m.stored(id) == nil && !slices.Contains(m.deleted, id) {
 				m.failf("Nothing in use is removed: %s is gone, and the pod on %s uses it", id, h.name)
 			}
 		}

@@ -42,6 +42,7 @@ var modelManagers = map[axisValue]string{
 // connect creates an admin's client for the door's API handler.
 func (m *modelRun) connect() {
 	h := m.door()
+	h.loop.Cache.Observe(objects.ResourceDaemonSets, func(types.NamespacedName, api.Object) { m.wake() })
 	b := h.backend()
 	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: b, NodeName: h.name, Levels: b})
 	m.must(err)
@@ -126,6 +127,16 @@ func (m *modelRun) beginRelease(client axisValue, manifests string) {
 		"apiVersion": "v1", "kind": "Secret", "type": "helm.sh/release.v1", "metadata": jsonMap{"name": path.Base(m.pending), "labels": labels},
 		"data": jsonMap{"release": base64.StdEncoding.AppendEncode(nil, packed.Bytes())},
 	}))
+}
+
+// deleteDroppedConfigMaps does not wait for the update, like Helm. Old pods and a rollback then depend on the snapshots.
+func (m *modelRun) deleteDroppedConfigMaps(a modelApp) {
+	for _, id := range m.deployed.uses() {
+		if path.Dir(id) == "ConfigMap" && !slices.Contains(a.uses(), id) && m.stored(id) != nil {
+			m.deleted = append(m.deleted, id)
+			m.send(m.owner, http.MethodDelete, id, "", nil)
+		}
+	}
 }
 
 func (m *modelRun) endRelease(status string) {

@@ -196,7 +196,8 @@ func (m *modelRun) wake() {
 	}
 }
 
-// advance waits until a container starts or exits, but at most for limit. It then checks the invariants, while all agents are idle.
+// advance waits until a container starts or exits or the DaemonSet changes, but at most for limit. It then checks the invariants,
+// while all agents are idle.
 func (m *modelRun) advance(limit time.Duration) {
 	for _, h := range m.machines {
 		for _, p := range h.processes {

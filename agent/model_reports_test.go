@@ -59,6 +59,9 @@ func (m *modelRun) checkReported() {
 			m.logf("%s", m.verdicts.text)
 		}
 	}
+	if ds.Generation > 100 {
+		m.failf("the doors keep rewriting the DaemonSet")
+	}
 	if m.wanted == nil {
 		return
 	}
@@ -73,7 +76,7 @@ func (m *modelRun) checkReported() {
 		}
 	}
 	switch v := m.verdicts; {
-	case len(lacking) > 0 && (v.kubectl || v.helm4), len(lacking) > tolerated && v.helm3:
+	case len(lacking) > 0 && (v.kubectl || v.helm4), len(lacking) > tolerated && v.helm3 && (m.owner == viaHelm3 || m.owner == viaHelm4):
 		m.failf("Reported: the change does not work on %v, but clients report success: kubectl %t, Helm 3 %t, Helm 4 %t", lacking, v.kubectl, v.helm3, v.helm4)
 	case v.held && slices.Contains(lacking, m.machines[m.canary].name):
 		m.failf("Reported: the update waits for a promotion, but the change does not work on the canary")

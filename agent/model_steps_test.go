@@ -86,7 +86,10 @@ func (m *modelRun) runStep(n int) {
 	switch {
 	case step.meanwhile == amidCorrection:
 	case step.failure != failsNever:
-		m.awaitFailure()
+		if m.awaitFailure(); step.retries && m.wanted.retired {
+			m.submit(client, m.newVersion(m.wanted.app, step.failure), step.gap)
+			m.awaitFailure()
+		}
 	case revert != nil:
 		m.await("the change runs or is held", func() bool { return m.verdicts.held || m.allRun(m.wanted) })
 	}
@@ -97,7 +100,11 @@ func (m *modelRun) runStep(n int) {
 		m.revert(step, revert)
 	}
 	if step.failure != failsNever || step.meanwhile == amidCorrection || revert != nil {
-		m.submit(client, m.newVersion(m.edited(good.app, n, failsNever, 2), failsNever), step.gap)
+		corrected := m.edited(good.app, n, failsNever, 2)
+		if step.returns {
+			corrected = good.app
+		}
+		m.submit(client, m.newVersion(corrected, failsNever), step.gap)
 		if step.meanwhile == amidCorrection {
 			m.record(amidCorrection)
 		}
@@ -123,6 +130,9 @@ func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion
 		}
 	}
 	m.submit(client, v, step.gap)
+	if (step.change == editImage || step.change == editBoth) && !step.returns {
+		m.registry.Move(m.good.app.image, "untested") // the last good revision must keep its digest
+	}
 	m.record(client, step.change, v.failure)
 	if step.writer == viaPrune {
 		m.prune()
@@ -145,6 +155,9 @@ func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion
 func (m *modelRun) submit(client axisValue, v *modelVersion, gap time.Duration) {
 	m.versions, m.wanted = append(m.versions, v), nil
 	m.write(client, v.app, gap)
+	if (client == viaHelm3 || client == viaHelm4) && m.policy.has(policyConfig) {
+		m.deleteDroppedConfigMaps(v.app)
+	}
 	m.wanted = v
 	m.advance(0)
 }
@@ -152,6 +165,15 @@ func (m *modelRun) submit(client axisValue, v *modelVersion, gap time.Duration) 
 // awaitFailure waits for the halt or the rollback.
 func (m *modelRun) awaitFailure() {
 	bad := m.wanted
+	if bad.failure == failsLate {
+		m.await("the update ends or fails", func() bool { return m.verdicts.allSucceed() || len(bad.crashes) > 0 })
+		if m.verdicts.allSucceed() {
+			m.markDeployed()
+		}
+		if m.executed.has(viaPrune) {
+			m.prune()
+		}
+	}
 	if m.policy.has(policyRollback) && !m.failureEscapes() {
 		m.await("Undone: the rollback begins", func() bool { return m.newestRevision() == m.goodRevision })
 		m.await("Undone: the last good pods run after the rollback", func() bool { return m.allRun(m.good) })
@@ -182,6 +204,9 @@ func (m *modelRun) prepareRevert(step modelStep) func() {
 			m.logf("restore")
 			if _, refused := m.door().restore(saved.Objects, backup.Options{Replace: true}); refused != "" {
 				m.failf("Undone: restore: %s", refused)
+			}
+			if m.owner == viaFile { // otherwise the restore is a manual change, which the unchanged objects of a file do not overwrite
+				m.write(viaFile, m.good.app, 0)
 			}
 		}
 	}
@@ -222,9 +247,13 @@ func (m *modelRun) complete() {
 		return m.verdicts.allSucceed() && m.allRunExactly(m.wanted) && m.door().fleetStatus().OK
 	})
 	m.pass(3 * time.Second)
+	m.markDeployed()
+	m.expectOnly(m.wanted)
+}
+
+func (m *modelRun) markDeployed() {
 	m.deployed = m.wanted.app
 	m.endRelease("deployed")
-	m.expectOnly(m.wanted)
 }
 
 // removeUnused deletes the objects that the manifests no longer have.
