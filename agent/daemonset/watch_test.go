@@ -145,3 +145,17 @@ func TestRollbackStartsNoOtherRollback(t *testing.T) {
 		t.Errorf("the reason is %q", whyNot)
 	}
 }
+
+// The restored revision has no outcome, and the first wave is held.
+func TestRollbackSkipsWavesOnlyForTheFailedRevision(t *testing.T) {
+	for revision, want := range map[string]uint{revA: 2, "cccc": 1} {
+		u := newUpdater(t, makeDS(), "host-02")
+		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "zone=a", "picket.io/wave-soak": "Hold"}
+		u.view.Waves, u.view.RolledBackFrom = WavesOf(u.view.DaemonSet), revA
+		u.view.Common.Level, u.view.Common.Stage = watchLevel, Stage{Waves: 2}
+		u.hear("host-02", tells(func(s *Status) { s.Revision, s.Aside = revision, true }))
+		if got := u.plan().Stage; got != want {
+			t.Errorf("beside a pod of revision %s, the next stage is %d, want %d", revision, got, want)
+		}
+	}
+}
