@@ -106,7 +106,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
-	view.Ran = view.Ran && !hasNewSecrets(view, observed)
+	view.Ran = view.Ran && !m.hasNewSecrets(d, view, observed)
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
 	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
 	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {

@@ -53,15 +53,18 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	}
 }
 
-// hasNewSecrets reports whether a pod of the current revision is being replaced for a changed Secret. The waves have not tried that Secret,
-// even if the revision was available on all hosts before.
-func hasNewSecrets(v daemonset.View, o daemonset.Observed) bool {
+// hasNewSecrets reports whether an update may bring a Secret that the waves have not tried with the revision, although the revision was
+// available on all hosts before.
+func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Observed) bool {
+	if v.Config == "" {
+		return false
+	}
 	for _, other := range v.Others {
 		if s := other.Status; s.OnlyConfig && s.Revision == v.Revision && !s.Updated {
 			return true
 		}
 	}
-	return v.Config != "" && slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Revision == v.Revision && p.Config != v.Config })
+	return m.specs.LastRestart(d) != "" || slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
 }
 
 // WriteStage stores the stage of an update in waves, unless a later stage is stored.

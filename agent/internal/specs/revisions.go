@@ -36,7 +36,7 @@ func (m *Manager) PublishRevisions(d *Entry) {
 	for i, r := range d.Revisions {
 		causes := []string{r.Annotations[cause], r.Annotations[revisionmeta.AnnotationChanges]}
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
-			causes = append(causes, m.lastRestart(r, d.ConfigRefs()))
+			causes = append(causes, m.LastRestart(d))
 		}
 		shown := *r
 		shown.Annotations = maps.Clone(r.Annotations)
@@ -47,8 +47,10 @@ func (m *Manager) PublishRevisions(d *Entry) {
 	}
 }
 
-// lastRestart describes the last change that restarted the pods without a revision: of a Secret, or of a ConfigMap without a snapshot.
-func (m *Manager) lastRestart(r *appsv1.ControllerRevision, refs []manifest.Ref) string {
+// LastRestart describes the last change of a Secret, or of a ConfigMap without a snapshot, since the current revision was created; "" if
+// there is none.
+func (m *Manager) LastRestart(d *Entry) string {
+	r, refs := d.Revisions[len(d.Revisions)-1], d.ConfigRefs()
 	var last cluster.Object
 	contents := revisionmeta.ContentsOf(r)
 	for _, ref := range refs {
