@@ -44,9 +44,17 @@ func isLimited(key string) bool {
 	return objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/") || objects.IsSnapshotKey(key)
 }
 
-// AddAll is Add for each write of a transaction.
+// AddAll is Add for each write of a transaction. If the transaction frees space as a whole, only its new objects count.
 func (u *Usage) AddAll(writes []cluster.Write) error {
+	growth := 0
 	for _, w := range writes {
+		previous, _ := u.store.Get(w.Key)
+		growth += len(w.Body) - len(previous.Body)
+	}
+	for _, w := range writes {
+		if previous, _ := u.store.Get(w.Key); growth <= 0 && (objects.IsUserObject(previous) || objects.IsSnapshotKey(w.Key)) {
+			continue
+		}
 		if err := u.Add(w); err != nil {
 			return err
 		}
