@@ -313,6 +313,12 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 			t.Errorf("%q", h.eventsOf("FailedMount"))
 		}
 	})
+	withUpgradedHost(t, func(_ *testing.T, h *testHost) { // the manifest files were faster
+		h.apply(shipConfig("b") + webWithConfig("busybox:1", onConfig))
+		h.expectConfig("1/b/b")
+		h.restore(file.Objects, backup.Options{Replace: true})
+		h.expectConfig("1/a/a")
+	})
 	withHost(t, func(t *testing.T, h *testHost) {
 		if _, refused := h.restore(file.Objects, backup.Options{}); !strings.Contains(refused, "daemonset/default/web refused snapshots") {
 			t.Errorf("a fleet whose upgrade is not finished: %s", refused)
@@ -381,6 +387,52 @@ func TestASecretFollowsTheWavesAfterAnUndo(t *testing.T) {
 		door.apply(strings.Replace(loginOf, loginValue, "next", 1))
 		if canary.expectConfig("1/a/a") == before || door.expectConfig("1/a/a") != id {
 			t.Error("the Secret has not restarted exactly the canary")
+		}
+		door.apply(shipConfig("c"))
+		canary.expectConfig("1/c/c")
+		if _, err := door.promote(true); err != nil {
+			t.Fatal(err)
+		}
+		door.expectConfig("1/c/c")
+		door.apply(strings.Replace(loginOf, loginValue, "untried", 1) + "\n---\n" + shipConfig("a"))
+		canary.expectConfig("1/a/a")
+		door.expectConfig("1/c/c")
+	})
+}
+
+func TestAnotherConfigMapDoesNotRepeatAnUndoneChange(t *testing.T) {
+	withUpgradedHost(t, func(_ *testing.T, h *testHost) {
+		other := func(value string) string { return strings.Replace(shipConfig(value), "ship", "other", 1) }
+		h.apply(shipConfig("a") + other("x") + strings.Replace(webWithConfig("busybox:1", onConfig), "configMap: {name: ship}", "configMap: {name: other}", 1))
+		h.expectConfig("1/a/x")
+		h.apply(shipConfig("b"))
+		h.expectConfig("1/b/x")
+		h.undoWeb()
+		h.apply(other("y"))
+		h.expectConfig("1/a/y")
+	})
+}
+
+func TestAnUndoOfAConfigMapSurvivesAMerge(t *testing.T) {
+	withPlainHosts(t, true, func(_ *testing.T, f *testFleet) {
+		loser, winner := f.hosts[0], f.hosts[1]
+		loser.apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
+		loser.expectConfig("1/a/a")
+		f.net.Partition([]string{"host-01", "host-03"}, []string{"host-02", "host-04"})
+		loser.after(20 * time.Second)
+		for _, value := range []string{"b", "c"} {
+			loser.apply(shipConfig(value))
+			loser.expectConfig("1/" + value + "/" + value)
+		}
+		loser.undoWeb()
+		for i := range 6 {
+			winner.apply(webWithConfig("busybox:1", fmt.Sprintf("%s, note: n%d", onConfig, i)))
+		}
+		loser.expectConfig("1/b/b")
+		f.net.Heal()
+		loser.after(time.Minute)
+		for _, h := range f.hosts {
+			h.expectConfig("1/b/b")
 		}
 	})
 }

@@ -90,7 +90,7 @@ func (b *Binding) completeHistory() {
 	}
 }
 
-// chooseContents returns the live contents, unless an undo or a rollback has skipped them.
+// chooseContents returns the live content of each ConfigMap, unless an undo or a rollback has skipped it.
 func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revisionmeta.Contents {
 	template, skipped := &b.DaemonSet.Spec.Template, skippedContents(b.DaemonSet)
 	stored := b.findRevision(func(i int) bool {
@@ -100,23 +100,16 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 	if stored >= 0 {
 		inUse = revisionmeta.ContentsOf(b.History[stored])
 	}
-	contents, changed := maps.Clone(live), false
+	contents := revisionmeta.Contents{}
 	for name, id := range live {
-		if id != revisionmeta.Absent || !b.isRequired(template, name) {
-			seen, listed := skipped[name]
-			changed = changed || !listed || seen != id
-			continue
-		}
+		used, isUsed := inUse[name]
+		seen, isSeen := skipped[name]
 		// No pod starts without a required ConfigMap, so its absence is not a content. A stored revision keeps the last content.
-		if delete(contents, name); stored >= 0 && inUse[name] != revisionmeta.Absent {
-			contents[name] = inUse[name]
-		}
-	}
-	if undo && stored >= 0 || !changed {
-		for name := range contents {
-			if id, listed := inUse[name]; listed {
-				contents[name] = id
-			}
+		switch missing := id == revisionmeta.Absent && b.isRequired(template, name); {
+		case isUsed && (stored >= 0 && (undo || missing) || isSeen && seen == id):
+			contents[name] = used
+		case !missing:
+			contents[name] = id
 		}
 	}
 	return contents
@@ -153,8 +146,9 @@ func (b *Binding) findRevision(match func(i int) bool) int {
 func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Contents {
 	live, known := revisionmeta.Contents{}, listedSnapshots(b.DaemonSet, b.History)
 	for _, name := range b.configMaps(template) {
-		if _, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored { // without a tombstone, it may only be damaged or late
-			live[name] = cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
+		seen := cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
+		if o, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored || o.Withheld && !o.Deleted && seen != revisionmeta.Absent {
+			live[name] = seen // a ConfigMap that is damaged, late or locked is neither deleted nor known to have other data
 			continue
 		}
 		now := snapshotOf(b.DaemonSet, name, b.versionID(b.tx, name))

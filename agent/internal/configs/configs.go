@@ -75,6 +75,14 @@ func (t Transaction) MissingSnapshots(ds *appsv1.DaemonSet, history []*appsv1.Co
 	return writes, nil
 }
 
+// CanCompare reports whether this host has the snapshots that tell whether a DaemonSet's ConfigMaps have changed.
+func (t Transaction) CanCompare(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) bool {
+	return !slices.ContainsFunc(listedSnapshots(ds, history[max(0, len(history)-1):]), func(s objects.Snapshot) bool {
+		_, err := t.read(s)
+		return err != nil
+	})
+}
+
 // listedSnapshots returns the snapshots that a DaemonSet lists, each once, those of the current revision first.
 func listedSnapshots(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (list []objects.Snapshot) {
 	add := func(contents revisionmeta.Contents) {

@@ -182,7 +182,7 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 
 // writeMerged stores the result of a merge as a version that descends from both.
 func (m *Manager) writeMerged(winner, loser cluster.Object, merged manifest.Object) error {
-	w, err := m.registry.PrepareWrite(loser.Author, merged)
+	w, err := m.registry.PrepareMerge(merged, loser)
 	if err != nil {
 		return err
 	}

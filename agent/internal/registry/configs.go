@@ -56,6 +56,19 @@ func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error)
 	return m.withSnapshots(writes)
 }
 
+// PrepareMerge is PrepareWrite for the result of a merge. If the losing version had returned to earlier contents, its revision is kept.
+func (m *Manager) PrepareMerge(merged manifest.Object, loser cluster.Object) (cluster.Write, error) {
+	c := change{author: loser.Author, object: merged, merge: true}
+	if lost, b, err := objects.Read(loser); err == nil && skipsContents(merged) && skipsContents(lost) {
+		c.earlier = b.Revisions[max(0, len(b.Revisions)-1):]
+	}
+	return m.prepare(c)
+}
+
+func skipsContents(object manifest.Object) bool {
+	return object.GetAnnotations()[revisionmeta.AnnotationSkipped] != ""
+}
+
 // withSnapshots adds the snapshots that writes of DaemonSets need.
 func (m *Manager) withSnapshots(writes []cluster.Write) ([]cluster.Write, error) {
 	for _, w := range writes {
@@ -82,8 +95,7 @@ func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]clust
 		return nil, nil
 	}
 	ds := d.Object.DeepCopy()
-	const skipped = revisionmeta.AnnotationSkipped
-	if !manifest.SameSpec(b.DaemonSet, ds) || b.DaemonSet.Annotations[skipped] == "" && ds.Annotations[skipped] != "" {
+	if skipsContents(ds) && !skipsContents(b.DaemonSet) {
 		delete(ds.Annotations, revisionmeta.AnnotationFailed) // the user has corrected or reverted the change
 	}
 	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
@@ -125,6 +137,9 @@ func (m *Manager) checkConfigs() {
 }
 
 func (m *Manager) correctConfigs(d *specs.Entry) error {
+	if !m.transaction(nil).CanCompare(d.Object, d.Revisions) {
+		return nil // the arrival of a snapshot schedules the next check
+	}
 	writes, err := m.followConfigs(m.transaction(nil), d)
 	if err != nil {
 		return err

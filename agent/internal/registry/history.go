@@ -12,12 +12,19 @@ import (
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/specs"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // addHistory puts a DaemonSet and its revisions into a body, and returns the DaemonSet with the marks of its ConfigMaps' contents. The
 // DaemonSet is stored with the exact bytes of its current revision's template, so that a host that can only compare bytes does not see a new
 // revision.
 func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_ *appsv1.DaemonSet, err error) {
+	if len(configs.Current(c.earlier)) > 0 && skipsContents(ds) {
+		// A first revision has no fingerprint, so a recreated DaemonSet may have it with the contents that the backup had skipped.
+		if own, err := specs.RevisionNamed(b.Revisions, specs.CurrentRevision(c.earlier)); err == nil {
+			metav1.SetMetaDataAnnotation(&own.ObjectMeta, revisionmeta.AnnotationContents, configs.Current(c.earlier).String())
+		}
+	}
 	var binding configs.Binding
 	if m.hasSnapshots(ds) {
 		binding = m.transaction(c.after).Bind(ds, b.Revisions, c.undo)
@@ -27,7 +34,7 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_
 	ds = binding.DaemonSet
 	ref := manifest.RefOf(ds)
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
-	b.Revisions = m.nextHistory(ds, binding.History, c.undo)
+	b.Revisions = m.nextHistory(ds, binding.History, !c.undo && !c.merge)
 	binding.Record(b.Revisions)
 	for _, r := range b.Revisions {
 		if r.CreationTimestamp.IsZero() {
@@ -47,7 +54,8 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_
 }
 
 // nextHistory returns the revisions after a write, with the result of the rollout so far recorded on the revision that was current.
-func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerRevision, undo bool) []*appsv1.ControllerRevision {
+// mayComplete is set if the write can be the rest of a tentative revision's change.
+func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerRevision, mayComplete bool) []*appsv1.ControllerRevision {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	live := m.progress.RevisionsOf(name)
 	next := func(history []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
@@ -57,7 +65,7 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 	if !ok || d.Object == nil {
 		return next(stored)
 	}
-	if t, current := d.Tentative(m.Now()), specs.CurrentRevision(stored); t != nil && !undo && len(stored) > 1 && !slices.Contains(live, current) &&
+	if t, current := d.Tentative(m.Now()), specs.CurrentRevision(stored); t != nil && mayComplete && len(stored) > 1 && !slices.Contains(live, current) &&
 		specs.CurrentRevision(next(stored)) != current {
 		return next(withdrawCurrent(stored, t.FormerNumber))
 	}

@@ -157,8 +157,9 @@ type change struct {
 	author  string
 	object  manifest.Object
 	undo    bool                         // see PutEarlier
+	merge   bool                         // see PrepareMerge
 	after   []cluster.Write              // the earlier writes of its transaction
-	earlier []*appsv1.ControllerRevision // revisions of a backup, which are added to the history
+	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
 }
 
 // PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.
