@@ -5,23 +5,29 @@ package upgrade
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // build is a version of picket that hosts can run.
 type build struct {
-	name     string
-	dir      string // of its programs
-	released bool   // listed in releases.txt
+	name  string
+	dir   string // of its programs
+	level uint   // the highest fleet level that it supports
 }
+
+// has reports whether the build supports the features of a level.
+func (b build) has(features fleetlevel.Features) bool { return features.EnabledAt(b.level) }
 
 const root = "../.."
 
-// releases builds those of releases.txt that were not built before.
+// releases returns those of releases.txt, without their programs.
 func releases(t *testing.T) []build {
 	t.Helper()
 	text, err := os.ReadFile("releases.txt")
@@ -31,7 +37,11 @@ func releases(t *testing.T) []build {
 	var builds []build
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 0 && fields[0] != "#" {
-			builds = append(builds, release(t, fields[0]))
+			var b build
+			if _, err := fmt.Sscanf(line, "%s level %d:", &b.name, &b.level); err != nil {
+				t.Fatalf("releases.txt: %q does not begin with NAME level NUMBER: %v", line, err)
+			}
+			builds = append(builds, b)
 		}
 	}
 	if len(builds) == 0 {
@@ -40,14 +50,16 @@ func releases(t *testing.T) []build {
 	return builds
 }
 
-func release(t *testing.T, name string) build {
+// built returns a release with its programs, which it builds only once.
+func (b build) built(t *testing.T) build {
 	t.Helper()
+	name := b.name
 	out, err := exec.Command("git", "rev-parse", "--verify", "--quiet", name+"^{commit}").Output()
 	if err != nil {
 		t.Fatalf("release %s is not in this clone (%v); get the whole history: git fetch --tags --unshallow", name, err)
 	}
 	commit := strings.TrimSpace(string(out))
-	b := build{name: name, dir: scratch(t, commit), released: true}
+	b.dir = scratch(t, commit)
 	if _, err := os.Stat(b.dir); err == nil {
 		return b
 	}
@@ -66,7 +78,7 @@ func release(t *testing.T, name string) build {
 // thisSource builds what is to be the next release.
 func thisSource(t *testing.T) build {
 	t.Helper()
-	b := build{name: "this source", dir: scratch(t, "this")}
+	b := build{name: "this source", dir: scratch(t, "this"), level: fleetlevel.Known}
 	compile(t, root, b.dir, "./cmd/...")
 	return b
 }

@@ -46,7 +46,7 @@ func New(`},
 // nextRelease builds it in a copy of this source, of which the module k8s.io/api is a part.
 func nextRelease(t *testing.T, this build) build {
 	t.Helper()
-	b, tree := build{name: "the next release", dir: scratch(t, "next")}, scratch(t, "next-source")
+	b, tree := build{name: "the next release", dir: scratch(t, "next"), level: this.level + 1}, scratch(t, "next-source")
 	if err := errors.Join(os.RemoveAll(tree), os.MkdirAll(tree, 0o755)); err != nil {
 		t.Fatal(err)
 	}

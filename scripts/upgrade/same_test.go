@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -96,8 +97,8 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 	return all, nil
 }
 
-// deleteNewPodFields deletes the generations and the zone of a pod, which no earlier release shows. It also deletes the annotation that
-// records the zone: this source hides it, but a host that went back to an earlier release shows it for the pods that it has kept.
+// deleteNewPodFields deletes the generations and the zone of a pod, which no release below level 7 shows. It also deletes the annotation
+// that records the zone: this source hides it, but a host that went back to an earlier release shows it for the pods that it has kept.
 func deleteNewPodFields(pod map[string]any) {
 	unstructured.RemoveNestedField(pod, "metadata", "annotations", daemonset.AnnotationCopied)
 	unstructured.RemoveNestedField(pod, "metadata", "labels", corev1.LabelTopologyZone)
@@ -111,7 +112,7 @@ func deleteNewPodFields(pod map[string]any) {
 	}
 }
 
-// isHostsOwn reports whether each host publishes the object itself. No earlier release does.
+// isHostsOwn reports whether each host publishes the object itself. No release below level 7 does.
 func isHostsOwn(kind, name string) bool {
 	return kind == "ServiceAccount" && name == "default" || kind == "ConfigMap" && name == "kube-root-ca.crt"
 }
@@ -131,7 +132,7 @@ func (f *fleet) checkEndpoints() {
 		all = append(all, h.Name)
 	}
 	for _, h := range f.Hosts {
-		if f.runs[h].released {
+		if !f.runs[h].has(fleetlevel.Level7) {
 			continue
 		}
 		for service, want := range map[string][]string{"inert": {h.Name}, "config": all} {
@@ -163,7 +164,7 @@ func alike(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, func(key string, _ any) bool { return slices.Contains(own, key) })
-		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // no earlier release shows these
+		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // no release below level 7 shows these
 			delete(v, "allocatedResources")
 			delete(v, "resources")
 			delete(v, "volumeMounts")

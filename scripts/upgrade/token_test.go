@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // clientManifest is a DaemonSet with its permissions. It takes the host's name and the directory of picket.
@@ -29,10 +31,11 @@ echo "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, co
 PICKET_KUBECONFIG=/kubeconfig /client/picket get --raw /api/v1/namespaces/default/pods/$(hostname) --request-timeout=5s`
 
 // deployClient runs a client of the API on the second host. It comes from a manifest file, whose ServiceAccount and RoleBinding the
-// releases skip.
+// releases below level 7 skip.
 func (f *fleet) deployClient(picket build) {
 	f.t.Helper()
 	two := f.Hosts[1]
+	f.hasToken = f.runs[two].has(fleetlevel.Level7)
 	f.write(two, "client.yaml", "---\n"+fmt.Sprintf(clientManifest, two.Name, picket.dir))
 	f.eventually("the client does not start", func() error { _, err := f.inClient("true"); return err })
 }
@@ -45,7 +48,7 @@ func (f *fleet) inClient(script string) (string, error) {
 // installations.
 func (f *fleet) checkClient() {
 	f.t.Helper()
-	if f.runs[f.Hosts[1]].released {
+	if !f.runs[f.Hosts[1]].has(fleetlevel.Level7) {
 		f.eventually("the release does not remove the tokens of replaced pods", f.onlyClientHasToken)
 		return
 	}

@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -21,26 +22,33 @@ import (
 func TestUpgrade(t *testing.T) {
 	all := releases(t)
 	this := thisSource(t)
-	next := nextRelease(t, this)
 	for i, old := range all {
 		t.Run(old.name, func(t *testing.T) {
+			old := old.built(t)
 			f := newFleet(t, old)
-			if i > 0 { // the first release has level 0 only
-				f.eventually("the fleet cannot be raised", func() error { _, err := f.try(f.Hosts[0], "", "raise"); return err })
-			}
+			f.raiseToOwnLevel()
 			f.furnish()
 			f.deployClient(this)
-			if i == len(all)-1 {
+			if old.level == uint(fleetlevel.Level6) {
 				f.checkOverrides(this)
 			}
 			f.upgrade(old, this)
 			f.raise(old, this)
 			if i == len(all)-1 {
+				next := nextRelease(t, this)
 				f.later = &next
 				f.upgrade(this, next)
 				f.raise(this, next)
 			}
 		})
+	}
+}
+
+// raiseToOwnLevel raises a new fleet to the level of its release.
+func (f *fleet) raiseToOwnLevel() {
+	f.t.Helper()
+	if one := f.Hosts[0]; f.runs[one].level > 0 {
+		f.eventually("the fleet cannot be raised", func() error { _, err := f.try(one, "", "raise"); return err })
 	}
 }
 
