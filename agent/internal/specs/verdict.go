@@ -32,7 +32,8 @@ func (d *Entry) DoubtsOf(statuses []daemonset.Status) (doubts Doubts) {
 	lenient := d.Object.Annotations["meta.helm.sh/release-name"] != "" // Helm 3 accepts maxUnavailable pods that are not ready
 	for i := range statuses {
 		s := &statuses[i]
-		if lenient && s.Placed && s.HasPod && s.Updated && !s.Available && (s.Silent == "" || s.Updating) {
+		fails := s.Stuck || s.Verdict.Halts() || lenient && !s.Available && (s.Silent == "" || s.Updating)
+		if fails && s.Placed && s.HasPod && s.Updated {
 			doubts.Failing++
 		}
 		doubts.ConfigUnobserved = doubts.ConfigUnobserved || d.LacksConfig(s)
