@@ -201,6 +201,10 @@ func TestARollbackIsAFailureUntilItIsAccepted(t *testing.T) {
 		generation := f.hosts[0].daemonSet("web").Generation
 		f.hosts[1].file("web.yaml", config+bad)
 		f.patchWeb(pki.Operator, types.MergePatchType, "kubectl", `{"metadata":{"labels":{"a":"b"},"annotations":{"picket.io/paused":"true"}}}`)
+		f.patchWeb(pki.Operator, types.MergePatchType, "kubectl", `{"metadata":{"annotations":{"picket.io/update-failed":"edited"}}}`)
+		if f.hosts[0].daemonSet("web").Annotations[revisionmeta.AnnotationFailed] == "edited" {
+			t.Error("a client has changed the failed revision")
+		}
 		f.patchWeb(pki.Admin, types.ApplyPatchType, "tool", `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: web, labels: {c: d}}}`)
 		f.hosts[2].kill()
 		f.hosts[2].boot()

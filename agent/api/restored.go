@@ -92,16 +92,18 @@ func (c *call) mergeRestored(opts writeOptions, current Object, wanted *unstruct
 // failure, and takes the current ConfigMaps. A manifest that was exported earlier neither begins a failure nor changes the fingerprint.
 func (c *call) maintainRevisionMeta(change objectChange, before Object) {
 	ds, ok := change.object.(*appsv1.DaemonSet)
-	if !ok || change.undo {
+	if !ok {
 		return
 	}
 	was, exists := before.(*appsv1.DaemonSet)
 	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped} {
-		if !exists || was.Annotations[key] == "" || !revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template) {
+		if !exists || was.Annotations[key] == "" || !change.undo && !revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template) {
 			delete(ds.Annotations, key)
+		} else if metav1.HasAnnotation(ds.ObjectMeta, key) { // a client can only remove it
+			ds.Annotations[key] = was.Annotations[key]
 		}
 	}
-	if exists && c.user.role >= admin { // an operator's change of it is refused
+	if exists && !change.undo && c.user.role >= admin { // an operator's change of it is refused
 		revisionmeta.SetFingerprint(&ds.Spec.Template, revisionmeta.Fingerprint(&was.Spec.Template))
 	}
 }
