@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/resource"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/kubectl/pkg/cmd/apply"
 	"k8s.io/kubectl/pkg/cmd/rollout"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -27,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // addApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts and Jobs as well. Progress is printed
@@ -73,7 +75,7 @@ func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptio
 		case j != nil:
 			err = awaitAppliedJob(cmd.Context(), f, streams.ErrOut, j, timeout)
 		case info.Mapping.GroupVersionKind.Kind == manifest.KindDaemonSet:
-			err = awaitRollout(f, streams, types.NamespacedName{Namespace: info.Namespace, Name: info.Name}, hasOnDeleteStrategy(info), timeout)
+			err = awaitRollout(f, streams, awaitedRollout{types.NamespacedName{Namespace: info.Namespace, Name: info.Name}, hasOnDeleteStrategy(info), true}, timeout)
 		}
 		if err != nil {
 			return err
@@ -84,16 +86,23 @@ func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptio
 	}
 	restarted, err := restartedBy(cmd.Context(), f, applied)
 	for _, ds := range restarted {
-		onDelete := ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
-		if err := awaitRollout(f, streams, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, onDelete, timeout); err != nil {
+		if err := awaitRollout(f, streams, ds, timeout); err != nil {
 			return err
 		}
 	}
 	return err
 }
 
+// awaitedRollout is a daemon set that apply waits for.
+type awaitedRollout struct {
+	types.NamespacedName
+	onDelete bool
+	// needsLiveConfig makes earlier contents of a ConfigMap an error. It is false if these have nothing to do with the applied objects.
+	needsLiveConfig bool
+}
+
 // restartedBy returns the daemon sets that roll out the applied ConfigMaps and Secrets, unless they were applied too.
-func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Info) (restarted []appsv1.DaemonSet, err error) {
+func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Info) (restarted []awaitedRollout, err error) {
 	refs, namespaces := sets.New[manifest.Ref](), sets.New[string]()
 	for _, info := range applied {
 		ref := manifest.Ref{Kind: info.Mapping.GroupVersionKind.Kind, Namespace: info.Namespace, Name: info.Name}
@@ -112,11 +121,44 @@ func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Inf
 		}
 		for _, ds := range list.Items {
 			if daemonset.RestartsOnConfig(&ds) && !refs.Has(manifest.RefOf(&ds)) && refs.HasAny(manifest.ConfigRefs(&ds)...) {
-				restarted = append(restarted, ds)
+				skipped, err := skippedConfigMaps(ctx, client, &ds)
+				if err != nil {
+					return nil, err
+				}
+				restarted = append(restarted, awaitedRollout{
+					NamespacedName:  types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name},
+					onDelete:        ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType,
+					needsLiveConfig: len(skipped) == 0 || refs.HasAny(skipped...),
+				})
 			}
 		}
 	}
 	return restarted, nil
+}
+
+// skippedConfigMaps returns the ConfigMaps of which a daemon set's current revision has earlier contents.
+func skippedConfigMaps(ctx context.Context, client kubernetes.Interface, ds *appsv1.DaemonSet) (refs []manifest.Ref, err error) {
+	live := revisionmeta.ParseContents(ds.Annotations[revisionmeta.AnnotationSkipped])
+	if len(live) == 0 {
+		return nil, nil
+	}
+	list, err := client.AppsV1().ControllerRevisions(ds.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(ds.Spec.Selector)})
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the revisions of daemon set %q: %w", ds.Name, err)
+	}
+	var current appsv1.ControllerRevision
+	for _, r := range list.Items {
+		if metav1.IsControlledBy(&r, ds) && r.Revision > current.Revision {
+			current = r
+		}
+	}
+	inUse := revisionmeta.ContentsOf(&current)
+	for name, id := range live {
+		if inUse[name] != id {
+			refs = append(refs, manifest.Ref{Kind: manifest.KindConfigMap, Namespace: ds.Namespace, Name: name})
+		}
+	}
+	return refs, nil
 }
 
 // disableOpenAPI makes apply skip the OpenAPI documents, which take longer to load than the rest of the command. Validation needs them only
@@ -131,8 +173,8 @@ func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 
 // awaitRollout runs rollout status without its output, except for the message that the next wave needs a promotion. It adds why pods fail,
 // and warns if no host runs the daemon set.
-func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied types.NamespacedName, onDelete bool, timeout time.Duration) error {
-	if onDelete {
+func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied awaitedRollout, timeout time.Duration) error {
+	if applied.onDelete {
 		fmt.Fprintf(streams.ErrOut, "Warning: not waiting for daemon set %q: its update strategy is OnDelete, so its pods are replaced only when you delete them\n", applied.Name)
 		return nil
 	}
@@ -151,16 +193,20 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if viewer == nil {
 		return err
 	}
-	if p, outdated := report.OutdatedConfig(&viewer.lastObserved); outdated && err == nil {
-		return fmt.Errorf("daemon set %q: %s\n    %s", applied.Name, p.Message, p.Command)
-	} else if outdated {
+	switch p, outdated := report.OutdatedConfig(&viewer.lastObserved); {
+	case !outdated:
+	case err != nil:
 		err = fmt.Errorf("%w\n%s", err, p.Message)
+	case applied.needsLiveConfig:
+		return fmt.Errorf("daemon set %q: %s\n    %s", applied.Name, p.Message, p.Command)
+	default:
+		fmt.Fprintf(escaping(streams.ErrOut), "Warning: daemon set %q: %s\n", applied.Name, p.Message)
 	}
 	fmt.Fprint(streams.ErrOut, escapeControls(viewer.heldMessage))
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
-	why, whyErr := fetchDiagnosedWhy(context.Background(), f, applied)
+	why, whyErr := fetchDiagnosedWhy(context.Background(), f, applied.NamespacedName)
 	if whyErr != nil {
 		return cmp.Or(err, whyErr)
 	}

@@ -24,7 +24,7 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	}
 	publish := func(annotation string, updated int32, c appsv1.DaemonSetCondition) {
 		ds := appliedSet(host, "1")
-		ds.Annotations[annotation] = "true"
+		ds.Annotations[annotation], ds.Annotations[revisionmeta.AnnotationSkipped] = "true", "used=1"
 		ds.Status = appsv1.DaemonSetStatus{
 			ObservedGeneration: ds.Generation, DesiredNumberScheduled: 1, NumberAvailable: 1, UpdatedNumberScheduled: updated, Conditions: []appsv1.DaemonSetCondition{c},
 		}
@@ -40,6 +40,7 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	publish("picket.io/restart-on-config", 1, appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, Message: "earlier contents"})
 	expect(wait, object("ConfigMap", "used"), 1, "earlier contents\n    picket rollout restart ds/web")
 	expect(wait, object("ConfigMap", "unused"), 0, "created")
+	expect(wait, object("Secret", "used"), 0, `Warning: daemon set "web": earlier contents`)
 	expect("why ds/web", "", 0, "earlier contents\n    picket rollout restart ds/web")
 	expect("status", "", 1, "picket rollout restart ds/web")
 	expect("rollout status ds/web", "", 0, "successfully") // an undo has succeeded
