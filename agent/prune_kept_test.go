@@ -49,6 +49,20 @@ func TestPruneKeepsWhatAnUndoNeeds(t *testing.T) {
 	})
 }
 
+func TestPruneKeepsWhatALateRollbackNeeds(t *testing.T) {
+	withGitFleet(t, 1, func(_ *testing.T, f *gitFleet) {
+		h := f.doors[0]
+		for _, step := range []string{"a", "b"} { // the second write records an outcome on the current revision
+			annotated := "{name: web, annotations: {picket.io/on-failure: Rollback, step: " + step + "}}"
+			f.put("web.yaml", "---\n"+strings.Replace(webWith("next"), "{name: web}", annotated, 1)+configMapOf("next"))
+			h.after(4 * time.Minute)
+			h.expect(prune.Request{}, "settings:InUse")
+		}
+		h.after(4 * time.Minute)
+		h.expect(prune.Request{}, "settings")
+	})
+}
+
 func TestPruneKeepsWhatThePodsOfAFailedJobUse(t *testing.T) {
 	withGitFleet(t, 2, func(_ *testing.T, f *gitFleet) {
 		h, jobs := f.doors[0], &jobFleet{testFleet: f.testFleet}

@@ -109,20 +109,10 @@ func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.Contr
 // returnRevisions returns the revisions that an undo of an unfinished update, or an automatic rollback, would return to.
 func (p *Pruner) returnRevisions(name types.NamespacedName) []string {
 	d := p.Specs.Entries[name]
-	if d == nil || d.Object == nil || len(d.Revisions) < 2 {
+	if d == nil || d.Object == nil {
 		return nil
 	}
-	status := d.Object.Status
-	finished := status.ObservedGeneration >= d.ShownGeneration && min(status.UpdatedNumberScheduled, status.NumberAvailable) >= status.DesiredNumberScheduled
-	if !finished {
-		return []string{daemonset.Fallback(d.Revisions), daemonset.RevisionHash(d.Revisions[len(d.Revisions)-2])}
-	}
-	if status.DesiredNumberScheduled > 0 && strings.EqualFold(d.Object.Annotations[daemonset.AnnotationOnFailure], "Rollback") {
-		if back, _, _ := daemonset.Rollback(d.Object, d.Revisions, p.Progress.StatusesOf(d)); back != nil { // the new pods can still fail
-			return []string{daemonset.Fallback(d.Revisions)}
-		}
-	}
-	return nil
+	return daemonset.MayReturnTo(d.Object, d.Revisions, p.Progress.StatusesOf(d), p.Now())
 }
 
 // usedByTemplate is usedByPod for a template and all its overrides.

@@ -1,0 +1,31 @@
+package daemonset
+
+import (
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+)
+
+// watchSlack covers the difference between the clocks of hosts, and the time in which a failure becomes a rollback.
+const watchSlack = time.Minute
+
+// MayReturnTo returns the earlier revisions that an undo of an unfinished update, or an automatic rollback, may restore. ds has its
+// status. history is sorted, see NextHistory; statuses are those of all hosts.
+func MayReturnTo(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, now time.Time) []string {
+	last, sum := len(history)-1, &ds.Status
+	if last < 1 {
+		return nil
+	}
+	unfinished := sum.ObservedGeneration < ds.Generation || min(sum.UpdatedNumberScheduled, sum.NumberAvailable) < sum.DesiredNumberScheduled
+	mayRollBack := rollsBack(ds) && outcomeOf(history[last]) != outcomeAvailable
+	if !unfinished && !(mayRollBack && anyStatus(statuses, func(s *Status) bool { return s.mayBeWatched(ds, now) })) {
+		return nil
+	}
+	return []string{Fallback(withOutcome(history, last, "")), RevisionHash(history[last-1])}
+}
+
+// mayBeWatched reports whether a host may still watch its pod after an update has ended. A status does not show the watch of a healthy pod.
+func (s *Status) mayBeWatched(ds *appsv1.DaemonSet, now time.Time) bool {
+	length := max(progressDeadline(ds), minWatchTime, repeatTime) + time.Duration(ds.Spec.MinReadySeconds)*time.Second + watchSlack
+	return s.HasPod && (s.Verdict != verdictNone || now.Before(s.Since.Add(length)))
+}
