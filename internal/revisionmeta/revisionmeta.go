@@ -4,7 +4,7 @@ package revisionmeta
 const (
 	// AnnotationSnapshots, on a pod template, is a fingerprint that distinguishes revisions which differ only in their Contents.
 	AnnotationSnapshots = "picket.io/config-snapshots"
-	// AnnotationContents, on a ControllerRevision and on its pods, lists the Contents that the pods read.
+	// AnnotationContents, on a ControllerRevision and on its pods, lists the Contents that the pods read. The API hides it on pods.
 	AnnotationContents = "picket.io/config-contents"
 	// AnnotationChanges, on a ControllerRevision, names the keys of ConfigMaps that changed when the revision became current.
 	AnnotationChanges = "picket.io/config-changes"

@@ -22,11 +22,16 @@ func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 		g.MayRead(node, objects.Key(s.Source()))
 }
 
-// IsReadHere reports whether a pod of this host was created with a snapshot.
+// IsReadHere reports whether a pod of this host may read a snapshot. A pod whose revision is gone keeps all snapshots of its DaemonSet,
+// because the cache does not have its list.
 func (g Grants) IsReadHere(s objects.Snapshot) bool {
 	return slices.ContainsFunc(g.Cache.Stored(pods.Resource), func(o api.Object) bool {
 		p := o.(*corev1.Pod)
-		return p.Spec.NodeName == g.Fleet.Settings.Node && pods.Owner(p) == s.DaemonSet && objects.PodContents(g.Cache, p)[s.ConfigMap] == s.ID
+		if p.Spec.NodeName != g.Fleet.Settings.Node || pods.Owner(p) != s.DaemonSet {
+			return false
+		}
+		_, listed := g.Cache.Get(objects.ResourceRevisions, p.Namespace, s.DaemonSet.Name+"-"+p.Labels[appsv1.ControllerRevisionHashLabelKey])
+		return !listed || objects.PodContents(g.Cache, p)[s.ConfigMap] == s.ID
 	})
 }
 

@@ -73,8 +73,8 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 // keepOwnAnnotations protects the annotations that determine what a pod runs. It rejects a new value of a visible annotation, and restores
 // the annotations that the client has omitted or cannot see.
 func keepOwnAnnotations(p, wanted *corev1.Pod) error {
-	hidden := []string{daemonset.AnnotationConfig, daemonset.AnnotationCopied}
-	for _, key := range append(hidden, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode, pod.AnnotationClassRequired, revisionmeta.AnnotationContents) {
+	hidden := []string{daemonset.AnnotationConfig, daemonset.AnnotationCopied, revisionmeta.AnnotationContents}
+	for _, key := range append(hidden, daemonset.AnnotationOverride, daemonset.AnnotationNotOnNode, pod.AnnotationClassRequired) {
 		value, had := p.Annotations[key]
 		if given, ok := wanted.Annotations[key]; ok && given != value && !slices.Contains(hidden, key) {
 			return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name, field.ErrorList{field.Forbidden(

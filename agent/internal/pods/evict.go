@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // A pod that uses more disk than its limit is evicted, as by a kubelet: its containers are killed, it becomes Failed, and the planner
@@ -55,6 +56,7 @@ func (h *Pod) effectivePhase() corev1.PodPhase {
 func (h *Pod) APIPod() *corev1.Pod {
 	p := h.Pod.DeepCopy()
 	delete(p.Annotations, daemonset.AnnotationCopied)
+	delete(p.Annotations, revisionmeta.AnnotationContents)
 	delete(p.Annotations, daemonset.AnnotationConfig) // it has a hash of Secrets, against which viewers could try passwords
 	if h.Stop != nil {                                // the worker does not report the deletion, because an additional status would delay the next pod
 		SetObservedGeneration(p, p.Generation)
