@@ -233,9 +233,17 @@ func (b *backend) newerHosts(ctx context.Context, resource schema.GroupResource,
 		if r != resource {
 			continue
 		}
-		o, _ := l.Store.Get(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name}))
+		ref := manifest.Ref{Kind: kind, Namespace: namespace, Name: name}
+		o, _ := l.Store.Get(objects.Key(ref))
 		if fields := objects.UnknownFields(o); len(fields) > 0 {
 			return newer, l.Do(ctx, func() error { newer = l.registry.NewerHosts(o, fields); return nil })
+		}
+		if kind == manifest.KindConfigMap {
+			var found *api.Newer
+			if err := l.Do(ctx, func() error { found = l.registry.NewerHostsForConfig(ref); return nil }); err != nil {
+				return nil, err
+			}
+			return found, nil
 		}
 	}
 	return nil, nil

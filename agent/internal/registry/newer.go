@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -42,4 +43,18 @@ func (m *Manager) NewerHosts(o cluster.Object, fields []string) *api.Newer {
 			"command on a host that has that release",
 			ref, own, m.Node.Name, strings.Join(fields, ", "), install),
 	}}}
+}
+
+// NewerHostsForConfig is NewerHosts for the DaemonSets that a change of a ConfigMap rewrites. It returns nil if this host can write them all.
+func (m *Manager) NewerHostsForConfig(ref manifest.Ref) *api.Newer {
+	for name, d := range m.specs.Entries {
+		if !m.hasSnapshots(d.Object) || !slices.Contains(d.ConfigRefs(), ref) {
+			continue
+		}
+		o, _ := m.Store.Get(objects.WorkloadKey(name))
+		if fields := objects.UnknownFields(o); len(fields) > 0 {
+			return m.NewerHosts(o, fields)
+		}
+	}
+	return nil
 }
