@@ -183,6 +183,18 @@ func TestEveryWriterRepairsARestoredTemplate(t *testing.T) {
 	}
 }
 
+// The manifest only removes a field, so kubectl's own patch is empty the second time.
+func TestAnUndoneRemovalIsAppliedAgain(t *testing.T) {
+	withBadImage(t, 1, func(_ *testing.T, f *testFleet) {
+		w, next := &webWriter{testFleet: f}, webWithSpec("Halt", `containers: [{name: web, image: "busybox:1"}]`)
+		w.clientSide(strings.Replace(next, "image:", "args: [a], image:", 1))
+		w.clientSide(next)
+		f.patchWeb(pki.Operator, types.StrategicMergePatchType, "kubectl", string(f.hosts[0].entries()[web].Revisions[0].Data.Raw))
+		w.clientSide(next)
+		f.expectWeb(next)
+	})
+}
+
 func webRollingBack(container, image string) string {
 	return webWithSpec("Rollback", fmt.Sprintf(`containers: [{name: %s, image: %q, envFrom: [{configMapRef: {name: settings}}]}]`, container, image))
 }

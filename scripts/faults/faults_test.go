@@ -329,6 +329,21 @@ var faults = []fault{
 		want: alarm{cause: `code 3.*no database`, command: previousLog},
 	},
 	{
+		name:    "update rolled back",
+		prepare: steps(app{}.run, picket("annotate", "ds/app", "picket.io/on-failure=Rollback", "picket.io/progress-deadline=10")),
+		inject:  steps(app{script: "exit 3"}.apply, picket("wait", "ds/app", "--for=condition=Stalled", "--timeout=2m")),
+		repair:  picket("annotate", "ds/app", "picket.io/update-failed-"),
+		want:    alarm{host: `default/app`, cause: `revision 2 failed and was rolled back`, command: `^picket annotate ds/app picket.io/update-failed-`},
+	},
+	{
+		name: "change of a ConfigMap undone", layout: onDoor,
+		prepare: steps(createColour, app{container: "envFrom: [{configMapRef: {name: colour}}]"}.run,
+			picket("annotate", "ds/app", "picket.io/restart-on-config=true")),
+		inject: steps(func(f *fleet) { f.setColour(f.Hosts[0], "blue") }, picket("rollout", "status", "ds/app"), picket("rollout", "undo", "ds/app")),
+		repair: restartApp,
+		want:   alarm{host: `default/app`, cause: `earlier contents of ConfigMap colour`, command: `^picket rollout restart ds/app`},
+	},
+	{
 		name:    "crash every 12 s",
 		prepare: app{script: "while sleep 12; do [ -e /flags/broken ] && echo no database && exit 3; done"}.run, inject: breakApp, repair: revert,
 		want: alarm{cause: `code 3.*no database`, command: previousLog},
