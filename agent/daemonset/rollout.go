@@ -35,6 +35,7 @@ func (p *planner) applyRule() {
 	p.updateWatch()
 	t := p.newTurn()
 	p.rule = t
+	p.beginMissedAttempt()
 	p.recordSoakState()
 	p.recordHalt()
 	p.own = p.ownState()
@@ -78,6 +79,21 @@ func (p *planner) settleTurn() {
 		if p.hasPassed(pod.ReadySince.Add(probationTime)) {
 			*m = m.afterTurn()
 		}
+	}
+}
+
+// beginMissedAttempt starts the deadline of a pod that a host created before it knew of the update, as a host does that has just joined.
+// Otherwise that pod could use up maxUnavailable, and the update would neither continue nor fail.
+func (p *planner) beginMissedAttempt() {
+	m, live := &p.Memory, p.livePods()
+	if !m.Since.IsZero() || m.Watch.Revision != "" || len(live) != 1 || isOnDelete(p.view.DaemonSet) {
+		return
+	}
+	pod := live[0]
+	if p.isCurrent(pod) && !pod.Kept && !p.isAvailable(pod) && p.rule.hasOldPods(SelfState{}) && !p.runsElsewhere() {
+		m.Since, m.For, m.Broken = p.now, p.view.Common.Version(), true
+		p.watchCreated()
+		p.checkDeadline()
 	}
 }
 

@@ -73,6 +73,17 @@ func (u *updater) expect(why string, want ...string) Decision {
 
 const takeDown = "delete uid-1 RollingUpdate"
 
+func TestPodOfAJoiningHostHasADeadline(t *testing.T) {
+	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03")
+	u.o.Pods, u.o.Warm = []Pod{makePod(2, revB)}, nil // created before the statuses of the other hosts arrived
+	if d := u.plan(); !d.WakeUp.Equal(t0.Add(defaultDeadline)) {
+		t.Fatalf("wake-up at %v", d.WakeUp)
+	}
+	if d := u.planAfter(defaultDeadline); !d.Status.Stuck || !d.Rollback {
+		t.Errorf("stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
+	}
+}
+
 func TestTheFirstByNameStarts(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02", "host-03")
 	d := u.expect("", takeDown)
