@@ -41,10 +41,11 @@ func (d *Entry) DoubtsOf(statuses []daemonset.Status) (doubts Doubts) {
 	return doubts
 }
 
-// LacksConfig reports whether a reachable host has acted on the current generation, but not on the current Secrets and ConfigMaps.
+// LacksConfig reports whether a reachable host may not have acted on the current Secrets and ConfigMaps. That includes an earlier
+// generation, because clients see no new generation if only the metadata of the DaemonSet has changed.
 func (d *Entry) LacksConfig(s *daemonset.Status) bool {
 	now := d.Common.Version()
-	return d.Common.Changes > 0 && s.Silent == "" && s.Placed && s.Generation == int64(now.Generation) && s.Tag != now.Tag
+	return d.Common.Changes > 0 && s.Silent == "" && s.Placed && s.Generation <= int64(now.Generation) && s.Tag != now.Tag
 }
 
 // addVerdict corrects the status of the DaemonSet that clients see.
