@@ -18,7 +18,7 @@ type modelVersion struct {
 	released bool      // the first wave is over
 	retired  bool      // it was undone on all hosts
 	crashes  map[*modelHost]int
-	knownAt  time.Time // when it crashed for the second time on a host
+	knownAt  time.Time // when it crashed for the second time on a host of the open wave
 }
 
 // modelExpectation is what the user may expect in one step.
@@ -28,6 +28,7 @@ type modelExpectation struct {
 	original     map[*modelHost][]*modelProcess // the processes before the step
 	versions     []*modelVersion                // good, and those written since
 	wanted       *modelVersion                  // the version for which clients wait; nil if none waits
+	secretSince  time.Time                      // when the canary first ran the good revision with a changed, working Secret
 	paused       bool
 	deleted      []string // the objects that the user has deleted although pods use them
 	down         []string // the hosts that a bad version has taken down
@@ -48,7 +49,7 @@ func (m *modelRun) expectOnly(v *modelVersion) {
 func (m *modelRun) noteCrash(h *modelHost) {
 	for _, v := range m.versions {
 		if v.failure == failsLate && v.knownAt.IsZero() {
-			if v.crashes[h]++; v.crashes[h] >= 2 {
+			if v.crashes[h]++; v.crashes[h] >= 2 && m.isOpen(v, h) {
 				v.knownAt = time.Now()
 			}
 		}
@@ -117,13 +118,25 @@ func (m *modelRun) checkInvariants() {
 	m.checkReported()
 }
 
+// hasSoaked allows one second, because Kubernetes' timestamps have whole seconds.
+func (m *modelRun) hasSoaked(since time.Time) bool {
+	return m.policy.has(policySoak) && !since.IsZero() && time.Since(since) >= m.deadline()-time.Second
+}
+
 func (m *modelRun) updateSoak() {
+	canary := m.machines[m.canary]
+	for _, p := range canary.processes {
+		changed := m.belongsTo(m.good, canary, p) && !slices.Contains(m.good.views[canary.database], p.view) && !slices.Contains(m.original[canary], p)
+		if changed && m.secretSince.IsZero() && m.policy.has(policyConfig) && p.failure == failsNever {
+			m.secretSince = time.Now()
+		}
+	}
 	for _, v := range m.versions {
-		if v.onCanary.IsZero() && m.machines[m.canary].sees(v) {
+		if v.onCanary.IsZero() && canary.sees(v) {
 			v.onCanary = time.Now()
 		}
-		if m.policy.has(policySoak) && v.failure == failsNever && !v.onCanary.IsZero() && time.Since(v.onCanary) >= m.deadline()-time.Second {
-			v.released = true // Kubernetes' timestamps have whole seconds
+		if v.failure == failsNever && m.hasSoaked(v.onCanary) {
+			v.released = true
 		}
 	}
 }
@@ -149,9 +162,10 @@ func (m *modelRun) checkContained(h *modelHost) {
 	}
 }
 
-// checkUntouched checks that a host keeps its processes until a change reaches it.
+// checkUntouched checks that a host keeps its processes until a change reaches it. A Secret is not rolled back, so its restart
+// continues in waves.
 func (m *modelRun) checkUntouched(h *modelHost) {
-	if h.disturbed || slices.ContainsFunc(m.versions[1:], func(v *modelVersion) bool { return m.isOpen(v, h) }) {
+	if h.disturbed || m.hasSoaked(m.secretSince) || slices.ContainsFunc(m.versions[1:], func(v *modelVersion) bool { return m.isOpen(v, h) }) {
 		return
 	}
 	for _, p := range m.original[h] {

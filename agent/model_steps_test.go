@@ -102,7 +102,9 @@ func (m *modelRun) runStep(n int) {
 	if step.failure != failsNever || step.meanwhile == amidCorrection || revert != nil {
 		corrected := m.edited(good.app, n, failsNever, 2)
 		if step.returns {
+			checksum := corrected.checksum // without restart-on-config, old pods may have read the bad contents
 			corrected = good.app
+			corrected.checksum = checksum
 		}
 		m.submit(client, m.newVersion(corrected, failsNever), step.gap)
 		if step.meanwhile == amidCorrection {
@@ -234,7 +236,9 @@ func (m *modelRun) revert(step modelStep, revert func()) {
 
 func (m *modelRun) promoteIfHeld(v *modelVersion) {
 	if m.verdicts.held {
-		v.released = true
+		if v.released = true; v == m.good {
+			m.original = nil // the user promotes the restart for a Secret
+		}
 		result, err := m.door().promote(false)
 		m.logf("promote: %s %v", result, err)
 	}
