@@ -79,7 +79,9 @@ func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
 }
 
 // sampleSeeds greedily selects seeds of the soak until they have all of its combinations.
-func sampleSeeds() (seeds []uint64) {
+func sampleSeeds() []uint64 {
+	// These seeds have rarer situations: a joining host is the first to fail; a Secret is reverted after a host joins or reboots.
+	seeds := []uint64{89, 276, 2603}
 	ids, bySeed := map[string]int{}, make([][]int, soakSequences+1)
 	for seed := uint64(1); seed <= soakSequences; seed++ {
 		for _, name := range drawSequence(seed).combinations() {
@@ -102,5 +104,6 @@ func sampleSeeds() (seeds []uint64) {
 		}
 		seeds = append(seeds, uint64(best))
 	}
-	return seeds
+	slices.Sort(seeds)
+	return slices.Compact(seeds)
 }

@@ -76,6 +76,8 @@ type Pod struct {
 	problem      string    // why it cannot be prepared; "" if there is no problem
 	problemSince time.Time // when that problem began; zero if there is none
 	Dropped      bool      // it is being removed
+
+	outdatedSince time.Time // see MarkMixedConfig
 }
 
 // IsNameOrUIDInUse reports whether another pod on this host has the uid or the name of a new one.
@@ -316,14 +318,41 @@ func (s *Set) BackfillConfig(name types.NamespacedName, configOf func(*corev1.Po
 		if _, marked := h.Pod.Annotations[daemonset.AnnotationConfig]; marked || Owner(h.Pod) != name {
 			continue
 		}
-		config := configOf(h.Pod)
-		if config == "" {
+		if config := configOf(h.Pod); config != "" {
+			s.setConfig(h, config)
+		}
+	}
+}
+
+// mixedConfig is a value of the config annotation that equals no hash.
+const mixedConfig = "mixed"
+
+// MarkMixedConfig marks the pods in which a container has started after their ConfigMaps or Secrets changed. That container has read the
+// new contents, so its pod must be replaced even if the change is reverted.
+func (s *Set) MarkMixedConfig(name types.NamespacedName, isCurrent func(*corev1.Pod) bool, now time.Time) {
+	for _, h := range s.ByUID.Of(name) {
+		current := isCurrent(h.Pod)
+		if !current && h.outdatedSince.IsZero() {
+			h.outdatedSince = now
+		}
+		if h.outdatedSince.IsZero() || h.Pod.Annotations[daemonset.AnnotationConfig] == mixedConfig {
 			continue
 		}
-		h.Pod = h.Pod.DeepCopy()
-		metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
-		if err := s.Records.Save(h.Record, false); err != nil {
-			s.log.Warn("cannot save the version of the pod's ConfigMaps and Secrets in its record", "pod", h.Pod.Name, "error", err)
+		restarted := func(c corev1.ContainerStatus) bool {
+			return c.State.Running != nil && !c.State.Running.StartedAt.Time.Before(h.outdatedSince)
 		}
+		if slices.ContainsFunc(h.Pod.Status.ContainerStatuses, restarted) || slices.ContainsFunc(h.Pod.Status.InitContainerStatuses, restarted) {
+			s.setConfig(h, mixedConfig)
+		} else if current {
+			h.outdatedSince = time.Time{}
+		}
+	}
+}
+
+func (s *Set) setConfig(h *Pod, config string) {
+	h.Pod = h.Pod.DeepCopy()
+	metav1.SetMetaDataAnnotation(&h.Pod.ObjectMeta, daemonset.AnnotationConfig, config)
+	if err := s.Records.Save(h.Record, false); err != nil {
+		s.log.Warn("cannot save the version of the pod's ConfigMaps and Secrets in its record", "pod", h.Pod.Name, "error", err)
 	}
 }

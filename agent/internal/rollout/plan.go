@@ -91,6 +91,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	view := m.plannerView(name, d)
 	if d.Object != nil {
 		m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
+		if d.RestartConfig() != "" {
+			m.localPods.Pods.MarkMixedConfig(name, m.specs.HasCurrentConfig, now)
+		}
 		m.localPods.DiscardOutdatedWarm(name, d)
 		m.relabelUnchanged(ctx, name, d, now)
 	}
