@@ -107,6 +107,10 @@ func (m *modelRun) runStep(n int) {
 			corrected.checksum = checksum
 		}
 		m.submit(client, m.newVersion(corrected, failsNever), step.gap)
+		if client == viaSet && step.change == editSecret && step.failure == failsToPull {
+			// A rollback has already restored the image, so `set` sends nothing for the DaemonSet. The user accepts that revision.
+			m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/update-failed": nil}})
+		}
 		if step.meanwhile == amidCorrection {
 			m.record(amidCorrection)
 		}
