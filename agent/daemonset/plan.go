@@ -300,10 +300,13 @@ func (p *planner) availableAt(pod Pod) time.Time {
 	if p.isCurrent(pod) {
 		after = toDuration(int64(p.view.DaemonSet.Spec.MinReadySeconds))
 	}
+	// A pod that replaces an unavailable pod needs no turn, but is just as untested.
+	w := p.Memory.Watch
+	untested := p.Memory.Updating || !p.Memory.Since.IsZero() && w.Revision == pod.Revision && w.Until.IsZero() && p.isCurrent(pod)
 	switch {
-	case p.Memory.Updating && pod.Restarts > 0:
+	case untested && pod.Restarts > 0:
 		after = max(after, probationTime) // it has failed once
-	case p.Memory.Updating:
+	case untested:
 		after = max(after, settleTime(pod))
 	case pod.Unstable && p.isCurrent(pod) && p.Memory.Watch.Revision == pod.Revision && !p.Memory.Watch.Ignored:
 		after = max(after, probationTime) // no host takes its turn between two crashes
