@@ -82,7 +82,7 @@ func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
 func sampleSeeds() []uint64 {
 	// These seeds have rarer situations: a joining host is the first to fail; a Secret is reverted after a host joins or reboots; the
 	// canary's old pod is already down.
-	seeds := []uint64{89, 276, 2603, 1337}
+	seeds := []uint64{89, 1502, 276, 2603, 1337}
 	ids, bySeed := map[string]int{}, make([][]int, soakSequences+1)
 	for seed := uint64(1); seed <= soakSequences; seed++ {
 		for _, name := range drawSequence(seed).combinations() {

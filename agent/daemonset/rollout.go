@@ -89,11 +89,15 @@ func (p *planner) beginMissedAttempt() {
 	if !m.Since.IsZero() || m.Watch.Revision != "" || len(live) != 1 || isOnDelete(p.view.DaemonSet) {
 		return
 	}
-	pod := live[0]
-	if p.isCurrent(pod) && !pod.Kept && !p.isAvailable(pod) && p.rule.hasOldPods(SelfState{}) && !p.runsElsewhere() {
+	switch pod := live[0]; {
+	case !p.isCurrent(pod) || pod.Kept || !p.rule.hasOldPods(SelfState{}):
+	case !p.isAvailable(pod) && !p.runsElsewhere():
 		m.Since, m.For, m.Broken = p.now, p.view.Common.Version(), true
 		p.watchCreated()
 		p.checkDeadline()
+	case p.now.Sub(pod.Created) < probationTime: // it can still fail late
+		p.beginWatch(false, false)
+		p.updateWatch()
 	}
 }
 
