@@ -211,8 +211,12 @@ func (m *modelRun) prepareRevert(step modelStep) func() {
 			if _, refused := m.door().restore(saved.Objects, backup.Options{Replace: true}); refused != "" {
 				m.failf("Undone: restore: %s", refused)
 			}
-			if m.owner == viaFile { // otherwise the restore is a manual change, which the unchanged objects of a file do not overwrite
-				m.write(viaFile, m.good.app, 0)
+			// A restore is a manual change. Unchanged objects of a file do not overwrite it, and Helm 3 keeps what its deployed
+			// release lacks, as in Kubernetes. So the user reverts these too.
+			if m.owner == viaFile || m.owner == viaHelm3 && m.deployed != m.good.app {
+				m.write(m.owner, m.good.app, 0)
+				m.deployed = m.good.app
+				m.endRelease("deployed")
 			}
 		}
 	}
