@@ -11,11 +11,12 @@ const staleRevision = 1 << 20
 
 // simOverride is the state of a host that concerns overrides.
 type simOverride struct {
-	group       int  // by its present labels
-	pod         int  // what it runs, see simVariants
-	kept        bool // that pod was relabeled
-	lookingUp   bool // the digests of the current revision have not arrived
-	tried       int  // the last revision that a new pod has run for the soak time, plus one
+	group       int   // by its present labels
+	pod         int   // what it runs, see simVariants
+	kept        bool  // that pod was relabeled
+	lookingUp   bool  // the digests of the current revision have not arrived
+	tried       int   // the last revision that a new pod has run for the soak time, plus one
+	provedKept  []int // the revisions that a pod had run for the soak time before it was relabeled
 	wasUnplaced bool
 }
 
@@ -79,6 +80,7 @@ func (s *simulation) keep(i int) {
 		s.flaw = fmt.Sprintf("%s keeps a pod that its revision does not have", simNames[i])
 	}
 	if h.soaked == h.runs+1 {
+		h.provedKept = append(h.provedKept, h.runs)
 		h.soaked, h.proved = current+1, current+1
 	} else {
 		h.soaked = 0

@@ -3,6 +3,7 @@ package daemonset
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -248,7 +249,9 @@ func (s *simulation) ahead(i int) {
 	}
 	wave, _ := stage.currentWave()
 	for j, o := range s.hosts {
-		if waves[o.zone] < wave && o.exists && s.within(o.common, h.common) && o.proved != s.current(h.common)+1 && !o.aside {
+		// Relabeling needs no stage, so a return to a revision can inherit the stage that the host was through under.
+		through := o.proved == s.current(h.common)+1 || stage.Inherited && slices.Contains(o.provedKept, s.current(h.common))
+		if waves[o.zone] < wave && o.exists && s.within(o.common, h.common) && !through && !o.aside {
 			s.flaw = fmt.Sprintf("%s starts ahead of %s, which is of an earlier wave", simNames[i], simNames[j])
 		}
 	}
