@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -40,9 +39,6 @@ func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
 	peers := options.PeerHandler
 	options.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if h.f.peersRefused.Load() {
-			if os.Getenv("HANG") != "" { // TMP
-				<-r.Context().Done() // TMP
-			} // TMP
 			http.Error(w, "refused by the test", http.StatusServiceUnavailable)
 			return
 		}
