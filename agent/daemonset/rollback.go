@@ -42,7 +42,9 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 			available++
 		}
 	}
-	inWaves := !stage.isReleased() && (stage.Number > 0 || missing > 0)
+	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
+	forConfig := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig && !s.Updated && s.Silent == "" })
+	inWaves := !stage.isReleased() && (stage.Number > 0 && !forConfig || missing > 0)
 	switch {
 	case missing >= reachable:
 	case (available > 0 || kept > 0 && missing == 0) && everywhere && !inWaves:
