@@ -112,7 +112,7 @@ type Pod struct {
 	Override      uint8
 	LabelsChanged bool
 	// Kept: the caller relabeled the pod for its revision, which does not change it. Undecided: the pod has an older revision, and the
-	// caller will relabel it if the current revision's tags resolve to the images that it runs.
+	// caller will relabel it if the current revision's tags resolve to the images that it runs, or the current revision is tentative.
 	Kept, Undecided bool
 }
 

@@ -72,7 +72,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{
-		d.TentativeUntil(), m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now),
+		m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now),
 	} {
 		if now.Before(until) {
 			d.WakeUpBy(until)
@@ -89,7 +89,11 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	}
 	began := m.Now()
 	view := m.plannerView(name, d)
-	if d.Object != nil {
+	// A host acknowledges a tentative revision without acting on it. Otherwise the sides of a new partition would exclude each other.
+	tentative := d.Object != nil && d.Tentative(now) != nil
+	if tentative {
+		d.WakeUpBy(d.TentativeUntil())
+	} else if d.Object != nil {
 		m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
 		if d.RestartConfig() != "" {
 			m.localPods.Pods.MarkMixedConfig(name, m.specs.HasCurrentConfig, now)
@@ -98,6 +102,11 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		m.relabelUnchanged(ctx, name, d, now)
 	}
 	observed := m.localPods.Observed(name, d)
+	if tentative {
+		for i := range observed.Pods {
+			observed.Pods[i].Undecided = true
+		}
+	}
 	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged
 	m.retryDisk(name, d, now)
 	d.Failed.MarkWarm(observed.Warm)
@@ -115,7 +124,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {
 		d.PlanPace = d.PlanPace.AtLeast(core.BatchPause(len(m.hosts.Roster))) // no status lets this host start a turn or a wave
 	}
-	if m.hosts.Status.GoingDown {
+	if m.hosts.Status.GoingDown || tentative {
 		decision = statusOnly(decision, d.Memory)
 	}
 	m.executeDecision(ctx, name, d, decision, now)
@@ -164,7 +173,9 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	m.excludeHosts(name, d, decision.Exclude)
 	m.liftExclusions(name, d, decision.Returned, now)
 	m.AdvanceStage(name, d, decision.Stage, now)
-	m.tags.ResolveImages(ctx, name, d, now)
+	if d.Tentative(now) == nil {
+		m.tags.ResolveImages(ctx, name, d, now)
+	}
 	if decision.Rollback {
 		m.rollBack(name, d)
 	}
