@@ -27,6 +27,7 @@ type modelVersion struct {
 type modelExpectation struct {
 	good         *modelVersion // ran on all hosts before the step
 	goodRevision string
+	goodCrashed  map[*modelHost]bool
 	original     map[*modelHost][]*modelProcess // the processes before the step
 	versions     []*modelVersion                // good, and those written since
 	wanted       *modelVersion                  // the version for which clients wait; nil if none waits
@@ -41,14 +42,20 @@ func (m *modelRun) newVersion(a modelApp, failure axisValue) *modelVersion {
 }
 
 func (m *modelRun) expectOnly(v *modelVersion) {
-	v.released = true
+	if v.released = true; v != m.good {
+		m.beforeGood = m.good
+	}
 	m.modelExpectation = modelExpectation{good: v, goodRevision: m.newestRevision(), wanted: v, versions: []*modelVersion{v}, original: map[*modelHost][]*modelProcess{}}
+	m.goodCrashed = map[*modelHost]bool{}
 	for _, h := range m.machines {
 		h.disturbed, m.original[h] = false, slices.Clone(h.processes)
 	}
 }
 
-func (m *modelRun) noteCrash(h *modelHost) {
+func (m *modelRun) noteCrash(h *modelHost, p *modelProcess) {
+	if m.belongsTo(m.good, h, p) {
+		m.goodCrashed[h] = true
+	}
 	for _, v := range m.versions {
 		if v.failure == failsLate && v.knownAt.IsZero() {
 			if v.crashes[h]++; v.crashes[h] >= 2 && m.isOpen(v, h) {
@@ -148,12 +155,19 @@ func (m *modelRun) isOpen(v *modelVersion, h *modelHost) bool {
 	return v == m.good || (v.released || h.canary || !m.hasWaves()) && (!m.paused || h.disturbed || m.failureEscapes())
 }
 
+// maySkipGood reports whether a rollback may go further back, because contents that are part of no revision have crashed most pods of the
+// last good version. The fleet cannot tell that from a late failure of this version.
+func (m *modelRun) maySkipGood() bool {
+	return m.beforeGood != nil && m.policy.has(policyRollback) && m.failureEscapes() && 2*len(m.goodCrashed) > len(m.machines)
+}
+
 // checkContained checks that each container sees one whole version, which has reached the wave of its host.
 func (m *modelRun) checkContained(h *modelHost) {
 	for _, p := range h.processes {
 		matches := slices.DeleteFunc(slices.Clone(m.versions), func(v *modelVersion) bool { return !m.belongsTo(v, h, p) })
 		switch {
 		case p.view.name == taskName:
+		case m.maySkipGood() && m.belongsTo(m.beforeGood, h, p):
 		case len(matches) == 0:
 			m.failf("Contained: %s sees a mixture that the user has never written: %+v", h.name, p.view)
 		case !slices.ContainsFunc(matches, func(v *modelVersion) bool { return m.isOpen(v, h) }):

@@ -84,7 +84,7 @@ func (m *modelRun) send(client axisValue, method, id string, contentType types.P
 	}
 }
 
-// write sends the manifests as a client does. gap is the time before the request for the DaemonSet.
+// write sends the manifests as a client does. gap is the time before the last request, which in a change is for the DaemonSet.
 func (m *modelRun) write(client axisValue, a modelApp, gap time.Duration) {
 	m.logf("%s writes %v", client, a)
 	var file strings.Builder
@@ -99,8 +99,12 @@ func (m *modelRun) write(client axisValue, a modelApp, gap time.Duration) {
 	case viaHelm3, viaHelm4:
 		m.beginRelease(client, file.String())
 	}
-	for _, id := range a.uses() {
-		if id == "DaemonSet/web" {
+	ids := a.uses()
+	if secret := "Secret/" + a.secret.name; m.good == nil && client == viaServerSide { // kubectl follows the order of the user's files
+		ids, gap = append(slices.DeleteFunc(ids, func(id string) bool { return id == secret }), secret), time.Second
+	}
+	for i, id := range ids {
+		if i == len(ids)-1 {
 			m.pass(gap)
 		}
 		doc := m.document(a, id, client)

@@ -223,7 +223,7 @@ func (m *modelRun) crashNext() {
 	for _, h := range m.machines {
 		for _, p := range h.processes {
 			if !p.exitAt.IsZero() && !p.exitAt.After(time.Now()) {
-				m.noteCrash(h)
+				m.noteCrash(h, p)
 				h.fake.Exit(p.config.ID, 1)
 				return
 			}
@@ -283,7 +283,8 @@ func (m *modelRun) disturb(step modelStep) {
 	case amidNewHost:
 		m.addHost(false)
 	case amidPartition:
-		m.net.Partition([]string{h.name}, slices.DeleteFunc(namesOf(m.hosts), func(name string) bool { return name == h.name }))
+		defer m.net.Heal() // after a failure too, or connections never close
+		m.isolate(h)
 		m.pass(step.outage)
 		m.net.Heal()
 	}
@@ -294,4 +295,8 @@ func (m *modelRun) disturb(step modelStep) {
 		h.away = false
 	}
 	m.record(step.meanwhile)
+}
+
+func (m *modelRun) isolate(h *modelHost) {
+	m.net.Partition([]string{h.name}, slices.DeleteFunc(namesOf(m.hosts), func(name string) bool { return name == h.name }))
 }

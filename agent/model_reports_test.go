@@ -20,6 +20,7 @@ type modelVerdicts struct {
 	of                    *appsv1.DaemonSet
 	kubectl, helm3, helm4 bool
 	held                  bool // picket's commands also succeed if the update waits for a promotion
+	halted                bool
 	text                  string
 }
 
@@ -43,6 +44,7 @@ func (m *modelRun) verdictsOf(ds *appsv1.DaemonSet) modelVerdicts {
 		min(s.CurrentNumberScheduled, s.UpdatedNumberScheduled, s.NumberAvailable, s.NumberReady) >= desired
 	blocked := report.ConditionOf(ds, daemonset.ConditionBlocked)
 	v.held = observed && holds(daemonset.ConditionBlocked) && blocked.Reason == daemonset.BlockedByWave
+	v.halted = observed && blocked.Reason == "HostStuck"
 	v.text = fmt.Sprintf("generation %d, observed %d; of %d pods %d updated, %d ready, %d available; %s",
 		ds.Generation, s.ObservedGeneration, desired, s.UpdatedNumberScheduled, s.NumberReady, s.NumberAvailable, blocked.Reason)
 	return v

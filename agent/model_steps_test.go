@@ -24,6 +24,8 @@ type modelRun struct {
 	woken    chan struct{}
 	began    time.Time
 
+	beforeGood *modelVersion // the good version of the previous step
+
 	client   kubernetes.Interface
 	owner    axisValue
 	deployed modelApp // Helm's last successful release
@@ -90,6 +92,7 @@ func (m *modelRun) runStep(n int) {
 			m.submit(client, m.newVersion(m.wanted.app, step.failure), step.gap)
 			m.awaitFailure()
 		}
+		m.disturbHalted(step)
 	case revert != nil:
 		m.await("the change runs or is held", func() bool { return m.verdicts.held || m.allRun(m.wanted) })
 	}
@@ -106,7 +109,7 @@ func (m *modelRun) runStep(n int) {
 			corrected = good.app
 			corrected.checksum = checksum
 		}
-		m.submit(client, m.newVersion(corrected, failsNever), step.gap)
+		m.correct(client, step, m.newVersion(corrected, failsNever))
 		if client == viaSet && step.change == editSecret && step.failure == failsToPull {
 			// A rollback has already restored the image, so `set` sends nothing for the DaemonSet. The user accepts that revision.
 			m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/update-failed": nil}})
@@ -168,11 +171,33 @@ func (m *modelRun) submit(client axisValue, v *modelVersion, gap time.Duration) 
 	m.advance(0)
 }
 
+// correct submits a correction. If the canary is the second door, it misses an early correction and rolls back concurrently.
+func (m *modelRun) correct(client axisValue, step modelStep, v *modelVersion) {
+	canary := m.machines[m.canary]
+	failing := slices.ContainsFunc(canary.processes, func(p *modelProcess) bool { return p.failure == failsProbe })
+	concurrent := failing && m.twoDoors && m.canary == 1 && m.hasWaves() && m.policy.has(policyRollback)
+	if !concurrent || step.meanwhile != amidCorrection || client != step.writer || client == viaFile {
+		m.submit(client, v, step.gap)
+		return
+	}
+	defer m.net.Heal()
+	m.isolate(canary)
+	m.submit(client, v, step.gap)
+	m.pass(m.deadline() + 5*time.Second)
+}
+
 // awaitFailure waits for the halt or the rollback.
 func (m *modelRun) awaitFailure() {
 	bad := m.wanted
 	if bad.failure == failsLate {
-		m.await("the update ends or fails", func() bool { return m.verdicts.allSucceed() || len(bad.crashes) > 0 })
+		// After an early promotion, the rollback must reach all waves, although it brings a new Secret.
+		promotes := m.policy.has(policyRollback) && m.policy.has(policyConfig) && bad.app.secret.key != m.good.app.secret.key && !m.recovers
+		m.await("the update ends or fails", func() bool {
+			if promotes && len(bad.crashes) == 0 {
+				m.promoteIfHeld(bad)
+			}
+			return m.verdicts.allSucceed() || len(bad.crashes) > 0
+		})
 		if m.verdicts.allSucceed() {
 			m.markDeployed()
 		}
@@ -191,6 +216,20 @@ func (m *modelRun) awaitFailure() {
 		m.pass(20 * time.Second)
 	}
 	m.checkFailureReported()
+}
+
+// disturbHalted repeats a restart or a reboot on a host that only the halt protects from the bad version.
+func (m *modelRun) disturbHalted(step modelStep) {
+	step.victim = slices.IndexFunc(m.machines, func(h *modelHost) bool { return !h.disturbed && slices.Equal(h.processes, m.original[h]) })
+	halted := m.verdicts.halted && !m.hasWaves() && !m.failureEscapes() && step.failure != failsToPull
+	if !halted || step.victim < 0 || step.meanwhile != amidRestart && step.meanwhile != amidReboot {
+		return
+	}
+	h := m.machines[step.victim]
+	m.disturb(step)
+	m.await("Contained: "+h.name+" keeps the last good version during the halt", func() bool {
+		return len(h.processes) > 0 && !slices.ContainsFunc(h.processes, func(p *modelProcess) bool { return !m.belongsTo(m.good, h, p) })
+	})
 }
 
 // prepareRevert returns the function that takes the step's change back; nil if the step has none.
@@ -244,6 +283,10 @@ func (m *modelRun) revert(step modelStep, revert func()) {
 
 func (m *modelRun) promoteIfHeld(v *modelVersion) {
 	if m.verdicts.held {
+		// Two doors that found a fleet at the same moment hash the contents of a file with different keys, which restarts its pods.
+		if m.good == nil && (m.installer != viaFile || !m.twoDoors) {
+			m.failf("Reported: the installation waits for a promotion")
+		}
 		if v.released = true; v == m.good {
 			m.original = nil // the user promotes the restart for a Secret
 		}

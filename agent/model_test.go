@@ -78,11 +78,30 @@ func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
 	return seeds, selected
 }
 
-// sampleSeeds greedily selects seeds of the soak until they have all of its combinations.
+// pinnedSeeds have rarer situations. Each fails without one of the mechanisms that the test protects.
+var pinnedSeeds = []uint64{
+	13,       // a file removes an account; a renamed container is rolled back
+	14,       // a host loses its pod during a halt
+	70,       // the ConfigMap and the template arrive separately
+	89, 1502, // a joining host is the first to fail
+	112, 613, 1735, // prune meets a role in use, an adoption by Helm 3, and a late failure
+	167,       // an installation's Secret arrives after its DaemonSet
+	206,       // a file corrects only an object that the DaemonSet uses
+	276, 2603, // a Secret is reverted after a host joins or reboots
+	370,  // a rollback and a correction are concurrent
+	437,  // kubectl has an empty patch after a rollback
+	1337, // the canary's old pod is already down
+	2284, // Helm 3 sends no patch after a rollback
+	2649, // the DaemonSet is written before a late failure
+	3397, // a Secret and the DaemonSet's metadata change together
+	3679, // a partition begins while a revision is tentative
+	3682, // a promoted change with a new Secret fails late
+	3850, // a Secret begins waves just before the last good revision is replaced
+}
+
+// sampleSeeds greedily adds seeds of the soak to pinnedSeeds until they have all of its combinations.
 func sampleSeeds() []uint64 {
-	// These seeds have rarer situations: a joining host is the first to fail; a Secret is reverted after a host joins or reboots; the
-	// canary's old pod is already down.
-	seeds := []uint64{89, 1502, 276, 2603, 1337}
+	seeds := slices.Clone(pinnedSeeds)
 	ids, bySeed := map[string]int{}, make([][]int, soakSequences+1)
 	for seed := uint64(1); seed <= soakSequences; seed++ {
 		for _, name := range drawSequence(seed).combinations() {
@@ -92,7 +111,13 @@ func sampleSeeds() []uint64 {
 			bySeed[seed] = append(bySeed[seed], ids[name])
 		}
 	}
-	for covered := make([]bool, len(ids)); slices.Contains(covered, false); {
+	covered := make([]bool, len(ids))
+	for _, seed := range seeds {
+		for _, id := range bySeed[seed] {
+			covered[id] = true
+		}
+	}
+	for slices.Contains(covered, false) {
 		best := 0
 		for seed := range bySeed {
 			bySeed[seed] = slices.DeleteFunc(bySeed[seed], func(id int) bool { return covered[id] })
