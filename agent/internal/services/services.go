@@ -20,7 +20,6 @@ import (
 	"github.com/picketd/picket/agent/internal/hosts"
 	"github.com/picketd/picket/agent/internal/objects"
 	"github.com/picketd/picket/agent/internal/podapi"
-	"github.com/picketd/picket/agent/internal/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 )
@@ -44,11 +43,16 @@ const proxyMissing = "Services with a cluster IP do not work on this host, becau
 
 var apiService = manifest.Ref{Kind: manifest.KindService, Namespace: metav1.NamespaceDefault, Name: pod.APIServiceName}
 
+// Registry stores the Services that have their addresses.
+type Registry interface {
+	PutObjects(author string, list ...manifest.Object) error
+}
+
 // Manager owns the addresses of Services. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
 	hosts    *hosts.Manager
-	registry *registry.Manager
+	registry Registry
 	// Proxy is updated by the API server.
 	Proxy api.ServiceProxy
 
@@ -60,7 +64,7 @@ type Manager struct {
 }
 
 // New returns a Manager.
-func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager) *Manager {
+func New(env *core.Env, hosts *hosts.Manager, registry Registry) *Manager {
 	return &Manager{Env: env, hosts: hosts, registry: registry}
 }
 
