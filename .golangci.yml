@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/{audit,decodelimit,health,hostinfo,rbac}/*.go", "**/internal/{agentlog,file,fleetinfo,freebind,poddefaults,podreason,prune,release,revisionmeta,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,prune,rbac,release,revisionmeta,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -69,8 +69,8 @@ linters:
           allow:
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/agent/internal/decodelimit$
-            - github.com/picketd/picket/agent/internal/droppedfields$
+            - github.com/picketd/picket/internal/decodelimit$
+            - github.com/picketd/picket/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/job$
             - github.com/picketd/picket/internal/overrides$
@@ -96,10 +96,10 @@ linters:
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
-            - github.com/picketd/picket/agent/internal/decodelimit$
-            - github.com/picketd/picket/agent/internal/droppedfields$
-            - github.com/picketd/picket/agent/internal/rbac$
-            - github.com/picketd/picket/agent/internal/restored$
+            - github.com/picketd/picket/internal/decodelimit$
+            - github.com/picketd/picket/internal/droppedfields$
+            - github.com/picketd/picket/internal/rbac$
+            - github.com/picketd/picket/internal/restored$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
@@ -112,14 +112,14 @@ linters:
             - github.com/picketd/picket/internal/revisionmeta$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
-          files: ["**/agent/internal/imageshare/*.go", "!$test"]
+          files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
           deny: *picket
           allow:
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/runtime$
-        agent: # with its managers, whose order (agent/doc.go) the compiler keeps
+        agent: # with its managers
           list-mode: lax
-          files: ["**/agent/*.go", "**/agent/internal/*/*.go", "!$test"]
+          files: ["**/agent/*.go", "**/agent/internal/**.go", "!$test"]
           deny: *picket
           allow:
             - github.com/picketd/picket/agent/
@@ -127,6 +127,9 @@ linters:
             - github.com/picketd/picket/cluster/pki$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/dashboard$
+            - github.com/picketd/picket/internal/decodelimit$
+            - github.com/picketd/picket/internal/rbac$
+            - github.com/picketd/picket/internal/restored$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$
@@ -137,9 +140,43 @@ linters:
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
             - github.com/picketd/picket/internal/revisionmeta$
+        # A folder of agent/internal imports only the folders before it (agent/doc.go).
+        before-metrics:
+          files: ["**/agent/internal/model/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/metrics, desc: &order it comes later in the order of agent/doc.go}]
+        before-podapi:
+          files: ["**/agent/internal/{model,metrics}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/podapi, desc: *order }]
+        before-fleet:
+          files: ["**/agent/internal/{model,metrics,podapi}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/fleet, desc: *order }]
+        before-core:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/core, desc: *order }]
+        before-host:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/host, desc: *order }]
+        before-network:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/network, desc: *order }]
+        before-store:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/store, desc: *order }]
+        before-images:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/images, desc: *order }]
+        before-trust:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/trust, desc: *order }]
+        before-workload:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images,trust}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/workload, desc: *order }]
+        before-filesync:
+          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images,trust,workload}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/filesync, desc: *order }]
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax
-          files: ["**/agent/internal/{endpoints,events,fleet,metrics,nodes,objects,others,overwritten,podapi,pods,quota,state}/*.go", "!$test"]
+          files: ["**/agent/internal/*/{endpoints,overwritten,quota}/*.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/core$, desc: only the loop and its managers use core.Env}]
         clients: # they use the API, not the agent
           list-mode: lax

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/host/specs"
 )
 
 func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 )
 
 // replaceIn returns the objects with the first occurrence of a text replaced in the compact body of one of them.

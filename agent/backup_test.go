@@ -24,8 +24,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/registry"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/longtest"
 )

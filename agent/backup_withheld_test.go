@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 )
 
 // The plain hosts survive the loss of all doors, and know the names and versions of Secrets whose content nobody has.

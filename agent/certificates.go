@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/admission"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/follow"
-	"github.com/picketd/picket/agent/internal/leases"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/internal/store/leases"
+	"github.com/picketd/picket/agent/internal/trust/admission"
+	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/events"
 	clientrecord "k8s.io/client-go/tools/record"
 
-	ownevents "github.com/picketd/picket/agent/internal/events"
+	ownevents "github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster/pki"
 )
 

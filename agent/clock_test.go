@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/pods"
 )
 
 // A pod that was told to stop while the clock was a year ahead has its grace period after the next start, no more.

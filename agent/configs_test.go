@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"

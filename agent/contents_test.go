@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/reboot/reboottest"
+	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/metrics"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 )
 
 // targets is what a host answers Prometheus.

@@ -2,35 +2,22 @@
 // the planner (package daemonset), saves the decision, passes it to one worker per pod (package pod), and publishes the result in the API's
 // cache. Everything else reads that cache.
 //
-// The loop itself only waits for events, orders a round and routes changes. Each subject has a Manager in a package below internal/, which
-// uses only those above it in this list, and package core. All of them run on the loop's goroutine.
+// The loop itself only waits for events, orders a round and routes changes. Each subject has a Manager that runs on the loop's goroutine.
+// A folder of internal/ imports only the folders above it in this list:
 //
-//	specs        one Entry for each DaemonSet and Job
-//	hosts        members, Nodes, this host's status and conditions
-//	ownnode      conditions and annotations that pods write on this host's Node
-//	reboot       the reboot of this host; which hosts reboot on purpose
-//	podranges    the pod range of each host
-//	localpods    this host's pods and host ports
-//	progress     what other hosts report; the status of a DaemonSet
-//	secrets      which Secrets and ConfigMaps this host keeps
-//	registry     writes, deletions, backups
-//	services     the addresses of Services
-//	conflicts    concurrent writes
-//	compactor    the compaction of tombstones
-//	tags         digests of image tags
-//	signer       signatures that are about to be refused
-//	levels       the fleet's format level
-//	rollout      planning, and execution of the plan
-//	jobs         the same for Jobs, with package job as the planner; their records, finish and status
-//	leases       leader election for clients
-//	archive      state files of other fleets
-//	filesync     the manifests directory
-//	revocations  revoked certificates of users
-//	admission    hosts that join with a token; it enters the loop only to read
+//	model     what an agent knows: objects, Nodes, pods, events and the state file
+//	metrics   what Prometheus scrapes
+//	podapi    tokens of pods, and their way to the API
+//	fleet     the connection to the other hosts
+//	core      what all managers share, and the way into the loop
+//	host      this host: its workloads' specs, pods, Secrets, conditions and reboots, and what other hosts report
+//	network   pod ranges, and the addresses and endpoints of Services
+//	store     writes, conflicts, backups, compaction, signatures, the fleet level and Leases
+//	images    digests of tags, and images from other hosts
+//	trust     joining, certificates, revocations and the audit log
+//	workload  planning of DaemonSets and Jobs, and execution of the plans
+//	filesync  the manifests directory, and pruning
 //
-// Package joining takes a standalone host into a fleet.
-// Package endpoints derives the endpoints of Services outside the loop, while clients read them.
-// Package fleet connects the host to the others. Of the remaining packages below internal/, only usage and pruner depend on the loop.
 // Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. These paths lead through

@@ -8,8 +8,8 @@ import (
 
 	discoveryv1 "k8s.io/api/discovery/v1"
 
-	"github.com/picketd/picket/agent/internal/endpoints"
-	"github.com/picketd/picket/agent/internal/services"
+	"github.com/picketd/picket/agent/internal/network/endpoints"
+	"github.com/picketd/picket/agent/internal/network/services"
 )
 
 // readyEndpoints returns the number of ready endpoints in the host's EndpointSlices.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/archive"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster/pki"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/health"
-	"github.com/picketd/picket/agent/internal/localpods"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/host/health"
+	"github.com/picketd/picket/agent/internal/host/localpods"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/hosts"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/host/hosts"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 )
 
 // When many hosts have news at once, requests do not wait until all of it is published.

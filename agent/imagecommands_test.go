@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

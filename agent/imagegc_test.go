@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/picketd/picket/agent/internal/metrics"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/imageshare"
-	"github.com/picketd/picket/agent/internal/tags"
+	"github.com/picketd/picket/agent/internal/images/imageshare"
+	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )

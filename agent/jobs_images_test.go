@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

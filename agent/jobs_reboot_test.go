@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/reboot/reboottest"
+	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/archive"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/reboot/reboottest"
+	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 )
 

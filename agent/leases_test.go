@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
-	"github.com/picketd/picket/agent/internal/leases"
+	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/longtest"
 )

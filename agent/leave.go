@@ -16,10 +16,10 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/events"
-	"github.com/picketd/picket/agent/internal/localpods"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/host/localpods"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
 )
 

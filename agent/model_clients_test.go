@@ -29,7 +29,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/prune"
 )

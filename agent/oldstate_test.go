@@ -11,9 +11,9 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/archive"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )

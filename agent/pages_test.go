@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"

@@ -13,9 +13,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/conflicts"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/longtest"
 )

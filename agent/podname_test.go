@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/pods"
 )
 
 // Two hosts whose pods could have the same names give them different numbers.

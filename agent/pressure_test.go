@@ -9,8 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/hostinfo"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 )
 
 // conditionOf is a Node's condition, empty when it has none of that type.

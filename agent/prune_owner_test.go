@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/prune"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/filesync"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/runtime"
 )

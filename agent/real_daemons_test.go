@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/runtime"
 )
 

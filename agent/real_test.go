@@ -28,7 +28,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

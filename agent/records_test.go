@@ -18,9 +18,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/archive"
-	"github.com/picketd/picket/agent/internal/pods"
-	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 )

@@ -13,7 +13,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/specs"
+	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime/runtimetest"
 )

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/picketd/picket/agent/internal/joining"
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 )

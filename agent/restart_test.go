@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
 )
 
 // A restarted agent adopts what runs: no container is touched.

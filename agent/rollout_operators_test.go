@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/longtest"
 )
 

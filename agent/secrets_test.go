@@ -15,9 +15,9 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/longtest"
 )

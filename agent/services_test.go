@@ -18,9 +18,9 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/internal/conflicts"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/services"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/network/services"
+	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/manifest"
 )
 

@@ -15,9 +15,9 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/archive"
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/state"
+	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/health"
+	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/objects"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime"
 )

@@ -9,7 +9,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/usage"
+	"github.com/picketd/picket/agent/internal/host/usage"
 )
 
 // podUsage is what the host's only pod uses, as the API is told: cores, memory and the window.

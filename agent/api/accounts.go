@@ -15,9 +15,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/internal/rbac"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/rbac"
 )
 
 // serviceAccount is a caller whose permissions come from RBAC instead of a role. Only its requests for Leases leave this host.

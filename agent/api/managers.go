@@ -19,8 +19,8 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/spec"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
-	"github.com/picketd/picket/agent/internal/restored"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/restored"
 )
 
 // Manage records manager in the managedFields of after as the owner of the fields that differ from before, which is nil on create. As in

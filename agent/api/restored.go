@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/restored"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 

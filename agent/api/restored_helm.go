@@ -10,8 +10,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/helm"
-	"github.com/picketd/picket/agent/internal/restored"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 

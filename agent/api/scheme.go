@@ -28,7 +28,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/decodelimit"
 )
 
 // Media types of bodies.

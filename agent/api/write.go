@@ -25,9 +25,9 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/decodelimit"
-	"github.com/picketd/picket/agent/internal/droppedfields"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/droppedfields"
 )
 
 // writeAttempts bounds the retries of an update without a resourceVersion when the object changes meanwhile.

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/revisionmeta"

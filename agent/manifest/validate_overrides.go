@@ -12,7 +12,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/internal/decodelimit"
+	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/overrides"
 )
 

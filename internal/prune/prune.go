@@ -1,5 +1,5 @@
 // Package prune decides which objects may be deleted because no manifest file defines them any more. It does no I/O: package
-// agent/internal/pruner collects the input and deletes the objects, and `picket prune` and `picket status` show the result.
+// agent/internal/filesync/pruner collects the input and deletes the objects, and `picket prune` and `picket status` show the result.
 //
 // A file that is missing on one host proves nothing: it may be late, unmounted or renamed. So each door reports which objects its files
 // define and which they have dropped, and nothing is deleted unless every door has reported a complete and valid directory.

@@ -101,7 +101,7 @@ func findReasons(t *testing.T) map[string][]string {
 			add(reason, sink.use, normal)
 		}
 	}
-	setProblem := f.member(t, module+"agent/internal/hosts", "Manager", "SetProblem").(*types.Func)
+	setProblem := f.member(t, module+"agent/internal/host/hosts", "Manager", "SetProblem").(*types.Func)
 	for reason := range f.constants(t, setProblem.Signature().Params().At(0)) {
 		add(reason, nodeCondition, false)
 	}

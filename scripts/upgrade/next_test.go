@@ -19,9 +19,9 @@ var nextChanges = []struct{ file, before, after string }{
 	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
 	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
 	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
-	{"agent/internal/rollout/plan.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
-	{"agent/internal/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
-	{"agent/internal/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
+	{"agent/internal/workload/rollout/plan.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
+	{"agent/internal/workload/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
+	{"agent/internal/workload/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
 	if m.Fleet.Level() > 0 {
 		return append(status, 0, 1) // 0: the pod is stable
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/cluster"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/nodes"
-	"github.com/picketd/picket/agent/internal/others"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/others"
 )
 
 // nodeLabelPrefix is the prefix of a host's labels in a target, as in Prometheus' own discovery of Kubernetes' nodes.

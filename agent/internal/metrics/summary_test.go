@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	stats "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
-	"github.com/picketd/picket/agent/internal/hostinfo"
+	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/nodes"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 )
 
 // KubeletFiles returns the usual paths of the kubelet, of the programs that contain one, and of its keys. The keys reveal a kubelet at any

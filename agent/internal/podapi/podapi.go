@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/objects"
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 )

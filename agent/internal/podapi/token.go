@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/internal/pods"
+	"github.com/picketd/picket/agent/internal/model/pods"
 )
 
 // apiAudience is the issuer of all tokens, and the audience of those for the API. It is Kubernetes' usual value.

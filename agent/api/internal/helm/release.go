@@ -21,8 +21,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"github.com/picketd/picket/agent/internal/decodelimit"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/decodelimit"
 )
 
 // ReleaseOf returns the release that an object belongs to. Its name is "" if there is none.

@@ -1,0 +1,147 @@
+package pruner
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/prune"
+)
+
+const (
+	// pathInventory serves a door's prune.Inventory to other doors.
+	pathInventory = cluster.PeerPath + "manifests"
+	// askTimeout limits the wait for all doors, and rescanTimeout does so if they read their directories first.
+	askTimeout    = 3 * time.Second
+	rescanTimeout = 10 * time.Second
+	// maxParallel is how many doors are asked at once.
+	maxParallel = 16
+)
+
+var errOutdated = errors.New("the door does not serve its inventory")
+
+// listDoors returns the doors that have not left the fleet, with an Error for those that are known to be down. announced reports whether
+// one of them has dropped objects. Below the fleet level of pruning, it returns only this host. It runs in the loop.
+func (p *Pruner) listDoors(enabled bool) (doors []prune.Door, announced bool) {
+	doors = []prune.Door{{Name: p.Node.Name}}
+	if !enabled {
+		return doors, false
+	}
+	for _, s := range p.Fleet.Roster.All() {
+		if s.Node == p.Node.Name || s.State >= cluster.RosterLeft || !p.Fleet.IsDoor(s.Node) {
+			continue
+		}
+		door := prune.Door{Name: s.Node}
+		if !p.Hosts.Members[s.Node].Alive {
+			door.Error = "it is unreachable"
+		}
+		if n := p.Hosts.Nodes[s.Node]; n != nil && n.Report.HasDropped {
+			announced = true
+		}
+		doors = append(doors, door)
+	}
+	return doors, announced
+}
+
+// askDoors adds the answer of each door that has no Error yet.
+func (p *Pruner) askDoors(ctx context.Context, doors []prune.Door, rescan bool) {
+	timeout := askTimeout
+	if rescan {
+		timeout = rescanTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var group errgroup.Group
+	group.SetLimit(maxParallel)
+	for i := range doors {
+		if door := &doors[i]; door.Error == "" {
+			group.Go(func() error {
+				var err error
+				door.Inventory, err = p.fetchInventory(ctx, door.Name, rescan)
+				door.Outdated, door.Error = errors.Is(err, errOutdated), nodes.MessageOf(err)
+				return nil
+			})
+		}
+	}
+	_ = group.Wait() // the errors are in doors
+}
+
+func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (*prune.Inventory, error) {
+	if door == p.Node.Name {
+		return p.takeInventory(ctx, rescan), nil
+	}
+	transport, err := p.Fleet.Transport(door)
+	if err != nil {
+		return nil, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprintf("https://%s%s?%s=%t", door, pathInventory, prune.ParamRescan, rescan), nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, int64(decodelimit.Collection.Bytes)+1))
+	switch {
+	case err != nil:
+		return nil, err
+	case response.StatusCode == http.StatusBadRequest: // how earlier releases refuse an unknown route
+		return nil, errOutdated
+	case response.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("it responded with %s: %.200s", response.Status, body)
+	}
+	inventory := &prune.Inventory{}
+	if err := decodelimit.Collection.Unmarshal(body, inventory); err != nil {
+		return nil, fmt.Errorf("cannot decode its response: %w", err)
+	}
+	return inventory, nil
+}
+
+// Handle adds the route at which other doors fetch this door's inventory.
+func (p *Pruner) Handle(mux *http.ServeMux) { mux.HandleFunc("POST "+pathInventory, p.serveInventory) }
+
+func (p *Pruner) serveInventory(w http.ResponseWriter, r *http.Request) {
+	if caller, err := p.Fleet.CallerOf(r); err != nil || !p.Fleet.IsDoor(caller) {
+		http.Error(w, "only doors may list the manifest files of a host", http.StatusForbidden)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(p.takeInventory(r.Context(), r.URL.Query().Get(prune.ParamRescan) == "true")) // the caller reports a failure
+}
+
+// takeInventory returns the inventory of this host. It never makes the first scan, which must wait until the agent has caught up with the
+// fleet.
+func (p *Pruner) takeInventory(ctx context.Context, rescan bool) *prune.Inventory {
+	inventory := &prune.Inventory{Directory: p.Directory.Path, Changing: true}
+	if _, started := p.Directory.LastScan(); !started || rescan && p.Directory.ScanNow(ctx) != nil {
+		return inventory
+	}
+	scan, _ := p.Directory.LastScan()
+	inventory.Objects = p.hashObjects()
+	inventory.Missing, inventory.Changing, inventory.Quiet = scan.Missing, scan.Changing, time.Since(scan.ChangedAt)
+	inventory.Error = nodes.Shorten(scan.Error)
+	defined := map[manifest.Ref]bool{}
+	for _, ref := range scan.Objects {
+		if !defined[ref] {
+			defined[ref] = true
+			inventory.Defined = append(inventory.Defined, prune.Ref(ref))
+		}
+	}
+	inventory.Truncated = len(inventory.Defined) > prune.MaxObjects
+	inventory.Defined = inventory.Defined[:min(len(inventory.Defined), prune.MaxObjects)]
+	dropped := p.Files.Dropped()
+	inventory.Dropped = dropped[:min(len(dropped), prune.MaxObjects)] // the others follow when these are deleted
+	return inventory
+}

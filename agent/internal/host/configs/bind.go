@@ -1,0 +1,204 @@
+package configs
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/podapi"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// Binding is a DaemonSet that is about to be stored, with the contents of its ConfigMaps.
+type Binding struct {
+	DaemonSet *appsv1.DaemonSet
+	// History are the stored revisions with their contents. It lacks the revision that the write creates.
+	History []*appsv1.ControllerRevision
+	// Contents are those of the DaemonSet's template; nil if pods read the ConfigMaps themselves.
+	Contents revisionmeta.Contents
+
+	tx        Transaction
+	templates []*corev1.PodTemplateSpec // of History; empty if a revision is unreadable
+}
+
+// Bind chooses the contents for a write of a DaemonSet. undo is set if the write returns to a stored revision, whose contents it then gets.
+// Bind does not change its arguments.
+func (t Transaction) Bind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo bool) Binding {
+	b := newBinding(t, ds, history)
+	b.completeHistory()
+	template := &b.DaemonSet.Spec.Template
+	live := b.liveContents(template)
+	b.Contents = b.chooseContents(live, undo)
+	revisionmeta.SetFingerprint(template, b.fingerprint())
+	if delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped); len(differing(b.Contents, live)) > 0 {
+		metav1.SetMetaDataAnnotation(&b.DaemonSet.ObjectMeta, revisionmeta.AnnotationSkipped, live.String())
+	}
+	return b
+}
+
+// Unbind is Bind for a DaemonSet whose pods read the ConfigMaps themselves. A stored template keeps its fingerprint, so no pod restarts.
+func Unbind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo bool) Binding {
+	b := newBinding(Transaction{}, ds, history)
+	delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped)
+	for _, r := range b.History {
+		delete(r.Annotations, revisionmeta.AnnotationContents)
+	}
+	if !undo {
+		revisionmeta.SetFingerprint(&b.DaemonSet.Spec.Template, b.fingerprint())
+	}
+	return b
+}
+
+func newBinding(t Transaction, ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) Binding {
+	b := Binding{DaemonSet: ds.DeepCopy(), tx: t}
+	for _, r := range history {
+		template, err := daemonset.Template(r)
+		if err != nil {
+			template = &corev1.PodTemplateSpec{} // the error is reported when a pod is created from the revision
+		}
+		manifest.DefaultTemplate(template)
+		b.History, b.templates = append(b.History, r.DeepCopy()), append(b.templates, template)
+	}
+	return b
+}
+
+// completeHistory gives each stored revision the contents that its pods have read so far, where it lists none: the revision is older than the
+// annotation, than the fleet level, or than a required ConfigMap.
+func (b *Binding) completeHistory() {
+	for i, r := range slices.Backward(b.History) {
+		contents := revisionmeta.ContentsOf(r)
+		for _, from := range []objects.Getter{b.tx.Store, b.tx} {
+			for _, name := range b.configMaps(b.templates[i]) {
+				if _, listed := contents[name]; listed {
+					continue
+				}
+				if id := b.versionID(from, name); id != revisionmeta.Absent || !b.isRequired(b.templates[i], name) {
+					contents[name] = id
+				}
+			}
+		}
+		metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationContents, contents.String())
+	}
+}
+
+// chooseContents returns the live content of each ConfigMap, unless an undo or a rollback has skipped it.
+func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revisionmeta.Contents {
+	template, skipped := &b.DaemonSet.Spec.Template, skippedContents(b.DaemonSet)
+	stored := b.findRevision(func(i int) bool {
+		return revisionmeta.Fingerprint(b.templates[i]) == revisionmeta.Fingerprint(template)
+	})
+	inUse := Current(b.History)
+	if stored >= 0 {
+		inUse = revisionmeta.ContentsOf(b.History[stored])
+	}
+	contents := revisionmeta.Contents{}
+	for name, id := range live {
+		used, isUsed := inUse[name]
+		seen, isSeen := skipped[name]
+		// No pod starts without a required ConfigMap, so its absence is not a content. A stored revision keeps the last content.
+		switch missing := id == revisionmeta.Absent && b.isRequired(template, name); {
+		case isUsed && (stored >= 0 && (undo || missing) || isSeen && seen == id):
+			contents[name] = used
+		case !missing:
+			contents[name] = id
+		}
+	}
+	return contents
+}
+
+// fingerprint returns the value that distinguishes the template from the stored revisions with other contents.
+func (b *Binding) fingerprint() string {
+	if i := b.findRevision(func(i int) bool { return maps.Equal(revisionmeta.ContentsOf(b.History[i]), b.Contents) }); i >= 0 {
+		return revisionmeta.Fingerprint(b.templates[i])
+	}
+	if len(b.History) == 0 || len(b.Contents) == 0 {
+		return "" // doors that create a DaemonSet concurrently write equal objects, even before they agree on objects.HashKey
+	}
+	for sum := sha256.Sum256([]byte(b.Contents.String())); ; sum = sha256.Sum256(sum[:]) {
+		value := hex.EncodeToString(sum[:5])
+		if b.findRevision(func(i int) bool { return revisionmeta.Fingerprint(b.templates[i]) == value }) < 0 {
+			return value
+		}
+	}
+}
+
+// findRevision returns the index of the newest matching revision that has the DaemonSet's template apart from its fingerprint, or -1.
+func (b *Binding) findRevision(match func(i int) bool) int {
+	for i, template := range slices.Backward(b.templates) {
+		if match(i) && revisionmeta.SameTemplate(template, &b.DaemonSet.Spec.Template) {
+			return i
+		}
+	}
+	return -1
+}
+
+// liveContents returns the present contents of a template's ConfigMaps. Data that the DaemonSet has had keeps its ID, so that a change of
+// metadata or of objects.HashKey restarts nothing.
+func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Contents {
+	live, known := revisionmeta.Contents{}, listedSnapshots(b.DaemonSet, b.History)
+	for _, name := range b.configMaps(template) {
+		seen := cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
+		if o, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored || o.Withheld && !o.Deleted && seen != revisionmeta.Absent {
+			live[name] = seen // a ConfigMap that is damaged, late or locked is neither deleted nor known to have other data
+			continue
+		}
+		now := snapshotOf(b.DaemonSet, name, b.versionID(b.tx, name))
+		if i := slices.IndexFunc(known, func(s objects.Snapshot) bool { return s.ConfigMap == name && b.hasSameData(s, now) }); i >= 0 {
+			now = known[i]
+		}
+		live[name] = now.ID
+	}
+	return live
+}
+
+func (b *Binding) hasSameData(x, y objects.Snapshot) bool {
+	if x == y {
+		return true
+	}
+	before, okBefore := b.tx.dataOf(x)
+	after, okAfter := b.tx.dataOf(y)
+	return okBefore && okAfter && maps.Equal(before, after)
+}
+
+func (b *Binding) versionID(from objects.Getter, name string) string {
+	if o, exists := from.Get(objects.Key(b.refOf(name))); exists && !o.Deleted {
+		return objects.SnapshotID(o)
+	}
+	return revisionmeta.Absent
+}
+
+// configMaps returns the ConfigMaps of a template and its overrides, except the CA bundle, which each host provides itself.
+func (b *Binding) configMaps(template *corev1.PodTemplateSpec) (names []string) {
+	for _, ref := range manifest.ConfigRefs(b.with(template)) {
+		if ref.Kind == manifest.KindConfigMap && ref.Name != podapi.RootCAConfigMap {
+			names = append(names, ref.Name)
+		}
+	}
+	return names
+}
+
+func (b *Binding) isRequired(template *corev1.PodTemplateSpec, name string) bool {
+	return slices.Contains(manifest.NeededConfigs(b.with(template)), b.refOf(name))
+}
+
+func (b *Binding) with(template *corev1.PodTemplateSpec) *appsv1.DaemonSet {
+	return &appsv1.DaemonSet{ObjectMeta: b.DaemonSet.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: *template}}
+}
+
+func (b *Binding) refOf(name string) manifest.Ref {
+	return manifest.Ref{Kind: manifest.KindConfigMap, Namespace: b.DaemonSet.Namespace, Name: name}
+}
+
+// differing returns the ConfigMaps that both lists have, with different contents.
+func differing(a, b revisionmeta.Contents) []string {
+	return slices.DeleteFunc(a.Names(), func(name string) bool { id, listed := b[name]; return !listed || id == a[name] })
+}

@@ -1,0 +1,116 @@
+package configs
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// maxNamedKeys limits the keys that the history names for one ConfigMap.
+const maxNamedKeys = 20
+
+// Record stores the contents on the current revision of the new history and, if that revision has just become current, how they differ from
+// those of the revision before it.
+func (b Binding) Record(history []*appsv1.ControllerRevision) {
+	last := len(history) - 1
+	current := &history[last].ObjectMeta
+	delete(current.Annotations, revisionmeta.AnnotationContents) // a new revision has the annotations of its DaemonSet
+	if b.Contents == nil {
+		return
+	}
+	metav1.SetMetaDataAnnotation(current, revisionmeta.AnnotationContents, b.Contents.String())
+	if last == 0 || len(b.History) > 0 && b.History[len(b.History)-1].Name == current.Name {
+		return
+	}
+	var changes []string
+	before := revisionmeta.ContentsOf(history[last-1])
+	for _, name := range differing(before, b.Contents) {
+		changes = append(changes, "configmap/"+name+": "+b.tx.describeChange(snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])))
+	}
+	if delete(current.Annotations, revisionmeta.AnnotationChanges); len(changes) > 0 {
+		current.Annotations[revisionmeta.AnnotationChanges] = strings.Join(changes, "; ")
+	}
+}
+
+// describeChange names the keys that differ. It has no values, because all hosts and all viewers can read revisions.
+func (t Transaction) describeChange(from, to objects.Snapshot) string {
+	before, okBefore := t.dataOf(from)
+	after, okAfter := t.dataOf(to)
+	switch {
+	case from.ID == revisionmeta.Absent:
+		return "created"
+	case to.ID == revisionmeta.Absent:
+		return "deleted"
+	case !okBefore || !okAfter || maps.Equal(before, after):
+		return "replaced"
+	}
+	var changes []string
+	for key, value := range after {
+		if was, had := before[key]; !had {
+			changes = append(changes, key+" added")
+		} else if was != value {
+			changes = append(changes, key+" changed")
+		}
+	}
+	for key := range before {
+		if _, has := after[key]; !has {
+			changes = append(changes, key+" removed")
+		}
+	}
+	if slices.Sort(changes); len(changes) > maxNamedKeys {
+		changes = append(changes[:maxNamedKeys], fmt.Sprintf("and %d more", len(changes)-maxNamedKeys))
+	}
+	return strings.Join(changes, ", ")
+}
+
+// value is that of a ConfigMap's key. Variables cannot read binary values.
+type value struct {
+	text   string
+	binary bool
+}
+
+// dataOf returns the values of a snapshot, and false if this host does not have them.
+func (t Transaction) dataOf(s objects.Snapshot) (map[string]value, bool) {
+	c, err := t.read(s)
+	if err != nil {
+		return nil, false
+	}
+	data := map[string]value{}
+	for key, text := range c.Data {
+		data[key] = value{text: text}
+	}
+	for key, bytes := range c.BinaryData {
+		data[key] = value{text: string(bytes), binary: true}
+	}
+	return data, true
+}
+
+// AddCondition adds revisionmeta.ConditionOutdated to the status of a DaemonSet that does not use the live contents.
+func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, since metav1.Time) {
+	live := skippedContents(ds)
+	names := differing(Current(history), live)
+	if len(names) == 0 {
+		return
+	}
+	c := appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since, Reason: "EarlierContents"}
+	c.Message = "the pods use the earlier contents of ConfigMap " + objects.ListKeys(names) + ", which an undo or a rollback restored; " +
+		"apply a corrected or the earlier ConfigMap, or restart the rollout to try the change again"
+	required := manifest.NeededConfigs(ds)
+	if deleted := slices.DeleteFunc(names, func(name string) bool {
+		return live[name] != revisionmeta.Absent || !slices.Contains(required, snapshotOf(ds, name, "").Source())
+	}); len(deleted) > 0 {
+		c.Reason = revisionmeta.ReasonDeleted
+		c.Message = "the pods use the last contents of ConfigMap " + objects.ListKeys(deleted) + ", which was deleted; " +
+			"apply the ConfigMap again, or remove it from the pod template"
+	}
+	ds.Status.Conditions = append(ds.Status.Conditions, c)
+}

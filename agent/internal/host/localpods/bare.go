@@ -1,0 +1,141 @@
+package localpods
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/overrides"
+)
+
+// This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers.
+//
+// The entry of bare pods in specs.Manager.Entries has no name and never becomes Known, so it is never planned: bare pods run until they
+// exit or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this host publishes them in its Report.
+
+// WritePod executes a client's write of a pod on this host.
+func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) {
+	var err error
+	switch {
+	case w.Object == nil:
+		return m.deletePod(w, current)
+	case w.Create:
+		err = m.createBare(w)
+	default:
+		err = m.changePod(w, current.(*corev1.Pod))
+	}
+	if err != nil || w.DryRun {
+		return w.Object, err
+	}
+	now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name)
+	if !ok {
+		return nil, apierrors.NewInternalError(fmt.Errorf("pod %s was created but cannot be read back", w.Name))
+	}
+	return now, nil
+}
+
+func (m *Manager) createBare(w api.Write) error {
+	p := w.Object.DeepCopyObject().(*corev1.Pod)
+	if m.RemovedReason != "" || m.hosts.Status.GoingDown {
+		return apierrors.NewServiceUnavailable(m.Node.Name + " does not start pods: it is leaving the fleet or shutting down")
+	}
+	of := &appsv1.DaemonSet{Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}
+	if place := daemonset.Place(of, m.Node.Current); !place.ShouldContinue { // a pod with a nodeName runs even on a cordoned host
+		return apierrors.NewInvalid(p.GroupVersionKind().GroupKind(), p.Name, field.ErrorList{field.Invalid(field.NewPath("spec", "nodeName"), p.Spec.NodeName, place.Reason)})
+	}
+	p.UID = types.UID(uuid.NewString())
+	new(overrides.Set).CopyFromNode(&p.ObjectMeta, &m.Node.Current.ObjectMeta) // zone and region
+	manifest.DefaultPod(p)
+	pod.RequireRuntimeClass(p)
+	if m.Pods.IsNameOrUIDInUse(p) {
+		return apierrors.NewAlreadyExists(pods.Resource, p.Name)
+	}
+	if err := m.checkReportSize(append(m.Pods.ExtraPods(), p)); err != nil || w.DryRun {
+		return err
+	}
+	p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(m.Now())}}
+	if err := m.startPod(p, m.Now()); err != nil {
+		return core.AsStatus(err)
+	}
+	m.Log.Info("Created pod", "pod", p.Namespace+"/"+p.Name, "by", w.Author)
+	m.specs.EntryOf(pods.Owner(p)).MarkDirty()
+	return nil
+}
+
+// contentsTimeout is how long a bare pod on a plain host waits for its ConfigMaps and Secrets. Afterwards they count as missing.
+const contentsTimeout = 10 * time.Second
+
+// contentsDeadline returns the ContentsDeadline of a new pod. The doors send contents only for a pod that its host has published, and a
+// container that started earlier would lack its optional variables.
+func (m *Manager) contentsDeadline(p *corev1.Pod, now time.Time) time.Time {
+	if !pods.IsBare(p) || !m.lacksContents(p) {
+		return time.Time{}
+	}
+	return now.Add(contentsTimeout)
+}
+
+// lacksContents reports whether a pod refers to a ConfigMap or Secret that exists, but whose content this host does not have.
+func (m *Manager) lacksContents(p *corev1.Pod) bool {
+	return slices.ContainsFunc(manifest.PodRefs(p.Namespace, &p.Spec), func(ref manifest.Ref) bool {
+		o, stored := m.Store.Get(objects.Key(ref))
+		_, cached := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
+		return stored && !o.Deleted && !cached
+	})
+}
+
+// ReleaseWaitingPods starts the bare pods whose ConfigMaps and Secrets have arrived, or whose ContentsDeadline has passed.
+func (m *Manager) ReleaseWaitingPods(now time.Time) {
+	for _, h := range m.Pods.ByUID {
+		if h.ContentsDeadline.IsZero() || now.Before(h.ContentsDeadline) && m.lacksContents(h.Pod) {
+			continue
+		}
+		if h.ContentsDeadline = (time.Time{}); h.PortWait.Taken == "" && h.Worker != nil {
+			h.Worker.Release()
+		}
+	}
+}
+
+// checkReportSize returns an error if the pods are too large to be published to other hosts.
+func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
+	host := m.Node.Report
+	host.Pods = pods
+	if reported, err := host.Write(m.Node.Name); err != nil || len(reported.Body) > cluster.MaxBody/2 { // leaves room for their status
+		return apierrors.NewRequestEntityTooLargeError("the standalone pods on this host and the changes to its DaemonSet pods are too large to " +
+			"publish to other hosts")
+	}
+	return nil
+}
+
+// StopBarePods stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
+func (m *Manager) StopBarePods(namespace string) {
+	for _, h := range m.Pods.ByUID.Of(types.NamespacedName{Namespace: namespace}) {
+		if err := m.Pods.Stop(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
+			m.Warn("FailedDelete", err)
+		}
+	}
+}
+
+// ReportPods publishes changes of pods.Set.ExtraPods and of copied values, and the unstable pods that no DaemonSet's status reports.
+func (m *Manager) ReportPods() {
+	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
+	if m.UpdateCopied() || !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
+		m.hosts.SaveReport()
+	}
+}

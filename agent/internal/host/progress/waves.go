@@ -1,0 +1,92 @@
+package progress
+
+import (
+	"sync"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/metrics"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
+)
+
+func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {
+	s := daemonset.Stage{Waves: uint(len(d.Waves))}
+	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
+		stored := objects.Stage(o.Version)
+		s.Number, s.Stored = stored.Number(d.PlanOf()), stored.Identity()
+		s.Inherited = s.Number > 0 && !objects.Exclusion(stored).IsFrom(d.Common)
+	}
+	return s
+}
+
+// WaveOf returns the wave of a host by its labels; 0 if it is not known.
+func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
+	n, ok := m.Cache.Get(nodes.Resource, "", node)
+	if !ok {
+		return 0
+	}
+	return daemonset.WaveOf(d.Waves, n.GetLabels())
+}
+
+// CourseOf returns the waves of a DaemonSet's update, and its stage.
+func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
+	return daemonset.WaveProgress{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
+}
+
+// HostsWithoutWaves lists the reachable hosts whose release does not support waves; "" if there are none. They block updates in waves,
+// because they never agree on the view.
+func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
+	if len(d.Waves) == 0 || fleetlevel.Level6.EnabledAt(m.Fleet.Level()) {
+		return ""
+	}
+	var old []string
+	for _, name := range m.hosts.RosterNames {
+		if n, ok := m.hosts.Nodes[name]; name != m.Node.Name && m.hosts.Members[name].Alive && (!ok || fleetlevel.HostBelow6(n.Report.Level)) {
+			old = append(old, name)
+		}
+	}
+	if len(old) == 0 {
+		return ""
+	}
+	return daemonset.Named(old)
+}
+
+// ApplyStage records that the stored stage of an update has changed.
+func (m *Manager) ApplyStage(name types.NamespacedName) {
+	if d, ok := m.specs.Entries[name]; ok {
+		d.InvalidateView()
+		d.StatusStale = true
+	}
+}
+
+// wavePositions has the positions of the current updates in waves. Scrapes read it without waiting for the loop.
+type wavePositions struct {
+	mu  sync.Mutex
+	all map[types.NamespacedName]daemonset.Position
+}
+
+func (w *wavePositions) Set(name types.NamespacedName, at daemonset.Position) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if at.Wave == 0 {
+		delete(w.all, name)
+		return
+	}
+	if w.all == nil {
+		w.all = map[types.NamespacedName]daemonset.Position{}
+	}
+	w.all[name] = at
+}
+
+func (w *wavePositions) List() (waves []metrics.Wave) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for name, at := range w.all {
+		waves = append(waves, metrics.Wave{Namespace: name.Namespace, DaemonSet: name.Name, Position: at})
+	}
+	return waves
+}

@@ -1,0 +1,42 @@
+package secrets
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
+)
+
+const LevelAuthor = "picketd"
+
+// lostAfter is how long a manifest file waits for the content of an object that it would change.
+const lostAfter = 30 * time.Second
+
+// EnsureHashKey writes objects.HashKey if the fleet has none. It returns false if it must be retried soon.
+func (m *Manager) EnsureHashKey() bool {
+	o, exists := m.Store.Get(objects.HashKey)
+	if exists && (!o.Withheld || !m.IsContentLost(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
+		return true
+	}
+	if !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
+		return false
+	}
+	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {
+		m.ReportFailure("HashKeyNotMade", fmt.Errorf("cannot create the key for content hashes, so a host could test guesses of Secrets that it does "+
+			"not hold: %w", err))
+	}
+	return true
+}
+
+// IsContentLost reports whether no host provides the content of an object, because its disks or its keys are lost. A manifest file may then
+// rewrite the object.
+func (m *Manager) IsContentLost(key string) bool {
+	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { o, _ := m.Store.Get(key); return !o.Withheld })
+	if _, known := m.missingSince[key]; !known {
+		m.missingSince[key] = m.Now()
+	}
+	return m.Fleet.IsAlone() || m.Now().Sub(m.missingSince[key]) >= lostAfter
+}

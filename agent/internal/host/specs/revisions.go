@@ -1,0 +1,82 @@
+package specs
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// RevisionNamed finds a revision by the hash that its pods carry.
+func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.ControllerRevision, error) {
+	for _, r := range list {
+		if r.Labels[appsv1.ControllerRevisionHashLabelKey] == hash {
+			return r, nil
+		}
+	}
+	return nil, fmt.Errorf("revision %q is not in the history", hash)
+}
+
+// PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps.
+func (m *Manager) PublishRevisions(d *Entry) {
+	if d.Job != nil {
+		return
+	}
+	const cause = "kubernetes.io/change-cause"
+	for i, r := range d.Revisions {
+		causes := []string{r.Annotations[cause], r.Annotations[revisionmeta.AnnotationChanges]}
+		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
+			causes = append(causes, m.LastRestart(d))
+		}
+		shown := *r
+		shown.Annotations = maps.Clone(r.Annotations)
+		if text := strings.Join(slices.DeleteFunc(causes, func(c string) bool { return c == "" }), "; "); text != "" {
+			metav1.SetMetaDataAnnotation(&shown.ObjectMeta, cause, text)
+		}
+		m.Cache.Set(objects.ResourceRevisions, &shown)
+	}
+}
+
+// LastRestart describes the last change of a Secret, or of a ConfigMap without a snapshot, since the current revision was created; "" if
+// there is none.
+func (m *Manager) LastRestart(d *Entry) string {
+	r, refs := d.Revisions[len(d.Revisions)-1], d.ConfigRefs()
+	var last cluster.Object
+	contents := revisionmeta.ContentsOf(r)
+	for _, ref := range refs {
+		if _, listed := contents[ref.Name]; listed && ref.Kind == manifest.KindConfigMap {
+			continue
+		}
+		o, ok := m.Store.Get(objects.Key(ref))
+		if changed := o.Version.Generation > o.Birth; ok && changed && o.Time.After(r.CreationTimestamp.Time) && o.Time.After(last.Time) {
+			last = o
+		}
+	}
+	if last.Key == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
+}
+
+// HasRevision reports whether the list has a revision of that name.
+func HasRevision(list []*appsv1.ControllerRevision, name string) bool {
+	return slices.ContainsFunc(list, func(r *appsv1.ControllerRevision) bool { return r.Name == name })
+}
+
+// CurrentRevision returns the hash of the newest revision, which NextHistory keeps last.
+func CurrentRevision(list []*appsv1.ControllerRevision) string {
+	if len(list) == 0 {
+		return ""
+	}
+	return list[len(list)-1].Labels[appsv1.ControllerRevisionHashLabelKey]
+}

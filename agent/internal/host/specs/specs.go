@@ -1,0 +1,108 @@
+// Package specs keeps one Entry for each DaemonSet and Job, and publishes DaemonSets, their revisions and implicit namespaces.
+package specs
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// Manager owns the entries. Its methods run in the agent's loop.
+type Manager struct {
+	*core.Env
+
+	// completeStatus lets other managers add to the status of a DaemonSet.
+	completeStatus func(ds *appsv1.DaemonSet, revision string)
+	Entries        map[types.NamespacedName]*Entry
+}
+
+// New returns a Manager.
+func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision string)) *Manager {
+	return &Manager{Env: env, completeStatus: completeStatus, Entries: map[types.NamespacedName]*Entry{}}
+}
+
+// PublishDaemonSet puts the DaemonSet with its status into the cache. It shows the generation of the spec, which a change of labels does
+// not increment.
+func (m *Manager) PublishDaemonSet(d *Entry) {
+	shown := d.Object.DeepCopy()
+	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
+	configs.AddCondition(shown, d.Revisions, metav1.NewTime(d.ChangedAt).Rfc3339Copy())
+	d.addVerdict(shown)
+	m.completeStatus(shown, CurrentRevision(d.Revisions))
+	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
+}
+
+// EntryOf returns the entry for a name, and creates it if there is none.
+func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
+	d, ok := m.Entries[name]
+	if !ok {
+		memory, err := m.State.LoadMemory(name.String())
+		if err != nil {
+			m.Log.Warn("the saved rollout state and failure history are damaged; resetting the unreadable parts", "daemonset", name, "error", err)
+		}
+		d = &Entry{StatusUnit: name.String(), Memory: memory, ClassesStale: true}
+		if o, ok := m.Store.Get(objects.WorkloadKey(name)); ok && o.Deleted {
+			d.Known, d.dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
+		}
+		d.Acknowledged = d.Memory.Said
+		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
+			d.Memory.Rollout.Since = m.Now() // the time without an agent does not count against the progress deadline
+		}
+		d.Memory.Rollout.Watch.Restart(m.Now())
+		m.Entries[name] = d
+	}
+	return d
+}
+
+// InvalidateViews marks every DaemonSet's view as stale, because the roster or the fleet level has changed. While no update is pending,
+// hosts repeat their last acknowledged view, so only a change of this host's own entry needs a plan, apart from Entry.followsRoster.
+func (m *Manager) InvalidateViews(own bool) {
+	for _, d := range m.Entries {
+		d.ViewStale = true
+		if own || d.IsPending() || d.followsRoster() {
+			d.PlanSoon(m.Now())
+		}
+	}
+}
+
+// PlanAll schedules a plan of every DaemonSet for the next round.
+func (m *Manager) PlanAll() {
+	for _, d := range m.Entries {
+		d.dirty = true
+	}
+}
+
+// OriginOf returns the host where the DaemonSet's version was written.
+func (m *Manager) OriginOf(d *Entry) string {
+	o, _ := m.Store.Get(objects.WorkloadKey(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}))
+	return o.Origin
+}
+
+// EnsureNamespace publishes a namespace if it does not exist: a built-in namespace, or a namespace that other objects use.
+func (m *Manager) EnsureNamespace(name string) {
+	if ns, ok := m.Cache.Get(objects.Resources[manifest.KindNamespace], "", name); ok && ns.GetDeletionTimestamp() == nil {
+		return
+	}
+	m.PublishImplicitNamespace(name)
+}
+
+// PublishImplicitNamespace publishes a namespace that has no stored Namespace object.
+func (m *Manager) PublishImplicitNamespace(name string) {
+	ns := &corev1.Namespace{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"},
+		ObjectMeta: metav1.ObjectMeta{
+			Name: name, UID: daemonset.UID(manifest.KindNamespace, "", name, 0), CreationTimestamp: m.Node.Report.Created,
+			Labels: map[string]string{corev1.LabelMetadataName: name},
+		},
+		Status: corev1.NamespaceStatus{Phase: corev1.NamespaceActive},
+	}
+	m.Cache.Set(objects.Resources[manifest.KindNamespace], ns)
+	m.Defaults.Publish(name)
+}

@@ -1,0 +1,125 @@
+package tags
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/model/objects"
+)
+
+// ConditionImages shows users the digests of a revision's tags. It is not stored.
+
+const ConditionImages = daemonset.ConditionImages
+
+// imageReasons are the reasons of ConditionImages, the most serious last.
+var imageReasons = []string{
+	daemonset.ImagesResolved, daemonset.ImagesImported, daemonset.ImagesNotKnown, daemonset.ImagesUnreachable, daemonset.ImagesLocal,
+	daemonset.ImagesRefused, daemonset.ImagesFallback,
+}
+
+type revisionImages struct {
+	digests  map[string]string
+	failures map[string]objects.LookupFailure
+}
+
+// ImagesOfRevision returns the digests and the failed lookups of one revision.
+func ImagesOfRevision(images objects.Images, revision string) revisionImages {
+	return revisionImages{images.Of(revision), images.Failures(revision)}
+}
+
+// describeTag returns the reason and the message of the condition for one reference.
+func (s revisionImages) describeTag(ref string) (reason, message string) {
+	digest := s.digests[ref]
+	f, failed := s.failures[ref]
+	cause := " (" + f.Host + ": " + f.Message + "); the lookup is retried"
+	switch {
+	case digest == objects.DigestPending:
+		return daemonset.ImagesNotKnown, ref + " is being looked up"
+	case !failed && digest == objects.DigestUnknown:
+		return daemonset.ImagesNotKnown, ref + " has no digest yet, so each host follows its pull policy"
+	case !failed:
+		return daemonset.ImagesResolved, ref + " is " + digest
+	case f.Imported:
+		return daemonset.ImagesImported, ref + " is the imported image " + digest + ", because its lookup failed" + cause
+	case digest != objects.DigestUnknown:
+		return daemonset.ImagesFallback, ref + " falls back to " + digest + ", which may be outdated, because its lookup failed" + cause
+	case f.Fallback:
+		return daemonset.ImagesLocal, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
+	case f.Unreachable:
+		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
+	case strings.HasSuffix(f.Message, ": not found"): // containerd's text for status 404
+		return daemonset.ImagesRefused, ref + daemonset.ImageNotFound + ": correct the image name or tag, push the image, or add a login if it is private"
+	}
+	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
+}
+
+// Condition returns ConditionImages without its time. Its reason is "" if the revision has no tags, or if no lookup has ended.
+func (s revisionImages) Condition() appsv1.DaemonSetCondition {
+	c := appsv1.DaemonSetCondition{Type: ConditionImages, Status: corev1.ConditionFalse}
+	var messages []string
+	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
+		reason, message := s.describeTag(ref)
+		if messages = append(messages, message); slices.Index(imageReasons, reason) > slices.Index(imageReasons, c.Reason) {
+			c.Reason = reason
+		}
+	}
+	if c.Message = strings.Join(messages, "; "); c.Reason == daemonset.ImagesResolved {
+		c.Status = corev1.ConditionTrue
+	}
+	return c
+}
+
+// addTo adds the condition to the status that users see; changed is when the images were stored. Pods that run a fallback do not count as
+// updated, so that `kubectl rollout status` does not report success for an image that may be outdated.
+func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time) {
+	c := s.Condition()
+	if c.Reason == "" {
+		return
+	}
+	if c.Reason == daemonset.ImagesFallback && status.DesiredNumberScheduled > 0 {
+		status.UpdatedNumberScheduled = 0
+		for n := range status.Conditions {
+			if p := &status.Conditions[n]; p.Type == daemonset.ConditionProgressing && p.Reason == "RolloutComplete" {
+				p.Reason, p.Message = "WaitingForRegistry", waitsForRegistry
+			}
+		}
+	}
+	c.LastTransitionTime = metav1.NewTime(changed.Truncate(time.Second))
+	status.Conditions = append(status.Conditions, c)
+}
+
+const waitsForRegistry = "the pods run a fallback image; they count as updated when the registry confirms that image"
+
+// Explain adds the images to the result of `picket why`.
+func (s revisionImages) Explain(why *daemonset.Why) {
+	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
+		image := daemonset.WhyImage{Reference: ref}
+		if objects.IsDigest(s.digests[ref]) {
+			image.Digest = s.digests[ref]
+		}
+		if _, failed := s.failures[ref]; failed {
+			image.Reason, image.Message = s.describeTag(ref)
+		}
+		why.Images = append(why.Images, image)
+	}
+	if r := &why.Rollout; s.Condition().Reason == daemonset.ImagesFallback && r.Desired > 0 {
+		if r.Updated = 0; r.State == daemonset.RolloutComplete {
+			r.State, r.Message = daemonset.RolloutBlocked, "blocked: "+waitsForRegistry
+		}
+	}
+}
+
+// AddCondition adds the condition about the images of a revision to the status of a DaemonSet.
+func (m *Manager) AddCondition(ds *appsv1.DaemonSet, revision string) {
+	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	stored, _ := m.Store.Get(objects.ImagesKey(name))
+	ImagesOfRevision(m.Digests.Get(name), revision).addTo(&ds.Status, stored.Time)
+}

@@ -1,0 +1,72 @@
+package tags
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/runtime"
+)
+
+// RecordImports publishes which images a user has imported here. DaemonSets whose pods wait for such an image use it immediately, other
+// DaemonSets at their next update.
+func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (done []string) {
+	m.Objects.Refresh()
+	for _, image := range list {
+		text := fmt.Sprintf("%s is on %s as %s", image.Name, m.Node.Name, image.Digest)
+		switch why := m.CheckWritable(core.AnyKey); {
+		case why != nil:
+			text += "; the import is not announced to the other hosts: " + why.Error()
+		case !m.Digests.IsEnabled():
+			text += "; the import is not announced to the other hosts while an upgrade is pending (see picket status)"
+		default:
+			text += m.publishImport(image, author)
+		}
+		done = append(done, text)
+	}
+	for name := range m.specs.Entries {
+		m.localPods.Pods.ByUID.ImagesChanged(name) // with policy Never, or without pinning, pods find the image locally
+	}
+	return done
+}
+
+func (m *Manager) publishImport(image runtime.ImportedImage, author string) (text string) {
+	m.WriteImages(objects.Imports, 0, m.Digests.Get(objects.Imports).WithImport(image.Name, image.Digest, m.Node.Name), author)
+	var taken, later []string
+	for name, d := range m.specs.Entries {
+		if d.Object == nil || d.Job != nil {
+			continue
+		}
+		now, next := map[string]string{}, map[string]string{}
+		known := m.Digests.Get(name).Of(specs.CurrentRevision(d.Revisions))
+		for ref := range currentTags(d).Policies {
+			switch {
+			case runtime.NormalImage(ref) != image.Name || known[ref] == image.Digest:
+			case objects.IsDigest(known[ref]):
+				next[ref] = image.Digest
+			default:
+				now[ref] = image.Digest
+			}
+		}
+		if len(now) > 0 {
+			taken = append(taken, name.String())
+			m.storeLookups(name, specs.CurrentRevision(d.Revisions), confirmedLookups(now))
+		}
+		if len(next) > 0 {
+			later = append(later, fmt.Sprintf("picket rollout restart -n %s ds/%s", name.Namespace, name.Name))
+			m.WriteImages(name, uint64(d.Object.Generation), m.Digests.Get(name).WithNext(next), author)
+		}
+	}
+	slices.Sort(taken)
+	slices.Sort(later)
+	if len(taken) > 0 {
+		text += "; it is used by " + strings.Join(taken, ", ")
+	}
+	if len(later) > 0 {
+		text += "; to roll it out, run: " + strings.Join(later, ", ")
+	}
+	return text
+}

@@ -1,0 +1,144 @@
+package tags
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// CheckPinningSupport records whether all reachable hosts support pinned tags. A host without a Report does not count. Once all hosts do,
+// the doors resolve the tags of the current revisions.
+func (m *Manager) CheckPinningSupport() {
+	if m.Digests.isRequired() {
+		return
+	}
+	all := !fleetlevel.HostBelow6(m.KnownLevel)
+	for name, member := range m.hosts.Members {
+		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.IsKnown() && fleetlevel.HostBelow6(n.Report.Level) {
+			all = false
+			break
+		}
+	}
+	if m.Digests.allSupport.Swap(all) != all && all && m.Fleet.SelfIsDoor() {
+		m.specs.PlanAll()
+	}
+}
+
+// ApplyImages applies the stored digests of a DaemonSet or Job. It ignores the digests of an earlier one with the same name.
+func (m *Manager) ApplyImages(name types.NamespacedName) error {
+	o, there := m.Store.Get(objects.ImagesKey(name))
+	ds, _ := m.Store.Get(objects.WorkloadKey(name))
+	if !there || ds.Deleted || objects.ImagesAreOlder(o.Version, ds.Birth) {
+		m.Digests.Set(name, objects.Images{})
+		return nil
+	}
+	images, err := objects.ReadImages(o)
+	if err != nil {
+		return err
+	}
+	before := m.Digests.Get(name)
+	m.Digests.Set(name, images)
+	d, ok := m.specs.Entries[name]
+	if !ok || d.Object == nil {
+		return nil
+	}
+	revision := currentRevision(d)
+	now, was := ImagesOfRevision(images, revision), ImagesOfRevision(before, revision)
+	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && fleetlevel.HostBelow7(n.Report.Level) && d.Resolving.Revision == revision && len(now.failures) == 0 {
+		doubtDigests(&d.Resolving, was, now)
+	}
+	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
+		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
+	}
+	if d.Job == nil {
+		m.specs.PublishDaemonSet(d)
+	}
+	c := now.Condition()
+	if !maps.Equal(now.digests, was.digests) {
+		m.localPods.Pods.ByUID.ImagesChanged(name)
+	} else if c.Reason == was.Condition().Reason {
+		return nil
+	}
+	if d.Job == nil && was.digests != nil && c.Reason != "" && o.Origin == m.Node.Name && !m.StartedAt.IsZero() && o.Time.After(m.StartedAt) { // digests that needed no lookup get no event
+		kind, reason := corev1.EventTypeNormal, string(ConditionImages)
+		if len(now.failures) > 0 {
+			kind, reason = corev1.EventTypeWarning, c.Reason
+		}
+		m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), kind, reason, c.Message)
+	}
+	return nil
+}
+
+// AddImageWrites adds to writes of DaemonSets the digests that are known without a registry, so that no host has to wait for them. If a
+// lookup is needed, the added write announces that.
+func (m *Manager) AddImageWrites(writes []cluster.Write) []cluster.Write {
+	for _, w := range writes {
+		ref, err := objects.RefOf(w.Key)
+		if err != nil || ref.Kind != manifest.KindDaemonSet || w.Deleted {
+			continue
+		}
+		if !m.Digests.IsEnabled() && len(m.Digests.Get(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}).Revisions) == 0 {
+			continue
+		}
+		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
+		if err != nil {
+			continue // not possible for a write that this host has prepared
+		}
+		if ds, ok := object.(*appsv1.DaemonSet); ok {
+			writes = append(writes, m.imageWritesFor(w, ds, specs.CurrentRevision(b.Revisions))...)
+		}
+	}
+	return writes
+}
+
+func (m *Manager) imageWritesFor(w cluster.Write, ds *appsv1.DaemonSet, revision string) []cluster.Write {
+	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	h := NewImageHistory(m, m.Digests.Get(name), m.specs.Entries[name])
+	if current := specs.CurrentRevision(h.revisions); current != "" && current != revision {
+		h.images = h.images.ReplacedBy(revision, h.unusableDigests())
+	}
+	next := h.images
+	if digests, unresolved := m.Digests.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {
+		next = next.WithoutNext().With(revision, digests)
+	} else if len(next.Revisions) == 0 || reflect.DeepEqual(next, m.Digests.Get(name)) {
+		return nil
+	}
+	stored, _ := m.Store.Get(w.Key)
+	generation := stored.Version.Generation + 1
+	if w.Version != nil {
+		generation = w.Version.Generation
+	}
+	images, err := m.imagesWrite(name, generation, next, w.Author)
+	if err != nil {
+		m.ReportFailure("ImagesNotResolved", err)
+		return nil
+	}
+	return []cluster.Write{images}
+}
+
+func (m *Manager) imagesWrite(name types.NamespacedName, generation uint64, images objects.Images, author string) (cluster.Write, error) {
+	stored, _ := m.Store.Get(objects.ImagesKey(name))
+	return images.Write(name, generation, stored.Version, author)
+}
+
+// WriteImages stores the digests of a DaemonSet.
+func (m *Manager) WriteImages(name types.NamespacedName, generation uint64, images objects.Images, author string) {
+	w, err := m.imagesWrite(name, generation, images, author)
+	if err == nil {
+		err = m.Commit([]cluster.Write{w})
+	}
+	if err != nil {
+		m.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot save the image digests of %s, so hosts may run different images: %w", objects.WorkloadRef(name), err))
+	}
+}

@@ -1,0 +1,65 @@
+package levels
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/hosts"
+	"github.com/picketd/picket/agent/internal/host/secrets"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
+)
+
+// founding starts a new fleet at the newest level, so that its first Secret is already protected. A fleet is new if its authority was
+// created for a new fleet, and it has neither a level nor a user object. Other fleets get a day in which they can be downgraded, see
+// Manager.checkLevel. Its methods run in the loop.
+type founding struct {
+	manager *Manager
+	// Single is true for a new installation without a fleet's certificates.
+	Single bool
+	done   bool // the fleet is not new any more
+}
+
+// Ensure sets the level of a new fleet. The caller has waited for the other hosts (core.Env.WaitAfterStart), and writes no object after an error.
+func (f *founding) Ensure() error {
+	m := f.manager
+	if f.done || f.initialLevel() == 0 || m.CheckWritable(core.AnyKey) != nil {
+		return nil
+	}
+	m.Objects.Refresh() // another door may have been faster
+	m.hosts.RefreshMembers()
+	if f.done = m.Fleet.Level() > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.done {
+		return nil
+	}
+	level := f.initialLevel()
+	for _, h := range hosts.Releases(m.hosts) {
+		// A host that has not reported yet would otherwise delay the protection by a day.
+		if m.hosts.NodeEntry(h.Name).Report.IsKnown() {
+			level = min(level, h.Level)
+		}
+	}
+	if !fleetlevel.Level6.EnabledAt(level) {
+		return nil
+	}
+	writes, err := levelWrites(m, level, secrets.LevelAuthor)
+	if err == nil {
+		err = m.Commit(writes)
+	}
+	if err == nil { // only from now on is the key withheld from plain hosts
+		err = m.Commit([]cluster.Write{objects.NewHashKey(secrets.LevelAuthor)})
+	}
+	if err != nil {
+		return fmt.Errorf("cannot initialize the fleet: %w", err)
+	}
+	return nil
+}
+
+// initialLevel returns the highest level at which the fleet may start; 0 if it is not known to be new.
+func (f *founding) initialLevel() uint {
+	if f.Single {
+		return f.manager.KnownLevel
+	}
+	return f.manager.Fleet.Identity().InitialLevel()
+}

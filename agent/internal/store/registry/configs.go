@@ -1,0 +1,165 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// This file keeps the revisions of DaemonSets in step with their ConfigMaps: rule 3 of docs/design/configuration.md.
+
+const (
+	// checkConfigsAfter is how long a door waits for the rest of another door's transaction before it adds a missing revision.
+	checkConfigsAfter = 3 * time.Second
+	// repeatCorrectionAfter keeps doors that have different versions of a ConfigMap from restarting the pods without end.
+	repeatCorrectionAfter = time.Hour
+)
+
+func (m *Manager) hasSnapshots(ds *appsv1.DaemonSet) bool {
+	return ds != nil && daemonset.RestartsOnConfig(ds) && fleetlevel.Level8.EnabledAt(m.Fleet.Level())
+}
+
+func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
+	return configs.Transaction{Store: m.Store, Writes: writes}
+}
+
+// WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps and DaemonSets.
+func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error) {
+	tx := m.transaction(writes)
+	for _, d := range m.specs.Entries {
+		if !m.hasSnapshots(d.Object) || tx.Changes(manifest.RefOf(d.Object)) ||
+			!slices.ContainsFunc(d.ConfigRefs(), func(ref manifest.Ref) bool { return ref.Kind == manifest.KindConfigMap && tx.Changes(ref) }) {
+			continue
+		}
+		more, err := m.followConfigs(tx, d)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, more...)
+	}
+	return m.withSnapshots(writes)
+}
+
+// PrepareMerge is PrepareWrite for the result of a merge. If the losing version had returned to earlier contents, its revision is kept.
+func (m *Manager) PrepareMerge(merged manifest.Object, loser cluster.Object) (cluster.Write, error) {
+	c := change{author: loser.Author, object: merged, merge: true}
+	if lost, b, err := objects.Read(loser); err == nil && skipsContents(merged) && skipsContents(lost) {
+		c.earlier = b.Revisions[max(0, len(b.Revisions)-1):]
+	}
+	return m.prepare(c)
+}
+
+func skipsContents(object manifest.Object) bool {
+	return object.GetAnnotations()[revisionmeta.AnnotationSkipped] != ""
+}
+
+// withSnapshots adds the snapshots that writes of DaemonSets need.
+func (m *Manager) withSnapshots(writes []cluster.Write) ([]cluster.Write, error) {
+	for _, w := range writes {
+		if w.Deleted || !strings.HasPrefix(w.Key, manifest.KindDaemonSet+"/") {
+			continue
+		}
+		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
+		if err != nil {
+			return nil, err
+		}
+		snapshots, err := m.transaction(writes).MissingSnapshots(object.(*appsv1.DaemonSet), b.Revisions, w.Author)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, snapshots...)
+	}
+	return writes, nil
+}
+
+// followConfigs returns the write that gives a DaemonSet the contents that its ConfigMaps have after a transaction, if it needs one.
+func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]cluster.Write, error) {
+	b := tx.Bind(d.Object, d.Revisions, false)
+	if equality.Semantic.DeepEqual(b.DaemonSet, d.Object) && equality.Semantic.DeepEqual(b.History, d.Revisions) {
+		return nil, nil
+	}
+	ds := d.Object.DeepCopy()
+	if skipsContents(ds) && !skipsContents(b.DaemonSet) {
+		delete(ds.Annotations, revisionmeta.AnnotationFailed) // the user has corrected or reverted the change
+	}
+	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
+	w, err := m.prepare(change{author: stored.Author, object: ds, after: tx.Writes}) // the author still owns the DaemonSet
+	if err != nil {
+		return nil, fmt.Errorf("cannot add a revision to %s: %w", manifest.RefOf(ds), err)
+	}
+	return []cluster.Write{w}, nil
+}
+
+// CheckConfigsSoon schedules ConfigsTask after a ConfigMap, a DaemonSet or the fleet level has changed.
+func (m *Manager) CheckConfigsSoon() {
+	if m.nextConfigCheck.IsZero() {
+		m.nextConfigCheck = m.Now().Add(checkConfigsAfter)
+	}
+}
+
+// ConfigsTask adds the revisions and snapshots that are missing after a merge or an upgrade.
+func (m *Manager) ConfigsTask() core.Task {
+	return core.Task{Due: m.nextConfigCheck, Run: m.checkConfigs}
+}
+
+func (m *Manager) checkConfigs() {
+	m.nextConfigCheck = time.Time{}
+	maps.DeleteFunc(m.corrected, func(_ string, at time.Time) bool { return m.Now().Sub(at) > repeatCorrectionAfter })
+	for name, d := range m.specs.Entries {
+		if !m.hasSnapshots(d.Object) || m.CheckWritable(core.AnyKey) != nil {
+			continue
+		}
+		if m.Now().Sub(d.ChangedAt) < checkConfigsAfter || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
+			m.CheckConfigsSoon()
+			continue
+		}
+		if err := m.correctConfigs(d); err != nil && !errors.Is(err, cluster.ErrUnseen) { // otherwise the loop is about to read a change
+			m.ReportFailure("RevisionNotCreated", fmt.Errorf("cannot update DaemonSet %s to the contents of its ConfigMaps: %w", name, err))
+			m.nextConfigCheck = m.Now().Add(core.Tick)
+		}
+	}
+}
+
+func (m *Manager) correctConfigs(d *specs.Entry) error {
+	if !m.transaction(nil).CanCompare(d.Object, d.Revisions) {
+		return nil // the arrival of a snapshot schedules the next check
+	}
+	writes, err := m.followConfigs(m.transaction(nil), d)
+	if err != nil {
+		return err
+	}
+	if len(writes) == 0 {
+		if writes, err = m.transaction(nil).MissingSnapshots(d.Object, d.Revisions, "picketd"); err != nil {
+			return err
+		}
+		return m.Commit(writes)
+	}
+	versions, _ := m.specs.ConfigVersions(d.ConfigRefs())
+	state := fmt.Sprintf("%s %s %s %x", d.Object.UID, specs.CurrentRevision(d.Revisions), configs.Current(d.Revisions), versions)
+	if _, again := m.corrected[state]; again && len(configs.Current(d.Revisions)) > 0 {
+		return fmt.Errorf("%s has other versions of them: apply the ConfigMaps again", m.specs.OriginOf(d))
+	}
+	if writes, err = m.withSnapshots(writes); err == nil {
+		err = m.Commit(writes)
+	}
+	if err == nil {
+		m.corrected[state] = m.Now()
+	}
+	return err
+}

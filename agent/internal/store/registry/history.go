@@ -1,0 +1,88 @@
+package registry
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// addHistory puts a DaemonSet and its revisions into a body, and returns the DaemonSet with the marks of its ConfigMaps' contents. The
+// DaemonSet is stored with the exact bytes of its current revision's template, so that a host that can only compare bytes does not see a new
+// revision.
+func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_ *appsv1.DaemonSet, err error) {
+	if len(configs.Current(c.earlier)) > 0 && skipsContents(ds) {
+		// A first revision has no fingerprint, so a recreated DaemonSet may have it with the contents that the backup had skipped.
+		if own, err := specs.RevisionNamed(b.Revisions, specs.CurrentRevision(c.earlier)); err == nil {
+			metav1.SetMetaDataAnnotation(&own.ObjectMeta, revisionmeta.AnnotationContents, configs.Current(c.earlier).String())
+		}
+	}
+	var binding configs.Binding
+	if m.hasSnapshots(ds) {
+		binding = m.transaction(c.after).Bind(ds, b.Revisions, c.undo)
+	} else {
+		binding = configs.Unbind(ds, b.Revisions, c.undo)
+	}
+	ds = binding.DaemonSet
+	ref := manifest.RefOf(ds)
+	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
+	b.Revisions = m.nextHistory(ds, binding.History, !c.undo && !c.merge)
+	binding.Record(b.Revisions)
+	for _, r := range b.Revisions {
+		if r.CreationTimestamp.IsZero() {
+			r.CreationTimestamp = metav1.NewTime(m.Now())
+		}
+	}
+	if now, was := specs.CurrentRevision(b.Revisions), specs.CurrentRevision(binding.History); binding.Contents != nil && !c.undo && was != "" && was != now {
+		b.Tentative = &objects.Tentative{}
+		if former, err := specs.RevisionNamed(binding.History, now); err == nil {
+			b.Tentative.FormerNumber = former.Revision
+		}
+	}
+	if b.Object, err = manifest.Encode(ds); err == nil {
+		b.Object, err = daemonset.WithTemplate(b.Object, b.Revisions[len(b.Revisions)-1])
+	}
+	return ds, err
+}
+
+// nextHistory returns the revisions after a write, with the result of the rollout so far recorded on the revision that was current.
+// mayComplete is set if the write can be the rest of a tentative revision's change.
+func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerRevision, mayComplete bool) []*appsv1.ControllerRevision {
+	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	live := m.progress.RevisionsOf(name)
+	next := func(history []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
+		return daemonset.NextHistoryDefaulted(history, ds, live, manifest.DefaultTemplate)
+	}
+	d, ok := m.specs.Entries[name]
+	if !ok || d.Object == nil {
+		return next(stored)
+	}
+	if t, current := d.Tentative(m.Now()), specs.CurrentRevision(stored); t != nil && mayComplete && len(stored) > 1 && !slices.Contains(live, current) &&
+		specs.CurrentRevision(next(stored)) != current {
+		return next(withdrawCurrent(stored, t.FormerNumber))
+	}
+	m.progress.RefreshView(name, d)
+	judged := daemonset.JudgeInWaves(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
+	return daemonset.DeferOutcome(stored, next(judged), m.Fleet.Level())
+}
+
+// withdrawCurrent returns a history as it was before the current revision, which has only a part of a change. So neither an undo nor a
+// rollback chooses that revision.
+func withdrawCurrent(history []*appsv1.ControllerRevision, formerNumber int64) []*appsv1.ControllerRevision {
+	last := len(history) - 1
+	rest := slices.Clone(history[:last])
+	if formerNumber > 0 {
+		former := history[last].DeepCopy()
+		former.Revision = formerNumber
+		rest = append(rest, former)
+	}
+	return rest
+}

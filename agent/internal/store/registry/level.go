@@ -1,0 +1,52 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+
+	appsv1 "k8s.io/api/apps/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/host/hosts"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
+// from a ServiceCIDR, and hosts would not run a Job, would apply the pod's restart policy to all containers, or would run a template
+// without its overrides.
+func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
+	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+		return nil
+	}
+	var subject string
+	switch ds, ok := object.(*appsv1.DaemonSet); {
+	case ref.Kind == manifest.KindServiceCIDR:
+	case ref.Kind == manifest.KindJob:
+		subject = "Jobs cannot be created, because "
+	case !ok:
+		return nil
+	case manifest.OverridesRestartPolicy(&ds.Spec.Template.Spec):
+		subject = "containers cannot have their own restartPolicy or restartPolicyRules, because "
+	case manifest.AnnotationNeedingUpgrade(ds) != "" && !isStoredTemplate(m, ref, ds):
+		subject = fmt.Sprintf("the annotation %s cannot be used, because ", manifest.AnnotationNeedingUpgrade(ds))
+	default:
+		return nil
+	}
+	status := fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts))
+	return apierrors.NewForbidden(objects.Resources[ref.Kind], ref.Name, errors.New(subject+status.Unfinished()))
+}
+
+// isStoredTemplate reports whether a write keeps the stored template. An older door accepts any annotation, and the rollout of such a
+// template must still be pausable.
+func isStoredTemplate(m *Manager, ref manifest.Ref, ds *appsv1.DaemonSet) bool {
+	previous, exists := m.Store.Get(objects.Key(ref))
+	if !exists || previous.Deleted {
+		return false
+	}
+	stored, _, err := objects.Read(previous)
+	was, ok := stored.(*appsv1.DaemonSet)
+	return err == nil && ok && apiequality.Semantic.DeepEqual(was.Spec.Template, ds.Spec.Template)
+}

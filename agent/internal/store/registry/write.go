@@ -1,0 +1,239 @@
+package registry
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/network/podranges"
+	"github.com/picketd/picket/agent/internal/store/quota"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+)
+
+// WriteEvent executes a client's write of an event, which is not replicated.
+func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
+	event, ok := w.Object.(*corev1.Event)
+	switch {
+	case !ok:
+		return nil, apierrors.NewMethodNotSupported(w.Resource, "delete")
+	case w.Pod != nil:
+		return m.Events.RecordFromPod(event, w.Pod, w.DryRun)
+	case w.DryRun:
+		return w.Object, nil
+	}
+	return m.Events.RecordFromClient(event)
+}
+
+// WriteObject executes a client's write of a stored object.
+func (m *Manager) WriteObject(w api.Write) error {
+	object, ok := w.Object.(manifest.Object)
+	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
+		return apierrors.NewMethodNotSupported(w.Resource, "write")
+	}
+	if err := m.Defaults.CheckWrite(w); err != nil {
+		return err
+	}
+	if w.DryRun {
+		if err := podranges.CheckClusterCIDR(m.hosts, object, true); err != nil {
+			return err
+		}
+		if err := cmp.Or(m.checkLevel(manifest.RefOf(object), object), checkJob(m.Env, object)); err != nil {
+			return err
+		}
+		writes, err := m.prepareAll(w.Author, w.Undo, object)
+		if err != nil || w.Undo {
+			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
+		}
+		return quota.Of(m.Store).AddAll(writes)
+	}
+	if ds, ok := object.(*appsv1.DaemonSet); ok && w.Undo {
+		return m.PutEarlier(w.Author, ds)
+	}
+	return m.PutObjects(w.Author, object)
+}
+
+// DeleteObject writes tombstones: for the object, and for a namespace also for everything in it.
+func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
+	kind := current.GetObjectKind().GroupVersionKind().Kind
+	if _, kept := objects.Resources[kind]; !kept {
+		return apierrors.NewMethodNotSupported(w.Resource, "delete")
+	}
+	refs := []manifest.Ref{{Kind: kind, Namespace: w.Namespace, Name: w.Name}}
+	if kind == manifest.KindNamespace {
+		if slices.Contains([]string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.NamespacePublic}, w.Name) {
+			return apierrors.NewForbidden(w.Resource, w.Name, errors.New("this namespace may not be deleted"))
+		}
+		refs = append(refs, m.ContentsOf(w.Name)...)
+	}
+	if err := m.checkRangeUnused(current); err != nil || w.DryRun || current.GetDeletionTimestamp() != nil {
+		return err
+	}
+	var writes []cluster.Write
+	for _, ref := range refs { // a namespace that was never stored gets a tombstone too, because other hosts show it as well
+		previous, _ := m.Store.Get(objects.Key(ref))
+		previous.Key = objects.Key(ref)
+		writes = append(writes, objects.Tombstone(previous, w.Author))
+	}
+	writes, err := m.WithRevisions(writes)
+	if err != nil {
+		return err
+	}
+	if w.Foreground && (kind == manifest.KindDaemonSet || kind == manifest.KindJob) {
+		m.terminating[refs[0]] = true
+	}
+	return m.Commit(writes)
+}
+
+// ContentsOf lists the stored objects of a namespace.
+func (m *Manager) ContentsOf(namespace string) []manifest.Ref {
+	var refs []manifest.Ref
+	for _, o := range m.Store.All() {
+		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Namespace == namespace && objects.IsUserKey(o.Key) {
+			refs = append(refs, ref)
+		}
+	}
+	return refs
+}
+
+// PutObjects saves objects, all or none, and publishes them.
+func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
+	if err := m.Objects.BeforePut(); err != nil {
+		return err
+	}
+	for _, object := range list {
+		if err := podranges.CheckClusterCIDR(m.hosts, object, false); err != nil {
+			return err
+		}
+	}
+	writes, err := m.prepareAll(author, false, list...)
+	if err = cmp.Or(err, quota.Of(m.Store).AddAll(writes)); err != nil {
+		return err
+	}
+	return m.Commit(writes)
+}
+
+// PutEarlier saves a DaemonSet that returns to one of its revisions, with that revision's contents of ConfigMaps. No quota prevents that.
+func (m *Manager) PutEarlier(author string, ds *appsv1.DaemonSet) error {
+	writes, err := m.prepareAll(author, true, ds)
+	if err != nil {
+		return err
+	}
+	return m.Commit(writes)
+}
+
+// prepareAll returns the transaction that stores objects. DaemonSets come last, because their revisions depend on the ConfigMaps.
+func (m *Manager) prepareAll(author string, undo bool, list ...manifest.Object) (writes []cluster.Write, _ error) {
+	for _, last := range []bool{false, true} {
+		for _, object := range list {
+			if _, isDaemonSet := object.(*appsv1.DaemonSet); isDaemonSet != last {
+				continue
+			}
+			w, err := m.prepare(change{author: author, object: object, undo: undo, after: writes})
+			if err != nil {
+				return nil, err
+			}
+			writes = append(writes, w)
+		}
+	}
+	return m.WithRevisions(writes)
+}
+
+// change is a write before it is encoded.
+type change struct {
+	author  string
+	object  manifest.Object
+	undo    bool                         // see PutEarlier
+	merge   bool                         // see PrepareMerge
+	after   []cluster.Write              // the earlier writes of its transaction
+	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
+}
+
+// PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.
+func (m *Manager) PrepareWrite(author string, object manifest.Object) (cluster.Write, error) {
+	return m.prepare(change{author: author, object: object})
+}
+
+func (m *Manager) prepare(c change) (cluster.Write, error) {
+	author, object := c.author, c.object
+	ref := manifest.RefOf(object)
+	if err := cmp.Or(m.checkLevel(ref, object), checkJob(m.Env, object)); err != nil {
+		return cluster.Write{}, err
+	}
+	previous, exists := m.Store.Get(objects.Key(ref))
+	b, err := objects.Body{Created: metav1.NewTime(m.Now())}, error(nil)
+	if j, ok := object.(*batchv1.Job); ok {
+		if object, err = prepareJob(m.hosts, j, previous, &b); err != nil {
+			return cluster.Write{}, err
+		}
+	}
+	var was manifest.Object
+	if exists && !previous.Deleted {
+		if fields := objects.UnknownFields(previous); len(fields) > 0 {
+			return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
+		}
+		if stored, old, err := objects.Read(previous); err == nil {
+			was, b.Since, b.Created, b.Revisions = stored, old.Since, old.Created, withEarlier(old.Revisions, c.earlier)
+		}
+	}
+	if ds, ok := object.(*appsv1.DaemonSet); ok {
+		object, err = m.addHistory(&b, ds, c)
+	} else {
+		b.Object, err = manifest.Encode(object)
+	}
+	if err != nil {
+		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
+	}
+	if !manifest.SameSpec(was, object) {
+		b.Since = 0
+	}
+	bytes, err := json.Marshal(b)
+	if err != nil {
+		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
+	}
+	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
+	return cluster.Write{
+		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
+		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
+	}, nil
+}
+
+// versionHash returns the hash of the version that a write creates. Usually it is the hash of the content. If the object had the same
+// content before, the hash also depends on the parent version: two users who concurrently revert their own changes arrive at the same
+// content, but are in conflict. This does not apply at fleet level 0, where hosts of the first release would see a conflict when a manifest
+// file reverts an object on all hosts at once.
+//
+// The hash of a ConfigMap or Secret is keyed (objects.HashKey), unless its content is unchanged since before the key existed: its pods must
+// not restart.
+func (m *Manager) versionHash(ref manifest.Ref, previous cluster.Object, content [sha256.Size]byte) [sha256.Size]byte {
+	if objects.ConfigKinds[ref.Kind] && previous.Version.Hash != content {
+		key, _ := m.Store.Get(objects.HashKey)
+		return objects.KeyedHash(key, content)
+	}
+	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && fleetlevel.Level6.EnabledAt(m.Fleet.Level()) && !objects.ConfigKinds[ref.Kind] {
+		return DescentHash(content, previous)
+	}
+	return content
+}
+
+// DescentHash returns a hash of a content and its parent versions, for a content that other hosts may reach from other parents.
+func DescentHash(hash [sha256.Size]byte, from ...cluster.Object) [sha256.Size]byte {
+	b := hash[:]
+	for _, o := range from {
+		b = append(binary.BigEndian.AppendUint64(b, o.Version.Generation), o.Version.Hash[:]...)
+	}
+	return sha256.Sum256(b)
+}

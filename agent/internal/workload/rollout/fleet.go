@@ -1,0 +1,153 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/restored"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+const bumpInterval = time.Second
+
+// plannerView returns the planner's view of a DaemonSet, without the statuses of other hosts.
+func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemonset.View {
+	v := daemonset.View{DaemonSet: d.Object}
+	if d.Object == nil {
+		return v
+	}
+	m.progress.RefreshView(name, d)
+	if len(d.Waves) > 0 {
+		v.Waves, v.TooOld = d.Waves, m.progress.HostsWithoutWaves(d)
+	}
+	v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
+	v.Fallback = daemonset.Fallback(d.Revisions)
+	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
+	v.Generation, v.Revision, v.Received = d.Object.Generation, specs.CurrentRevision(d.Revisions), d.ChangedAt
+	v.Config, v.Common, v.Digest = d.RestartConfig(), d.Common, d.Digest
+	return v
+}
+
+// BumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
+// and to this host's loop.
+func (m *Manager) BumpRosterEntry(d *specs.Entry, now time.Time) {
+	if soon := m.LastBump.Add(bumpInterval); now.Before(soon) {
+		d.WakeUpBy(soon)
+		return
+	}
+	m.LastBump = now
+	if err := m.Fleet.BumpEntry(); err != nil {
+		m.ReportFailure("EntryNotRaised", err)
+	} else {
+		m.bumps++
+	}
+	d.WakeUpBy(now.Add(bumpInterval))
+}
+
+// mayHaveLostDisk reports whether the agent started with an empty disk, and this host's entry has risen since the DaemonSet's last plan
+// for another reason than a rolling update. That includes a new certificate and a return after a reap, which can hide a lost disk.
+func (m *Manager) mayHaveLostDisk(d *specs.Entry) bool {
+	if entry := m.hosts.Roster[m.Node.Name].Number; m.initialEntry == 0 && entry > 1+m.bumps+m.otherBumps {
+		m.otherBumps = entry - 1 - m.bumps
+	}
+	return d.OtherBumps < m.otherBumps
+}
+
+// PingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.
+func (m *Manager) PingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
+	for _, b := range blockers {
+		if b.Why == daemonset.CodeQuiet {
+			d.WakeUpBy(m.Now().Add(fleet.QuietAfter)) // the ping or its answer may be lost
+			m.Fleet.PingThen(b.Node, func() { _ = m.Do(ctx, func() error { d.MarkDirty(); return nil }) })
+		}
+	}
+}
+
+// rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same
+// version.
+func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
+	if m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.StatusesOf(d)) // any host may have a relabeled pod
+	if back == nil {
+		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
+			d.NoRollback = text
+			m.Log.Warn(text, "daemonset", name)
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)
+		}
+		return
+	}
+	api.Manage(d.Object, back, restored.ByRollback)
+	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not end the failure
+		back.Annotations[revisionmeta.AnnotationFailed] = from
+		restored.RequestPatch(back)
+	}
+	if err := m.registry.PutEarlier(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
+		d.MarkDirty() // the loop is about to read another host's change of it
+		return
+	} else if err != nil {
+		m.ReportFailure("RollbackFailed", fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	text := fmt.Sprintf("revision %s failed and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
+	m.Log.Warn(text, "daemonset", name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
+}
+
+// recordRollout records an event when an update becomes stuck or blocked on this host.
+func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
+	reason := ""
+	switch {
+	case now.Stuck && !before.Stuck && d.Memory.Rollout.Watch.Verdict.Halts():
+		reason = "FailedAfterUpdate"
+	case now.Stuck && !before.Stuck:
+		reason = "ProgressDeadlineExceeded"
+	case now.Code == before.Code && now.Detail == before.Detail:
+	case now.Code == daemonset.CodeFailed, now.Code == daemonset.CodeHalted, now.Code == daemonset.CodeAside:
+		reason = "RolloutBlocked"
+	}
+	if reason == "" {
+		return
+	}
+	m.Log.Warn(now.Reason, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, now.Reason)
+}
+
+// retryDisk clears a failed start as soon as the planner's memory and the pod records can be saved again.
+func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.Time) {
+	if d.Failed.Reason == "" {
+		return
+	}
+	if !now.Before(d.Failed.Retry) {
+		d.MemoryUnsaved = true // write it although it has not changed
+		err := m.saveMemory(name, d, d.Memory)
+		for _, h := range m.localPods.Pods.ByUID.Of(name) {
+			err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
+		}
+		if err == nil {
+			d.Failed = specs.FailedStart{}
+			return
+		}
+		d.Failed.Retry = now.Add(specs.RetryStartAfter)
+	}
+	d.WakeUpBy(d.Failed.Retry)
+}

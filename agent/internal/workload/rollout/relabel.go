@@ -1,0 +1,146 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/workload/unchanged"
+	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/runtime"
+)
+
+const (
+	// digestTimeout is how long an otherwise unchanged pod waits for a door to resolve the revision's tags. A new pod waits as long.
+	digestTimeout = 40 * time.Second
+	digestPoll    = 250 * time.Millisecond
+)
+
+func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisionHashLabelKey] }
+
+// relabelUnchanged gives the current revision to a pod that this revision does not change: clause 14 of docs/design/rollouts.md. It runs
+// before every plan, so that the planner never replaces such a pod.
+func (m *Manager) relabelUnchanged(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
+	if len(d.Revisions) == 0 || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+		return
+	}
+	live := slices.DeleteFunc(m.localPods.Pods.ByUID.Of(name), func(h *pods.Pod) bool {
+		h.Compared.Undecided = false
+		return h.StopRequest() != nil || pods.IsFinished(h.Pod)
+	})
+	current := specs.CurrentRevision(d.Revisions)
+	if i := slices.IndexFunc(live, func(h *pods.Pod) bool { return revisionOf(h.Pod) == current }); i >= 0 {
+		m.followConfig(d, live[i])
+		return
+	}
+	for _, h := range live {
+		next := m.compare(ctx, d, h)
+		if next == nil || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+			continue
+		}
+		if h.Compared.Local == nil {
+			h.Compared.Undecided = true // until lookUpLocalImages has ended
+			continue
+		}
+		switch same, known := sameImages(m.tags.Digests.Digest, h.Compared.Local, h.Pod, next); {
+		case !same:
+		case known:
+			m.relabel(d, h, next, now)
+			return
+		case now.Before(d.ChangedAt.Add(digestTimeout)):
+			h.Compared.Undecided = true
+			d.WakeUpBy(now.Add(digestPoll))
+		}
+	}
+}
+
+// compare returns the result of unchanged.Next for a pod and the current revision. A pod whose revision is unknown counts as changed.
+func (m *Manager) compare(ctx context.Context, d *specs.Entry, h *pods.Pod) *corev1.Pod {
+	c, to := &h.Compared, d.Revisions[len(d.Revisions)-1]
+	if c.Revision == daemonset.RevisionHash(to) && c.Node == m.Node.Current {
+		return c.Next
+	}
+	*c = pods.Comparison{Revision: daemonset.RevisionHash(to), Node: m.Node.Current}
+	from, err := specs.RevisionNamed(d.Revisions, revisionOf(h.Pod))
+	if err == nil {
+		c.Next, err = unchanged.Next(d.Object, from, to, h.Pod, m.Node.Current)
+	}
+	if err != nil {
+		m.Log.Info("cannot compare a pod with the current revision, so the update replaces it", "pod", h.Pod.Name, "error", err)
+	}
+	if c.Next != nil {
+		m.lookUpLocalImages(ctx, d, h)
+	}
+	return c.Next
+}
+
+// relabel relabels a pod. If its record cannot be saved, the pod stays old: the host cannot save the start of a turn either, and abstains.
+func (m *Manager) relabel(d *specs.Entry, h *pods.Pod, next *corev1.Pod, now time.Time) {
+	before := revisionOf(h.Pod)
+	if err := m.localPods.Pods.Relabel(h, unchanged.Relabeled(h.Pod, next)); err != nil {
+		m.ReportFailure("FailedRelabel", fmt.Errorf("cannot relabel pod %s for revision %s: %w", h.Pod.Name, revisionOf(next), err))
+		d.WakeUpBy(now.Add(core.Tick))
+		return
+	}
+	message := fmt.Sprintf("The pod of revision %s keeps running as revision %s, which does not change it", before, revisionOf(next))
+	m.Log.Info(message, "reason", "Relabeled", "pod", h.Pod.Namespace+"/"+h.Pod.Name)
+	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, "Relabeled", message)
+}
+
+// followConfig marks a pod as kept when a ConfigMap or Secret of any override has changed. If the pod uses that object, it is replaced.
+// Otherwise it must not count as a trial of the change.
+func (m *Manager) followConfig(d *specs.Entry, h *pods.Pod) {
+	config := d.RestartConfig()
+	if config == "" || config == h.SeenConfig || !overrides.Used(d.Object.Spec.Template.Annotations) {
+		return
+	}
+	h.Kept, h.SeenConfig = h.Kept || h.SeenConfig != "", config
+	if err := m.localPods.Pods.Records.Save(h.Record, false); err != nil {
+		m.Log.Warn("cannot save the version of the DaemonSet's ConfigMaps and Secrets in the pod's record", "pod", h.Pod.Name, "error", err)
+	}
+}
+
+// sameImages reports whether the tags of next refer to the images that a pod with the same spec runs. known is false if that depends on a
+// lookup that has not ended. digestOf is pod.Tags.Digest, and local is the result of localImages.
+func sameImages(digestOf func(*corev1.Pod, string) (string, bool), local map[string]runtime.ResolvedImage, running, next *corev1.Pod) (same, known bool) {
+	runs := map[string]string{}
+	for _, c := range pods.ContainerStatuses(running) {
+		if _, digest, ok := strings.Cut(c.ImageID, "@"); ok {
+			runs[c.Image] = digest
+		}
+	}
+	known = true
+	for _, i := range taggedImages(next) {
+		ref, own := i.Reference, local[i.Reference]
+		digest, resolved := digestOf(next, ref)
+		if own.Imported || i.PullPolicy == corev1.PullNever || resolved && digest == "" && i.PullPolicy != corev1.PullAlways {
+			if own.Digest != "" && own.Digest != runs[ref] {
+				return false, true // a new pod would get the host's own image
+			}
+			continue
+		}
+		current := runs[ref]
+		if current == "" { // an image volume, or a container without an image yet
+			current, _ = digestOf(running, ref)
+		}
+		switch {
+		case !resolved:
+			known = false
+		case digest == "", digest != current:
+			return false, true // with policy Always and without a digest, only a pull can show what the tag refers to
+		}
+	}
+	return true, known
+}

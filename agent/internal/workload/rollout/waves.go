@@ -1,0 +1,168 @@
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/progress"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
+)
+
+// stageAfter is how long other doors leave the next stage to the door where the DaemonSet was written.
+const stageAfter = 300 * time.Millisecond
+
+// AdvanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
+// because it receives the statuses first.
+func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
+	if stage == 0 {
+		d.StageDoneSince = time.Time{}
+		return
+	}
+	if m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if d.StageDoneSince.IsZero() {
+		d.StageDoneSince = now
+	}
+	at := d.StageDoneSince.Add(stageAfter)
+	if writer := m.specs.OriginOf(d); writer == m.Node.Name || !m.hosts.Members[writer].Alive {
+		at = now
+	}
+	switch {
+	case now.Before(at):
+		d.WakeUpBy(at)
+		return
+	case !m.Fleet.CatchUp.Has(cluster.InitialSync):
+		d.WakeUpBy(now.Add(core.Tick))
+		return
+	}
+	if err := m.WriteStage(name, d, stage, "picketd"); err != nil {
+		m.ReportFailure("WaveNotBegun", fmt.Errorf("cannot advance %s to the next wave: %w", objects.WorkloadRef(name), err))
+		d.WakeUpBy(now.Add(core.Tick))
+	}
+}
+
+// hasNewSecrets reports whether an update may bring a Secret that the waves have not tried with the revision, although the revision was
+// available on all hosts before.
+func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Observed) bool {
+	if v.Config == "" {
+		return false
+	}
+	for _, other := range v.Others {
+		if s := other.Status; s.OnlyConfig && s.Revision == v.Revision && !s.Updated {
+			return true
+		}
+	}
+	return m.specs.LastRestart(d) != "" || slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
+}
+
+// WriteStage stores the stage of an update in waves, unless a later stage is stored.
+func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
+	before, exists := m.Store.Get(objects.StageKey(name))
+	plan, stored := d.PlanOf(), objects.Stage(before.Version)
+	if exists && stored.Number(plan) >= number {
+		return nil // another door was faster, and the loop is about to apply its write
+	}
+	stage, ok := objects.NewStage(d.Common, plan, number, stored)
+	if !ok {
+		return fmt.Errorf("this host has not received the latest version of the %s yet", objects.WorkloadRef(name).Kind)
+	}
+	w := stage.Write(name)
+	w.Author = author
+	if err := m.Commit([]cluster.Write{w}); err != nil {
+		return err
+	}
+	text := m.progress.CourseOf(d).Entered(number)
+	ref := objects.WorkloadRef(name)
+	m.Log.Info(text, strings.ToLower(ref.Kind), types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, "by", author)
+	m.Events.Record(d.Reference(), corev1.EventTypeNormal, "Wave", text+", by "+author)
+	return nil
+}
+
+// A door of a release below fleet level 7 writes the last stage when the only hosts that are left to update are unreachable. That ends a
+// hold without a promotion. A newer host that receives such a stage does not act on it, and a newer door restores the stage before it.
+
+// restoreAfter is how long a door waits for statuses that show that the waves have ended regularly.
+const restoreAfter = 2 * time.Second
+
+// reviewStage returns until when the DaemonSet is not planned because its stage is in doubt. A door restores the earlier stage then. A plain
+// host waits for a door to do that, and otherwise has to accept the stage.
+func (m *Manager) reviewStage(name types.NamespacedName, d *specs.Entry, now time.Time) (until time.Time) {
+	c := &d.Stage
+	if d.Object == nil {
+		return until
+	}
+	m.progress.RefreshView(name, d)
+	if c.JumpedAt.IsZero() {
+		return until
+	}
+	stored, _ := m.Store.Get(objects.StageKey(name))
+	writer, known := m.hosts.Nodes[stored.Origin]
+	if known && !fleetlevel.HostBelow7(writer.Report.Level) || !m.skipsGate(d) || !now.Before(c.JumpedAt.Add(progress.LateAfter)) && m.CheckWritable(core.AnyKey) != nil {
+		c.JumpedAt = time.Time{}
+		return until
+	}
+	if at := c.JumpedAt.Add(restoreAfter); now.Before(at) {
+		return at
+	}
+	if m.CheckWritable(core.AnyKey) == nil {
+		m.restoreStage(name, d, stored)
+	}
+	return now.Add(core.Tick)
+}
+
+// skipsGate reports whether the jump has passed a wave with a hold or a soak time, after which some hosts still run an older revision and
+// none runs the new one.
+func (m *Manager) skipsGate(d *specs.Entry) bool {
+	if _, ran := daemonset.Earlier(d.Object, d.Revisions); ran {
+		return false
+	}
+	statuses := m.progress.StatusesOf(d)
+	waves := make([]uint, len(statuses))
+	for i := range statuses {
+		waves[i] = m.progress.WaveOf(d, statuses[i].Node)
+	}
+	for gate := d.Stage.Before/2 + 1; gate < uint(len(d.Waves)); gate++ {
+		if w := d.Waves[gate-1]; !w.Hold && w.Soak == 0 || gate > 1 && !slices.Contains(waves, gate) {
+			continue
+		}
+		var old, updated bool
+		for i, s := range statuses {
+			if waves[i] > gate && s.Placed && s.HasPod {
+				current := s.Updated && s.Generation == d.Object.Generation
+				old, updated = old || !current, updated || current
+			}
+		}
+		if old && !updated {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored cluster.Object) {
+	c := &d.Stage
+	stage, ok := objects.NewStage(d.Common, c.Plan, c.Before, objects.Stage(stored.Version))
+	if !ok {
+		return // the stage belongs to a later version of the DaemonSet, which is about to arrive
+	}
+	text := fmt.Sprintf("%s runs an older release of picketd and ended all waves while other hosts were unreachable. The update continues at wave "+
+		"%d. Upgrade picketd on that host", stored.Origin, c.Before/2+1)
+	if err := m.Commit([]cluster.Write{stage.Write(name)}); err != nil {
+		m.ReportFailure("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
+		return
+	}
+	m.Log.Warn(text, "daemonset", name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "WaveRestored", text)
+}
