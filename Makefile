@@ -56,21 +56,21 @@ SHARED_ROOT = -exec 'unshare --mount --propagation shared'
 # prometheus-test runs node-exporter and Prometheus against the API for pods, on a door and a plain host. It needs micromamba.
 prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
-		go test -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./scripts/e2e
+		go test -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
 
 # daemons-test also runs Flannel, kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes.
 daemons-test: test-deps
 	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && flannel=$$(scripts/flannel) && \
 		coredns=$$(scripts/coredns) && PICKET_COREDNS=$$coredns \
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy PICKET_FLANNEL=$$flannel \
-		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./scripts/e2e
+		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
 
 # candidate is the pod of daemons-test that elects a leader with client-go.
 .PHONY: candidate
 daemons-test: candidate
 daemons-test: export PICKET_CANDIDATE = $(CURDIR)/.scratch/candidate
 candidate:
-	CGO_ENABLED=0 go build -o .scratch/candidate ./scripts/e2e/candidate
+	CGO_ENABLED=0 go build -o .scratch/candidate ./test/e2e/candidate
 
 # conformance runs Kubernetes' own end-to-end specs against real hosts (docs/design/testing.md). The first build of the specs takes minutes.
 # CONFORMANCEFLAGS='-focus REGEXP' selects specs. conformance-sample runs those that CI runs.
@@ -83,20 +83,20 @@ conformance conformance-sample: deps build
 
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
 upgrade-test: deps
-	go test -tags upgrade -count 1 -timeout 20m -v ./scripts/upgrade
+	go test -tags upgrade -count 1 -timeout 20m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: build test-deps
 	@scripts/install-deps.sh ansible-playbook=ansible-core ansible-lint=ansible-lint systemd-nspawn=systemd-container
 	@[[ $(VERSION) != *dirty && -e dist/picket_$(VERSION:v%=%)_linux_$$(go env GOARCH).tar.gz ]] || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
-	go test -tags ansible -count 1 -timeout 20m -v ./scripts/ansible
+	go test -tags ansible -count 1 -timeout 20m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
 # ansible-newest-test runs the tests that need no machines with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
 ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
-		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./scripts/ansible
+		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./test/ansible
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -run.

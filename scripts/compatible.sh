@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fails when an exported Go name of a release (scripts/upgrade/releases.txt) is gone or means something else. Test helpers (packages *test,
-# scripts/) promise nothing.
+# Fails when an exported Go name of a release (test/upgrade/releases.txt) is gone or means something else. Test helpers (packages *test,
+# scripts/, test/) promise nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -9,7 +9,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p .scratch
 scripts/tool apidiff -m -w "$work/now" .
 failed=0
-mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' scripts/upgrade/releases.txt)
+mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' test/upgrade/releases.txt)
 for release in "${releases[@]}"; do
 	api=$root/.scratch/api-$release
 	if [ ! -e "$api" ]; then
@@ -20,7 +20,7 @@ for release in "${releases[@]}"; do
 	fi
 	changes=$(scripts/tool apidiff -m -incompatible "$api" "$work/now" 2> >(grep -v "^Ignoring internal" >&2))
 	# The newest known level is meant to rise.
-	broken=$(grep -vE '^- \./(scripts/|[^.]*test\.|agent/fleetlevel\.Known: value changed)' <<<"$changes" || true)
+	broken=$(grep -vE '^- package [^ ]*/scripts/|^- \./(scripts/|test/|[^.]*test\.|agent/fleetlevel\.Known: value changed)' <<<"$changes" || true)
 	if [ -n "$broken" ]; then
 		printf 'Programs written against %s no longer compile:\n%s\n' "$release" "$broken" >&2
 		failed=1

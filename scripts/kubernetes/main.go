@@ -1,4 +1,4 @@
-// Command kubernetes plays the sessions of scripts/e2e/testdata/kubectl against Kubernetes, and prints the differences from the files. Run
+// Command kubernetes plays the sessions of test/e2e/testdata/kubectl against Kubernetes, and prints the differences from the files. Run
 // it from the top directory: go run ./scripts/kubernetes.
 //
 // It builds etcd, the API server and the controllers in .scratch/kubernetes, in the version of picket's API types. The first build takes a
@@ -44,7 +44,7 @@ func compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	files, err := transcript.Sessions("scripts/e2e/testdata/kubectl")
+	files, err := transcript.Sessions("test/e2e/testdata/kubectl")
 	if err != nil {
 		return err
 	}

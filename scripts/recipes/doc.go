@@ -8,7 +8,7 @@
 //	host-07    each host in turn, with its address, where a page says "every host"
 //	age1...    the public key that age-keygen has printed
 //
-// The lab has no systemd, so journalctl is a script that prints a host's log; the test in scripts/ansible runs that command with the real one.
+// The lab has no systemd, so journalctl is a script that prints a host's log; the test in test/ansible runs that command with the real one.
 //
 // The exported functions are shared with the tests of the package and of the Ansible collection.
 package recipes

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// The other two ways to create a fleet are tested in packaging and scripts/ansible.
+// The other two ways to create a fleet are tested in packaging and test/ansible.
 func TestRealNewFleet(t *testing.T) {
 	t.Run("picket pki", func(t *testing.T) {
 		t.Parallel()

@@ -99,7 +99,7 @@ func TestRealBadChange(t *testing.T) {
 		}
 	}
 	for _, client := range []string{"helm3", "helm4"} {
-		f.must(exec.Command("../tool", client, "version").Run()) // builds it if it is missing
+		f.must(exec.Command("../../scripts/tool", client, "version").Run()) // builds it if it is missing
 		cases[client+"-job"] = (*shipper).expectJobResults
 	}
 	var running sync.WaitGroup // t.Parallel would run only one case for each processor
@@ -203,7 +203,7 @@ func (s *shipper) deploy(manifest string, v shipment) *exec.Cmd {
 }
 
 func (s *shipper) helm(args ...string) *exec.Cmd {
-	return s.command("../tool", append([]string{s.client}, args...)...)
+	return s.command("../../scripts/tool", append([]string{s.client}, args...)...)
 }
 
 func (s *shipper) command(program string, args ...string) *exec.Cmd {

@@ -20,7 +20,7 @@ func TestRealHelm(t *testing.T) {
 	for _, version := range []string{"helm3", "helm4"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			if out, err := exec.Command("../tool", version, "version").CombinedOutput(); err != nil { // builds it if it is missing
+			if out, err := exec.Command("../../scripts/tool", version, "version").CombinedOutput(); err != nil { // builds it if it is missing
 				t.Fatalf("%v\n%s", err, out)
 			}
 			home := t.TempDir()
@@ -76,7 +76,7 @@ func (h helm) try(args ...string) (string, error) {
 	if args[0] != "test" { // it always waits
 		args = append(args, "--wait")
 	}
-	cmd := exec.CommandContext(ctx, "../tool", append([]string{h.version, "--namespace=" + h.version, "--timeout=40s"}, args...)...)
+	cmd := exec.CommandContext(ctx, "../../scripts/tool", append([]string{h.version, "--namespace=" + h.version, "--timeout=40s"}, args...)...)
 	cmd.Env = h.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err

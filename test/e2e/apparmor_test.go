@@ -64,7 +64,7 @@ spec:
 func TestRealAppArmorProfileFromADaemon(t *testing.T) {
 	const kernel = "/sys/kernel/security/apparmor"
 	if _, err := os.Stat(kernel); err != nil {
-		t.Skip("this kernel has no AppArmor: run scripts/test-vm.sh ./scripts/e2e -test.run " + t.Name())
+		t.Skip("this kernel has no AppArmor: run scripts/test-vm.sh ./test/e2e -test.run " + t.Name())
 	}
 	parser, err := runtimetest.Programs("", "/usr/sbin/apparmor_parser")
 	if err != nil {
