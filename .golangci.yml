@@ -191,6 +191,40 @@ linters:
             - github.com/picketd/picket/cluster/pki$
             - github.com/picketd/picket/cmd/picket/internal/
             - github.com/picketd/picket/internal/
+        cli: # it knows no command package
+          list-mode: lax
+          files: ["**/cmd/picket/internal/{cli,clitest,failover,redact,start}/*.go", "!$test"]
+          deny: &commands [{pkg: github.com/picketd/picket/cmd/picket/internal/, desc: move what commands share to package cli}]
+          allow:
+            - github.com/picketd/picket/cmd/picket/internal/failover$
+        commands: # they share code through cli
+          list-mode: lax
+          files: ["**/cmd/picket/internal/{checkcmd,datacmd,jobcmd,pkicmd}/*.go", "!$test"]
+          deny: *commands
+          allow:
+            - github.com/picketd/picket/cmd/picket/internal/cli$
+        joincmd: # picket init issues certificates
+          list-mode: lax
+          files: ["**/cmd/picket/internal/joincmd/*.go", "!$test"]
+          deny: *commands
+          allow:
+            - github.com/picketd/picket/cmd/picket/internal/cli$
+            - github.com/picketd/picket/cmd/picket/internal/pkicmd$
+        statuscmd: # picket status shows what picket prune would delete
+          list-mode: lax
+          files: ["**/cmd/picket/internal/statuscmd/*.go", "!$test"]
+          deny: *commands
+          allow:
+            - github.com/picketd/picket/cmd/picket/internal/cli$
+            - github.com/picketd/picket/cmd/picket/internal/datacmd$
+            - github.com/picketd/picket/cmd/picket/internal/redact$
+        kubectlcmd: # picket apply checks its manifests
+          list-mode: lax
+          files: ["**/cmd/picket/internal/kubectlcmd/*.go", "!$test"]
+          deny: *commands
+          allow:
+            - github.com/picketd/picket/cmd/picket/internal/checkcmd$
+            - github.com/picketd/picket/cmd/picket/internal/cli$
         picketd: # it configures and supervises the agent
           list-mode: lax
           files: ["**/cmd/picketd/*.go", "!$test"]

@@ -5,11 +5,19 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	kubectl "k8s.io/kubectl/pkg/cmd"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/datacmd"
+	"github.com/picketd/picket/cmd/picket/internal/jobcmd"
+	"github.com/picketd/picket/cmd/picket/internal/joincmd"
+	"github.com/picketd/picket/cmd/picket/internal/kubectlcmd"
+	"github.com/picketd/picket/cmd/picket/internal/pkicmd"
+	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 )
 
 // removedCommands lists the kubectl commands that picket removes, by parent command: the commands for kubeconfig contexts and preferences
@@ -23,16 +31,11 @@ var removedCommands = map[string]string{
 
 // newCommand returns the whole command line. No connection or file is opened before a command needs it.
 func newCommand(streams genericiooptions.IOStreams, lookupEnv func(string) (string, bool)) *cobra.Command {
-	flags := genericclioptions.NewConfigFlags(true).WithDiscoveryBurst(300).WithDiscoveryQPS(50).WithWarningPrinter(streams)
-	// Callers are identified by their certificate or by the socket's mode. An impersonated user has only a name and groups.
-	flags.BearerToken, flags.ImpersonateUID, flags.ImpersonateUserExtra = nil, nil, nil
-	*flags.CacheDir = cacheDir()
-	conn := &connection{flags: flags, lookupEnv: lookupEnv, machine: thisMachine(), warnings: streams.ErrOut, defaultCache: *flags.CacheDir}
-	flags.WithWrapConfigFn(conn.configure)
+	conn := cli.NewConnection(streams, lookupEnv)
 
 	// Without arguments and a plugin handler, kubectl reads no preferences and runs no plugins.
 	root := withoutPlugins(func() *cobra.Command {
-		return kubectl.NewKubectlCommand(kubectl.KubectlOptions{ConfigFlags: flags, IOStreams: streams})
+		return kubectl.NewKubectlCommand(kubectl.KubectlOptions{ConfigFlags: conn.Flags, IOStreams: streams})
 	})
 	root.Use = "picket"
 	root.Version = version
@@ -46,48 +49,38 @@ the state of the fleet. To make changes, connect to a door: a host that accepts 
 
 To get started, run 'picket apply -f FILE' and then 'picket status'.`
 	for parent, names := range removedCommands {
-		removeSubcommands(mustFind(root, strings.Fields(parent)...), strings.Fields(names))
+		removeSubcommands(cli.MustFind(root, strings.Fields(parent)...), strings.Fields(names))
 	}
 	addPicketCommands(root, conn, streams)
 	setHelpGroups(root)
-	root.PersistentFlags().StringVar(&conn.socket, "socket", "", "Path to the Unix socket of the agent (also PICKET_SOCKET; default "+defaultSocket+")")
-	root.PersistentFlags().Lookup("kubeconfig").Usage = "Path to a kubeconfig file, to connect to a door over the network instead of the local socket (also PICKET_KUBECONFIG)"
+	conn.AddFlags(root)
 	_ = root.PersistentFlags().MarkHidden("kuberc") // fails only for an unknown flag
 	renameInHelp(root)
-	prepareConnection(root, conn)
+	cli.PrepareConnection(root, conn)
 	return root
 }
 
 // addPicketCommands adds picket's own commands, and the functions for DaemonSets that kubectl's commands lack.
-func addPicketCommands(root *cobra.Command, conn *connection, streams genericiooptions.IOStreams) {
-	f := cmdutil.NewFactory(conn.flags)
+func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams genericiooptions.IOStreams) {
+	f := cmdutil.NewFactory(conn.Flags)
 	root.AddCommand(
-		newStatusCommand(f, streams), newWhyCommand(f, streams), newDashboardCommand(f, streams), newCheckCommand(f, streams),
-		newClusterInfoCommand(f, conn, streams), newAdmitCommand(f, streams), newLeaveCommand(f, conn, streams), newFinishUpgradeCommand(f, streams),
-		newImageCommand(f, streams), newBackupCommand(f, streams), newRestoreCommand(f, streams), newPKICommand(f, streams), newTokenCommand(f, streams), newManCommand(root),
+		statuscmd.NewStatusCommand(f, streams), statuscmd.NewWhyCommand(f, streams), newDashboardCommand(f, streams), checkcmd.NewCheckCommand(f, streams),
+		cli.NewClusterInfoCommand(f, conn, streams), joincmd.NewAdmitCommand(f, streams), joincmd.NewLeaveCommand(f, conn, streams), joincmd.NewFinishUpgradeCommand(f, streams),
+		datacmd.NewImageCommand(f, streams), datacmd.NewBackupCommand(f, streams), datacmd.NewRestoreCommand(f, streams), pkicmd.NewPKICommand(f, streams), joincmd.NewTokenCommand(f, streams), newManCommand(root),
 	)
-	root.AddCommand(newConfigCommand(conn, streams), newPruneCommand(f, streams), newEachCommand(f, streams))
-	root.AddCommand(newInitCommand(f, streams), newJoinCommand(f, streams), newRebootCommand(f, conn, streams))
-	mustFind(root, "rollout").AddCommand(newPromoteCommand(f, streams))
-	pauseDaemonSets(root, f)
-	extendRolloutHistory(f)
-	replaceUndoWarning(root, f, streams)
-	addNodeLogs(root, f, streams.Out)
-	root.AddCommand(newSupportBundleCommand(f, streams))
-	addFastList(root, f, streams.Out)
-	addRolloutProgress(root, f, streams.ErrOut)
-	addApplyWait(root, f, streams, addManifestCheck(root, streams))
-	addJobWait(root, f, streams)
-	explainVersion(root)
-}
-
-// mustFind returns a built-in command. It panics if an upgrade of kubectl has removed the command, which every test then shows.
-func mustFind(root *cobra.Command, path ...string) *cobra.Command {
-	cmd, unknown, err := root.Find(path)
-	if err != nil || len(unknown) > 0 {
-		panic("there is no command " + strings.Join(path, " "))
-	}
-	return cmd
+	root.AddCommand(cli.NewConfigCommand(conn, streams), datacmd.NewPruneCommand(f, streams), jobcmd.NewEachCommand(f, streams))
+	root.AddCommand(joincmd.NewInitCommand(f, streams), joincmd.NewJoinCommand(f, streams), jobcmd.NewRebootCommand(f, conn, streams))
+	cli.MustFind(root, "rollout").AddCommand(kubectlcmd.NewPromoteCommand(f, streams))
+	kubectlcmd.PauseDaemonSets(root, f)
+	kubectlcmd.ExtendRolloutHistory(f)
+	kubectlcmd.ReplaceUndoWarning(root, f, streams)
+	cli.AddNodeLogs(root, f, streams.Out)
+	root.AddCommand(statuscmd.NewSupportBundleCommand(f, streams, version))
+	kubectlcmd.AddFastList(root, f, streams.Out)
+	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
+	kubectlcmd.AddApplyWait(root, f, streams, checkcmd.AddManifestCheck(root, streams))
+	kubectlcmd.AddJobWait(root, f, streams)
+	cli.ExplainVersion(root)
 }
 
 func removeSubcommands(parent *cobra.Command, names []string) {
@@ -114,60 +107,9 @@ func setHelpGroups(root *cobra.Command) {
 	for _, g := range helpGroups {
 		section := templates.CommandGroup{Message: g.title}
 		for _, name := range strings.Fields(g.commands) {
-			section.Commands = append(section.Commands, mustFind(root, name))
+			section.Commands = append(section.Commands, cli.MustFind(root, name))
 		}
 		sections = append(sections, section)
 	}
 	templates.ActsAsRootCommand(root, []string{"options"}, sections...)
-}
-
-// prepareConnection chooses the connection after the flags are parsed and before any command runs.
-func prepareConnection(root *cobra.Command, conn *connection) {
-	next := root.PersistentPreRunE
-	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		if isCompletionRequest(cmd) {
-			// The flags of the command line to complete are still unparsed arguments; unknown ones do not matter. kubectl's own
-			// preparation is skipped, because it would offer kubectl's plugins.
-			unknown := root.PersistentFlags().ParseErrorsAllowlist
-			root.PersistentFlags().ParseErrorsAllowlist.UnknownFlags = true
-			_ = root.PersistentFlags().Parse(args)
-			root.PersistentFlags().ParseErrorsAllowlist = unknown
-			conn.selectEndpoint()
-			_ = conn.enableFailover() // completions show no errors
-			return nil
-		}
-		if err := conn.prepare(cmd); err != nil {
-			return err
-		}
-		return next(cmd, args)
-	}
-}
-
-func isCompletionRequest(cmd *cobra.Command) bool {
-	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.Name() == cobra.ShellCompNoDescRequestCmd
-}
-
-// offlineCommands are the commands that need no agent, or are useful without one.
-var offlineCommands = []string{"check", "completion", "config", "help", "kustomize", "man", "options", "pki", "version"}
-
-// needsAgent reports whether the command certainly needs the agent. If that is uncertain it returns false, and the command's own request
-// fails.
-func needsAgent(cmd *cobra.Command) bool {
-	if cmd.HasSubCommands() && cmd.Flags().NFlag() == 0 {
-		return false // it prints its help
-	}
-	if cmd.Name() == "revoke" {
-		return true // the only subcommand of picket pki that needs the agent
-	}
-	for c := cmd; c != nil; c = c.Parent() {
-		if slices.Contains(offlineCommands, c.Name()) {
-			return false
-		}
-	}
-	for flag, value := range map[string]string{"local": "true", "dry-run": "client", "client": "true"} {
-		if f := cmd.Flags().Lookup(flag); f != nil && f.Value.String() == value {
-			return false
-		}
-	}
-	return true
 }

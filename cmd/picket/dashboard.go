@@ -21,6 +21,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/dashboard"
 )
 
@@ -44,7 +45,7 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 
 			# Start the dashboard on a host, and view it in the browser of your own machine
 			ssh -t -L 9748:localhost:9748 root@host-01 picket dashboard --port=9748`),
-		Args: noArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			config, err := f.ToRESTConfig()
 			if err != nil {

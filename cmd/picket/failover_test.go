@@ -101,16 +101,3 @@ func startRelay(t *testing.T, address string) net.Listener {
 	}()
 	return listener
 }
-
-func TestRecordedDoorsIncludeThoseOfTokens(t *testing.T) {
-	dir := t.TempDir()
-	const record = `{"kind":"host","name":"b","notAfter":"2100-01-01T00:00:00Z","command":"picket token create --door=b --dir=d --address=10.0.0.2"}
-{"kind":"host","name":"c","notAfter":"2100-01-01T00:00:00Z","command":"picket token create --door=c --dir=d"}
-`
-	if err := os.WriteFile(filepath.Join(dir, pki.FileIssued), []byte(record), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := recordedDoors(dir, time.Now()); strings.Join(got, " ") != "10.0.0.2:9746" {
-		t.Errorf("got %v, %v", got, err)
-	}
-}

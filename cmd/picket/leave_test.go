@@ -26,7 +26,7 @@ func leaveAndLinger(t *testing.T, socket string, code int) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		message, status := "host-01 leaves", "Success"
-		if r.URL.Path == pathLeave && !r.URL.Query().Has("dryRun") {
+		if r.URL.Path == "/picket.io/v1/leave" && !r.URL.Query().Has("dryRun") {
 			defer close(left)
 			if message = "host-01 has left the fleet"; code != http.StatusOK {
 				status = "Failure"

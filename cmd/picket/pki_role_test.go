@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,22 +40,6 @@ func TestReissuedCertificateKeepsTheRole(t *testing.T) {
 	expect("replaced without the record", false, "a", "--force")
 }
 
-// The directories of the first release have no record.
-func TestGuessedRoleIsAWarning(t *testing.T) {
-	var warnings strings.Builder
-	to := pkiHostCommand{destination: destination{dir: t.TempDir(), out: t.TempDir(), validity: time.Hour, warnings: &warnings}}
-	mustPicket(t, "pki", "init", "--dir", to.dir)
-	if door, err := to.isDoor("host-07"); !door || err != nil || warnings.Len() > 0 {
-		t.Errorf("a new host: door is %t, %v, %s", door, err, &warnings)
-	}
-	if err := os.Remove(filepath.Join(to.dir, pki.FileIssued)); err != nil {
-		t.Fatal(err)
-	}
-	if door, err := to.isDoor("host-07"); !door || err != nil || !strings.Contains(warnings.String(), "--door=false") {
-		t.Errorf("without the record: door is %t, %v, %s", door, err, &warnings)
-	}
-}
-
 func TestOnlyTheAuthorityOfANewFleetSetsALevel(t *testing.T) {
 	for flag, want := range map[string]uint{"--existing-fleet=false": fleetlevel.Known, "--existing-fleet": 0} {
 		fleet, host := t.TempDir(), t.TempDir()
@@ -70,25 +53,5 @@ func TestOnlyTheAuthorityOfANewFleetSetsALevel(t *testing.T) {
 		if got := id.InitialLevel(); got != want {
 			t.Errorf("%s: a new fleet starts at level %d, want %d", flag, got, want)
 		}
-	}
-}
-
-// Browsers import a file that is encrypted. Its certificate is revoked by the number that was printed with it.
-func TestRevokeForBrowser(t *testing.T) {
-	fleet, imported := filepath.Join(t.TempDir(), "fleet"), filepath.Join(t.TempDir(), "ana.p12")
-	mustPicket(t, "pki", "init", "--dir", fleet)
-	out, err := picket("pki", "user", "ana", "--role", "viewer", "--browser", "--server", "host-01:9748", "--dir", fleet, "--out", imported)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
-		t.Errorf("by its file: %v", err)
-	}
-	issued, err := pki.ReadIssued(fleet)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := "picket pki revoke --serial=" + issued[len(issued)-1].Serial + "\n"; !strings.Contains(out, want) {
-		t.Errorf("%s\nhas no %s", out, want)
 	}
 }

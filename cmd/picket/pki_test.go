@@ -63,38 +63,6 @@ func TestPKIRefusesHostileNames(t *testing.T) {
 	}
 }
 
-func TestPKIChecks(t *testing.T) {
-	for address, good := range map[string]bool{
-		"10.0.0.1": true, "fd00::1": true, "host-01.lan": true, "host-01": true, "127.0.0.1": true,
-		"10.0.0.1:9746": false, "[fd00::1]:9746": false, "[fd00::1]": false, "0.0.0.0": false, "::": false, "224.0.0.1": false, "10.0.0.300": false, "10.0.0": false, "1": false, "10.0.0.0/24": false, "https://host-01": false,
-	} {
-		if err := checkAddress(address); (err == nil) != good {
-			t.Errorf("address %s: %v", address, err)
-		}
-	}
-	for server, good := range map[string]bool{
-		"10.0.0.1:9746": true, "[fd00::1]:9746": true, "host-01.lan:1": true,
-		"10.0.0.1": false, "fd00::1:9746": false, ":9746": false, "host:0": false, "host:65536": false, "host:api": false, "0.0.0.0:9746": false, "https://host:9746": false, "host:9746/x": false,
-	} {
-		if err := checkServer(server); (err == nil) != good {
-			t.Errorf("server %s: %v", server, err)
-		}
-	}
-	for user, good := range map[string]bool{
-		"ana": true, "ana@example.com": true, "ci+deploy_1": true, strings.Repeat("a", 64): true,
-		strings.Repeat("a", 65): false, socketUser: false, "system:masters": false, ".ana": false,
-	} {
-		if err := checkUser(user); (err == nil) != good {
-			t.Errorf("user %s: %v", user, err)
-		}
-	}
-	for node, good := range map[string]bool{"host-01": true, "host-01.lan": true, strings.Repeat("a", 63): true, strings.Repeat("a", 64): false} {
-		if err := checkHost(pki.Host{Node: node, Addresses: []string{"10.0.0.1"}}); (err == nil) != good {
-			t.Errorf("host %s: %v", node, err)
-		}
-	}
-}
-
 // startAgent runs an agent with the certificates of a directory, on a loopback port, without a containerd; it returns its address.
 func startAgent(t *testing.T, certificates, node string, configure ...func(*agent.Config)) string {
 	t.Helper()

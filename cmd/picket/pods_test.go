@@ -13,6 +13,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 )
 
 // applyAndWait runs apply --wait for web, gives web a status, and returns the command's output and exit code.
@@ -43,10 +45,10 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 		_, err := fmt.Fprintf(w, "no database\x1b[2J, previous=%t\n", o.Previous)
 		return err
 	}
-	web := setOf("default", "web", 1, 1, 0, "ProgressDeadlineExceeded")
+	web := clitest.SetOf("default", "web", 1, 1, 0, "ProgressDeadlineExceeded")
 	web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckHost})
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return whyOf(web, daemonset.RolloutBlocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: daemonset.HostFailed, Reason: "CrashLoopBackOff"}), nil
+		return clitest.WhyOf(web, daemonset.RolloutBlocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: daemonset.HostFailed, Reason: "CrashLoopBackOff"}), nil
 	}
 	const want = `container web exited with code 3. Last log line: "no database\x1b[2J, previous=true"`
 	if out, code := applyAndWait(t, host, web.Status); code != 1 || !strings.Contains(out, want) {
@@ -64,9 +66,9 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 
 func TestCommandsNoteADaemonSetWithoutHosts(t *testing.T) {
 	host := startHost(t)
-	web := setOf("default", "web", 0, 0, 0, "RolloutComplete")
+	web := clitest.SetOf("default", "web", 0, 0, 0, "RolloutComplete")
 	const note = "this DaemonSet matches no host: node selector gpu=a does not match (host-01)"
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) { return whyOf(web, "NoHosts", note), nil }
+	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) { return clitest.WhyOf(web, "NoHosts", note), nil }
 	check := func(out string, code int) {
 		t.Helper()
 		if code != 0 || !strings.Contains(out, note) || !strings.Contains(out, "picket go on") || strings.Contains(out, "Complete") {
@@ -85,16 +87,16 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 		return ds
 	}
 	last := func(updated, available int32, progress string) *appsv1.DaemonSet {
-		return setOf("default", "z", 2, updated, available, progress)
+		return clitest.SetOf("default", "z", 2, updated, available, progress)
 	}
 	unobserved := last(1, 2, "RolloutPaused")
 	unobserved.Generation = 2
 	host := startHost(t)
 	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
-		return whyOf(setOf(name.Namespace, name.Name, 2, 1, 2, ""), daemonset.RolloutPaused, ""), nil
+		return clitest.WhyOf(clitest.SetOf(name.Namespace, name.Name, 2, 1, 2, ""), daemonset.RolloutPaused, ""), nil
 	}
-	for i := range maxWhyRequests {
-		host.Cache.Set(apitest.DaemonSets, setOf("default", fmt.Sprint("paused-", i), 2, 1, 2, "RolloutPaused"))
+	for i := range statuscmd.MaxWhyRequests {
+		host.Cache.Set(apitest.DaemonSets, clitest.SetOf("default", fmt.Sprint("paused-", i), 2, 1, 2, "RolloutPaused"))
 	}
 	for name, c := range map[string]struct {
 		ds   *appsv1.DaemonSet

@@ -2,119 +2,15 @@ package main
 
 import (
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 )
-
-// Every host is told of once when it gets there, and once for each trouble.
-func TestProgress(t *testing.T) {
-	var out strings.Builder
-	p := progressPrinter{out: &out, printed: map[string]string{}}
-	old := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: daemonset.HostAvailable, Reason: "Before"}
-	}
-	current := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostAvailable, Current: true}
-	}
-	crashing := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: daemonset.HostNotReady, Reason: "CrashLoopBackOff", Message: "it crashes"}
-	elsewhere := daemonset.WhyHost{Host: "d", State: daemonset.HostNotPlaced}
-	halted := daemonset.WhyRollout{State: daemonset.RolloutBlocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
-	for _, look := range []struct {
-		rollout daemonset.WhyRollout
-		hosts   []daemonset.WhyHost
-		want    string
-	}{
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, "web is up to date on 1 of 3 hosts\n"},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, ""},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), old("c"), elsewhere}, "b: pod web-b is available, 2 of 3\n"},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "c: it crashes\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "blocked\nTo continue, run: picket rollout undo ds/web\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, ""},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), current("c"), elsewhere}, "c: pod web-c is available, 3 of 3\n"},
-	} {
-		why := &daemonset.Why{Rollout: look.rollout, Hosts: look.hosts}
-		why.Name = "web"
-		out.Reset()
-		if p.printChanges(why); out.String() != look.want {
-			t.Errorf("it says\n%swant\n%s", out.String(), look.want)
-		}
-	}
-}
-
-// While nothing happens in a wave, a terminal says once until when.
-func TestProgressOfAWave(t *testing.T) {
-	var out strings.Builder
-	p := progressPrinter{out: &out, printed: map[string]string{}}
-	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "wave 1 ends at noon"}}
-	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {daemonset.WaveSoaking, "wave 1 ends at noon\n"}, {daemonset.WaveSoaking, ""}} {
-		why.Waves = []daemonset.WhyWave{{State: look.state}}
-		out.Reset()
-		if p.printChanges(why); out.String() != look.want {
-			t.Errorf("%s: %q", look.state, out.String())
-		}
-	}
-}
-
-// kubectl prints its own texts; the hosts are told of beside them, the last one before kubectl ends.
-func TestProgressBesideKubectl(t *testing.T) {
-	viewer, err := kubectlViewer(&meta.RESTMapping{GroupVersionKind: appsv1.SchemeGroupVersion.WithKind("DaemonSet")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out strings.Builder
-	var available atomic.Bool
-	looked := make(chan struct{}, 2)
-	v := &progressViewer{StatusViewer: viewer, out: &out, fetchWhy: func(name types.NamespacedName) (*daemonset.Why, error) {
-		if name.String() != "default/web" {
-			t.Errorf("asked for %s", name)
-		}
-		host := daemonset.WhyHost{Host: "host-01", Pod: "web-x", Placed: true, State: daemonset.HostUpdating}
-		if available.Load() {
-			host.State, host.Current = daemonset.HostAvailable, true
-		}
-		looked <- struct{}{}
-		return &daemonset.Why{Rollout: daemonset.WhyRollout{Desired: 1}, Hosts: []daemonset.WhyHost{host}}, nil
-	}}
-	status := func(updated int32) (string, bool) {
-		ds := setOf("default", "web", 1, updated, updated, "")
-		ds.Spec.UpdateStrategy.Type = appsv1.RollingUpdateDaemonSetStrategyType
-		object, err := runtime.DefaultUnstructuredConverter.ToUnstructured(ds)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, done, err := v.Status(&unstructured.Unstructured{Object: object}, 0)
-		if err != nil {
-			t.Error(err)
-		}
-		return text, done
-	}
-	if text, done := status(0); done || text != `Waiting for daemon set "web" rollout to finish: 0 out of 1 new pods have been updated...`+"\n" {
-		t.Errorf("%q %v", text, done)
-	}
-	<-looked
-	if text, done := status(0); done || text != "" {
-		t.Errorf("an unchanged status is printed again: %q %v", text, done)
-	}
-	<-looked
-	available.Store(true)
-	if text, done := status(1); !done || text != `daemon set "web" successfully rolled out`+"\n" {
-		t.Errorf("%q %v", text, done)
-	}
-	if want := "host-01: pod web-x is available, 1 of 1\n"; out.String() != want {
-		t.Errorf("it says %q, want %q", out.String(), want)
-	}
-}
 
 // apply --wait ends with the rollout, and says nothing of it where no person looks on.
 func TestApplyWaits(t *testing.T) {

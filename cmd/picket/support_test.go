@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/agentlog"
 )
 
@@ -199,7 +200,7 @@ func TestSupportBundle(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"hosts/host-03/: picketd is too old", "hosts/host-04/: host-04 is unreachable", "host-09: the fleet has no such host", "events from host-04"} {
-		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != exitIncomplete {
+		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != cli.ExitIncomplete {
 			t.Errorf("%q is not reported; exit code %d, %s", want, code, output)
 		}
 	}

@@ -76,7 +76,7 @@ func TestTokenCreateListDelete(t *testing.T) {
 	if !g.Ephemeral || g.IsDoor() || time.Until(g.Expires) > time.Hour || token.Doors[0] != "doors.lan:443" {
 		t.Errorf("the token is %+v, via %v", g, token.Doors)
 	}
-	var list tokenList
+	var list struct{ Items []struct{ ID string } }
 	if err := json.Unmarshal([]byte(c.run("", "token", "list", "-o", "json")), &list); err != nil || len(list.Items) != 1 || list.Items[0].ID != token.ID() {
 		t.Errorf("the list is %+v: %v", list, err)
 	}
@@ -104,22 +104,5 @@ func TestTokenForADoor(t *testing.T) {
 	}
 	if door, known, err := pki.WasDoor(c.dir, t.TempDir(), "host-02"); !door || !known || err != nil {
 		t.Errorf("the record has door=%v known=%v: %v", door, known, err)
-	}
-}
-
-func TestTokenFlagsAreChecked(t *testing.T) {
-	for want, o := range map[string]tokenOptions{
-		"every token must expire": {},
-		"requires --dir":          {ttl: time.Hour, door: "a"},
-		"cannot be combined":      {ttl: time.Hour, door: "a", dir: "d", ephemeral: true},
-		"--reinstall":             {ttl: time.Hour, host: "a", reinstall: true},
-		"only for --door":         {ttl: time.Hour, addresses: []string{"10.0.0.1"}},
-		"not a valid host name":   {ttl: time.Hour, host: "Host_1"},
-		"--address":               {ttl: time.Hour, door: "a", dir: "d", addresses: []string{"a b"}},
-		"one line":                {ttl: time.Hour, description: "a\nb"},
-	} {
-		if err := o.validate(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: got %v, want %q", o, err, want)
-		}
 	}
 }

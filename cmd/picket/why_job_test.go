@@ -15,6 +15,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 )
@@ -43,18 +45,18 @@ func startHostWithJobs(t testing.TB, options ...func(*api.Options)) *apitest.Hos
 	failed.Status.ContainerStatuses[0].State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 3, Reason: "Error"}}
 	host.Cache.Set(apitest.Pods, failed)
 
-	down := nodeOf("host-02", corev1.ConditionUnknown, "NodeDown", "the host shut down")
+	down := clitest.NodeOf("host-02", corev1.ConditionUnknown, "NodeDown", "the host shut down")
 	mark := fleetinfo.Reboot{Job: "ops/kernel", Deadline: time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)}
 	down.Annotations = map[string]string{fleetinfo.AnnotationRebooting: mark.Annotation()}
 	host.Cache.Set(apitest.Nodes, &down)
-	for i := range maxWhyRequests + 1 {
-		host.Cache.Set(apitest.DaemonSets, setOf("ops", fmt.Sprintf("daemon-%02d", i), 2, 1, 1, "RolloutInProgress"))
+	for i := range statuscmd.MaxWhyRequests + 1 {
+		host.Cache.Set(apitest.DaemonSets, clitest.SetOf("ops", fmt.Sprintf("daemon-%02d", i), 2, 1, 1, "RolloutInProgress"))
 	}
 	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 		if name.Namespace != "ops" {
 			return why(name)
 		}
-		return whyOf(setOf("ops", name.Name, 2, 1, 1, ""), daemonset.RolloutRebooting, ""), nil
+		return clitest.WhyOf(clitest.SetOf("ops", name.Name, 2, 1, 1, ""), daemonset.RolloutRebooting, ""), nil
 	}
 	return host
 }

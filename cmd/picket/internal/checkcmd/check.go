@@ -1,0 +1,171 @@
+// Package checkcmd has `picket check`, and checks the manifests that kubectl's commands read.
+package checkcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/cli-runtime/pkg/resource"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+)
+
+// checkCommand is `picket check` with its flags.
+type checkCommand struct {
+	factory    cmdutil.Factory
+	streams    genericiooptions.IOStreams
+	files      []string
+	recursive  bool
+	nodeLabels map[string]string
+	host       string
+	output     *genericclioptions.PrintFlags
+}
+
+// NewCheckCommand returns `picket check`.
+func NewCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	c := &checkCommand{factory: f, streams: streams, output: genericclioptions.NewPrintFlags("")}
+	cmd := &cobra.Command{
+		Use:                   "check (FILE | DIRECTORY | -)...",
+		DisableFlagsInUseLine: true,
+		Short:                 "Check manifests and show where they would run",
+		Long: templates.LongDesc(`
+			Check manifests and show on which hosts they would run. The command changes nothing.
+
+			The output lists every error with its line and field, and every field that picket ignores. Objects that require Kubernetes
+			have no effect in picket; the output lists them with the alternative to use.
+
+			For each DaemonSet and Job, the output shows the hosts that would run it and why the other hosts would not. It also warns
+			about ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent.
+			All other checks also work offline.
+
+			If the pod template has the annotation picket.io/overrides, the output shows which hosts would get which override. With --host,
+			the command prints the pods of that host instead, and the errors and warnings go to stderr.
+
+			The exit code is 1 if there is an error. Warnings do not affect the exit code.`),
+		Example: templates.Examples(`
+			# Check a manifest and show where it would run
+			picket check web.yaml
+
+			# Check all manifests in a directory and its subdirectories
+			picket check -R manifests/
+
+			# Check the output of kustomize or Helm
+			picket kustomize overlays/prod | picket check -
+
+			# Check whether a host with these labels would run the DaemonSet
+			picket check web.yaml --node-labels=disktype=ssd,zone=a
+
+			# Print the pod that a host of the fleet would run
+			picket check web.yaml --host db-07
+
+			# Print the pod of a host with these labels, without a fleet
+			picket check web.yaml --host gpu-01 --node-labels=gpu=true`),
+		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			return []cobra.Completion{"yaml", "yml", "json"}, cobra.ShellCompDirectiveFilterFileExt
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.files = append(args, c.files...)
+			if len(c.files) == 0 {
+				return cmdutil.UsageErrorf(cmd, "a file, a directory or - for stdin is required")
+			}
+			return c.run(cmd)
+		},
+	}
+	cmdutil.AddJsonFilenameFlag(cmd.Flags(), &c.files, "The manifest file or directory to check.")
+	cmd.Flags().BoolVarP(&c.recursive, "recursive", "R", false, "If true, also check the files in subdirectories.")
+	cmd.Flags().StringToStringVar(&c.nodeLabels, "node-labels", nil, "Check against a single host with these labels and no taints, instead of the hosts of the fleet.")
+	cmd.Flags().StringVar(&c.host, "host", "", "Print the pods that this host would run, by default as YAML. With --node-labels, this is the name of the host that has those labels.")
+	cli.AddOutput(cmd, c.output)
+	return cmd
+}
+
+func (c *checkCommand) run(cmd *cobra.Command) error {
+	files, err := c.readFiles()
+	if err != nil {
+		return err
+	}
+	report := newCheckReport(files)
+	target, targetErr := c.resolveTarget(cmd.Context())
+	if targetErr != nil && c.host != "" {
+		return fmt.Errorf("cannot get the labels of %s: %w. Without a fleet, give the labels with --node-labels", c.host, targetErr)
+	} else if targetErr != nil {
+		fmt.Fprintf(c.streams.ErrOut, "Warning: cannot check on which hosts the DaemonSets would run: %v\n", targetErr)
+	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
+		return err
+	}
+	report.addCNINeeds(files, target)
+	report.addUncoveredConfig(files)
+	if target != nil && target.client != nil {
+		level := sync.OnceValues(func() (*fleetlevel.Status, error) { return cli.FetchLevel(cmd.Context(), c.factory) })
+		if err := report.addUpgradeNeeds(files, level); err != nil {
+			return err
+		}
+	}
+	if c.host != "" {
+		return c.printPods(report, files, target)
+	}
+	err = cli.PrintResult(c.output, report, c.streams.Out, report.print)
+	if err == nil && report.Errors > 0 {
+		err = cmdutil.ErrExit
+	}
+	return err
+}
+
+// readFiles finds the manifests as kubectl does, and checks each of them.
+func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
+	var files []manifest.CheckedFile
+	for _, path := range c.files {
+		switch {
+		case path == "-":
+			data, err := io.ReadAll(c.streams.In)
+			if err != nil {
+				return nil, fmt.Errorf("cannot read stdin: %w", err)
+			}
+			files = append(files, manifest.Check("stdin", data))
+			continue
+		case isPipe(path): // <(helm template .)
+			data, err := os.ReadFile(path)
+			if err != nil {
+				return nil, err
+			}
+			files = append(files, manifest.Check(path, data))
+			continue
+		case strings.HasPrefix(path, "http://"), strings.HasPrefix(path, "https://"):
+			return nil, fmt.Errorf("cannot check the URL %s directly. Run: curl -L %s | picket check -", path, path)
+		}
+		found, err := resource.ExpandPathsToFileVisitors(nil, path, c.recursive, resource.FileExtensions, nil)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("the path %q does not exist", path) // kubectl's text
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range found {
+			if file, ok := f.(*resource.FileVisitor); ok {
+				files = append(files, manifest.CheckFile(file.Path))
+			}
+		}
+	}
+	if len(files) == 0 {
+		return nil, errors.New("no manifests found: only files named *.yaml, *.yml and *.json are read")
+	}
+	return files, nil
+}
+
+// isPipe reports whether path is a pipe. A directory of manifests must not contain one: reading it could block for ever.
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&fs.ModeNamedPipe != 0
+}

@@ -1,0 +1,35 @@
+package checkcmd
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/cnisetup"
+)
+
+// addCNINeeds warns about what the fleet lacks for the DaemonSets that install a CNI plugin. t is nil if no agent has responded.
+func (r *checkReport) addCNINeeds(files []manifest.CheckedFile, t *checkTarget) {
+	var nodes []*corev1.Node
+	if t != nil && t.client != nil {
+		for i := range t.nodes {
+			nodes = append(nodes, &t.nodes[i])
+		}
+	}
+	hasClusterCIDR := slices.ContainsFunc(files, func(f manifest.CheckedFile) bool {
+		return slices.ContainsFunc(f.File.Objects, func(o manifest.Object) bool { return manifest.RefOf(o).Kind == clustercidr.Kind })
+	})
+	for i, f := range files {
+		for _, obj := range f.File.Objects {
+			installer := cnisetup.Find(obj)
+			if installer == nil {
+				continue
+			}
+			for _, text := range installer.Warnings(nodes, hasClusterCIDR) {
+				r.addFinding(i, finding{Severity: severityWarning, Object: manifest.RefOf(obj).String(), Field: cnisetup.Field, Message: text})
+			}
+		}
+	}
+}

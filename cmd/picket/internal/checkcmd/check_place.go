@@ -1,0 +1,170 @@
+package checkcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	goruntime "runtime"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// checkTarget holds the hosts to which the manifests would be applied: the fleet, or a single host that --node-labels describes.
+type checkTarget struct {
+	nodes  []corev1.Node
+	client kubernetes.Interface // nil: there is no fleet to ask
+	// existing caches which objects exist in the fleet or in the files.
+	existing map[manifest.Ref]bool
+}
+
+// agentTimeout is how long check waits for an agent. It can continue without one.
+const agentTimeout = 5 * time.Second
+
+func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) {
+	if c.nodeLabels != nil {
+		labels := map[string]string{corev1.LabelOSStable: "linux", corev1.LabelArchStable: goruntime.GOARCH}
+		if goruntime.GOOS != "linux" { // this machine cannot be a host, so its processor says nothing about hosts
+			labels[corev1.LabelArchStable] = "amd64"
+		}
+		if c.host != "" {
+			labels[corev1.LabelHostname] = c.host
+		}
+		maps.Copy(labels, c.nodeLabels)
+		name := cmp.Or(c.host, "a host with these labels")
+		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
+	}
+	client, err := c.factory.KubernetesClientSet()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		err = request.Err // the request's URL does not help users
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &checkTarget{nodes: nodes.Items, client: client, existing: map[manifest.Ref]bool{}}, nil
+}
+
+// checkAgainst adds the placement of each valid workload to the report, and a warning for each referenced object that does not exist.
+func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.CheckedFile, t *checkTarget) error {
+	for _, f := range files {
+		for _, obj := range f.File.Objects {
+			t.existing[manifest.RefOf(obj)] = true
+		}
+	}
+	for i, f := range files {
+		for _, obj := range f.File.Objects {
+			needed := []manifest.Ref{{Kind: manifest.KindNamespace, Name: obj.GetNamespace()}}
+			if ds, ok := manifest.Workload(obj); ok {
+				if ref := manifest.RefOf(obj); !isRefused(f.Errors, ref) {
+					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ref, ds, t.nodes))
+					r.addWaves(i, ds, t)
+					if err := r.addOverrideWarnings(ctx, i, ref, ds, t); err != nil {
+						return err
+					}
+				}
+				needed = slices.Concat(needed, manifest.NeededConfigs(ds), manifest.NeededAccounts(ds), manifest.NeededClasses(ds))
+			}
+			for _, ref := range needed {
+				exists, err := t.objectExists(ctx, ref)
+				if err != nil {
+					return err
+				}
+				if !exists {
+					r.addFinding(i, finding{
+						Severity: severityWarning, Object: manifest.RefOf(obj).String(), Message: fmt.Sprintf("%s is required, but is not in these files or in the fleet", ref),
+					})
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// isRefused reports whether there are errors in the object itself.
+func isRefused(errs manifest.Errors, ref manifest.Ref) bool {
+	return slices.ContainsFunc(errs, func(e manifest.Error) bool { return e.Ref == ref })
+}
+
+func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
+	p := placement{Object: ref.String(), isJob: ref.Kind == manifest.KindJob, Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
+	known := map[string]int{}
+	for i := range nodes {
+		name, here := nodes[i].Name, daemonset.Place(ds, &nodes[i])
+		if here.ShouldRun {
+			p.Hosts = append(p.Hosts, name)
+			continue
+		}
+		at, ok := known[here.Reason]
+		if !ok {
+			at = len(p.Others)
+			known[here.Reason] = at
+			p.Others = append(p.Others, excludedHosts{Reason: here.Reason})
+		}
+		p.Others[at].Hosts = append(p.Others[at].Hosts, name)
+	}
+	return p
+}
+
+// addWaves adds the waves to the DaemonSet's placement, which is the file's last placement, and warns about empty waves.
+func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
+	nodes := make([]*corev1.Node, len(t.nodes))
+	for i := range t.nodes {
+		nodes[i] = &t.nodes[i]
+	}
+	placements := r.Files[file].Placements
+	p := &placements[len(placements)-1]
+	for _, w := range daemonset.HostsByWave(ds, nodes) {
+		p.Waves = append(p.Waves, checkedWave{Selector: w.Selector, Hosts: w.Hosts, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold})
+		if w.Doubt != "" && t.client != nil { // the single host of --node-labels leaves all other waves empty
+			field := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String()
+			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
+		}
+	}
+}
+
+// objectExists reports whether an object is in the fleet or comes with the files. Without a fleet it returns true, because nothing can be
+// checked.
+func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool, error) {
+	if t.client == nil || ref.Name == "" {
+		return true, nil
+	}
+	if exists, known := t.existing[ref]; known {
+		return exists, nil
+	}
+	var err error
+	switch core := t.client.CoreV1(); ref.Kind {
+	case manifest.KindNamespace:
+		_, err = core.Namespaces().Get(ctx, ref.Name, metav1.GetOptions{})
+	case manifest.KindRuntimeClass:
+		_, err = t.client.NodeV1().RuntimeClasses().Get(ctx, ref.Name, metav1.GetOptions{})
+	case manifest.KindServiceAccount:
+		_, err = core.ServiceAccounts(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+	case manifest.KindSecret:
+		_, err = core.Secrets(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+	default:
+		_, err = core.ConfigMaps(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return false, err
+	}
+	t.existing[ref] = err == nil
+	return t.existing[ref], nil
+}

@@ -1,0 +1,53 @@
+package checkcmd
+
+import (
+	"context"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overridecheck"
+)
+
+// addOverrideWarnings adds the warnings about overrides that applying the workload would print. It needs a fleet, because the single host
+// of --node-labels leaves all other overrides unused.
+func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ref manifest.Ref, ds *appsv1.DaemonSet, t *checkTarget) error {
+	if t.client == nil {
+		return nil
+	}
+	before, after, err := t.previewApply(ctx, ref, ds)
+	if err != nil {
+		return err
+	}
+	nodes := make([]*corev1.Node, len(t.nodes))
+	for i := range t.nodes {
+		nodes[i] = &t.nodes[i]
+	}
+	for _, w := range overridecheck.Warnings(before, after, nodes) {
+		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Field: w.Field, Message: w.Text})
+	}
+	return nil
+}
+
+// previewApply returns the fleet's DaemonSet and the result of applying ds to it. Only waves need this comparison, so before is nil without
+// them, for a new DaemonSet, and for a Job.
+func (t *checkTarget) previewApply(ctx context.Context, ref manifest.Ref, ds *appsv1.DaemonSet) (before, after *appsv1.DaemonSet, err error) {
+	if ref.Kind == manifest.KindJob || daemonset.WavesOf(ds) == nil {
+		return nil, ds, nil
+	}
+	before, err = t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, ds, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	before.TypeMeta = ds.TypeMeta // the client drops it
+	if merged, _, err := manifest.Apply(before, ds); err == nil {
+		ds = merged.(*appsv1.DaemonSet)
+	}
+	return before, ds, nil
+}

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/report"
+)
+
+// FetchDiagnosedWhy is FetchWhy with the full reasons of failing pods. Hosts send each other only the first few bytes of a reason.
+func FetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return nil, err
+	}
+	why, err := FetchWhy(ctx, f, name)
+	if err == nil {
+		report.DiagnoseHosts(PodReader{client}, why)
+	}
+	return why, err
+}
+
+// PodReader implements report.Pods.
+type PodReader struct{ Client kubernetes.Interface }
+
+func (r PodReader) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
+	return r.Client.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+}
+
+func (r PodReader) Log(ctx context.Context, pod *corev1.Pod, options corev1.PodLogOptions) ([]byte, error) {
+	result := r.Client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, &options).Do(ctx)
+	if err := result.Error(); err != nil {
+		return nil, err
+	}
+	return result.Raw()
+}

@@ -1,0 +1,113 @@
+// Package datacmd has the commands for what a fleet stores: backup, restore, prune and image.
+package datacmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/file"
+)
+
+// NewBackupCommand returns `picket backup`.
+func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	var recipients []string
+	var withoutSecrets bool
+	cmd := &cobra.Command{
+		Use:                   "backup (FILE | -)",
+		DisableFlagsInUseLine: true,
+		Short:                 "Back up the fleet's objects to a file",
+		Long: templates.LongDesc(`
+			Back up all objects that users have stored in the fleet, the revision history of DaemonSets, and the labels, annotations,
+			taints and cordons of hosts. You can use any door, even while other hosts are down.
+
+			The backup is a JSON file. Secrets in it are encrypted in the format of the age tool, with the public keys from --recipient.
+			Without --recipient, the command prompts for a passphrase.
+
+			An existing file is replaced only after the new backup is complete. The exit code is 2 if the host could not read all of its
+			objects.`),
+		Example: templates.Examples(`
+			# Back up the fleet, and prompt for a passphrase
+			picket backup fleet.backup
+
+			# Create a key once and keep it in a safe place; then back up without a prompt, for example every night
+			age-keygen -o backup.key
+			picket backup fleet.backup --recipient=age1...`),
+		Args: exactlyOneFile,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			keys, err := readRecipients(recipients)
+			if err != nil {
+				return err
+			}
+			file, err := cli.FetchBackup(cmd.Context(), f)
+			if err != nil {
+				return err
+			}
+			isSecret := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindSecret+"/") }
+			secrets := slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return !isSecret(o) })
+			file.Objects = slices.DeleteFunc(file.Objects, isSecret)
+			saved := secrets
+			if withoutSecrets {
+				saved = nil
+			}
+			if err := file.AddChecksums(saved); err != nil {
+				return err
+			}
+			if len(saved) > 0 {
+				if file.Secrets, err = encryptSecrets(saved, keys); err != nil {
+					return err
+				}
+			}
+			if err := saveBackup(args[0], file, streams.Out); err != nil {
+				return err
+			}
+			how := "encrypted"
+			if withoutSecrets {
+				how = "omitted"
+			}
+			fmt.Fprintf(streams.ErrOut, "Saved %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
+			if len(file.Problems) > 0 {
+				return cli.IncompleteError("objects may be missing from the backup:\n%s", strings.Join(file.Problems, "\n"))
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringSliceVarP(&recipients, "recipient", "r", nil, "The age public key (age1...) to encrypt Secrets with, or a file of such keys. Can be repeated.")
+	cmd.Flags().BoolVar(&withoutSecrets, "without-secrets", false, "If true, do not back up Secrets.")
+	return cmd
+}
+
+// saveBackup writes a file that only its owner can read. An existing file is replaced atomically.
+func saveBackup(path string, b backup.File, out io.Writer) error {
+	text, err := json.MarshalIndent(b, "", "  ")
+	if err != nil {
+		return err
+	}
+	text = append(text, '\n')
+	if path == "-" {
+		_, err := out.Write(text)
+		return err
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file: use - to write to stdout", path)
+	}
+	return file.Replace(path, text, 0o600)
+}
+
+func exactlyOneFile(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return cmdutil.UsageErrorf(cmd, "exactly one FILE is required, got %d", len(args))
+	}
+	return nil
+}

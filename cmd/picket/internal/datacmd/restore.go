@@ -1,0 +1,230 @@
+package datacmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/rest"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// restoreCommand is `picket restore` with its flags.
+type restoreCommand struct {
+	factory        cmdutil.Factory
+	streams        genericiooptions.IOStreams
+	identities     []string
+	withoutSecrets bool
+	replace        bool
+	acceptChanged  bool
+	ignoreQuota    bool
+	dryRun         bool
+	output         *genericclioptions.PrintFlags
+}
+
+// restoreReport is the result of `picket restore`, and the schema of its -o json and yaml.
+type restoreReport struct {
+	metav1.TypeMeta `json:",inline"`
+	DryRun          bool            `json:"dryRun"`
+	Objects         []backup.Result `json:"objects"`
+}
+
+// NewRestoreCommand returns `picket restore`.
+func NewRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	c := &restoreCommand{factory: f, streams: streams, output: genericclioptions.NewPrintFlags("")}
+	cmd := &cobra.Command{
+		Use:                   "restore (FILE | -)",
+		DisableFlagsInUseLine: true,
+		Short:                 "Restore objects from a backup",
+		Long: templates.LongDesc(`
+			Restore the objects from a file that picket backup wrote, into an empty fleet or next to existing objects.
+
+			Missing objects are restored with their history. Objects that differ from the backup are listed and left unchanged, unless
+			you pass --replace. Nothing is deleted. If a DaemonSet is restored unchanged, its pods keep running. Objects that were
+			modified or damaged in the file are rejected, and the other objects are restored.
+
+			The exit code is 0 if the fleet has everything in the backup, 2 if objects that differ were kept, and 1 if objects were
+			rejected or the restore failed. It is safe to run the command again.`),
+		Example: templates.Examples(`
+			# Show what would be restored
+			picket restore fleet.backup --dry-run
+
+			# Restore the missing objects
+			picket restore fleet.backup
+
+			# Also replace the objects that differ, and decrypt the Secrets with a key
+			picket restore fleet.backup --replace --identity=backup.key`),
+		Args: exactlyOneFile,
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
+	}
+	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the age private key that decrypts the Secrets. Can be repeated.")
+	cmd.Flags().BoolVar(&c.withoutSecrets, "without-secrets", false, "If true, do not restore Secrets.")
+	cmd.Flags().BoolVar(&c.replace, "replace", false, "If true, replace objects that differ from the backup.")
+	cmd.Flags().BoolVar(&c.acceptChanged, "accept-changed", false, "If true, restore the file even if it was modified or damaged after the backup.")
+	cmd.Flags().BoolVar(&c.ignoreQuota, "ignore-quota", false, "If true, restore all objects even if they exceed the limits of a fleet.")
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "If true, only show what would be restored.")
+	cli.AddOutput(cmd, c.output)
+	return cmd
+}
+
+func (c *restoreCommand) run(ctx context.Context, path string) error {
+	file, err := c.readBackup(path)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cli.Escaping(c.streams.ErrOut), "Backup of the fleet %s, taken at %s on %s.\n", file.Fleet, file.Time.Format(time.RFC3339), file.Host)
+	for _, problem := range file.Problems {
+		fmt.Fprintf(cli.Escaping(c.streams.ErrOut), "Warning: objects may be missing from the backup: %s\n", problem)
+	}
+	var secrets []backup.Object
+	if file.Secrets != "" && !c.withoutSecrets {
+		if secrets, err = decryptSecrets(file.Secrets, c.identities); err != nil {
+			return err
+		}
+	}
+	objects, refused := file.Verify(secrets, !c.withoutSecrets, c.acceptChanged)
+	client, err := c.factory.RESTClient()
+	if err != nil {
+		return err
+	}
+	report := restoreReport{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "Restore"}, DryRun: c.dryRun, Objects: append([]backup.Result{}, refused...)}
+	if !c.output.OutputFlagSpecified() {
+		c.printResults(refused)
+	}
+	for _, part := range splitBatches(objects) {
+		results, err := c.sendBatch(ctx, client, part)
+		if err != nil {
+			return err
+		}
+		report.Objects = append(report.Objects, results...)
+		if !c.output.OutputFlagSpecified() {
+			c.printResults(results)
+		}
+	}
+	if c.output.OutputFlagSpecified() {
+		if err := cli.PrintAs(c.output, report, c.streams.Out); err != nil {
+			return err
+		}
+	}
+	return report.exitError()
+}
+
+func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
+	in := c.streams.In
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return file, err
+		}
+		defer f.Close()
+		in = f
+	}
+	text, err := io.ReadAll(in)
+	if err != nil {
+		return file, err
+	}
+	file, err = backup.Parse(text)
+	switch {
+	case file.Format > backup.Format: // later formats also have these two fields
+		return file, fmt.Errorf("%s has backup format %d, but this picket supports formats up to %d: use picket %s or later", path, file.Format, backup.Format, file.Picketd)
+	case err != nil && (file.Format == 0 || len(file.Objects) == 0):
+		return file, fmt.Errorf("%s is not a picket backup, or is incomplete: %w; use another copy", path, err)
+	case err != nil && !c.acceptChanged:
+		return file, fmt.Errorf("%s is not a picket backup, or is incomplete: %w; use another copy, or --accept-changed to restore the %d objects up to %s",
+			path, err, len(file.Objects), file.Objects[len(file.Objects)-1].Key)
+	case err != nil:
+		fmt.Fprintf(cli.Escaping(c.streams.ErrOut), "Warning: %s is damaged, and objects may be missing: %v\n", path, err)
+	case file.Format == 0:
+		return file, fmt.Errorf("%s is not a picket backup: it has no format field", path)
+	}
+	return file, nil
+}
+
+// maxBatchBytes limits the objects in one request, so that the agent processes each request quickly.
+const maxBatchBytes = 1 << 20
+
+// splitBatches divides the objects into requests. DaemonSets come last, with their snapshots: their pods need the other objects. So do
+// ClusterCIDRs, or doors would assign new pod ranges before the former ones are restored.
+func splitBatches(objects []backup.Object) [][]backup.Object {
+	isLast := func(o backup.Object) bool {
+		kind, _, _ := strings.Cut(o.Key, "/")
+		return kind == manifest.KindDaemonSet || kind == revisionmeta.KindSnapshot || kind == clustercidr.Kind
+	}
+	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) })
+	var all [][]backup.Object
+	size := maxBatchBytes
+	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isLast), last...) {
+		if size += len(o.Body); size > maxBatchBytes {
+			all, size = append(all, nil), len(o.Body)
+		}
+		all[len(all)-1] = append(all[len(all)-1], o)
+	}
+	return all
+}
+
+func (c *restoreCommand) sendBatch(ctx context.Context, client *rest.RESTClient, objects []backup.Object) (results []backup.Result, err error) {
+	body, err := json.Marshal(objects)
+	if err != nil {
+		return nil, err
+	}
+	request := client.Post().AbsPath(cli.PathBackup).SetHeader("Content-Type", "application/json").Body(body)
+	if c.replace {
+		request.Param("replace", "true")
+	}
+	if c.ignoreQuota {
+		request.Param("ignoreQuota", "true")
+	}
+	if c.dryRun {
+		request.Param("dryRun", metav1.DryRunAll)
+	}
+	err = cli.DecodeResponse(request.Do(ctx), &results)
+	return results, err
+}
+
+func (c *restoreCommand) printResults(results []backup.Result) {
+	suffix := ""
+	if c.dryRun {
+		suffix = " (dry run)"
+	}
+	for _, r := range results {
+		text := string(r.Outcome)
+		switch r.Outcome {
+		case backup.Kept:
+			text = "differs, kept"
+		case backup.Refused:
+			text = "rejected: " + r.Message
+		}
+		fmt.Fprintf(cli.Escaping(c.streams.Out), "%s %s%s\n", r.Object, text, suffix)
+	}
+}
+
+// exitError returns an error if objects were refused, or were kept although they differ from the backup.
+func (r restoreReport) exitError() error {
+	count := map[backup.Outcome]int{}
+	for _, o := range r.Objects {
+		count[o.Outcome]++
+	}
+	switch {
+	case count[backup.Refused] > 0:
+		return fmt.Errorf("objects were rejected (%d)", count[backup.Refused])
+	case count[backup.Kept] > 0:
+		return cli.IncompleteError("objects that differ from the backup were kept (%d): use --replace to overwrite them", count[backup.Kept])
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package kubectlcmd
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/polymorphichelpers"
+	"k8s.io/kubectl/pkg/scheme"
+	"k8s.io/kubectl/pkg/util/completion"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+)
+
+// PauseDaemonSets makes kubectl's rollout pause and resume, which support only Deployments, work on DaemonSets. The flags and
+// messages stay kubectl's.
+func PauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
+	polymorphichelpers.ObjectPauserFn, polymorphichelpers.ObjectResumerFn = pauseObject, resumeObject
+	texts := map[string]struct{ short, long, example string }{
+		"pause": {"Pause the rollout of a DaemonSet", `
+			Pause the rollout of a DaemonSet.
+
+			While the rollout is paused, no host stops a healthy pod to update it. Hosts that have already started the update finish it,
+			and pods that are not available are still replaced. The command sets the annotation ` + daemonset.AnnotationPaused + `="true".`, `
+			# Pause the rollout of the DaemonSet web
+			picket rollout pause daemonset/web`},
+		"resume": {"Resume a paused rollout", `
+			Resume the paused rollout of a DaemonSet.`, `
+			# Resume the rollout of the DaemonSet web
+			picket rollout resume daemonset/web`},
+	}
+	for name, text := range texts {
+		c := cli.MustFind(root, "rollout", name)
+		c.Short, c.Long, c.Example = text.short, templates.LongDesc(text.long), templates.Examples(text.example)
+		c.ValidArgsFunction = completion.SpecifiedResourceTypeAndNameCompletionFunc(f, []string{"daemonset"})
+	}
+}
+
+// pauseObject returns the object with the annotation. The errors are those of kubectl for a Deployment.
+func pauseObject(obj runtime.Object) ([]byte, error) {
+	ds, ok := obj.(*appsv1.DaemonSet)
+	switch {
+	case !ok:
+		return nil, errors.New("pausing is not supported")
+	case daemonset.Paused(ds):
+		return nil, errors.New("is already paused")
+	}
+	metav1.SetMetaDataAnnotation(&ds.ObjectMeta, daemonset.AnnotationPaused, "true")
+	return encodeDaemonSet(ds)
+}
+
+// resumeObject returns the object without the annotation.
+func resumeObject(obj runtime.Object) ([]byte, error) {
+	ds, ok := obj.(*appsv1.DaemonSet)
+	switch {
+	case !ok:
+		return nil, errors.New("resuming is not supported")
+	case !daemonset.Paused(ds):
+		return nil, errors.New("is not paused")
+	}
+	delete(ds.Annotations, daemonset.AnnotationPaused)
+	return encodeDaemonSet(ds)
+}
+
+func encodeDaemonSet(ds *appsv1.DaemonSet) ([]byte, error) {
+	return runtime.Encode(scheme.Codecs.LegacyCodec(appsv1.SchemeGroupVersion), ds)
+}

@@ -1,0 +1,190 @@
+package pkicmd
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/tools/clientcmd"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+)
+
+const pathRevocations = "/picket.io/v1/revocations"
+
+func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	var serial, file string
+	output := genericclioptions.NewPrintFlags("")
+	cmd := &cobra.Command{
+		Use:                   "revoke [NAME | --serial=HEX | --file=FILE]",
+		DisableFlagsInUseLine: true,
+		Short:                 "Revoke the certificates of a user",
+		Long: templates.LongDesc(`
+			Revoke the certificates of a user, or list the revoked certificates.
+
+			With NAME, the command revokes all certificates that were issued to that user so far. A certificate that you issue
+			afterwards works immediately, provided that the clock of the issuing machine is past the time that the command prints. With
+			--serial or --file, the command revokes a single certificate. Without arguments, it lists the revocations.
+
+			All reachable hosts apply a revocation within two seconds and close the user's open sessions, such as logs and exec. A host
+			that is down or unreachable syncs with its peers when it returns, before it serves requests. A host whose disk is full also
+			rejects the certificates. You cannot undo a revocation: issue a new certificate with picket pki user instead.
+
+			The command waits a few seconds for all hosts to confirm, and lists the hosts that did not. The exit code is 0 if all hosts
+			confirmed, 2 if the revocation is in effect but some hosts did not confirm it or no host could save it, and 1 if nothing was
+			revoked.
+
+			To revoke the certificate of a host, use picket delete node.`),
+		Example: templates.Examples(`
+			# Revoke all certificates of the user ana, and issue a new certificate
+			picket pki revoke ana
+			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig
+
+			# Revoke only the certificate in one kubeconfig
+			picket pki revoke --file=old.kubeconfig
+
+			# List the revocations
+			picket pki revoke`),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			path, query, err := parseRevocation(args, serial, file)
+			if err != nil {
+				return cmdutil.UsageErrorf(cmd, "%s", err)
+			}
+			client, err := f.RESTClient()
+			switch {
+			case err != nil:
+				return err
+			case len(path) == 0:
+				var list revocations
+				if err := cli.DecodeResponse(client.Get().AbsPath(pathRevocations).Do(cmd.Context()), &list); err != nil {
+					return err
+				}
+				return cli.PrintResult(output, list, streams.Out, list.print)
+			}
+			var status metav1.Status
+			if err := client.Post().AbsPath(append([]string{pathRevocations}, path...)...).Param("user", query).Do(cmd.Context()).Into(&status); err != nil {
+				return err
+			}
+			return printRevoked(status, streams)
+		},
+	}
+	cmd.Flags().StringVar(&serial, "serial", "", "The serial number of the certificate to revoke, in hexadecimal, as openssl x509 -serial prints it.")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "A kubeconfig or certificate file with the certificate to revoke.")
+	cli.AddOutput(cmd, output)
+	return cmd
+}
+
+// printRevoked prints the result of a revocation. It returns an error unless every host has confirmed the revocation and some host has saved
+// it. The client has printed the details already, as warnings.
+func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) error {
+	if _, err := fmt.Fprintln(streams.Out, status.Message); err != nil {
+		return err
+	}
+	if status.Details == nil {
+		fmt.Fprintln(streams.ErrOut, "Warning: this door runs an older picketd, which does not ask the other hosts to confirm: run picket pki revoke without arguments on each door to check")
+		return nil
+	}
+	has := func(t metav1.CauseType) bool {
+		return slices.ContainsFunc(status.Details.Causes, func(c metav1.StatusCause) bool { return c.Type == t })
+	}
+	switch {
+	case has(pki.CauseNotConfirmed):
+		return cli.IncompleteError("not every host has confirmed the revocation: see the warnings")
+	case has(pki.CauseNotDurable):
+		return cli.IncompleteError("no host has saved the revocation: see the warnings")
+	}
+	return nil
+}
+
+// parseRevocation returns the request path below pathRevocations, and the certificate's user if a file names one. The path is empty if
+// there is nothing to revoke.
+func parseRevocation(args []string, serial, file string) (path []string, user string, err error) {
+	given := len(args)
+	for _, flag := range []string{serial, file} {
+		if flag != "" {
+			given++
+		}
+	}
+	switch {
+	case given == 0:
+		return nil, "", nil
+	case given > 1:
+		return nil, "", errors.New("pass only one of NAME, --serial and --file")
+	case len(args) == 1:
+		return []string{"user", args[0]}, "", checkUser(args[0])
+	case file != "":
+		cert, err := readCertificate(file)
+		if err != nil {
+			return nil, "", fmt.Errorf("--file: %w", err)
+		}
+		if user = cert.Subject.CommonName; slices.Contains(cert.Subject.Organization, pki.GroupHosts) {
+			return nil, "", fmt.Errorf("--file: %s contains the certificate of a host. To revoke it, run: picket delete node %s", file, user)
+		}
+		return []string{"serial", pki.Serial(cert)}, user, nil
+	}
+	number := strings.TrimLeft(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(serial, "serial="), ":", "")), "0")
+	if number == "" || strings.Trim(number, "0123456789abcdef") != "" {
+		return nil, "", fmt.Errorf("--serial: %s is not a hexadecimal number", QuoteTruncated(serial))
+	}
+	return []string{"serial", number}, "", nil
+}
+
+// readCertificate reads a certificate, or the one of a kubeconfig's current user.
+func readCertificate(file string) (*x509.Certificate, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	if block, _ := pem.Decode(text); block == nil {
+		config, err := clientcmd.Load(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s is neither a certificate nor a kubeconfig: %w; for a browser certificate, pass --serial with the serial number that picket pki user printed (also listed in %s)", file, err, pki.FileIssued)
+		}
+		user := config.AuthInfos[""]
+		if c := config.Contexts[config.CurrentContext]; c != nil {
+			user = config.AuthInfos[c.AuthInfo]
+		}
+		if user == nil || len(user.ClientCertificateData) == 0 {
+			return nil, fmt.Errorf("%s: the user of the current context has no client-certificate-data: pass the certificate file instead", file)
+		}
+		text = user.ClientCertificateData
+	}
+	cert, err := pki.Pair{Cert: text}.Leaf()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return cert, nil
+}
+
+// revocations is the agent's answer to GET pathRevocations.
+type revocations struct {
+	metav1.TypeMeta `json:",inline"`
+	Items           []pki.Revocation `json:"items"`
+}
+
+func (r revocations) print(out io.Writer) error {
+	if len(r.Items) == 0 {
+		_, err := fmt.Fprintln(out, "No certificate is revoked.")
+		return err
+	}
+	rows := []string{"USER\tCERTIFICATE\tREVOKED\tBY"}
+	for _, i := range r.Items {
+		rows = append(rows, strings.Join([]string{cli.OrNone(i.User), cmp.Or(i.Serial, "all issued before"), i.Time.UTC().Format(time.RFC3339), i.Author}, "\t"))
+	}
+	return cli.PrintTable(out, rows...)
+}

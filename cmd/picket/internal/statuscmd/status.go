@@ -1,0 +1,199 @@
+// Package statuscmd has the commands that explain the state of a fleet: status, why and support-bundle.
+package statuscmd
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/kubernetes"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/datacmd"
+	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/report"
+)
+
+// NewStatusCommand returns `picket status`.
+func NewStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	output := genericclioptions.NewPrintFlags("")
+	cmd := &cobra.Command{
+		Use:                   "status",
+		DisableFlagsInUseLine: true,
+		Short:                 "Show the health of the fleet and list its problems",
+		Long: templates.LongDesc(`
+			Show the health of the fleet and list its problems.
+
+			The output counts the hosts, and lists the DaemonSets and unfinished Jobs of all namespaces unless you pass --namespace. Then
+			it lists each problem with the affected hosts, the cause, and a command that fixes the problem or shows details. The
+			information comes from the host that picket is connected to.
+
+			The exit code is 0 if every host is ready and can read its manifests, every DaemonSet is available and up to date on all its
+			hosts, no pod fails repeatedly, and no Job has failed, has missed hosts, or waits for a host. Otherwise, or if the
+			agent does not respond, the exit code is 1. A failed Job remains a problem until you delete it.
+
+			The following do not affect the exit code:
+
+			* a rollout that is paused, or waits for you to delete pods (OnDelete)
+			* a cordoned host
+			* a Job that is running, is suspended or awaits a promotion, and picket each while it runs
+			* a host that a Job reboots, until the host has to be back
+			* a DaemonSet that matches no host
+			* an image that only one host has and no registry provides
+			* a pod that was created for other node labels (see picket.io/overrides and picket.io/from-node)
+			* objects that were removed from the manifests directory (a door lists them; see picket prune)`),
+		Example: templates.Examples(`
+			# Check the fleet
+			picket status
+
+			# Wait until the fleet is healthy
+			until picket status >/dev/null; do sleep 1; done
+
+			# Refresh the status every two seconds
+			watch picket status
+
+			# List the reason and the hosts of each problem
+			picket status -o jsonpath='{range .problems[*]}{.reason}{"\t"}{.hosts}{"\n"}{end}'`),
+		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			status, err := fetchStatus(cmd.Context(), f)
+			if err != nil {
+				return err
+			}
+			err = cli.PrintResult(output, status, streams.Out, func(out io.Writer) error { return printStatus(status, out) })
+			if err == nil && !status.OK {
+				err = cmdutil.ErrExit
+			}
+			return err
+		},
+	}
+	cli.AddOutput(cmd, output)
+	return cmd
+}
+
+// MaxWhyRequests limits the daemon sets whose hosts are examined: with 5,000 hosts a response has a megabyte. The remaining daemon sets are
+// judged by their conditions.
+const MaxWhyRequests = 10
+
+// fetchImagesAtRisk returns the images at risk, or nil after an error. It skips the request unless a daemon set may have such images,
+// because the agent may wait several seconds for a registry and for other hosts.
+func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
+	if !slices.ContainsFunc(sets, func(ds appsv1.DaemonSet) bool { return daemonset.HasOneOfSeveral(ds.Status) }) {
+		return nil
+	}
+	client, err := f.RESTClient()
+	if err != nil || cli.DecodeResponse(client.Get().AbsPath(datacmd.PathImages).Param("atRisk", "true").Do(ctx), &list) != nil {
+		return nil
+	}
+	return list
+}
+
+// fetchStatus makes five requests if there are no problems, and a few more for each daemon set that has one or depends on node labels.
+func fetchStatus(ctx context.Context, f cmdutil.Factory) (*report.Status, error) {
+	namespace, given, err := f.ToRawKubeConfigLoader().Namespace()
+	if err != nil {
+		return nil, err
+	}
+	if !given {
+		namespace = metav1.NamespaceAll
+	}
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := cli.ListNodes(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	sets, err := client.AppsV1().DaemonSets(namespace).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	if given && len(sets.Items) == 0 { // an empty namespace has no problems, but its name may be misspelt
+		if _, err := client.CoreV1().Namespaces().Get(ctx, namespace, metav1.GetOptions{}); err != nil {
+			return nil, err
+		}
+	}
+	info := cli.FetchFleetInfo(ctx, f)
+	in := report.Input{Fleet: info.Name, Host: info.Host, Nodes: nodes}
+	if in.Level, err = cli.FetchLevel(ctx, f); err != nil {
+		return nil, err
+	}
+	if in.Jobs, err = listJobs(ctx, client, namespace); err != nil {
+		return nil, err
+	}
+	if !given {
+		in.Prune = fetchPrunable(ctx, f)
+	}
+	in.ImagesAtRisk = fetchImagesAtRisk(ctx, f, sets.Items)
+	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items, nodes); err != nil {
+		return nil, err
+	}
+	status := report.Build(in)
+	if status.HasNotJoined() {
+		status.Formats, status.Doors = nil, nil // they would describe this host alone and not its fleet
+	}
+	status.DiagnoseProblems(cli.PodReader{Client: client})
+	return status, nil
+}
+
+// listJobs returns no Jobs if the agent is of an earlier release, which does not serve them.
+func listJobs(ctx context.Context, client kubernetes.Interface, namespace string) ([]batchv1.Job, error) {
+	list, err := client.BatchV1().Jobs(namespace).List(ctx, metav1.ListOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return list.Items, nil
+}
+
+// examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets
+// that depend on node labels, it requests only the hosts that need attention. It does the same while a host reboots, because the conditions
+// of a daemon set do not show whether the reboot explains its missing pods.
+func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet, nodes []corev1.Node) ([]report.DaemonSet, error) {
+	rebooting := slices.ContainsFunc(nodes, func(n corev1.Node) bool { return report.IsRebooting(&n) })
+	examined := make([]report.DaemonSet, len(sets))
+	unsettled, unplaced := MaxWhyRequests, MaxWhyRequests // separate budgets, so that notes do not crowd out problems
+	for i := range sets {
+		ds, budget := &sets[i], &unsettled
+		examined[i].DaemonSet = ds
+		if report.HasNoHosts(ds) {
+			budget = &unplaced
+		}
+		var err error
+		switch name := (types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}); {
+		case (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0:
+			*budget--
+			examined[i].Why, err = cli.FetchWhy(ctx, f, name)
+		case report.DependsOnLabels(ds), rebooting && !report.IsSettled(ds):
+			examined[i].Why, err = cli.DecodeWhy(cli.RequestWhy(ctx, f, name, true))
+		}
+		if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count
+			return nil, err
+		}
+	}
+	return examined, nil
+}
+
+// fetchPrunable returns what `picket prune` would do. It returns nil after an error, as from a plain host or an earlier release, because
+// a note must not fail `picket status`.
+func fetchPrunable(ctx context.Context, f cmdutil.Factory) *prune.Result {
+	result, err := cli.RequestPrune(ctx, f, prune.Request{DryRun: true})
+	if err != nil {
+		return nil
+	}
+	return result
+}

@@ -1,0 +1,176 @@
+package statuscmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/duration"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/report"
+)
+
+// printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
+func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
+	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
+	switch {
+	case why.Rollout.State == daemonset.RolloutNoHosts:
+		text += "To check the hosts, run: " + why.Rollout.Command + "\n"
+	case why.Rollout.Command != "":
+		text += "To continue, run: " + why.Rollout.Command + "\n"
+	}
+	for _, i := range why.Images {
+		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
+	}
+	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
+		return err
+	}
+	if err := printWaves(why, out); err != nil {
+		return err
+	}
+	if len(why.Hosts) > report.ManyHosts && !wide {
+		return printGroups(why, now, out)
+	}
+	override := optionalColumn(report.HasOverrides(why.Hosts))
+	rows := []string{"HOST\tSHOULD-RUN\tDECIDED-BY\tPOD\tREVISION" + override.cell("OVERRIDE") + "\tSTATE\tSINCE\tWHY"}
+	for _, h := range why.Hosts {
+		rows = append(rows, strings.Join([]string{
+			h.Host, placedCell(h), cli.OrNone(h.By), cli.OrNone(h.Pod), revisionCell(h) + override.cell(report.OverrideText(h)),
+			stateCell(h), sinceCell(h.Since, now), cli.OrNone(h.Message),
+		}, "\t"))
+	}
+	if err := cli.PrintTable(out, rows...); err != nil {
+		return err
+	}
+	printGuessNote(why, out)
+	return nil
+}
+
+// optionalColumn is true if a table has the column.
+type optionalColumn bool
+
+// cell returns the text to append to the previous cell.
+func (c optionalColumn) cell(text string) string {
+	if c {
+		return "\t" + text
+	}
+	return ""
+}
+
+// printGuessNote explains the question mark of placedCell, if the table has one.
+func printGuessNote(why *daemonset.Why, out io.Writer) {
+	if slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Guess }) {
+		fmt.Fprintln(out, "\n? marks an expected value: the host has not reported on the latest version of this DaemonSet yet.")
+	}
+}
+
+// stateCell returns the state of a host in the words of picket status. JSON keeps the released value.
+func stateCell(h daemonset.WhyHost) string {
+	if h.State == daemonset.HostSilent {
+		return "Unreachable"
+	}
+	return h.State
+}
+
+func placedCell(h daemonset.WhyHost) string {
+	cell := "no"
+	if h.Placed {
+		cell = "yes"
+	}
+	if h.Guess {
+		cell += "?"
+	}
+	return cell
+}
+
+func revisionCell(h daemonset.WhyHost) string {
+	cell := strconv.FormatInt(h.Revision, 10)
+	switch {
+	case h.RevisionHash == "":
+		return cli.OrNone("")
+	case h.Revision == 0:
+		cell = h.RevisionHash
+	}
+	if !h.Current {
+		cell += " (old)"
+	}
+	return cell
+}
+
+func sinceCell(since *metav1.Time, now time.Time) string {
+	if since.IsZero() {
+		return cli.OrNone("")
+	}
+	return duration.HumanDuration(now.Sub(since.Time))
+}
+
+// printGroups prints a line for each group of hosts, and the command that prints one for each host.
+func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
+	override := optionalColumn(report.HasOverrides(why.Hosts))
+	rows := []string{"HOSTS\tSHOULD-RUN\tREVISION" + override.cell("OVERRIDE") + "\tSTATE\tSINCE\tNAMES\tWHY"}
+	groups := report.GroupHosts(why.Hosts)
+	for _, g := range groups[:min(len(groups), maxProblems)] {
+		h := g.First
+		because := h.Message
+		if !h.Placed {
+			because = h.By
+		}
+		rows = append(rows, strings.Join([]string{
+			strconv.Itoa(len(g.Names)), placedCell(h), revisionCell(h) + override.cell(g.OverrideText()),
+			stateCell(h), sinceCell(h.Since, now), daemonset.Named(g.Names), cli.OrNone(because),
+		}, "\t"))
+	}
+	if err := cli.PrintTable(out, rows...); err != nil {
+		return err
+	}
+	if more := len(groups) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more groups are not shown.\n", more)
+	}
+	printGuessNote(why, out)
+	_, err := fmt.Fprintf(out, "\nTo list every host, run: picket why ds/%s%s -o wide\n", why.Name, report.NamespaceFlag(why.Namespace))
+	return err
+}
+
+// printWaves prints the waves of an update in progress.
+func printWaves(why *daemonset.Why, out io.Writer) error {
+	if len(why.Waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
+		return nil
+	}
+	return printWaveTable(why.Waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
+}
+
+// printWaveTable prints a line for each wave. If there are too many waves, it omits the completed and the last waves. columns are the
+// titles of Updated and Available, and command explains the object.
+func printWaveTable(waves []daemonset.WhyWave, columns, command string, out io.Writer) error {
+	first := 0
+	if len(waves) > maxProblems {
+		first = slices.IndexFunc(waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+		first = min(max(first, 0), len(waves)-maxProblems)
+	}
+	rows := []string{"WAVE\tSELECTOR\tHOSTS\t" + columns + "\tSTATE\tUNTIL"}
+	for i, w := range waves[first:min(len(waves), first+maxProblems)] {
+		rows = append(rows, fmt.Sprintf("%d\t%s\t%d\t%d\t%d\t%s\t%s", first+i+1, cmp.Or(w.Selector, "<all others>"), w.Hosts, w.Updated, w.Available, w.State, untilCell(w)))
+	}
+	if more := len(waves) - maxProblems; more > 0 {
+		rows = append(rows, fmt.Sprintf("%d more waves are not shown. To list all, run: %s -o yaml", more, command))
+	}
+	return cli.PrintTable(out, append(rows, "")...)
+}
+
+// untilCell returns what ends a wave, as far as it is known.
+func untilCell(w daemonset.WhyWave) string {
+	switch {
+	case w.Until != nil:
+		return w.Until.UTC().Format(time.RFC3339)
+	case w.Hold && w.State != daemonset.WaveDone:
+		return "promoted"
+	}
+	return cli.OrNone("")
+}
