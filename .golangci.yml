@@ -41,6 +41,13 @@ linters:
           allow:
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/agent/daemonset$
+        condition: # agents and clients share it
+          list-mode: lax
+          files: ["**/internal/condition/*.go", "!$test"]
+          deny: *picket
+          allow:
+            - github.com/picketd/picket/agent/daemonset$
+            - github.com/picketd/picket/agent/manifest$
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
@@ -126,6 +133,7 @@ linters:
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
             - github.com/picketd/picket/internal/cnisetup$
+            - github.com/picketd/picket/internal/condition$
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/decodelimit$
             - github.com/picketd/picket/internal/rbac$

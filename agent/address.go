@@ -13,9 +13,9 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/join"
 )
 
@@ -222,7 +222,7 @@ func (a *Agent) listenAddressTask() periodicTask {
 	return periodicTask{interval: addressCheckInterval, atStart: true, run: func(ctx context.Context) error {
 		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
 			reported = missing
-			a.loop.hosts.ReportProblem(ctx, nodes.ConditionListenAddress, "AddressNotAssigned", missing)
+			a.loop.hosts.ReportProblem(ctx, condition.ListenAddressMissing, "AddressNotAssigned", missing)
 		}
 		return nil
 	}}

@@ -39,6 +39,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/runtime"
 )
@@ -335,7 +336,7 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 		}
 		_ = l.Do(ctx, func() error { // it fails only when the loop has ended
 			l.Defaults.PublishAll() // the keys may have been loaded only now
-			l.hosts.SetProblem(nodes.ConditionPodAPI, "SetupFailed", nodes.MessageOf(err))
+			l.hosts.SetProblem(condition.PodAPIUnavailable, "SetupFailed", nodes.MessageOf(err))
 			return nil
 		})
 	}

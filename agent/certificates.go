@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const gossipKeysInterval = 10 * time.Second
@@ -185,7 +186,7 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	}
 	keys := a.fleet.Membership.Stats().KeyFingerprints
 	_ = a.loop.Do(ctx, func() error { // fails only when the agent stops
-		a.loop.hosts.SetProblem(nodes.ConditionGossipKeys, "InvalidGossipKeys", nodes.MessageOf(err))
+		a.loop.hosts.SetProblem(condition.GossipKeysInvalid, "InvalidGossipKeys", nodes.MessageOf(err))
 		if report := &a.loop.Node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys
 			a.loop.hosts.PublishNode(a.loop.Node)
@@ -222,7 +223,7 @@ func (m *certManager) certificateTask() periodicTask {
 		}
 		m.reportCertificates(ctx)
 		reason, message := m.trust.checkCertificates()
-		m.loop.hosts.ReportProblem(ctx, nodes.ConditionCertificate, reason, nodes.Shorten(message))
+		m.loop.hosts.ReportProblem(ctx, condition.CertificateProblem, reason, nodes.Shorten(message))
 		return nil
 	}}
 }
@@ -241,7 +242,7 @@ func (a *Agent) followTask() periodicTask {
 			core.Signal(a.trust.reloaded)
 		},
 		Report: func(ctx context.Context, err error) {
-			a.loop.hosts.ReportProblem(ctx, nodes.ConditionKeysOutdated, "CannotFollow", nodes.MessageOf(err))
+			a.loop.hosts.ReportProblem(ctx, condition.KeysOutdated, "CannotFollow", nodes.MessageOf(err))
 		},
 	}
 	var level uint

@@ -13,7 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // withCNIHost runs a test on a host with runtime.cniConf.
@@ -45,12 +45,12 @@ func TestPodWaitsForTheCNI(t *testing.T) {
 		if p := h.onlyPod(); p.Status.Phase != corev1.PodPending || !strings.Contains(p.Status.Message, "network is not ready: net.d is empty") {
 			t.Errorf("%+v", p.Status)
 		}
-		if shown := h.complaintOf(nodes.ConditionCNI); !strings.HasSuffix(shown, "net.d is empty") {
+		if shown := h.complaintOf(condition.PodNetworkNotReady.Type); !strings.HasSuffix(shown, "net.d is empty") {
 			t.Errorf("the condition is %q", shown)
 		}
 		h.fake.SetFail("network", nil)
 		h.after(3 * time.Second)
-		if p, shown := h.onlyPod(), h.complaintOf(nodes.ConditionCNI); !podReady(p) || shown != "" {
+		if p, shown := h.onlyPod(), h.complaintOf(condition.PodNetworkNotReady.Type); !podReady(p) || shown != "" {
 			t.Errorf("the condition is %q, the pod %+v", shown, p.Status)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/picketd/picket/agent/internal/network/endpoints"
-	"github.com/picketd/picket/agent/internal/network/services"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // readyEndpoints returns the number of ready endpoints in the host's EndpointSlices.
@@ -65,19 +65,19 @@ func TestAHostReportsOmittedEndpoints(t *testing.T) {
 		h.apply(serviceOf("headless", "selector: {app: web}, clusterIP: None") + serviceOf("local", "selector: {app: web}, internalTrafficPolicy: Local") +
 			serviceOf("other", "selector: {app: other}") + serviceOf("web", "selector: {app: web}"))
 		h.after(10 * time.Second)
-		if got := h.serviceProblem(services.ConditionEndpointsOmitted); !strings.Contains(got, "through Service default/web, because") {
+		if got := h.serviceProblem(condition.ServiceEndpointsOmitted.Type); !strings.Contains(got, "through Service default/web, because") {
 			t.Errorf("without a pod range, the host reports %q", got)
 		}
 		h.apply("{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: pods}, spec: {ipv4: 10.244.0.0/16, perNodeHostBits: 8}}")
-		f.within(time.Minute, "the problem ends", func() bool { return h.serviceProblem(services.ConditionEndpointsOmitted) == "" })
+		f.within(time.Minute, "the problem ends", func() bool { return h.serviceProblem(condition.ServiceEndpointsOmitted.Type) == "" })
 
 		// A network plugin ignores the range, as the fake runtime does.
 		expectErrorText(t, h.do(func() error { h.loop.UsesBridge = false; return nil }), "")
 		h.after(10 * time.Second)
-		if got := h.serviceProblem(services.ConditionEndpointsOmitted); !strings.Contains(got, "default/web, because their addresses are outside") {
+		if got := h.serviceProblem(condition.ServiceEndpointsOmitted.Type); !strings.Contains(got, "default/web, because their addresses are outside") {
 			t.Errorf("with addresses outside the range, the host reports %q", got)
 		}
 		f.hosts[1].leave()
-		f.within(time.Minute, "a single host has no problem", func() bool { return h.serviceProblem(services.ConditionEndpointsOmitted) == "" })
+		f.within(time.Minute, "a single host has no problem", func() bool { return h.serviceProblem(condition.ServiceEndpointsOmitted.Type) == "" })
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const oneDay = 24 * time.Hour
@@ -211,7 +212,7 @@ func TestNameOfEphemeralHostIsReused(t *testing.T) {
 			f.within(3*time.Minute, "the new host has its own label", func() bool {
 				return f.everywhere(func(h *fleetHost) bool { return h.loop.NodeObject("spot-1").Labels["zone"] == "a" })
 			})
-			spot.loop.hosts.ReportProblem(t.Context(), nodes.ConditionAudit, "Test", "raises the generation of its Report")
+			spot.loop.hosts.ReportProblem(t.Context(), condition.AuditLogFailed, "Test", "raises the generation of its Report")
 			time.Sleep(time.Second)
 			spot.powerCut()
 			f.expectFleetOf(2, 2*cluster.EphemeralReapAfter)

@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -293,7 +293,7 @@ func TestBothSidesOfACutGoOn(t *testing.T) {
 		f.within(10*time.Second, "picket status names both writers, whichever host it asks", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
 				return slices.ContainsFunc(core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource), func(n *corev1.Node) bool {
-					text := conditionOf(n, conflicts.ConditionOverwritten).Message
+					text := conditionOf(n, condition.WriteOverwritten.Type).Message
 					return strings.Contains(text, "tester on host-01") && strings.Contains(text, "tester on host-02")
 				})
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // withProdCertificates runs a fleet without hosts whose authority has the name prod. older means that an older release has created it.
@@ -62,7 +63,7 @@ func (f *testFleet) isOneFleet(name string) {
 	f.t.Helper()
 	f.within(time.Minute, "all are ready", f.allReady)
 	for _, h := range f.hosts {
-		if is, problems := h.loop.Fleet.Settings.Name, h.nameCondition(conditionFleetKept)+h.nameCondition(conditionFleetMismatch); is != name || problems != "" {
+		if is, problems := h.loop.Fleet.Settings.Name, h.nameCondition(condition.FleetNameChanged.Type)+h.nameCondition(condition.FleetNameMismatch.Type); is != name || problems != "" {
 			f.t.Errorf("%s is in the fleet %s, want %s; its conditions: %s", h.cfg.Node.Name, is, name, problems)
 		}
 	}
@@ -154,7 +155,7 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 		f.addNamed("host-01", "")
 		h := f.addNamed("host-02", "prd")
 		time.Sleep(time.Minute)
-		if got := h.nameCondition(conditionFleetMismatch); !strings.Contains(got, "cluster.name is prd") || !strings.Contains(got, "for the fleet prod") || !strings.Contains(got, "remove cluster.name") {
+		if got := h.nameCondition(condition.FleetNameMismatch.Type); !strings.Contains(got, "cluster.name is prd") || !strings.Contains(got, "for the fleet prod") || !strings.Contains(got, "remove cluster.name") {
 			t.Errorf("the condition is %q", got)
 		}
 		h.restartNamed("")
@@ -163,7 +164,7 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 
 		h.restartNamed("prd")
 		_ = h.do(func() error { h.agent().reportFleetKept(); return nil })
-		if got := h.nameCondition(conditionFleetKept); !strings.Contains(got, "Set cluster.name to prod") {
+		if got := h.nameCondition(condition.FleetNameChanged.Type); !strings.Contains(got, "Set cluster.name to prod") {
 			t.Errorf("the condition is %q", got)
 		}
 		running, corrected := h.agent(), h.cfg

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // managedFleet has hosts whose files picketd maintains, and the administrator's directory.
@@ -155,7 +155,7 @@ func (f *managedFleet) hasFiles(h *fleetHost, names ...string) bool {
 }
 
 func (h *fleetHost) outdatedKeys() string {
-	return conditionOf(h.loop.NodeObject(h.cfg.Node.Name), nodes.ConditionKeysOutdated).Message
+	return conditionOf(h.loop.NodeObject(h.cfg.Node.Name), condition.KeysOutdated.Type).Message
 }
 
 // settle waits until the running hosts use the administrator's files, see each other's new certificates and report no problem.
@@ -168,7 +168,7 @@ func (f *managedFleet) settle(what string) {
 			return f.hasFiles(h, pki.FileCA, pki.FileGossipKeys) && (!h.loop.Fleet.SelfIsDoor() || f.hasFiles(h, pki.FileRenewKey)) &&
 				len(h.running()) == 1 && self.Annotations[pki.AnnotationManagedKey] != "" &&
 				self.Annotations[pki.AnnotationAuthorities] == strings.Join(f.hosts[0].trust.identity().Trusted(), ",") &&
-				h.outdatedKeys()+h.certificateProblem()+conditionOf(self, archive.ConditionAuthority).Message == ""
+				h.outdatedKeys()+h.certificateProblem()+conditionOf(self, condition.AuthorityReplaced.Type).Message == ""
 		})
 	})
 }
@@ -255,7 +255,7 @@ func TestFailuresToFollowAreReported(t *testing.T) {
 		door, plain := f.hosts[0], f.hosts[1]
 		shown := func(why string) func() bool {
 			return func() bool {
-				return strings.Contains(conditionOf(door.loop.NodeObject("plain"), nodes.ConditionKeysOutdated).Message, why)
+				return strings.Contains(conditionOf(door.loop.NodeObject("plain"), condition.KeysOutdated.Type).Message, why)
 			}
 		}
 		f.deliver(false)

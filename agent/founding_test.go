@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
 )
 
@@ -96,7 +97,7 @@ func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
 		f.within(time.Minute, "both are ready", f.allReady)
 		reported := func() string {
 			for _, c := range door.nodeOf(plain).Status.Conditions {
-				if c.Type == nodes.ConditionLabels {
+				if c.Type == condition.LabelsIgnored.Type {
 					return c.Message
 				}
 			}

@@ -17,13 +17,14 @@ import (
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const healthInterval = 10 * time.Second
 
 // checkResult is the result of one check, with the condition that reports it. err is nil if the check has passed.
 type checkResult struct {
-	condition corev1.NodeConditionType
+	condition condition.Row
 	reason    string
 	err       error
 }
@@ -42,8 +43,8 @@ func (a *Agent) healthTask() periodicTask {
 		if unsaved == nil { // these would block on a disk that hangs
 			unsaved = errors.Join(a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed())
 			results = []checkResult{
-				{nodes.ConditionAudit, "CannotWrite", a.audit.Resume()},
-				{nodes.ConditionDashboard, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
+				{condition.AuditLogFailed, "CannotWrite", a.audit.Resume()},
+				{condition.DashboardCertificateInvalid, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
 			}
 		}
 		l, failing := a.loop, errors.Join(a.failures.Err(), checkKubelet())
@@ -55,18 +56,18 @@ func (a *Agent) healthTask() periodicTask {
 				l.hosts.ChangeStatus(func(s *nodes.Status) { *s = status })
 			}
 			for _, r := range append(results,
-				checkResult{nodes.ConditionStorage, nodes.ReasonStorage, unsaved},
-				checkResult{nodes.ConditionOperation, "ErrorPersists", failing},
-				checkResult{nodes.ConditionDamaged, "UnreadableObject", unreadableObjects(l)},
-				checkResult{nodes.ConditionUnknownPods, "DaemonSetUnknown", localpods.UnknownPods(l.localPods)},
+				checkResult{condition.StorageFailed, nodes.ReasonStorage, unsaved},
+				checkResult{condition.OperationFailing, "ErrorPersists", failing},
+				checkResult{condition.StateDamaged, "UnreadableObject", unreadableObjects(l)},
+				checkResult{condition.UnmanagedContainers, "DaemonSetUnknown", localpods.UnknownPods(l.localPods)},
 			) {
 				message := nodes.MessageOf(r.err)
-				if message != "" && message != l.Node.Report.Problems[r.condition].Message {
-					l.Log.Warn("health check failed", "condition", r.condition, "error", r.err)
+				if message != "" && message != l.Node.Report.Problems[r.condition.Type].Message {
+					l.Log.Warn("health check failed", "condition", r.condition.Type, "error", r.err)
 				}
 				l.hosts.SetProblem(r.condition, r.reason, message)
 			}
-			l.hosts.SetProblem(nodes.ConditionPodRequests, "RefusedRepeatedly", refusals)
+			l.hosts.SetProblem(condition.PodRequestsRefused, "RefusedRepeatedly", refusals)
 			return nil
 		})
 		return nil
@@ -89,7 +90,7 @@ func unreadableObjects(l *loop) error {
 func clusterDNSTask(r RuntimeConfig, l *loop) periodicTask {
 	dns := health.ClusterDNS{Servers: r.ClusterDNS, Domain: cmp.Or(r.ClusterDomain, pod.DefaultClusterDomain), Port: "53"}
 	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
-		l.hosts.ReportProblem(ctx, nodes.ConditionClusterDNS, "NoResponse", nodes.MessageOf(dns.Check(ctx)))
+		l.hosts.ReportProblem(ctx, condition.ClusterDNSUnavailable, "NoResponse", nodes.MessageOf(dns.Check(ctx)))
 		return nil
 	}}
 }
@@ -100,7 +101,7 @@ func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
 	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {
 		if err := a.fleet.FleetMismatch(); err != nil || reported {
-			a.loop.hosts.ReportProblem(ctx, conditionFleetMismatch, "CertificatesOfAnotherFleet", nodes.MessageOf(err))
+			a.loop.hosts.ReportProblem(ctx, condition.FleetNameMismatch, "CertificatesOfAnotherFleet", nodes.MessageOf(err))
 			reported = err != nil
 		}
 		return nil
@@ -109,5 +110,5 @@ func (a *Agent) fleetNameTask() periodicTask {
 
 // reportFleetKept reports that the host ignores its cluster.name. Call it before the loop runs, or in the loop.
 func (a *Agent) reportFleetKept() {
-	a.loop.hosts.SetProblem(conditionFleetKept, "HostRunsPods", nodes.MessageOf(a.fleet.Settings.NameIgnored))
+	a.loop.hosts.SetProblem(condition.FleetNameChanged, "HostRunsPods", nodes.MessageOf(a.fleet.Settings.NameIgnored))
 }

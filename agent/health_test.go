@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // checkHealth runs the health checks of the host until the returned function is called.
@@ -54,9 +55,9 @@ func TestIdleHostReportsThatItCannotSave(t *testing.T) {
 			t.Fatalf("a healthy host has the conditions %s", conditionsText(h.node()))
 		}
 		mustSucceed(t, os.WriteFile(h.cfg.Runtime.PodLogs, nil, 0o600))
-		h.expectCondition(nodes.ConditionStorage, "not a directory: cannot write to runtime.podLogs")
+		h.expectCondition(condition.StorageFailed.Type, "not a directory: cannot write to runtime.podLogs")
 		mustSucceed(t, os.Remove(h.cfg.Runtime.PodLogs))
-		h.expectCondition(nodes.ConditionStorage, "")
+		h.expectCondition(condition.StorageFailed.Type, "")
 	})
 }
 
@@ -68,9 +69,9 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 		a, stop := affected.checkHealth()
 		defer stop()
 		mustSucceed(t, affected.loop.Fleet.DB.Close())
-		a.loop.hosts.ReportProblem(t.Context(), nodes.ConditionRestart, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))
-		affected.expectCondition(nodes.ConditionStorage, "database not open")
-		other.expectCondition(nodes.ConditionStorage, "cannot save this host's Node")
+		a.loop.hosts.ReportProblem(t.Context(), condition.RestartNeeded, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))
+		affected.expectCondition(condition.StorageFailed.Type, "database not open")
+		other.expectCondition(condition.StorageFailed.Type, "cannot save this host's Node")
 	})
 }
 
@@ -81,9 +82,9 @@ func TestPersistentErrorIsACondition(t *testing.T) {
 		mustSucceed(t, h.do(func() error { h.loop.Log = a.log; return nil }))
 		h.loop.localPods.Pods.Records.Dir = os.DevNull
 		h.apply(webOf("busybox:1", ""))
-		h.expectCondition(nodes.ConditionOperation, "default/web")
+		h.expectCondition(condition.OperationFailing.Type, "default/web")
 		mustSucceed(t, h.do(func() error { h.loop.localPods.Pods.Records.Dir = h.cfg.data().podsDir(); return nil }))
-		h.expectCondition(nodes.ConditionOperation, "")
+		h.expectCondition(condition.OperationFailing.Type, "")
 	})
 }
 
@@ -93,9 +94,9 @@ func TestAuditLogThatFailsIsACondition(t *testing.T) {
 		mustSucceed(t, os.Mkdir(h.cfg.Audit.File, 0o700))
 		_, stop := h.checkHealth()
 		defer stop()
-		h.expectCondition(nodes.ConditionAudit, "audit.log: is a directory")
+		h.expectCondition(condition.AuditLogFailed.Type, "audit.log: is a directory")
 		mustSucceed(t, os.Remove(h.cfg.Audit.File))
-		h.expectCondition(nodes.ConditionAudit, "")
+		h.expectCondition(condition.AuditLogFailed.Type, "")
 		if text, err := os.ReadFile(h.cfg.Audit.File); !strings.HasSuffix(string(text), "auditing=resumes seq=2 missing=1\n") {
 			t.Errorf("%s %v", text, err)
 		}
@@ -114,9 +115,9 @@ func TestUnreadableObjectIsACondition(t *testing.T) {
 			h.loop.ApplyAll(stored)
 			return err
 		}))
-		h.expectCondition(nodes.ConditionDamaged, "default/web")
+		h.expectCondition(condition.StateDamaged.Type, "default/web")
 		h.apply(webOf("busybox:1", ""))
-		h.expectCondition(nodes.ConditionDamaged, "")
+		h.expectCondition(condition.StateDamaged.Type, "")
 	})
 }
 
@@ -128,9 +129,9 @@ func TestContainersOfAnUnknownDaemonSetAreACondition(t *testing.T) {
 		h.boot()
 		_, stop := h.checkHealth()
 		defer stop()
-		h.expectCondition(nodes.ConditionUnknownPods, "default/web")
+		h.expectCondition(condition.UnmanagedContainers.Type, "default/web")
 		h.apply(webOf("busybox:1", ""))
-		h.expectCondition(nodes.ConditionUnknownPods, "")
+		h.expectCondition(condition.UnmanagedContainers.Type, "")
 	})
 }
 
@@ -142,8 +143,8 @@ func TestInvalidKeyFilesAreConditions(t *testing.T) {
 		h.boot()
 		_, stop := h.checkHealth()
 		defer stop()
-		h.expectCondition(nodes.ConditionStateKey, "missing.key")
-		h.expectCondition(nodes.ConditionDashboard, "missing.crt")
+		h.expectCondition(condition.StateKeyInvalid.Type, "missing.key")
+		h.expectCondition(condition.DashboardCertificateInvalid.Type, "missing.crt")
 	})
 }
 
@@ -163,9 +164,9 @@ func TestInvalidGossipKeysAreACondition(t *testing.T) {
 		valid := mustRead(t, path)
 		for _, damage := range []func(){func() { mustWrite(t, path, []byte("half"), 0o600) }, func() { mustSucceed(t, os.Remove(path)) }} {
 			damage()
-			h.expectCondition(nodes.ConditionGossipKeys, pki.FileGossipKeys)
+			h.expectCondition(condition.GossipKeysInvalid.Type, pki.FileGossipKeys)
 			mustWrite(t, path, valid, 0o600)
-			h.expectCondition(nodes.ConditionGossipKeys, "")
+			h.expectCondition(condition.GossipKeysInvalid.Type, "")
 		}
 	})
 }
@@ -176,9 +177,9 @@ func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 		defer cancel()
 		h.fake.SetFail("import", errors.New("web.tar: unexpected EOF"))
 		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).importTask().repeat(ctx) }()
-		h.expectCondition(nodes.ConditionImageImport, "web.tar")
+		h.expectCondition(condition.ImageImportFailed.Type, "web.tar")
 		h.fake.SetFail("import", nil)
-		h.expectCondition(nodes.ConditionImageImport, "")
+		h.expectCondition(condition.ImageImportFailed.Type, "")
 	})
 }
 
@@ -188,9 +189,9 @@ func TestUnusableDefaultRuntimeIsACondition(t *testing.T) {
 		defer cancel()
 		h.fake.SetFail("default runtime", errors.New("its program is missing"))
 		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).defaultRuntimeTask().repeat(ctx) }()
-		h.expectCondition(nodes.ConditionRuntime, "its program is missing")
+		h.expectCondition(condition.DefaultRuntimeUnusable.Type, "its program is missing")
 		h.fake.SetFail("default runtime", nil)
-		h.expectCondition(nodes.ConditionRuntime, "")
+		h.expectCondition(condition.DefaultRuntimeUnusable.Type, "")
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/picketd/picket/agent/internal/metrics"
-	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -95,11 +95,11 @@ func TestImageGCEvents(t *testing.T) {
 		if got := h.eventsOf("ImageGCFailed"); len(got) != 1 || !strings.Contains(got[0], "read-only") {
 			t.Errorf("after the second failure: %q", got)
 		}
-		h.expectCondition(nodes.ConditionImageGC, "read-only")
+		h.expectCondition(condition.ImageGCFailed.Type, "read-only")
 		h.fake.SetFail("collect", nil)
 		h.fake.SetCollection(runtime.ImageCollection{Wanted: 100, Freed: 7, UsedPercent: 91, Capacity: 27 << 30})
 		h.after(imageGCInterval)
-		h.expectCondition(nodes.ConditionImageGC, "")
+		h.expectCondition(condition.ImageGCFailed.Type, "")
 		want := "Insufficient free disk space on the node's image filesystem (91% of 27.0 GiB used). Failed to free sufficient space by deleting unused images (freed 7 bytes)."
 		if got := h.eventsOf("FreeDiskSpaceFailed"); len(got) != 1 || !strings.HasPrefix(got[0], want) {
 			t.Errorf("%q", got)

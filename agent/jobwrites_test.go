@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const keyOfOnce = "Job/default/once"
@@ -208,7 +208,7 @@ func TestArchivedStatesNeverCreateAJob(t *testing.T) {
 		certify(t, h.cfg, two)
 		h.boot()
 		h.after(time.Minute)
-		if told := h.complaintOf(archive.ConditionArchived); !strings.Contains(told, "kept") || strings.Contains(told, keyOfOnce) {
+		if told := h.complaintOf(condition.StateSetAside.Type); !strings.Contains(told, "kept") || strings.Contains(told, keyOfOnce) {
 			t.Errorf("the condition is %q", told)
 		}
 		certify(t, h.cfg, two, one)

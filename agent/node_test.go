@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // Prometheus' role node scrapes a Node's address at the port that Kubernetes has for its kubelet.
@@ -33,12 +34,12 @@ func TestANameTakenTwiceIsShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		shown := func() corev1.NodeCondition {
 			o, _ := h.loop.Cache.Get(nodes.Resource, "", "host-01")
-			return conditionOf(o.(*corev1.Node), nodes.ConditionNameTwice)
+			return conditionOf(o.(*corev1.Node), condition.NameTakenTwice.Type)
 		}
 		for _, test := range []struct {
 			lasts time.Duration
 			want  corev1.NodeConditionType
-		}{{time.Second, ""}, {30 * time.Second, nodes.ConditionNameTwice}} { // a host that has moved is not two
+		}{{time.Second, ""}, {30 * time.Second, condition.NameTakenTwice.Type}} { // a host that has moved is not two
 			c := cluster.Conflict{Node: "host-01", Since: time.Now(), Last: time.Now().Add(test.lasts)}
 			if err := h.do(func() error { h.loop.hosts.PublishNameConflicts([]cluster.Conflict{c}); return nil }); err != nil {
 				t.Fatal(err)
@@ -60,7 +61,7 @@ func TestARefusedConfigurationIsShown(t *testing.T) {
 		a := &Agent{loop: h.loop, metrics: metrics.New(prometheus.NewRegistry(), "", func() metrics.Snapshot { return metrics.Snapshot{} })}
 		shown := func() corev1.NodeCondition {
 			o, _ := h.loop.Cache.Get(nodes.Resource, "", "host-01")
-			return conditionOf(o.(*corev1.Node), nodes.ConditionConfiguration)
+			return conditionOf(o.(*corev1.Node), condition.ConfigurationInvalid.Type)
 		}
 		a.Reloaded(errors.New("picketd.yaml:3: no\npicketd.yaml:4: neither"))
 		if c := shown(); c.Status != corev1.ConditionTrue || c.Message != "picketd.yaml:3: no; picketd.yaml:4: neither" {
@@ -95,7 +96,7 @@ func TestAPendingRestartIsShown(t *testing.T) {
 			}
 			f.within(10*time.Second, "the other host shows "+test.want, func() bool {
 				o, _ := f.hosts[1].loop.Cache.Get(nodes.Resource, "", "host-01")
-				c := conditionOf(o.(*corev1.Node), nodes.ConditionRestart)
+				c := conditionOf(o.(*corev1.Node), condition.RestartNeeded.Type)
 				if test.want == "" {
 					return c.Type == ""
 				}
@@ -115,7 +116,7 @@ func TestRulesThatRefusePodsAreShown(t *testing.T) {
 		for _, refused := range []string{"", "nftables: say this", ""} {
 			h.fake.SetNetworkRefused(refused)
 			h.after(pressureInterval)
-			if shown := h.complaintOf(nodes.ConditionNetwork); shown != refused {
+			if shown := h.complaintOf(condition.PodNetworkRefused.Type); shown != refused {
 				t.Errorf("shown is %q, want %q", shown, refused)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // complaintOf is the message of one of a host's conditions.
@@ -57,7 +58,7 @@ func TestStatesOfAnAuthorityThatWasNotNoted(t *testing.T) {
 				}
 				f.within(2*time.Minute, "web is there", func() bool {
 					return f.everywhere(func(h *fleetHost) bool {
-						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), archive.ConditionArchived).Message == ""
+						return h.webReady(2, 2) && conditionOf(h.nodeOf(one), condition.StateSetAside.Type).Message == ""
 					})
 				})
 				if now := one.running(); len(now) != 1 || now[0].ID != ran {
@@ -99,13 +100,13 @@ func TestAStateThatWasSetAsideComesBack(t *testing.T) {
 		h.boot()
 		h.after(time.Minute)
 		for _, want := range []string{"DaemonSet/default/web", "Node//host-01", "state.db.of.prod.", filepath.Join(h.cfg.API.PKI, pki.FileCA)} {
-			if told := h.complaintOf(archive.ConditionArchived); !strings.Contains(told, want) {
+			if told := h.complaintOf(condition.StateSetAside.Type); !strings.Contains(told, want) {
 				t.Errorf("%s is not in %q", want, told)
 			}
 		}
 		certify(t, h.cfg, two, one)
 		h.after(10 * time.Second)
-		if told := h.complaintOf(archive.ConditionArchived); told != "" {
+		if told := h.complaintOf(condition.StateSetAside.Type); told != "" {
 			t.Error(told)
 		}
 		h.daemonSet("web")
@@ -130,7 +131,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		sleeper.boot()
 		f.within(time.Minute, "web is there", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(2, 2) }) })
 		time.Sleep(2 * time.Minute)
-		if told := conditionOf(sleeper.nodeOf(sleeper), archive.ConditionArchived).Message; told != "" || len(sleeper.running()) != 1 {
+		if told := conditionOf(sleeper.nodeOf(sleeper), condition.StateSetAside.Type).Message; told != "" || len(sleeper.running()) != 1 {
 			t.Errorf("%d containers run, told is %q", len(sleeper.running()), told)
 		}
 
@@ -139,7 +140,7 @@ func TestAStateThatIsNotMissed(t *testing.T) {
 		certify(t, leaver.cfg, newAuthority(t))
 		leaver.testHost.boot()
 		leaver.after(time.Minute)
-		if told := conditionOf(leaver.nodeOf(leaver), archive.ConditionArchived).Message; told != "" || inLoop(leaver.testHost, func() int { return len(leaver.loop.archive.OldStates) }) == 0 {
+		if told := conditionOf(leaver.nodeOf(leaver), condition.StateSetAside.Type).Message; told != "" || inLoop(leaver.testHost, func() int { return len(leaver.loop.archive.OldStates) }) == 0 {
 			t.Errorf("after picket leave: %q", told)
 		}
 		leaver.stop()
@@ -160,7 +161,7 @@ func TestAnAuthorityThatIsReplacedAtOnce(t *testing.T) {
 		}{{[]*pki.Authority{two}, true}, {[]*pki.Authority{two, one}, false}, {[]*pki.Authority{two}, false}} {
 			certify(t, h.cfg, step.trusted[0], step.trusted[1:]...)
 			h.after(10 * time.Second)
-			if told := h.complaintOf(archive.ConditionAuthority); (told != "") != step.told {
+			if told := h.complaintOf(condition.AuthorityReplaced.Type); (told != "") != step.told {
 				t.Errorf("trusted are %d: %q", len(step.trusted), told)
 			}
 		}
@@ -224,7 +225,7 @@ func TestAHostWithoutItsCertificates(t *testing.T) {
 				h.apply(webOf("busybox", ""))
 			}
 			h.after(time.Minute)
-			if told := h.complaintOf(archive.ConditionArchived); strings.Contains(told, "restore its cluster.name and its certificates") == certified || len(h.running()) != 1 {
+			if told := h.complaintOf(condition.StateSetAside.Type); strings.Contains(told, "restore its cluster.name and its certificates") == certified || len(h.running()) != 1 {
 				t.Errorf("certified %t: %d containers run, told is %q", certified, len(h.running()), told)
 			}
 		}

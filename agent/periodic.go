@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/bridge"
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -174,7 +175,7 @@ func (k *housekeeper) imageGCTask() periodicTask {
 		k.metrics.ObserveImageGC(c)
 		k.recordCollection(c, err, failed)
 		if failed && !isGCPostponed(err) {
-			k.loop.hosts.ReportProblem(ctx, nodes.ConditionImageGC, "ImageGCFailed", nodes.MessageOf(err))
+			k.loop.hosts.ReportProblem(ctx, condition.ImageGCFailed, "ImageGCFailed", nodes.MessageOf(err))
 		}
 		failed = err != nil
 		return nil
@@ -321,12 +322,12 @@ func (k *housekeeper) pressureTask() periodicTask {
 		}
 		_ = k.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
 			k.loop.hosts.UpdatePressure(r)
-			k.loop.hosts.SetProblem(nodes.ConditionNetwork, "ForwardingRefused", refused)
-			k.loop.hosts.SetProblem(nodes.ConditionRangeUnusable, "SetupFailed", nodes.MessageOf(podRange.Err))
-			if k.loop.Node.Report.Problems[podranges.Condition].Reason == podranges.ReasonChanged {
+			k.loop.hosts.SetProblem(condition.PodNetworkRefused, "ForwardingRefused", refused)
+			k.loop.hosts.SetProblem(condition.PodRangeUnusable, "SetupFailed", nodes.MessageOf(podRange.Err))
+			if k.loop.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == podranges.ReasonChanged {
 				outdated = "" // that condition lists the pods, and the cause
 			}
-			k.loop.hosts.SetProblem(nodes.ConditionPodAddresses, "OutsidePodRange", outdated)
+			k.loop.hosts.SetProblem(condition.PodAddressesOutdated, "OutsidePodRange", outdated)
 			return nil
 		})
 		return nil
@@ -354,7 +355,7 @@ func (k *housekeeper) cniTask() periodicTask {
 			if flipped { // otherwise an update would stop the old pod first, and only then find that the warm pod is outdated
 				l.localPods.Pods.DiscardNetworked("the host's CNI configuration appeared or became unusable")
 			}
-			l.hosts.SetProblem(nodes.ConditionCNI, "NetworkPluginNotReady", problem)
+			l.hosts.SetProblem(condition.PodNetworkNotReady, "NetworkPluginNotReady", problem)
 			l.hosts.SaveReport() // with Report.CNI, once the fleet level allows it
 			return nil
 		})
@@ -377,7 +378,7 @@ func (k *housekeeper) defaultRuntimeTask() periodicTask {
 		// While containerd does not answer, the host is not ready, and the last result stays.
 		if problem, err := k.runtime.CheckDefaultRuntime(check); err == nil && problem != reported {
 			reported = problem
-			k.loop.hosts.ReportProblem(ctx, nodes.ConditionRuntime, "RuncUsed", nodes.Shorten(problem))
+			k.loop.hosts.ReportProblem(ctx, condition.DefaultRuntimeUnusable, "RuncUsed", nodes.Shorten(problem))
 		}
 		return nil
 	}}
@@ -397,7 +398,7 @@ func (k *housekeeper) importTask() periodicTask {
 		if reported = nodes.MessageOf(err); err != nil {
 			k.loop.Warn("ImageImportFailed", err)
 		}
-		k.loop.hosts.ReportProblem(ctx, nodes.ConditionImageImport, "InvalidArchive", nodes.MessageOf(err))
+		k.loop.hosts.ReportProblem(ctx, condition.ImageImportFailed, "InvalidArchive", nodes.MessageOf(err))
 		return nil
 	}}
 }

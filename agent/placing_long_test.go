@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
 )
 
@@ -41,7 +42,7 @@ func (s *story) config(h *storyHost) map[string]string {
 // conditions returns the messages of the condition WriteOverwritten of all hosts.
 func (s *story) conditions() (text string) {
 	for _, h := range s.hosts {
-		text += h.loop.Node.Report.Problems[conflicts.ConditionOverwritten].Message
+		text += h.loop.Node.Report.Problems[condition.WriteOverwritten.Type].Message
 	}
 	return text
 }
@@ -134,7 +135,7 @@ func TestAWriteThatMayBeLost(t *testing.T) {
 		s.patchConfig(two, "bob", "b", fmt.Sprint(n+1))
 	}
 	s.settle()
-	text := one.loop.Node.Report.Problems[conflicts.ConditionOverwritten].Message
+	text := one.loop.Node.Report.Problems[condition.WriteOverwritten.Type].Message
 	if !strings.Contains(text, "ana on host-01") || !strings.Contains(text, "bob on host-02") || !strings.Contains(text, "too many changes") || s.conditions() != text {
 		t.Errorf("host-01 reports %q, all hosts %q", text, s.conditions())
 	}
@@ -214,7 +215,7 @@ func TestAFileOlderThanTheHistory(t *testing.T) {
 
 func (h *testHost) overwritten() string {
 	h.quiet()
-	return conditionOf(h.node(), conflicts.ConditionOverwritten).Message
+	return conditionOf(h.node(), condition.WriteOverwritten.Type).Message
 }
 
 // Every lost write is reported, also after a restart, until the write is repeated or an hour has passed.
@@ -242,7 +243,7 @@ func TestAllLostWritesAreReported(t *testing.T) {
 		expect := func(when string, want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			text := conditionOf(two.loop.NodeObject("host-01"), conflicts.ConditionOverwritten).Message
+			text := conditionOf(two.loop.NodeObject("host-01"), condition.WriteOverwritten.Type).Message
 			got := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.Contains(text, "configmap/default/"+name) })
 			if !slices.Equal(got, want) {
 				t.Fatalf("%s the condition lists %v, not %v: %s", when, got, want, text)

@@ -23,10 +23,10 @@ import (
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/podranges"
-	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // clusterCIDR returns a manifest that gives each host 16 addresses.
@@ -61,7 +61,7 @@ func (f *testFleet) expectRanges(count int, limit time.Duration) (ranges map[str
 func (f *testFleet) expectRangeProblem(host, reason string) (message string) {
 	f.t.Helper()
 	f.within(3*time.Minute, host+" reports "+reason, func() bool {
-		c := conditionOf(f.up()[0].loop.NodeObject(host), podranges.Condition)
+		c := conditionOf(f.up()[0].loop.NodeObject(host), condition.PodRangeProblem.Type)
 		message = c.Message
 		return c.Reason == reason
 	})
@@ -163,7 +163,7 @@ func TestDoorsAssignPodRanges(t *testing.T) {
 		f.add("fourth", false)
 		t.Logf("a new host has its range after %s", f.within(15*time.Second, "it has a range", func() bool { return f.hosts[3].ownNode().Spec.PodCIDR != "" }))
 		fifth := f.add("fifth", false)
-		f.within(5*time.Second, "it reports the cause", func() bool { return conditionOf(fifth.ownNode(), podranges.Condition).Reason != "" })
+		f.within(5*time.Second, "it reports the cause", func() bool { return conditionOf(fifth.ownNode(), condition.PodRangeProblem.Type).Reason != "" })
 		f.within(time.Minute, "all are ready", f.allReady)
 		if message := f.expectRangeProblem("fifth", "PodRangesExhausted"); !strings.Contains(message, "create another ClusterCIDR") || f.hosts[0].podReport().OK {
 			t.Errorf("the status is OK, or the message is %q", message)
@@ -214,7 +214,7 @@ func TestHostThatGivesWayReportsIt(t *testing.T) {
 		two.apply(clusterCIDR("first", "ipv4: 10.244.0.0/28"))
 		two.apply(clusterCIDR("second", "ipv4: 10.245.0.0/28"))
 		f.within(3*time.Minute, "a door without a peer assigns nothing", func() bool {
-			return conditionOf(two.ownNode(), podranges.Condition).Reason == "PodRangeNotAssigned"
+			return conditionOf(two.ownNode(), condition.PodRangeProblem.Type).Reason == "PodRangeNotAssigned"
 		})
 		f.net.Mend("host-02", "plain")
 		f.net.Mend("plain", "host-02")
@@ -230,7 +230,7 @@ func TestHostThatGivesWayReportsIt(t *testing.T) {
 		setAddress("10.245.0.1")
 		f.expectRangeProblem("host-02", "")
 		for _, h := range f.hosts {
-			if lost := conditionOf(h.ownNode(), conflicts.ConditionOverwritten).Message; lost != "" || h.loop.NodeObject("host-02").Labels["zone"] != "a" {
+			if lost := conditionOf(h.ownNode(), condition.WriteOverwritten.Type).Message; lost != "" || h.loop.NodeObject("host-02").Labels["zone"] != "a" {
 				t.Errorf("%s has lost the label, or reports %q", h.cfg.Node.Name, lost)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -91,7 +92,7 @@ func TestRealListenAddressComesLate(t *testing.T) {
 	a := h.start()
 	condition := func() string {
 		for _, c := range core.ListCached[*corev1.Node](a.loop.Env, nodes.Resource)[0].Status.Conditions {
-			if c.Type == nodes.ConditionListenAddress {
+			if c.Type == condition.ListenAddressMissing.Type {
 				return c.Message
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -95,7 +95,7 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 	run("iptables -P INPUT DROP; iptables -A INPUT -i lo -j ACCEPT")
 	a := restart(address)
 	unavailable := func() bool {
-		return strings.Contains(fmt.Sprint(a.loop.NodeObject("host-01").Status.Conditions), string(nodes.ConditionPodAPI))
+		return strings.Contains(fmt.Sprint(a.loop.NodeObject("host-01").Status.Conditions), string(condition.PodAPIUnavailable.Type))
 	}
 	h.eventually("the event appears", func() bool { return strings.Contains(kubectl.Run("", "get", "events", "-A"), "PodAPINotServed") })
 	if unavailable() {

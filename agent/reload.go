@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/file"
 )
 
@@ -44,11 +45,11 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
 		a.loop.Node.Report.Labels, a.loop.Node.Report.Taints = cfg.Node.Labels, taints
 		if cfg.Cluster.Name == a.cfg.Cluster.Name {
-			a.loop.hosts.SetProblem(conditionFleetKept, "", "")
+			a.loop.hosts.SetProblem(condition.FleetNameChanged, "", "")
 		}
 		a.loop.hosts.PublishNode(a.loop.Node)
 		a.loop.hosts.SaveReport()
-		a.loop.hosts.SetProblem(nodes.ConditionRestart, "ConfigurationChanged", pending)
+		a.loop.hosts.SetProblem(condition.RestartNeeded, "ConfigurationChanged", pending)
 		return nil
 	})
 }
@@ -60,7 +61,7 @@ func newJoining(a *Agent) *joining.Host {
 	return joining.New(joining.Config{
 		Paths: a.cfg.joinPaths(), Log: a.log, Fleet: a.fleet, Standalone: a.trust.own != "", Target: a.cfg.joinTarget, Node: a.loop.NodeObject,
 		Report: func(ctx context.Context, message string) {
-			a.loop.hosts.ReportProblem(ctx, nodes.ConditionJoinToken, "NotJoinedYet", nodes.Shorten(message))
+			a.loop.hosts.ReportProblem(ctx, condition.JoinTokenPending, "NotJoinedYet", nodes.Shorten(message))
 		},
 	})
 }
@@ -125,7 +126,7 @@ func (a *Agent) Reloaded(err error) {
 		return
 	}
 	a.loop.Warn("InvalidConfiguration", err)
-	a.loop.hosts.ReportProblem(ctx, nodes.ConditionConfiguration, "InvalidConfiguration", nodes.MessageOf(err))
+	a.loop.hosts.ReportProblem(ctx, condition.ConfigurationInvalid, "InvalidConfiguration", nodes.MessageOf(err))
 }
 
 // reportIgnoredKeys reports, as a condition of the Node, which keys of the current configuration this release does not know.
@@ -134,7 +135,7 @@ func (a *Agent) reportIgnoredKeys() {
 	if a.cfg.Ignored != "" {
 		ignored = nodes.Shorten("picketd ignores configuration keys that this release does not support: " + a.cfg.Ignored)
 	}
-	a.loop.hosts.SetProblem(nodes.ConditionConfiguration, "UnknownKeys", ignored)
+	a.loop.hosts.SetProblem(condition.ConfigurationInvalid, "UnknownKeys", ignored)
 }
 
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.

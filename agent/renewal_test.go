@@ -11,8 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // short is the validity of certificates that are due in a quarter of an hour: they are valid since an hour ago.
@@ -76,7 +76,7 @@ func (h *fleetHost) leaf() *x509.Certificate { return h.trust.identity().Certifi
 
 func (h *fleetHost) certificateProblem() string {
 	for _, c := range h.loop.NodeObject(h.cfg.Node.Name).Status.Conditions {
-		if c.Type == nodes.ConditionCertificate {
+		if c.Type == condition.CertificateProblem.Type {
 			return c.Message
 		}
 	}

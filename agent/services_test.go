@@ -19,9 +19,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/network/services"
-	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/condition"
 )
 
 func serviceRange(name, cidrs string) string {
@@ -143,15 +142,15 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 		}
 		h.after(5 * time.Minute)
 		before := h.running()[0].ID
-		if len(h.clusterIPs()) != 1 || len(variables()) > 0 || h.serviceProblem(services.ConditionProxyMissing) != "" {
-			t.Fatalf("without a range: %v, %v, %q", h.clusterIPs(), variables(), h.serviceProblem(services.ConditionProxyMissing))
+		if len(h.clusterIPs()) != 1 || len(variables()) > 0 || h.serviceProblem(condition.ServiceProxyMissing.Type) != "" {
+			t.Fatalf("without a range: %v, %v, %q", h.clusterIPs(), variables(), h.serviceProblem(condition.ServiceProxyMissing.Type))
 		}
 
 		h.apply(serviceRange("a", "10.96.0.0/16"))
-		if h.after(30 * time.Second); h.clusterIPs()["kubernetes"] != "10.87.0.1" || h.serviceProblem(services.ConditionProxyMissing) != "" {
-			t.Errorf("with a new range: %v, %q", h.clusterIPs(), h.serviceProblem(services.ConditionProxyMissing))
+		if h.after(30 * time.Second); h.clusterIPs()["kubernetes"] != "10.87.0.1" || h.serviceProblem(condition.ServiceProxyMissing.Type) != "" {
+			t.Errorf("with a new range: %v, %q", h.clusterIPs(), h.serviceProblem(condition.ServiceProxyMissing.Type))
 		}
-		if h.after(25 * time.Second); h.serviceProblem(services.ConditionProxyMissing) == "" || h.running()[0].ID != before {
+		if h.after(25 * time.Second); h.serviceProblem(condition.ServiceProxyMissing.Type) == "" || h.running()[0].ID != before {
 			t.Error("the missing proxy is not reported, or the container has restarted")
 		}
 		h.apply(webOf("busybox:2", ""))
@@ -168,7 +167,7 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 
 		h.stop()
 		h.boot()
-		if h.after(90 * time.Second); h.serviceProblem(services.ConditionProxyMissing) != "" {
+		if h.after(90 * time.Second); h.serviceProblem(condition.ServiceProxyMissing.Type) != "" {
 			t.Error("the proxy has no time to reconnect")
 		}
 		h.after(time.Minute)
@@ -178,8 +177,8 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 		if err := errors.Join(h.delete(objects.ResourceServices, "default", "my-dns"), h.delete(objects.ResourceServiceCIDRs, "", "a")); err != nil {
 			t.Fatal(err)
 		}
-		if h.after(10 * time.Second); len(h.clusterIPs()) != 0 || h.serviceProblem(services.ConditionProxyMissing) != "" {
-			t.Errorf("after the deletion of the range: %v, %q", h.clusterIPs(), h.serviceProblem(services.ConditionProxyMissing))
+		if h.after(10 * time.Second); len(h.clusterIPs()) != 0 || h.serviceProblem(condition.ServiceProxyMissing.Type) != "" {
+			t.Errorf("after the deletion of the range: %v, %q", h.clusterIPs(), h.serviceProblem(condition.ServiceProxyMissing.Type))
 		}
 	})
 }
@@ -206,11 +205,11 @@ func TestServiceFromADeletedRangeIsReported(t *testing.T) {
 		f.net.Heal()
 		f.within(2*time.Minute, "the doors report the Service", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return strings.Contains(h.serviceProblem(services.ConditionConflict), "default/web is from a deleted ServiceCIDR")
+				return strings.Contains(h.serviceProblem(condition.ServiceConflict.Type), "default/web is from a deleted ServiceCIDR")
 			})
 		})
 		one.apply(serviceRange("a", "10.96.0.0/16"))
-		f.within(time.Minute, "the problem ends", func() bool { return two.serviceProblem(services.ConditionConflict) == "" })
+		f.within(time.Minute, "the problem ends", func() bool { return two.serviceProblem(condition.ServiceConflict.Type) == "" })
 	})
 }
 
@@ -236,7 +235,7 @@ func (f *testFleet) healServices(t *testing.T, count int) (final map[string]stri
 	f.hosts[0].after(30 * time.Second)
 	f.within(5*time.Minute, "the addresses stay unique", settled)
 	for _, h := range f.hosts {
-		if lost := h.serviceProblem(conflicts.ConditionOverwritten); lost != "" {
+		if lost := h.serviceProblem(condition.WriteOverwritten.Type); lost != "" {
 			t.Errorf("%s reports: %s", h.cfg.Node.Name, lost)
 		}
 	}
@@ -274,7 +273,7 @@ func TestClusterIPsAreUniqueAfterAPartition(t *testing.T) {
 				}
 				for _, h := range f.hosts {
 					h.after(10 * time.Second)
-					if problem := h.serviceProblem(services.ConditionConflict); problem != "" {
+					if problem := h.serviceProblem(condition.ServiceConflict.Type); problem != "" {
 						t.Errorf("%s reports: %s", h.cfg.Node.Name, problem)
 					}
 				}
@@ -291,13 +290,13 @@ func TestAConflictInAFullRangeIsReported(t *testing.T) {
 		f.net.Heal()
 		f.within(5*time.Minute, "the doors report the conflict", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return strings.Contains(h.serviceProblem(services.ConditionConflict), "create another ServiceCIDR")
+				return strings.Contains(h.serviceProblem(condition.ServiceConflict.Type), "create another ServiceCIDR")
 			})
 		})
 		f.hosts[0].apply(serviceRange("b", "10.97.0.0/16"))
 		f.healServices(t, 3)
 		f.within(time.Minute, "the report ends", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.serviceProblem(services.ConditionConflict) == "" })
+			return f.everywhere(func(h *fleetHost) bool { return h.serviceProblem(condition.ServiceConflict.Type) == "" })
 		})
 	})
 }
@@ -319,12 +318,12 @@ func TestRequestedAddressesAfterAPartition(t *testing.T) {
 		}
 		want := "Service default/late has " + final["late"] + ", because another Service also requested 10.96.0.10: change or remove its clusterIP, and apply it again"
 		f.within(time.Minute, "the doors report the displaced Service", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.serviceProblem(services.ConditionConflict) == want })
+			return f.everywhere(func(h *fleetHost) bool { return h.serviceProblem(condition.ServiceConflict.Type) == want })
 		})
 		one.apply(serviceOf("late", "clusterIP: 10.96.0.11"))
 		f.within(time.Minute, "the report ends", func() bool {
 			return f.everywhere(func(h *fleetHost) bool {
-				return h.serviceProblem(services.ConditionConflict) == "" && h.clusterIPs()["late"] == "10.96.0.11"
+				return h.serviceProblem(condition.ServiceConflict.Type) == "" && h.clusterIPs()["late"] == "10.96.0.11"
 			})
 		})
 	})

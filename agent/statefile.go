@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/state"
@@ -25,13 +24,6 @@ import (
 // defaultFleet is the fleet name of a standalone host. Older releases use it for every fleet without a cluster.name, regardless of the name
 // in its certificates.
 const defaultFleet = "picket"
-
-const (
-	// conditionFleetKept means that the host stays in a fleet other than cluster.name.
-	conditionFleetKept corev1.NodeConditionType = "FleetNameChanged"
-	// conditionFleetMismatch means that cluster.name differs from the name in the certificates, and no other host uses it.
-	conditionFleetMismatch corev1.NodeConditionType = "FleetNameMismatch"
-)
 
 // fleetNamer chooses the fleet's name when cluster.name is not set.
 type fleetNamer struct {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/agent/internal/host/secrets"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // withLogin runs a raised host by itself, with a pod that has the Secret login in its environment.
@@ -113,7 +113,7 @@ func TestALostStateKey(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		said := h.complaintOf(secrets.ConditionLocked)
+		said := h.complaintOf(condition.SecretsLocked.Type)
 		for _, want := range []string{"Secret/default/login", h.cfg.generatedStateKey(), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
 			if !strings.Contains(said, strings.TrimSuffix(want, ",")) {
 				t.Errorf("%q does not name %s", said, want)
@@ -125,8 +125,8 @@ func TestALostStateKey(t *testing.T) {
 		h.apply(otherLogin)
 		h.after(15 * time.Minute)
 		h.restart(func(key string) { mustWrite(t, key, append(mustRead(t, key), old...), 0o600) })
-		if _, ok := h.loop.Cache.Get(objects.ResourceSecrets, "default", "other"); !ok || !h.hasLogin() || h.complaintOf(secrets.ConditionLocked) != "" {
-			t.Errorf("with both keys there is still %q", h.complaintOf(secrets.ConditionLocked))
+		if _, ok := h.loop.Cache.Get(objects.ResourceSecrets, "default", "other"); !ok || !h.hasLogin() || h.complaintOf(condition.SecretsLocked.Type) != "" {
+			t.Errorf("with both keys there is still %q", h.complaintOf(condition.SecretsLocked.Type))
 		}
 	})
 }
@@ -135,12 +135,12 @@ func TestALostStateKey(t *testing.T) {
 func TestALockedSecretIsAppliedAgain(t *testing.T) {
 	withLogin(t, func(t *testing.T, h *testHost) {
 		h.restart(func(key string) { mustWrite(t, key, newStateKey(t), 0o600) })
-		if h.hasLogin() || h.complaintOf(secrets.ConditionLocked) == "" {
+		if h.hasLogin() || h.complaintOf(condition.SecretsLocked.Type) == "" {
 			t.Fatal("a wrong key opens the Secret")
 		}
 		h.apply(loginOf)
-		if !h.hasLogin() || h.complaintOf(secrets.ConditionLocked) != "" {
-			t.Errorf("there is still %q", h.complaintOf(secrets.ConditionLocked))
+		if !h.hasLogin() || h.complaintOf(condition.SecretsLocked.Type) != "" {
+			t.Errorf("there is still %q", h.complaintOf(condition.SecretsLocked.Type))
 		}
 	})
 }
@@ -211,7 +211,7 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 			t.Fatal(err)
 		}
 		one.boot()
-		f.within(time.Minute, "it has the Secret again", func() bool { return one.hasLogin() && one.complaintOf(secrets.ConditionLocked) == "" })
+		f.within(time.Minute, "it has the Secret again", func() bool { return one.hasLogin() && one.complaintOf(condition.SecretsLocked.Type) == "" })
 	})
 }
 

@@ -18,11 +18,11 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/usage"
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
 )
 
@@ -98,7 +98,7 @@ func TestAReinstalledHostReplacesItsReport(t *testing.T) {
 		f.guard()
 		door, old := f.hosts[0], f.hosts[1]
 		for i := range 10 {
-			old.loop.hosts.ReportProblem(t.Context(), nodes.ConditionRestart, "Changed", fmt.Sprint("change ", i))
+			old.loop.hosts.ReportProblem(t.Context(), condition.RestartNeeded, "Changed", fmt.Sprint("change ", i))
 		}
 		f.within(time.Minute, "the Report arrives", f.allReady)
 		old.kill()

@@ -138,3 +138,16 @@ func TestUncheckedOverridesAreAProblem(t *testing.T) {
 		}
 	})
 }
+
+func TestTitlesOfConditions(t *testing.T) {
+	for reason, want := range map[string]string{
+		"ClusterDNSUnavailable": "Cluster DNS unavailable",
+		"ImageGCFailed":         "Image GC failed",
+		"PodAPIUnavailable":     "Pod API unavailable",
+		"FanBroken":             "Fan broken", // from a newer release
+	} {
+		if got := titleOf(report.Problem{Hosts: []string{"a"}, Reason: reason}, &corev1.Node{}); got != want {
+			t.Errorf("%s: got %q, want %q", reason, got, want)
+		}
+	}
+}

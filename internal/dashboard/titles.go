@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
@@ -38,16 +39,7 @@ var daemonSetTitles = map[string]string{
 	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
 	"UpgradeRequired":                                 "Annotation needs a finished upgrade",
 	"InvalidOverrides":                                "Overrides are invalid",
-	"PodRequestsRefused":                              "Pod API requests are rejected",
-}
-
-// hostTitles has the titles for the reasons of hosts that are unclear as words.
-var hostTitles = map[string]string{
-	"OtherGossipKeys":          "Gossip keys differ",
-	"OtherAuthorities":         "CA bundle differs",
-	report.ReasonRebootOverdue: "Host has not returned from its reboot",
-	"PIDPressure":              "PID pressure",
-	"PodRequestsRefused":       "Pod API requests are rejected",
+	string(condition.PodRequestsRefused.Type):         condition.PodRequestsRefused.Title,
 }
 
 // jobTitles has the titles for the reasons of Jobs that have not failed.
@@ -75,16 +67,30 @@ func titleOf(p report.Problem, node *corev1.Node) string {
 	ready := readyCondition(node)
 	switch {
 	case p.Reason != ready.Reason:
-		return cmp.Or(hostTitles[p.Reason], splitWords(p.Reason))
+		return hostTitle(p.Reason)
 	case ready.Status == corev1.ConditionFalse:
-		return "Host is not ready"
+		return condition.Ready.Title
 	}
 	return "Host is unreachable"
 }
 
+// hostTitle returns the title for a Node condition, or for a problem that the report finds itself.
+func hostTitle(reason string) string {
+	switch reason {
+	case "OtherGossipKeys":
+		return "Gossip keys differ"
+	case "OtherAuthorities":
+		return "CA bundle differs"
+	case report.ReasonRebootOverdue:
+		return "Host has not returned from its reboot"
+	}
+	row, _ := condition.Lookup(corev1.NodeConditionType(reason))
+	return cmp.Or(row.Title, splitWords(reason))
+}
+
 var wordStart = regexp.MustCompile(`[A-Z][a-z]`)
 
-// splitWords converts the type of a condition to words: "DiskPressure" becomes "Disk pressure".
+// splitWords converts the type of a newer release's condition to words: "FanBroken" becomes "Fan broken".
 func splitWords(name string) string {
 	if name == "" {
 		return "Host has a problem"

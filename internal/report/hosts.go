@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // addHosts counts the hosts, and adds the problems in their Node conditions.
@@ -24,18 +25,19 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		pressure, daemons, rebooting := false, DaemonConditions(n), IsRebooting(n)
 		ready := corev1.NodeCondition{Status: corev1.ConditionUnknown, Message: "no status reported yet"}
 		for _, c := range n.Status.Conditions {
+			row, _ := condition.Lookup(c.Type)
 			switch d, fromDaemon := daemons[c.Type]; {
 			case c.Type == corev1.NodeReady:
 				ready = c
-			case rebooting && (fromDaemon || slices.Contains(bootConditions, c.Type)):
-			case c.Type == "NotJoined" && len(s.Rebooting) > 0 && len(s.Rebooting) == len(nodes)-1: // all other hosts are rebooting
+			case rebooting && (fromDaemon || row.DuringReboot):
+			case row == condition.NotJoined && len(s.Rebooting) > 0 && len(s.Rebooting) == len(nodes)-1: // all other hosts are rebooting
 			case fromDaemon:
 				if d.Bad {
 					s.add(daemonProblem(n.Name, d.Daemon, c))
 				}
 			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
 				s.add(unstablePods(n.Name, c))
-			case c.Status == corev1.ConditionTrue && c.Type == conditionPodRequests:
+			case c.Status == corev1.ConditionTrue && row == condition.PodRequestsRefused:
 				s.addRefusedRequests(n.Name, c)
 			case c.Status == corev1.ConditionTrue:
 				pressure = pressure || strings.HasSuffix(string(c.Type), "Pressure")
@@ -53,7 +55,7 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 
 // conditionMessages returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
 func conditionMessages(c corev1.NodeCondition) []string {
-	if c.Type == "WriteOverwritten" {
+	if c.Type == condition.WriteOverwritten.Type {
 		return strings.Split(c.Message, "\n")
 	}
 	return []string{c.Message}
@@ -90,7 +92,10 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 // addCondition adds the problem of a Node condition. The message of a Peer... condition begins with the name of the suspected host. The
 // problem is listed once under that host, although all its neighbours may report it.
 func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
-	message = cmp.Or(plainMessages[message], message)
+	row, _ := condition.Lookup(c.Type)
+	if c.Reason != "" {
+		message = cmp.Or(row.Message, message)
+	}
 	suspect, rest, found := strings.Cut(message, ": ")
 	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
 		listed := func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }
@@ -109,7 +114,7 @@ func (s *Status) addCondition(host string, c corev1.NodeCondition, message strin
 
 // HasNotJoined reports whether the status comes from a host that should be in a fleet and has not reached any other host.
 func (s *Status) HasNotJoined() bool {
-	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == "NotJoined" })
+	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(condition.NotJoined.Type) })
 }
 
 // unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
@@ -121,35 +126,13 @@ func unstablePods(host string, c corev1.NodeCondition) Problem {
 	return p
 }
 
-// conditionCommands has the next command for the Node conditions that have a better one than picket describe node. HOST stands for
-// the name of the host.
-var conditionCommands = map[corev1.NodeConditionType]string{
-	"DefaultRuntimeUnusable":  "containerd config dump | grep -i runtime  # on HOST",
-	"DiskPressure":            "df -h; df -i  # on HOST",
-	"JoinTokenPending":        "journalctl -u picketd -p warning  # on HOST; picketd retries until you fix the cause, or replace or remove the token file",
-	"MemoryPressure":          "free -m; ps aux --sort=-rss | head  # on HOST",
-	"NotJoined":               "picketd check  # on HOST, after you fix the firewall or picketd.yaml",
-	"ObjectsOutdated":         "journalctl -u picketd -p warning  # on HOST",
-	"OperationFailing":        "journalctl -u picketd -p warning  # on HOST",
-	"PIDPressure":             "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
-	"PeerCannotJoin":          "picket status  # on HOST",
-	"PodNetworkNotReady":      "picket get pods -A --field-selector spec.nodeName=HOST  # check the network plugin's pod, or apply its DaemonSet",
-	"PodAddressesOutdated":    "picket get pods -A -o wide --field-selector spec.nodeName=HOST",
-	"RestartNeeded":           "systemctl restart picketd  # on HOST; its containers keep running",
-	"ServiceConflict":         "picket get services -A",
-	"ServiceEndpointsOmitted": "picket get endpoints -A",
-	"ServiceProxyMissing":     "picket get pods -A --field-selector spec.nodeName=HOST",
-	"StorageFailed":           "df -h; df -i; dmesg | tail  # on HOST",
-	"WriteOverwritten":        "picket get events -A --field-selector reason=Overwritten",
-}
-
 // conditionCommand returns the command that repairs a condition of a host, or shows its details.
 func conditionCommand(c corev1.NodeCondition, host string) string {
-	command := cmp.Or(conditionCommands[c.Type], "picket describe node HOST")
-	if c.Type == "PeerUnreachable" {
-		command = connectionCommand(c.Message)
+	row, _ := condition.Lookup(c.Type)
+	if row == condition.PeerUnreachable {
+		row.Command = cmp.Or(connectionCommand(c.Message), row.Command)
 	}
-	return strings.ReplaceAll(command, "HOST", host)
+	return row.CommandFor(host)
 }
 
 // connectionCommand returns the command for the cause of a failed connection check, which only the message has. The package depends on
@@ -161,14 +144,7 @@ func connectionCommand(message string) string {
 	case strings.Contains(message, "MTU"):
 		return "grep . /sys/class/net/*/mtu  # on HOST, then on the other host; no MTU may exceed that of the network between them"
 	}
-	return "date -u; picketd check  # on HOST, then on the other host"
-}
-
-// plainMessages replaces the kubelet's messages, which Nodes keep for tools that expect them.
-var plainMessages = map[string]string{
-	"kubelet has disk pressure":                 "the disk that holds dataDir or containerd's data is low on space or inodes (DiskPressure)",
-	"kubelet has insufficient memory available": "the host is low on memory (MemoryPressure)",
-	"kubelet has insufficient PID available":    "the host is low on process IDs (PIDPressure)",
+	return ""
 }
 
 // addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in

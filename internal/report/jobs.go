@@ -96,9 +96,6 @@ type JobHostGroup struct {
 	Names []string
 }
 
-// HasJobProblem reports whether a Job has failed on a host, or has missed it.
-func HasJobProblem(h job.Host) bool { return h.State.IsFailure() || h.State == job.Missed }
-
 // jobStateOrder lists the states that need attention first.
 var jobStateOrder = []job.State{job.Failed, job.Interrupted, job.Missed, job.Rebooting, job.Running, job.Waiting, job.Succeeded, job.NotPlaced}
 

@@ -26,13 +26,6 @@ func IsRebooting(n *corev1.Node) bool { return fleetinfo.IsRebooting(n.Annotatio
 // ReasonRebootOverdue is the reason of the problem that a host has not returned from its reboot in time.
 const ReasonRebootOverdue = "RebootOverdue"
 
-// bootConditions are the Node conditions that a host can have because it stops or starts. Its other conditions, such as a full disk, are
-// problems during a reboot too.
-var bootConditions = []corev1.NodeConditionType{
-	"ClusterDNSUnavailable", "ListenAddressMissing", "NotJoined", "ObjectsOutdated", "PeerCannotJoin", "PeerUnreachable", "PodNetworkNotReady",
-	"ServiceProxyMissing", conditionPodRequests, daemonset.NodePodsUnstable,
-}
-
 // lastingReasons are the reasons of the condition Ready that do not end with a reboot.
 var lastingReasons = []string{"NodeDeleted", "PicketdOutdated"}
 

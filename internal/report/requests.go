@@ -7,12 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// conditionPodRequests has a line for each DaemonSet or bare pod whose API requests keep failing on a host.
-const conditionPodRequests = "PodRequestsRefused"
-
 var workloadLine = regexp.MustCompile(`^(DaemonSet|Pod) ([a-z0-9-]+)/([a-z0-9.-]+): (.*)$`)
 
-// addRefusedRequests adds the problems in conditionPodRequests. A DaemonSet gets one problem, with the message of its first host.
+// addRefusedRequests adds the problems in condition.PodRequestsRefused. A DaemonSet gets one problem, with the message of its first host.
 func (s *Status) addRefusedRequests(host string, c corev1.NodeCondition) {
 	for line := range strings.SplitSeq(c.Message, "\n") {
 		p := Problem{

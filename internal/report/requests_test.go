@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/condition"
 )
 
 func TestRefusedRequestsAreOneProblemForEachDaemonSet(t *testing.T) {
@@ -14,7 +16,7 @@ func TestRefusedRequestsAreOneProblemForEachDaemonSet(t *testing.T) {
 		nodes[i].Name = fmt.Sprint("host-", i)
 		nodes[i].Status.Conditions = []corev1.NodeCondition{
 			{Type: corev1.NodeReady, Status: corev1.ConditionTrue},
-			{Type: conditionPodRequests, Status: corev1.ConditionTrue, Message: message},
+			{Type: condition.PodRequestsRefused.Type, Status: corev1.ConditionTrue, Message: message},
 		}
 	}
 	var got []string

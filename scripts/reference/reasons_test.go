@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const reasonsPage = "docs/reference/reasons.md"
@@ -42,6 +43,7 @@ var sinks = []struct{ path, typeName, field, use string }{
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Type", setCondition},
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Reason", detail},
 	{"k8s.io/api/batch/v1", "JobCondition", "Reason", detail},
+	{module + "internal/condition", "Row", "Type", nodeCondition},
 	{module + "internal/report", "Problem", "Reason", detail},
 	{module + "internal/report", "DaemonSetLine", "Rollout", detail},
 }
@@ -53,7 +55,7 @@ var notTraced = map[string]string{
 	`codes.go: "Code" + strconv.Itoa(int(c))`:              "it is a code of a newer release",
 	`codes.go: "None"`:                                     "it is the absence of a reason",
 	"job.go: CodeCompleted.String()":                       "it repeats the state of a container on another host",
-	"node.go: slices.Sorted(maps.Keys(n.Report.Problems))": "findReasons traces the argument of SetProblem",
+	"node.go: slices.Sorted(maps.Keys(n.Report.Problems))": "SetProblem takes a condition.Row, whose Type is a sink",
 	`node.go: strings.Cut(spec, "=")`:                      "it is a taint of the user",
 	"plan.go: action.Reason":                               "findReasons traces it, and asks the action for the type of its event",
 	"plan.go: finish.Reason":                               "it repeats the reason of a finished Job's condition",
@@ -101,14 +103,26 @@ func findReasons(t *testing.T) map[string][]string {
 			add(reason, sink.use, normal)
 		}
 	}
-	setProblem := f.member(t, module+"agent/internal/host/hosts", "Manager", "SetProblem").(*types.Func)
-	for reason := range f.constants(t, setProblem.Signature().Params().At(0)) {
-		add(reason, nodeCondition, false)
-	}
 	for reason := range f.constants(t, f.member(t, module+"agent/daemonset", "Action", "Reason")) {
 		add(reason, warningEvent, daemonset.Action{Reason: reason}.EventType() == corev1.EventTypeNormal)
 	}
+	f.checkConditions(t, uses)
 	return uses
+}
+
+// checkConditions fails the test for a Node condition that has no row, which pods could write, and for a row that nothing uses.
+func (f *flow) checkConditions(t *testing.T, uses map[string][]string) {
+	for reason, as := range uses {
+		if _, found := condition.Lookup(corev1.NodeConditionType(reason)); !found && slices.Contains(as, nodeCondition) {
+			t.Errorf("the condition %s needs a row in internal/condition/table.go", reason)
+		}
+	}
+	scope, used := f.member(t, module+"internal/condition", "Row", "Type").Pkg().Scope(), slices.Collect(maps.Values(f.info.Uses))
+	for _, name := range scope.Names() {
+		if v, ok := scope.Lookup(name).(*types.Var); ok && !slices.Contains(used, types.Object(v)) {
+			t.Errorf("nothing reports condition.%s: pass it to hosts.Manager.SetProblem", name)
+		}
+	}
 }
 
 var (

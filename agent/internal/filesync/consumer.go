@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // Consumer applies the files of the manifests directory (manifest.Directory) through the loop, and remembers their errors.
@@ -110,7 +111,7 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 // Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.
 func (f *Consumer) Report(path string, errs manifest.Errors) {
 	f.SetErrors(path, errs)
-	f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionInvalid, "InvalidManifest", f.ErrorSummary())
+	f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsInvalid, "InvalidManifest", f.ErrorSummary())
 	if len(errs) == 0 {
 		f.manager.Log.Info("manifest is valid again", "file", path)
 		return

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -78,7 +79,7 @@ func (f *Consumer) reportOutdated() {
 		message += ". To restore the content of a file, run picket apply -f FILE. To keep the change, remove or update the file on every host that has it"
 	}
 	if message != f.lastMessage {
-		f.manager.hosts.ReportProblem(context.Background(), manifest.ConditionOutdated, "ManifestOutdated", message)
+		f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsOutdated, "ManifestOutdated", message)
 		f.lastMessage = message
 	}
 }

@@ -1,25 +1,19 @@
 package fleet
 
-import corev1 "k8s.io/api/core/v1"
-
-// Conditions about this host's connections to the fleet. See cluster.Health.
-const (
-	conditionNotJoined       corev1.NodeConditionType = "NotJoined"
-	conditionPeerCannotJoin  corev1.NodeConditionType = "PeerCannotJoin"
-	conditionPeerUnreachable corev1.NodeConditionType = "PeerUnreachable"
-	conditionObjectsOutdated corev1.NodeConditionType = "ObjectsOutdated"
+import (
+	"github.com/picketd/picket/internal/condition"
 )
 
-// ReportHealth calls set for each of these conditions, with an empty message if it does not apply.
-func (f *Connection) ReportHealth(set func(kind corev1.NodeConditionType, reason, message string)) {
+// ReportHealth calls set for each condition about this host's connections to the fleet, with an empty message if it does not apply.
+func (f *Connection) ReportHealth(set func(row condition.Row, reason, message string)) {
 	if f.Replication == nil {
 		return
 	}
 	h := f.Replication.Health()
-	set(conditionNotJoined, "JoinFailed", h.NotJoined)
-	set(conditionPeerCannotJoin, "JoinFailed", h.JoinFailing)
-	set(conditionPeerUnreachable, "CheckFailed", h.Unreachable)
-	set(conditionObjectsOutdated, "ReplicationFailed", h.Outdated)
+	set(condition.NotJoined, "JoinFailed", h.NotJoined)
+	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing)
+	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable)
+	set(condition.ObjectsOutdated, "ReplicationFailed", h.Outdated)
 }
 
 // WriteWarning returns the warning for a write on this host; "" if there is none. It extends api.Fleet.

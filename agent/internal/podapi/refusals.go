@@ -91,7 +91,7 @@ func (s *Refusals) Observe(request api.PodRequest) {
 	r.fix, r.granted, r.longestPause, r.last = request.Fix, request.Granted, max(r.longestPause, now.Sub(r.last)), now
 }
 
-// Message returns the message of nodes.ConditionPodRequests; "" if nothing persists. It has a line for each DaemonSet or bare pod, which
+// Message returns the message of condition.PodRequestsRefused; "" if nothing persists. It has a line for each DaemonSet or bare pod, which
 // is the same on all hosts with the same problem. Package report parses the lines. Call Message regularly: it also frees memory.
 func (s *Refusals) Message(ownPods func() []*corev1.Pod) string {
 	s.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // Member is the part of a cluster.Member that the loop needs.
@@ -86,7 +87,7 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 		}
 		m.refreshMembersBy(m.Now().Add(core.Tick))
 		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: change node.name on one of them", c.Node, c.Addresses[0], c.Addresses[1])
-		m.nameConflicts[c.Node] = nodes.ProblemCondition(nodes.ConditionNameTwice, "NodeNameTakenTwice", err.Error(), c.Since)
+		m.nameConflicts[c.Node] = nodes.ProblemCondition(condition.NameTakenTwice.Type, "NodeNameTakenTwice", err.Error(), c.Since)
 		if _, reported := before[c.Node]; !reported {
 			m.Warn("NodeNameTakenTwice", err)
 			m.PublishNode(m.NodeEntry(c.Node))

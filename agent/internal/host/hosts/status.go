@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // reportAfter delays the correction of this host's Report: two hosts with the same name would otherwise overwrite it constantly.
@@ -80,9 +81,9 @@ func (m *Manager) ApplyReport(name string) {
 }
 
 // SetProblem publishes a condition of this host to all hosts. An empty message removes the condition.
-func (m *Manager) SetProblem(kind corev1.NodeConditionType, reason, message string) {
+func (m *Manager) SetProblem(row condition.Row, reason, message string) {
 	all := m.Node.Report.Problems
-	c := all[kind]
+	c := all[row.Type]
 	if c.Message == message {
 		return
 	}
@@ -90,9 +91,9 @@ func (m *Manager) SetProblem(kind corev1.NodeConditionType, reason, message stri
 		c.Since = metav1.NewTime(m.Now())
 	}
 	c.Reason, c.Message = reason, message
-	all[kind] = c
+	all[row.Type] = c
 	if message == "" {
-		delete(all, kind)
+		delete(all, row.Type)
 	}
 	m.PublishNode(m.Node)
 	m.SaveReport()
@@ -155,6 +156,6 @@ func (m *Manager) BeginShutdown() {
 }
 
 // ReportProblem is SetProblem for callers outside the loop. It does nothing if the agent is stopping.
-func (m *Manager) ReportProblem(ctx context.Context, kind corev1.NodeConditionType, reason, message string) {
-	_ = m.Do(ctx, func() error { m.SetProblem(kind, reason, message); return nil })
+func (m *Manager) ReportProblem(ctx context.Context, row condition.Row, reason, message string) {
+	_ = m.Do(ctx, func() error { m.SetProblem(row, reason, message); return nil })
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/overrides"
 )
 
@@ -134,7 +135,7 @@ func (m *Manager) StopBarePods(namespace string) {
 
 // ReportPods publishes changes of pods.Set.ExtraPods and of copied values, and the unstable pods that no DaemonSet's status reports.
 func (m *Manager) ReportPods() {
-	m.hosts.SetProblem(daemonset.NodePodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
+	m.hosts.SetProblem(condition.PodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
 	if m.UpdateCopied() || !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
 		m.hosts.SaveReport()
 	}

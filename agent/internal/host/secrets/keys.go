@@ -6,22 +6,18 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
-
-// ConditionLocked exists while contents in the state file are encrypted with a key that is not here.
-const ConditionLocked corev1.NodeConditionType = "SecretsLocked"
 
 // ReportStateKeys reports problems with the state keys, and a newly generated key. It is called once, at startup.
 func (m *Manager) ReportStateKeys() {
 	for _, err := range m.Fleet.Settings.StateKeys.Problems {
 		m.Warn("InvalidStateKey", err)
 	}
-	m.hosts.SetProblem(nodes.ConditionStateKey, "InvalidStateKey", nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
+	m.hosts.SetProblem(condition.StateKeyInvalid, "InvalidStateKey", nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
 	if m.checkLocked(); m.LockedMessage != "" {
 		m.Warn("SecretsLocked", errors.New(m.LockedMessage))
 	}
@@ -41,7 +37,7 @@ func (m *Manager) checkLocked() {
 	if len(locked) > 0 {
 		m.LockedMessage = m.MissingKeyError(locked, with, m.Fleet.DB.Path()).Error()
 	}
-	m.hosts.SetProblem(ConditionLocked, "StateKeyMissing", m.LockedMessage)
+	m.hosts.SetProblem(condition.SecretsLocked, "StateKeyMissing", m.LockedMessage)
 }
 
 // MissingKeyError returns which objects in a state file cannot be decrypted, and what a user can do.

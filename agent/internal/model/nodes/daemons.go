@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/condition"
 )
 
 // DaemonFields are the conditions and annotations that the pods of a host wrote on its Node. The maps are replaced, never modified.
@@ -36,18 +38,10 @@ type Owner struct {
 	Pod types.UID `json:"pod,omitempty"`
 }
 
-// reservedConditions are all types that picketd reports.
-var reservedConditions = strings.Fields(`Ready MemoryPressure DiskPressure PIDPressure
-	AuditLogFailed AuthorityReplaced CertificateProblem ConfigurationInvalid DashboardCertificateInvalid DefaultRuntimeUnusable
-	FleetNameChanged FleetNameMismatch GossipKeysInvalid ImageGCFailed ImageImportFailed JoinTokenPending KeysOutdated LabelsIgnored ListenAddressMissing
-	ClusterDNSUnavailable PodAddressesOutdated PodRangeUnusable
-	ManifestsInvalid ManifestsOutdated NameTakenTwice NotJoined ObjectsOutdated OperationFailing PeerCannotJoin PeerUnreachable
-	PodAPIUnavailable PodNetworkNotReady PodNetworkRefused PodRangeProblem PodRequestsRefused PodsUnstable RestartNeeded SecretsLocked StateDamaged StateKeyInvalid
-	ServiceConflict ServiceEndpointsOmitted ServiceProxyMissing StateSetAside StorageFailed UnmanagedContainers WriteOverwritten`)
-
 // IsReservedCondition reports whether daemons may not write a type of condition.
 func IsReservedCondition(kind string) bool {
-	return slices.Contains(reservedConditions, kind) || hasPicketPrefix(kind)
+	_, own := condition.Lookup(corev1.NodeConditionType(kind))
+	return own || hasPicketPrefix(kind)
 }
 
 // IsReservedAnnotation reports whether daemons may not write an annotation. The last applied configuration decides which labels and taints

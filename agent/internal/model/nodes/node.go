@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
 
@@ -123,42 +124,8 @@ func (s Report) Brief() Report {
 	}
 }
 
-// Conditions that a kubelet does not have. Like manifest.ConditionInvalid, they exist only while they are true.
-const (
-	ConditionConfiguration corev1.NodeConditionType = "ConfigurationInvalid"
-	ConditionRestart       corev1.NodeConditionType = "RestartNeeded"
-	ConditionCertificate   corev1.NodeConditionType = "CertificateProblem"
-	ConditionKeysOutdated  corev1.NodeConditionType = "KeysOutdated"
-	ConditionNetwork       corev1.NodeConditionType = "PodNetworkRefused"
-	ConditionCNI           corev1.NodeConditionType = "PodNetworkNotReady"
-	ConditionRangeUnusable corev1.NodeConditionType = "PodRangeUnusable"
-	ConditionPodAddresses  corev1.NodeConditionType = "PodAddressesOutdated"
-	ConditionClusterDNS    corev1.NodeConditionType = "ClusterDNSUnavailable"
-	ConditionPodAPI        corev1.NodeConditionType = "PodAPIUnavailable"
-	ConditionPodRequests   corev1.NodeConditionType = "PodRequestsRefused"
-	ConditionRuntime       corev1.NodeConditionType = "DefaultRuntimeUnusable"
-	ConditionNameTwice     corev1.NodeConditionType = "NameTakenTwice"
-	ConditionListenAddress corev1.NodeConditionType = "ListenAddressMissing"
-	ConditionJoinToken     corev1.NodeConditionType = "JoinTokenPending"
-	ConditionLabels        corev1.NodeConditionType = "LabelsIgnored"
-)
-
-// Conditions of the host's regular health checks, and of files that it cannot use.
-const (
-	ConditionStorage     corev1.NodeConditionType = "StorageFailed"
-	ConditionOperation   corev1.NodeConditionType = "OperationFailing"
-	ConditionDamaged     corev1.NodeConditionType = "StateDamaged"
-	ConditionUnknownPods corev1.NodeConditionType = "UnmanagedContainers"
-	ConditionAudit       corev1.NodeConditionType = "AuditLogFailed"
-	ConditionDashboard   corev1.NodeConditionType = "DashboardCertificateInvalid"
-	ConditionImageImport corev1.NodeConditionType = "ImageImportFailed"
-	ConditionImageGC     corev1.NodeConditionType = "ImageGCFailed"
-	ConditionGossipKeys  corev1.NodeConditionType = "GossipKeysInvalid"
-	ConditionStateKey    corev1.NodeConditionType = "StateKeyInvalid"
-
-	// ReasonStorage is the reason of ConditionStorage.
-	ReasonStorage = "CannotWrite"
-)
+// ReasonStorage is the reason of condition.StorageFailed.
+const ReasonStorage = "CannotWrite"
 
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.
 type Problem struct {
@@ -263,14 +230,14 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 			list = append(list, ProblemCondition(kind, p.Reason, p.Message, p.Since.Time))
 		}
 	}
-	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[ConditionStorage].Message == "" {
-		list = append(list, ProblemCondition(ConditionStorage, ReasonStorage, s.StorageError, s.StorageSince))
+	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[condition.StorageFailed.Type].Message == "" {
+		list = append(list, ProblemCondition(condition.StorageFailed.Type, ReasonStorage, s.StorageError, s.StorageSince))
 	}
 	if ignored := n.ignoredLabels(); ignored != "" {
 		message := fmt.Sprintf("a host cannot set labels with the prefix %s on itself: run picket label node %s %s, or remove the labels from the "+
 			"host's picketd.yaml",
 			RestrictedPrefix, n.Name, ignored)
-		list = append(list, ProblemCondition(ConditionLabels, "RestrictedLabel", message, n.Report.Created.Time))
+		list = append(list, ProblemCondition(condition.LabelsIgnored.Type, "RestrictedLabel", message, n.Report.Created.Time))
 	}
 	for _, c := range n.daemonConditions() {
 		list = append(list, c.Value)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/condition"
 )
 
 // Pressure is a Node condition that reports that a resource of the host is low.
@@ -24,19 +26,19 @@ var PressureNames = [pressureKinds]struct {
 	ShortEvent, EnoughEvent string
 }{
 	memoryPressure: {
-		corev1.NodeMemoryPressure, corev1.TaintNodeMemoryPressure,
+		condition.MemoryPressure.Type, corev1.TaintNodeMemoryPressure,
 		reasonText{"KubeletHasInsufficientMemory", "kubelet has insufficient memory available"},
 		reasonText{"KubeletHasSufficientMemory", "kubelet has sufficient memory available"},
 		"NodeHasInsufficientMemory", "NodeHasSufficientMemory",
 	},
 	DiskPressure: {
-		corev1.NodeDiskPressure, corev1.TaintNodeDiskPressure,
+		condition.DiskPressure.Type, corev1.TaintNodeDiskPressure,
 		reasonText{"KubeletHasDiskPressure", "kubelet has disk pressure"},
 		reasonText{"KubeletHasNoDiskPressure", "kubelet has no disk pressure"},
 		"NodeHasDiskPressure", "NodeHasNoDiskPressure",
 	},
 	pidPressure: {
-		corev1.NodePIDPressure, corev1.TaintNodePIDPressure,
+		condition.PIDPressure.Type, corev1.TaintNodePIDPressure,
 		reasonText{"KubeletHasInsufficientPID", "kubelet has insufficient PID available"},
 		reasonText{"KubeletHasSufficientPID", "kubelet has sufficient PID available"},
 		"NodeHasInsufficientPID", "NodeHasSufficientPID",

@@ -14,12 +14,10 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
-// Condition exists on a Node while the host lacks a pod range, or cannot use it as intended.
-const Condition corev1.NodeConditionType = "PodRangeProblem"
-
-// ReasonChanged is the reason of Condition while a former range is still in use.
+// ReasonChanged is the reason of condition.PodRangeProblem while a former range is still in use.
 const ReasonChanged = "PodRangeChanged"
 
 const (
@@ -81,7 +79,7 @@ func (m *Manager) checkOwn(now time.Time) {
 	if m.RemovedReason != "" {
 		message = ""
 	}
-	m.hosts.SetProblem(Condition, reason, message)
+	m.hosts.SetProblem(condition.PodRangeProblem, reason, message)
 }
 
 // checkAssignment reports a range that is missing, or that another host has too.

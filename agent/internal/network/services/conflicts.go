@@ -21,7 +21,7 @@ import (
 const (
 	// settleTime is how long a conflict must last before a door resolves it. The deletion of one of the Services may still be on its way.
 	settleTime = 3 * time.Second
-	// maxProblems bounds the message of ConditionConflict.
+	// maxProblems bounds the message of condition.ServiceConflict.
 	maxProblems = 3
 )
 

@@ -17,18 +17,16 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/condition"
 )
 
-// ConditionEndpointsOmitted means that other hosts do not list this host's pods as endpoints of a Service with a cluster IP.
-const ConditionEndpointsOmitted corev1.NodeConditionType = "ServiceEndpointsOmitted"
-
-// omittedEndpoints returns the reason and message of ConditionEndpointsOmitted, or no message.
+// omittedEndpoints returns the reason and message of condition.ServiceEndpointsOmitted, or no message.
 func (m *Manager) omittedEndpoints() (reason, message string) {
 	if m.proxyDue.IsZero() || !m.hasPeer() {
 		return "", ""
 	}
 	ranges := m.Node.Range.Prefixes()
-	if len(ranges) > 0 && (m.UsesBridge || m.Node.Report.Problems[podranges.Condition].Reason == podranges.ReasonChanged) {
+	if len(ranges) > 0 && (m.UsesBridge || m.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == podranges.ReasonChanged) {
 		return "", "" // PodAddressesOutdated or PodRangeProblem lists the pods
 	}
 	names := m.servicesWithPodsOutside(ranges)

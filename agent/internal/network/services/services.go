@@ -22,12 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
-)
-
-// The conditions of a Node that this package reports.
-const (
-	ConditionConflict     corev1.NodeConditionType = "ServiceConflict"
-	ConditionProxyMissing corev1.NodeConditionType = "ServiceProxyMissing"
+	"github.com/picketd/picket/internal/condition"
 )
 
 const (
@@ -89,15 +84,15 @@ func (m *Manager) check() {
 			all = core.ListCached[*corev1.Service](m.Env, objects.ResourceServices)
 		}
 		m.expectProxy(slices.ContainsFunc(all, manifest.NeedsProxy), now)
-		m.hosts.SetProblem(ConditionConflict, "AddressOrPortTaken", cmp.Or(m.resolveConflicts(all, now), m.checkDeletedRange()))
+		m.hosts.SetProblem(condition.ServiceConflict, "AddressOrPortTaken", cmp.Or(m.resolveConflicts(all, now), m.checkDeletedRange()))
 	}
 	message := ""
 	if !m.proxyDue.IsZero() && now.After(m.proxyDue) && !m.Proxy.Runs() {
 		message = proxyMissing
 	}
-	m.hosts.SetProblem(ConditionProxyMissing, "NoProxyConnected", message)
+	m.hosts.SetProblem(condition.ServiceProxyMissing, "NoProxyConnected", message)
 	reason, omitted := m.omittedEndpoints()
-	m.hosts.SetProblem(ConditionEndpointsOmitted, reason, omitted)
+	m.hosts.SetProblem(condition.ServiceEndpointsOmitted, reason, omitted)
 	if m.nextCheck = now.Add(checkInterval); !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {
 		m.nextCheck = time.Time{}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // The state file belongs to one fleet, identified by its name and its authorities. When the authorities change, at least one must remain.
@@ -193,5 +194,5 @@ func (m *Manager) SaveOwner() {
 	if m.oldStatesOf != id {
 		m.nextArchiveCheck = m.Now()
 	}
-	m.hosts.SetProblem(ConditionAuthority, "AuthorityReplaced", lost)
+	m.hosts.SetProblem(condition.AuthorityReplaced, "AuthorityReplaced", lost)
 }

@@ -21,12 +21,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-)
-
-// Conditions of a host that has archived a state, or will do so at its next start, because it belongs to another fleet.
-const (
-	ConditionArchived  corev1.NodeConditionType = "StateSetAside"
-	ConditionAuthority corev1.NodeConditionType = "AuthorityReplaced"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // archivedState is an archived state file, see agent.openStateFile.
@@ -61,7 +56,7 @@ func (m *Manager) RecoverArchived() {
 			lost = append(lost, fmt.Sprintf("%s: found only in the archived state %s: %s", objects.ListKeys(missing), a.path, m.recoveryHint(a)))
 		}
 	}
-	m.hosts.SetProblem(ConditionArchived, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
+	m.hosts.SetProblem(condition.StateSetAside, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
 }
 
 func (m *Manager) recoveryHint(a *archivedState) string {

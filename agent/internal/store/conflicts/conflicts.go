@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // Manager owns the writes that have lost against a concurrent write. Its methods run in the agent's loop.
@@ -58,9 +59,6 @@ const (
 	PruneAfter = 5 * time.Minute
 	keepFor    = 14 * 24 * time.Hour
 )
-
-// ConditionOverwritten lists the writes that were lost, one on each line; see package overwritten.
-const ConditionOverwritten corev1.NodeConditionType = "WriteOverwritten"
 
 // lostWrites holds the objects with a lost write that must be merged, by store key.
 type lostWrites map[string]*lostWrite
@@ -121,7 +119,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 	if m.Overwrites.RemoveResolved(now) {
 		_ = m.Overwrites.Save() // pruneReplaced tries again, and reports the error
 	}
-	m.hosts.SetProblem(ConditionOverwritten, "Overwritten", m.Overwrites.Message())
+	m.hosts.SetProblem(condition.WriteOverwritten, "Overwritten", m.Overwrites.Message())
 	return sleep
 }
 
@@ -284,6 +282,6 @@ func (m *Manager) LoadConflicts() {
 	if m.Overwrites, err = overwritten.Open(m.Fleet.DB, m.Store, m.reportOverwritten, m.Now()); err != nil {
 		m.Warn("StateDamaged", err)
 	}
-	m.hosts.SetProblem(ConditionOverwritten, "Overwritten", m.Overwrites.Message())
+	m.hosts.SetProblem(condition.WriteOverwritten, "Overwritten", m.Overwrites.Message())
 	m.lastUnreachable, m.nextPrune = m.Now(), m.Now().Add(PruneAfter)
 }

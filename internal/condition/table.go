@@ -1,0 +1,120 @@
+package condition
+
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// The conditions of a kubelet. Every Node has them.
+var (
+	Ready        = define(Row{Type: corev1.NodeReady, Title: "Host is not ready"})
+	DiskPressure = define(Row{
+		Type: corev1.NodeDiskPressure, Title: "Disk pressure",
+		Command: "df -h; df -i  # on HOST",
+		Message: "the disk that holds dataDir or containerd's data is low on space or inodes (DiskPressure)",
+	})
+	MemoryPressure = define(Row{
+		Type: corev1.NodeMemoryPressure, Title: "Memory pressure",
+		Command: "free -m; ps aux --sort=-rss | head  # on HOST",
+		Message: "the host is low on memory (MemoryPressure)",
+	})
+	PIDPressure = define(Row{
+		Type: corev1.NodePIDPressure, Title: "PID pressure",
+		Command: "ps -eo nlwp,cmd --sort=-nlwp | head  # on HOST",
+		Message: "the host is low on process IDs (PIDPressure)",
+	})
+)
+
+// picket's own conditions, in alphabetical order. They exist only while they are true.
+var (
+	AuditLogFailed              = define(Row{Type: "AuditLogFailed", Title: "Audit log failed"})
+	AuthorityReplaced           = define(Row{Type: "AuthorityReplaced", Title: "Authority replaced"})
+	CertificateProblem          = define(Row{Type: "CertificateProblem", Title: "Certificate problem"})
+	ClusterDNSUnavailable       = define(Row{Type: "ClusterDNSUnavailable", Title: "Cluster DNS unavailable", DuringReboot: true})
+	ConfigurationInvalid        = define(Row{Type: "ConfigurationInvalid", Title: "Configuration invalid"})
+	DashboardCertificateInvalid = define(Row{Type: "DashboardCertificateInvalid", Title: "Dashboard certificate invalid"})
+	DefaultRuntimeUnusable      = define(Row{
+		Type: "DefaultRuntimeUnusable", Title: "Default runtime unusable",
+		Command: "containerd config dump | grep -i runtime  # on HOST",
+	})
+	FleetNameChanged  = define(Row{Type: "FleetNameChanged", Title: "Fleet name changed"})
+	FleetNameMismatch = define(Row{Type: "FleetNameMismatch", Title: "Fleet name mismatch"})
+	GossipKeysInvalid = define(Row{Type: "GossipKeysInvalid", Title: "Gossip keys invalid"})
+	ImageGCFailed     = define(Row{Type: "ImageGCFailed", Title: "Image GC failed"})
+	ImageImportFailed = define(Row{Type: "ImageImportFailed", Title: "Image import failed"})
+	JoinTokenPending  = define(Row{
+		Type: "JoinTokenPending", Title: "Join token pending",
+		Command: "journalctl -u picketd -p warning  # on HOST; picketd retries until you fix the cause, or replace or remove the token file",
+	})
+	KeysOutdated         = define(Row{Type: "KeysOutdated", Title: "Keys outdated"})
+	LabelsIgnored        = define(Row{Type: "LabelsIgnored", Title: "Labels ignored"})
+	ListenAddressMissing = define(Row{Type: "ListenAddressMissing", Title: "Listen address missing", DuringReboot: true})
+	ManifestsInvalid     = define(Row{Type: manifest.ConditionInvalid, Title: "Manifests invalid"})
+	ManifestsOutdated    = define(Row{Type: manifest.ConditionOutdated, Title: "Manifests outdated"})
+	NameTakenTwice       = define(Row{Type: "NameTakenTwice", Title: "Name taken twice"})
+	NotJoined            = define(Row{
+		Type: "NotJoined", Title: "Not joined", DuringReboot: true,
+		Command: "picketd check  # on HOST, after you fix the firewall or picketd.yaml",
+	})
+	ObjectsOutdated = define(Row{
+		Type: "ObjectsOutdated", Title: "Objects outdated", DuringReboot: true,
+		Command: "journalctl -u picketd -p warning  # on HOST",
+	})
+	OperationFailing = define(Row{
+		Type: "OperationFailing", Title: "Operation failing",
+		Command: "journalctl -u picketd -p warning  # on HOST",
+	})
+	PeerCannotJoin = define(Row{
+		Type: "PeerCannotJoin", Title: "Peer cannot join", DuringReboot: true,
+		Command: "picket status  # on HOST",
+	})
+	PeerUnreachable = define(Row{
+		Type: "PeerUnreachable", Title: "Peer unreachable", DuringReboot: true,
+		Command: "date -u; picketd check  # on HOST, then on the other host",
+	})
+	PodAPIUnavailable    = define(Row{Type: "PodAPIUnavailable", Title: "Pod API unavailable"})
+	PodAddressesOutdated = define(Row{
+		Type: "PodAddressesOutdated", Title: "Pod addresses outdated",
+		Command: "picket get pods -A -o wide --field-selector spec.nodeName=HOST",
+	})
+	PodNetworkNotReady = define(Row{
+		Type: "PodNetworkNotReady", Title: "Pod network not ready", DuringReboot: true,
+		Command: "picket get pods -A --field-selector spec.nodeName=HOST  # check the network plugin's pod, or apply its DaemonSet",
+	})
+	PodNetworkRefused  = define(Row{Type: "PodNetworkRefused", Title: "Pod network refused"})
+	PodRangeProblem    = define(Row{Type: "PodRangeProblem", Title: "Pod range problem"})
+	PodRangeUnusable   = define(Row{Type: "PodRangeUnusable", Title: "Pod range unusable"})
+	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", DuringReboot: true})
+	PodsUnstable       = define(Row{Type: daemonset.NodePodsUnstable, Title: "Pods unstable", DuringReboot: true})
+	RestartNeeded      = define(Row{
+		Type: "RestartNeeded", Title: "Restart needed",
+		Command: "systemctl restart picketd  # on HOST; its containers keep running",
+	})
+	SecretsLocked   = define(Row{Type: "SecretsLocked", Title: "Secrets locked"})
+	ServiceConflict = define(Row{
+		Type: "ServiceConflict", Title: "Service conflict",
+		Command: "picket get services -A",
+	})
+	ServiceEndpointsOmitted = define(Row{
+		Type: "ServiceEndpointsOmitted", Title: "Service endpoints omitted",
+		Command: "picket get endpoints -A",
+	})
+	ServiceProxyMissing = define(Row{
+		Type: "ServiceProxyMissing", Title: "Service proxy missing", DuringReboot: true,
+		Command: "picket get pods -A --field-selector spec.nodeName=HOST",
+	})
+	StateDamaged    = define(Row{Type: "StateDamaged", Title: "State damaged"})
+	StateKeyInvalid = define(Row{Type: "StateKeyInvalid", Title: "State key invalid"})
+	StateSetAside   = define(Row{Type: "StateSetAside", Title: "State set aside"})
+	StorageFailed   = define(Row{
+		Type: "StorageFailed", Title: "Storage failed",
+		Command: "df -h; df -i; dmesg | tail  # on HOST",
+	})
+	UnmanagedContainers = define(Row{Type: "UnmanagedContainers", Title: "Unmanaged containers"})
+	WriteOverwritten    = define(Row{
+		Type: "WriteOverwritten", Title: "Write overwritten",
+		Command: "picket get events -A --field-selector reason=Overwritten",
+	})
+)
