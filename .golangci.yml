@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/fleetlevel/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,prune,rbac,release,revisionmeta,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,prune,rbac,release,revisionmeta,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -34,6 +34,7 @@ linters:
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/shortlist$
         job: # the planner of Jobs
           list-mode: lax
           files: ["**/internal/job/*.go", "!$test"]
@@ -41,6 +42,12 @@ linters:
           allow:
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/agent/daemonset$
+        fleetlevel: # agents and clients share it
+          list-mode: lax
+          files: ["**/agent/fleetlevel/*.go", "!$test"]
+          deny: *picket
+          allow:
+            - github.com/picketd/picket/internal/shortlist$
         condition: # agents and clients share it
           list-mode: lax
           files: ["**/internal/condition/*.go", "!$test"]
@@ -117,6 +124,7 @@ linters:
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/shortlist$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
@@ -148,6 +156,7 @@ linters:
             - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/shortlist$
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
         before-metrics:
           files: ["**/agent/internal/model/**.go", "!$test"]

@@ -14,6 +14,7 @@ import (
 	eventsv1 "k8s.io/api/events/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // Every host stores only its own events, so a list queries all hosts that may have matching events.
@@ -128,10 +129,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 // hostNames formats the first few host names and the number of remaining hosts.
 func hostNames(hosts []string) string {
 	const few = 3
-	if more := len(hosts) - few; more > 0 {
-		return fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:few], ", "), more)
-	}
-	return strings.Join(hosts, ", ")
+	return shortlist.Sentence.WithSuffix("hosts").Join(hosts, few)
 }
 
 // fetchFromHost returns the selected events of another host and the resourceVersion of its list, or an error message.

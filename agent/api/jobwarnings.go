@@ -1,15 +1,14 @@
 package api
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // jobHostWarnings warns if a new Job matches no host, or matches hosts that it will skip.
@@ -39,8 +38,6 @@ func jobHostWarnings(cache *Cache, obj Object) []string {
 		return []string{"spec.template.spec: no host matches the Job, so it fails: check its nodeSelector, affinity and tolerations"}
 	case len(notReady) == 0:
 		return nil
-	case len(notReady) > maxNamed:
-		notReady = append(notReady[:maxNamed], fmt.Sprintf("and %d more", len(notReady)-maxNamed))
 	}
-	return []string{"hosts that are not ready run the Job only if they return before it finishes: " + strings.Join(notReady, ", ")}
+	return []string{"hosts that are not ready run the Job only if they return before it finishes: " + shortlist.Commas.Join(notReady, maxNamed)}
 }

@@ -10,6 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // These are the conditions of a DaemonSet. Kubernetes defines none for it; the first two have the same meaning as a Deployment's.
@@ -337,10 +339,7 @@ func describeHosts(statuses []Status, match func(*Status) bool, why func(*Status
 	for _, s := range first {
 		named = append(named, s.Node+": "+shortenText(why(s), maxReason))
 	}
-	if more := matching - len(named); more > 0 {
-		named = append(named, fmt.Sprintf("and %d more", more))
-	}
-	return " (" + strings.Join(named, "; ") + ")"
+	return " (" + shortlist.Semicolons.JoinFirst(named, matching) + ")"
 }
 
 // withTransitionTime sets a condition's transition time. An unchanged condition keeps its time. Otherwise it gets the latest time in the

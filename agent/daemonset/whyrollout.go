@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // maxHostsNamed limits how many hosts one sentence lists.
@@ -230,9 +231,5 @@ func (b whyBuilder) matchingHosts(match func(*Status) bool) []string {
 
 // Named lists hosts for a sentence, the first few by name: "host-01, host-02, host-03 and 7 more".
 func Named(names []string) string {
-	text := strings.Join(names[:min(len(names), maxHostsNamed)], ", ")
-	if more := len(names) - maxHostsNamed; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return shortlist.Sentence.Join(names, maxHostsNamed)
 }

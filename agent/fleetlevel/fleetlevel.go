@@ -8,13 +8,13 @@ package fleetlevel
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
@@ -98,14 +98,12 @@ func (s Status) Unprotected() string {
 // Unfinished explains why the fleet cannot use the newest features, and what to do. It names the hosts that need an upgrade.
 func (s Status) Unfinished() string {
 	const cause, maxNamed = "the fleet's upgrade is not finished: ", 5
-	older := strings.Join(s.HeldBackBy[:min(len(s.HeldBackBy), maxNamed)], ", ")
+	older := shortlist.Sentence.Join(s.HeldBackBy, maxNamed)
 	switch n := len(s.HeldBackBy); {
 	case n == 0 && s.Next > s.Level:
 		return cause + "run picket finish-upgrade"
 	case n == 0: // the status is from a host of an earlier release
 		older = "all hosts"
-	case n > maxNamed:
-		older += fmt.Sprintf(" and %d more", n-maxNamed)
 	}
 	return cause + "install this release on " + older + ", and run picket finish-upgrade"
 }

@@ -17,6 +17,8 @@ import (
 	corev1helpers "k8s.io/component-helpers/scheduling/corev1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
+
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // Fleet gives access to the hosts. Select calls its functions only for the hosts that it examines.
@@ -82,10 +84,7 @@ func summarize(reasons map[string]int) string {
 	for i, reason := range list {
 		list[i] = fmt.Sprint(reasons[reason], " ", reason)
 	}
-	if len(list) > maxReasons {
-		list = append(list[:maxReasons], fmt.Sprintf("and %d more reasons", len(list)-maxReasons))
-	}
-	return strings.Join(list, ", ")
+	return shortlist.Commas.WithSuffix("reasons").Join(list, maxReasons)
 }
 
 // demand is what a pod needs from a host.

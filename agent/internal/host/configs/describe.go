@@ -1,7 +1,6 @@
 package configs
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // maxNamedKeys limits the keys that the history names for one ConfigMap.
@@ -66,10 +66,8 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 			changes = append(changes, key+" removed")
 		}
 	}
-	if slices.Sort(changes); len(changes) > maxNamedKeys {
-		changes = append(changes[:maxNamedKeys], fmt.Sprintf("and %d more", len(changes)-maxNamedKeys))
-	}
-	return strings.Join(changes, ", ")
+	slices.Sort(changes)
+	return shortlist.Commas.Join(changes, maxNamedKeys)
 }
 
 // value is that of a ConfigMap's key. Variables cannot read binary values.

@@ -1,13 +1,11 @@
 package objects
 
 import (
-	"fmt"
-	"strings"
-
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // Resources maps the kinds that the store keeps to the resources that the API serves.
@@ -32,11 +30,7 @@ var ConfigKinds = map[string]bool{manifest.KindConfigMap: true, manifest.KindSec
 // ListKeys lists the first keys, and counts the others.
 func ListKeys(keys []string) string {
 	const most = 3
-	text := strings.Join(keys[:min(len(keys), most)], ", ")
-	if more := len(keys) - most; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
+	return shortlist.Sentence.Join(keys, most)
 }
 
 // IsUserObject reports whether the object exists and is of a kind that users write.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/shortlist"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -53,13 +53,10 @@ func DescribeOutdated(own []*corev1.Pod, outdated []string) string {
 		return ""
 	}
 	var names []string
-	for _, p := range own[:min(len(own), maxListed)] {
+	for _, p := range own {
 		names = append(names, fmt.Sprintf("%s/%s (%s)", p.Namespace, p.Name, p.Status.PodIP))
 	}
-	list := strings.Join(names, ", ")
-	if len(own) > maxListed {
-		list += fmt.Sprintf(" and %d more", len(own)-maxListed)
-	}
+	list := shortlist.Sentence.Join(names, maxListed)
 	return fmt.Sprintf("other hosts cannot reach the pods that started before this host got its current pod range: %s. Replace each pod, for "+
 		"example with picket delete pod -n %s %s, or on all hosts with picket rollout restart", list, own[0].Namespace, own[0].Name)
 }

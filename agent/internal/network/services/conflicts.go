@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 const (
@@ -62,10 +63,7 @@ func (m *Manager) resolveConflicts(all []*corev1.Service, now time.Time) string 
 			report(m.assignPending(p, s), "Service "+s.Namespace+"/"+s.Name+" has no address")
 		}
 	}
-	if more := len(problems) - maxProblems; more > 0 {
-		problems = append(problems[:maxProblems], fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(problems, "; ")
+	return shortlist.Semicolons.Join(problems, maxProblems)
 }
 
 func claimsOf(all []*corev1.Service) (claims []ipam.Claim) {

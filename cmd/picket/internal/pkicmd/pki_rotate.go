@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // rotation holds the options of `picket pki rotate-ca`.
@@ -416,11 +417,7 @@ func formatPending(hosts []string) string {
 	if len(hosts) == 0 {
 		return "every host"
 	}
-	text := strings.Join(hosts[:min(len(hosts), maxCommands)], ", ")
-	if more := len(hosts) - maxCommands; more > 0 {
-		text += fmt.Sprintf(" and %d more (-o json lists all)", more)
-	}
-	return text
+	return shortlist.Sentence.WithSuffix("(-o json lists all)").Join(hosts, maxCommands)
 }
 
 func formatList(lines []string) string {

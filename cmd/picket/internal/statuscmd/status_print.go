@@ -174,7 +174,7 @@ func printProblems(s *report.Status, out io.Writer) error {
 			fmt.Fprintf(out, "    %s\n", p.Command)
 		}
 	}
-	abbreviated := func(p report.Problem) bool { return strings.HasSuffix(daemonset.Named(p.Hosts), " more") }
+	abbreviated := func(p report.Problem) bool { return daemonset.Named(p.Hosts) != strings.Join(p.Hosts, ", ") }
 	if more := len(problems) - maxProblems; more > 0 {
 		fmt.Fprintf(out, "%d more problems are not shown. To list all, run: picket status -o yaml\n", more)
 	} else if slices.ContainsFunc(problems, abbreviated) {
