@@ -9,6 +9,7 @@ import { jobList } from "./jobs.js";
 import { command, problemList } from "./problems.js";
 import { table } from "./table.js";
 import { count, hostCells, hostLink, hostStates, many, setLink, stateOf, states } from "./words.js";
+import { bar, nameOf, toneOf } from "./workload.js";
 
 // Up to this size every cell is an element, with a link and a name.
 const maxCells = 1500;
@@ -75,35 +76,6 @@ function headline() {
   return busy > 0 ? ["busy", `${count(busy, "rollout")} in progress`] : ["well", "Nothing is wrong"];
 }
 
-/**
- * toneOf returns the class for the color of a DaemonSet.
- * @param {{state: string, desired: number, available: number}} rollout
- * @param {string} cells
- */
-export function toneOf({ state, desired, available }, cells) {
-  if (state === "Blocked" || state === "RolledBack" || cells.includes("f") || (desired > 0 && available === 0 && state !== "WaitingForReboot")) return "bad";
-  return state === "Complete" ? "good" : "busy";
-}
-
-/**
- * bar shows how many hosts are in which state.
- * @param {Record<string, number>} n by the letter of a state
- * @param {Record<string, string>} [names] of the states, if they are not those of a DaemonSet's pods
- */
-export function bar(n, names) {
-  const shown = ["a", "o", "u", "b", "f", "s"].filter((l) => n[l]);
-  const total = shown.reduce((sum, l) => sum + n[l], 0) || 1;
-  const widths = shown.map((l) => Math.max(3, (n[l] / total) * 100)); // a single host among thousands stays visible
-  let x = 0;
-  const text = shown.map((l) => `${many(n[l])} ${names?.[l] ?? stateOf[l].name}`).join(", ") || "no pods";
-  return h("svg", { class: "bar", viewBox: `0 0 ${widths.reduce((sum, width) => sum + width, 0) || 100} 8`, preserveAspectRatio: "none", role: "img", "aria-label": text },
-    shown.map((l, i) => {
-      const width = widths[i];
-      x += width;
-      return h("rect", { class: `cell-${l}`, x: x - width, y: 0, width, height: 8 });
-    }));
-}
-
 function daemonSets(sets, hosts) {
   const rows = sets.map((s) => {
     const { n, cells } = cellsOf(s, hosts);
@@ -121,9 +93,6 @@ function daemonSets(sets, hosts) {
   return h("section", { class: "sets" }, h("h2", {}, "DaemonSets"), fleet.sets.length > 0 ? table(["Name", "Available", "Rollout"], rows)
     : h("p", { class: "quiet" }, "There are no DaemonSets yet. To create a DaemonSet, run ", h("code", {}, "picket apply -f FILE")));
 }
-
-// nameOf leaves out the namespace default, as kubectl does.
-export const nameOf = (key) => key.replace(/^default\//, "");
 
 function rollout(s) {
   const r = s.rollout;

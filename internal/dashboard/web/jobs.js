@@ -1,12 +1,12 @@
 // The list of Jobs in the overview, and the page of one Job.
 
 import { h } from "./dom.js";
-import { bar, nameOf } from "./fleet.js";
 import { fleet } from "./live.js";
 import { events, facts, mark, page, top, waveTable, yaml } from "./object.js";
 import { command } from "./problems.js";
 import { table } from "./table.js";
 import { age, count, hostLink, jobLink, many, podLink } from "./words.js";
+import { bar, nameOf } from "./workload.js";
 
 /** @typedef {{desired: number, running: number, succeeded: number, failed: number, missed: number}} Counts */
 /** @typedef {Counts & {namespace: string, name: string, created: string, state: string}} JobLine */

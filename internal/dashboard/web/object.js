@@ -2,12 +2,12 @@
 
 import { h, show } from "./dom.js";
 import { ask, fleet } from "./live.js";
-import { bar, nameOf, toneOf } from "./fleet.js";
 import { LogView } from "./log.js";
 import { command } from "./problems.js";
 import { revisionList } from "./revisions.js";
 import { table } from "./table.js";
 import { age, bytes, cores, hostLink, hostStates, jobLink, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
+import { bar, nameOf, toneOf } from "./workload.js";
 
 // looksAgain is after how many milliseconds a page asks again though nothing has changed in the picture, for events and usage.
 const looksAgain = 5000;
