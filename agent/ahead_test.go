@@ -6,18 +6,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 	for _, changed := range []bool{false, true} {
 		for _, restarted := range []bool{false, true} {
 			t.Run(fmt.Sprintf("changed=%v,restarted=%v", changed, restarted), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				simtest.RunHosts(t, func(t *testing.T) {
 					h := newTestHost(t)
 					h.cfg.Runtime.CNIConf = t.TempDir()
 					h.boot()

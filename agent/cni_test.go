@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,12 +13,13 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // withCNIHost runs a test on a host with runtime.cniConf.
 func withCNIHost(t *testing.T, test func(t *testing.T, h *testHost)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		h := newTestHost(t)
 		h.cfg.Runtime.CNIConf = t.TempDir()
 		h.boot()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/audit"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -51,8 +51,7 @@ type fleetHost struct {
 
 func withFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
 	t.Helper()
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a quarter of the time went into it
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		authority, err := pki.NewAuthority("picket", time.Now())
 		if err != nil {
 			t.Fatal(err)

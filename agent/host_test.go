@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -52,7 +53,7 @@ type testHost struct {
 // withHost runs f in virtual time with an agent that has started.
 func withHost(t *testing.T, f func(t *testing.T, h *testHost)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		h := newTestHost(t)
 		h.boot()
 		f(t, h)

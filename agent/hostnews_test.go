@@ -3,16 +3,16 @@ package agent
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // When many hosts have news at once, requests do not wait until all of it is published.
 func TestNewsOfManyHosts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		h := newTestHost(t)
 		h.boot()
 		defer h.stop()

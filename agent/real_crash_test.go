@@ -22,6 +22,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -48,9 +49,7 @@ func TestRealCrashesInAPodsLife(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	c := &crashes{realHost: h, random: rand.New(rand.NewPCG(seed, 0))}
+	c := &crashes{realHost: h, random: rand.New(rand.NewPCG(simtest.Seed(t), 0))}
 	c.agent = h.launch()
 	c.client = h.clientset()
 	c.run("warm up", func() {})

@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // agentProcess is a picketd of its own.
@@ -172,8 +173,7 @@ func (c *churn) check(t *testing.T, list *appsv1.DaemonSetList) {
 func TestRealKill9(t *testing.T) {
 	h := newRealHost(t)
 	agent := h.launch()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := simtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	client := h.clientset()
 	sets := client.AppsV1().DaemonSets("default")

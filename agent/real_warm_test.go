@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -53,9 +54,7 @@ func TestRealKill9WhileAPodIsWarm(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.settled(h.clientset())
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(simtest.Seed(t), 0))
 	for kill := range 10 {
 		before := h.containerIDs()
 		h.retemplate("web", kill)

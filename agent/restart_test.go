@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // A restarted agent adopts what runs: no container is touched.
@@ -37,7 +37,7 @@ func TestRestartTouchesNothing(t *testing.T) {
 
 // While containerd is away nothing is decided; when it comes, what was applied meanwhile starts.
 func TestContainerdAwayAtStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		h := newTestHost(t)
 		h.fake.SetDown(true)
 		h.boot()

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func serviceRange(name, cidrs string) string {
@@ -129,7 +129,7 @@ func TestServicesGetAddresses(t *testing.T) {
 
 // A range starts the Service of the API, the variables and the check for a proxy. None of them restarts a container.
 func TestWhatAServiceRangeTurnsOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		h := newTestHost(t)
 		h.cfg.PodAPI.Address = "10.87.0.1"
 		h.boot()

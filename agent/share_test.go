@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -27,6 +26,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // What one agent keeps of a large fleet, and what each piece of news costs it. The other hosts are only what they say, signed.
@@ -225,7 +225,7 @@ func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) 
 // measureShare measures what the steps cost, or how long the loop's turns take in them. For the turns the loop has a thread of its own, and to
 // change between threads costs up to a fifth of a step.
 func measureShare(t *testing.T, hosts, sets int, inTurns bool, configure ...func(*hostShare)) (f figures) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		s := newHostShare(t, hosts, sets, configure...)
 		s.turns = &turns{own: inTurns}
 		defer func() { s.stop() }() // of the last start

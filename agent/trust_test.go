@@ -7,16 +7,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // A host that boots after half a renewal goes on with the certificates of before, says so, and takes up good ones.
 func TestAStartWithSpoiltCertificates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		cfg := newTestHost(t).cfg
 		if err := os.MkdirAll(cfg.data().podsDir(), 0o700); err != nil {
 			t.Fatal(err)

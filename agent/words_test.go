@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,11 +14,12 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // While a DaemonSet is updated, plans and sums read what is kept of the other hosts. It is always what would be made anew.
 func TestKeptWordsAreCurrent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		s := newHostShare(t, 5, 1)
 		defer s.stop()
 		l := s.loop

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // The census in memory is that of all records in the order of their keys, whatever was written before.
 func TestCensusInMemory(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		records, tree := map[string][]byte{}, (*censusTree)(nil)
 		for i := range rapid.IntRange(0, 60).Draw(t, "writes") {
 			key := rapid.StringMatching("[a-d]{1,3}").Draw(t, "key")

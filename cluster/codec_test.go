@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // anyObject draws objects from few versions, so that equal and neighbouring ones come up.
@@ -38,7 +39,7 @@ func anyObject(key string) *rapid.Generator[Object] {
 }
 
 func TestRecordsRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		key := rapid.String().Draw(t, "key")
 		o := anyObject(key).Draw(t, "object")
 		got, err := decode(key, encode(o))

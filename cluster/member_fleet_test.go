@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/simtest"
 	"go.etcd.io/bbolt"
 )
 
@@ -44,7 +44,7 @@ type testHost struct {
 // inFleet runs a test in a bubble, which fails when a goroutine is left.
 func inFleet(t *testing.T, seed uint64, f func(t *testing.T, f *testFleet)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		fleet := &testFleet{t: t, net: clustertest.NewNetwork(seed)}
 		fleet.net.SetFaults(clustertest.Faults{Delay: time.Millisecond, Jitter: time.Millisecond})
 		defer fleet.stopAll()

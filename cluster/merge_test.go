@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // mergedStore is a store that has merged some objects, for one run of a property.
@@ -38,7 +40,7 @@ func mergedStore(t *rapid.T, path string, objects ...Object) *Store {
 // Hosts that merge the same objects in any order and any number of times agree, and a second time changes nothing.
 func TestMergeIsCommutativeAssociativeIdempotent(t *testing.T) {
 	dir := memoryDir(t)
-	rapid.Check(t, func(rt *rapid.T) {
+	simtest.Check(t, func(rt *rapid.T) {
 		key := rapid.SampledFrom([]string{"a", "b"})
 		objects := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Object { return anyObject(key.Draw(t, "key")).Draw(t, "object") }), 1, 6).Draw(rt, "objects")
 		one := mergedStore(rt, filepath.Join(dir, "one"), objects...)
@@ -66,7 +68,7 @@ func TestMergeIsCommutativeAssociativeIdempotent(t *testing.T) {
 }
 
 func TestWinsIsATotalOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		a, b, c := anyObject("k").Draw(t, "a"), anyObject("k").Draw(t, "b"), anyObject("k").Draw(t, "c")
 		if same := sameObjects([]Object{a}, []Object{b}); same == (winsOver(a, b) || winsOver(b, a)) || winsOver(a, b) && winsOver(b, a) {
 			t.Fatalf("same %t, a wins %t, b wins %t", same, winsOver(a, b), winsOver(b, a))

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestPatience(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var o overloadTracker
 		expect := func(after string, want time.Duration) {
 			t.Helper()

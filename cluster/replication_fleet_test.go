@@ -8,12 +8,10 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -21,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // agents are whole hosts of package cluster, membership, store, statuses and replication, with real certificates, over a network in
@@ -69,8 +68,7 @@ const (
 
 func withAgents(t *testing.T, seed uint64, faults clustertest.Faults, f func(t *testing.T, f *agents)) {
 	t.Helper()
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a quarter of the time went into it
-	synctest.Test(t, func(t *testing.T) {
+	simtest.RunHosts(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // for memberlist's last probes; then nothing may be left, or the bubble panics
 		fleet := newAgents(t, seed)
 		fleet.net.SetFaults(faults)

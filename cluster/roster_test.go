@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/gossip"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func openRosterDB(t testing.TB) *bbolt.DB {
@@ -94,7 +95,7 @@ func encodeWord(w hostNotices) string {
 }
 
 func TestRosterMergeIsAJoin(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		draw := func(name string) hostNotices {
 			return fold(hostNotices{}, rapid.SliceOfN(rapid.Custom(drawNotice), 0, 5).Draw(t, name)...)
 		}
@@ -120,7 +121,7 @@ func TestRosterMergeIsAJoin(t *testing.T) {
 }
 
 func TestRosterMergeTakesTheHigherEntryAndState(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		// Without deletions and admissions the standing is simply the highest notice.
 		notices := rapid.SliceOfN(rapid.Custom(drawNotice).Filter(func(n Notice) bool { return n.source() != sourceDoors }), 1, 8).Draw(t, "notices")
 		highest := slices.MaxFunc(notices, func(a, b Notice) int {
@@ -135,7 +136,7 @@ func TestRosterMergeTakesTheHigherEntryAndState(t *testing.T) {
 
 // A host's word is that of its newest certificate, whatever was said with older ones and in which order it came.
 func TestRosterTakesTheWordOfTheNewestCertificate(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		notices := rapid.SliceOfN(rapid.Custom(drawNotice).Filter(func(n Notice) bool { return n.source() == sourceSelf }), 1, 8).Draw(t, "notices")
 		newest := slices.MaxFunc(notices, func(a, b Notice) int {
 			return cmp.Or(cmp.Compare(a.Issued, b.Issued), cmp.Compare(a.Entry, b.Entry), cmp.Compare(a.State, b.State))
@@ -148,7 +149,7 @@ func TestRosterTakesTheWordOfTheNewestCertificate(t *testing.T) {
 }
 
 func TestRosterOnlyGrows(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		admits := func(n Notice) bool { return n.source() == sourceDoors && n.State == RosterMember }
 		notices := rapid.SliceOfN(rapid.Custom(drawNotice).Filter(func(n Notice) bool { return !admits(n) }), 1, 8).Draw(t, "notices")
 		var w hostNotices

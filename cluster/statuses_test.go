@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // openStatuses is a host's statuses with a roster in which all the given hosts are.
@@ -158,7 +159,7 @@ func TestAHostMayNotBeRememberedForEver(t *testing.T) {
 }
 
 func TestStatusesRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		s := Status{
 			Node: rapid.StringMatching("[a-z]{1,9}").Draw(t, "node"), Unit: rapid.StringMatching("[a-z/]{0,9}").Draw(t, "unit"), Sequence: rapid.Uint64Max(maxSequence).Draw(t, "sequence"),
 			Body: rapid.SliceOfN(rapid.Byte(), 1, MaxStatus).Draw(t, "body"), Signature: rapid.SliceOfN(rapid.Byte(), 1, 64).Draw(t, "signature"),

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/pkg/cio"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // ended is a command that has ended, whose output is copied until copied is closed.
@@ -52,7 +53,7 @@ func TestOutputAfterTheEnd(t *testing.T) {
 		"background, slow once": {takes: time.Minute, words: 1, pause: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				caller := &slowCaller{takes: c.takes}
 				process := ended{copied: make(copied)}
 				x := &execSession{process: process, stdout: &execOutput{writer: caller}, stderr: &execOutput{}}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // collect reads what a subscription has until it is quiet.
@@ -32,7 +34,7 @@ func expect(t *testing.T, got []string, want ...string) {
 
 // Each subscription hears of the connection first, whenever it comes, then of everything in order, until it ends.
 func TestSubscriptions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := &Runtime{}
 		early := r.Subscribe(t.Context())
 		expect(t, collect(early))
@@ -60,7 +62,7 @@ func TestSubscriptions(t *testing.T) {
 
 // A reader that does not read costs a bounded queue; what it missed is one "list anew", and it is counted.
 func TestSlowReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := &Runtime{}
 		slow, quick := r.Subscribe(t.Context()), r.Subscribe(t.Context())
 		r.hub.publish(Event{Kind: EventConnected})

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 	"weak"
 
@@ -18,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/watch"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 var configMaps = schema.GroupResource{Resource: "configmaps"}
@@ -100,7 +101,7 @@ func TestCacheList(t *testing.T) {
 // The history keeps every change for a while, and the newest ones for longer, within its bounds; a reader from before it is told to start
 // over.
 func TestHistoryIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		c := NewCache(counter(1))
 		start := c.currentVersion()
 		for i := range 3 * maxChanges {
@@ -123,7 +124,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // Without news the history ends, too. A client that has seen all of it goes on.
 func TestHistoryExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		c := NewCache(counter(1))
 		start := c.currentVersion()
 		replaced := weak.Make(c.Set(configMaps, configMap("", "a", "1")).(*corev1.ConfigMap))
@@ -152,7 +153,7 @@ func TestHistoryExpires(t *testing.T) {
 // A minute after a burst, the history keeps only its newest changes. Many current objects allow it more.
 func TestHistoryShrinksAfterABurst(t *testing.T) {
 	for _, tt := range []struct{ objects, kept int }{{1, 3}, {40, 10}} {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, func(t *testing.T) {
 			c := NewCache(counter(1))
 			set := func(name, value int) {
 				c.Set(configMaps, configMap("", fmt.Sprintf("c%02d", name), fmt.Sprintf("%0*d", settledHistoryBytes/4, value)))
@@ -251,7 +252,7 @@ func TestForeignVersions(t *testing.T) {
 
 // At every version that the history reaches, the past can be listed, and the changes from there lead to the present.
 func TestSnapshotAt(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	simtest.Check(t, func(rt *rapid.T) {
 		c := NewCache(counter(1))
 		type state = map[string]string
 		then := map[uint64]state{c.currentVersion(): {}}

@@ -12,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // broken is a fleet whose other host answers a watch with a few lines, and then the connection breaks.
@@ -54,7 +56,7 @@ func TestFollowAHostAgain(t *testing.T) {
 		{"from now on", "&sendInitialEvents=false&resourceVersionMatch=NotOlderThan", []string{"a", "b", "c"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				cache := NewCache(counter(1))
 				cache.Set(corev1.Resource("nodes"), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02"}})
 				f := &broken{answers: []string{

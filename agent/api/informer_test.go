@@ -26,6 +26,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // eventually waits for what another goroutine or process brings about.
@@ -149,7 +150,7 @@ func TestInformer(t *testing.T) {
 	handlers := utilruntime.ErrorHandlers
 	utilruntime.ErrorHandlers = nil
 	defer func() { utilruntime.ErrorHandlers = handlers }()
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		a := &agent{t: t, tls: ca.ServerTLS(t), conns: make(chan net.Conn)}
 		versions, there := apitest.Versions(1), apitest.Versions(9)
 		a.start(versions, nil)

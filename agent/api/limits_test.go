@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // Whoever is slow, or does nothing, is given up in time; in virtual time.
@@ -50,7 +50,7 @@ func TestSlowClients(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			ca := apitest.NewAuthority(t)
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				network, end := serveVirtually(t, ca)
 				defer end()
 				conn, err := network.dial(t.Context(), "", "")

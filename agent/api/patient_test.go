@@ -7,8 +7,9 @@ import (
 	"net"
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // oneConn is a listener with one connection.
@@ -26,7 +27,7 @@ func (l oneConn) Addr() net.Addr { return &net.UnixAddr{} }
 
 // When a body has come, the request goes on for as long as the images take to unpack.
 func TestALongImport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		conn, client := net.Pipe()
 		listener := make(oneConn, 1)
 		listener <- conn

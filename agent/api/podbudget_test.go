@@ -13,10 +13,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestFloodingPodIsThrottledAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var log bytes.Buffer
 		budgets := podBudgets{log: slog.New(slog.NewTextHandler(&log, nil)), audit: slog.New(slog.DiscardHandler)}
 		admit := func(pod *corev1.Pod) error {
@@ -52,7 +54,7 @@ func TestFloodingPodIsThrottledAlone(t *testing.T) {
 }
 
 func TestSuppressedAuditLinesAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var log bytes.Buffer
 		budgets := podBudgets{log: slog.New(slog.DiscardHandler), audit: slog.New(slog.NewTextHandler(&log, nil))}
 		budget := budgets.of(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "loud", UID: "1"}})

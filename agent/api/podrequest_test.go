@@ -9,13 +9,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // testPodServer serves pods without a network. A pod's token is its name.
@@ -108,7 +109,7 @@ func TestRefusedRequestsAreDescribed(t *testing.T) {
 
 // Few requests can keep the agent busy if each is expensive.
 func TestExpensiveRequestsAreThrottledAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		const step, steps, flood = 10 * time.Millisecond, 10, time.Minute
 		var worked atomic.Int64
 		p := newTestPodServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -149,7 +150,7 @@ func TestExpensiveRequestsAreThrottledAlone(t *testing.T) {
 }
 
 func TestWatchesAreChargedForBytesNotForWaiting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		p := newTestPodServer(t, nil)
 		p.grantAll()
 		p.server.cache.Set(corev1.Resource("namespaces"), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "logs"}})

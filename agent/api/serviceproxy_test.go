@@ -2,12 +2,13 @@ package api
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestAServiceProxyMayRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var p ServiceProxy
 		disconnect := p.connect()
 		time.Sleep(time.Hour)

@@ -12,11 +12,12 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // silent is a fleet whose other hosts take requests and never answer.
@@ -34,7 +35,7 @@ type noBackend struct{ Backend }
 
 // A host that is connected and silent holds nobody up for long.
 func TestAHostThatDoesNotAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		cache := NewCache(counter(1))
 		cache.Set(corev1.Resource("pods"), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}, Spec: corev1.PodSpec{NodeName: "host-02"}})
 		s, err := New(Options{Cache: cache, Backend: noBackend{}, NodeName: "host-01", Fleet: silent{}})
@@ -125,7 +126,7 @@ func TestAClientThatPauses(t *testing.T) {
 
 // A host that is known to be lost is not waited for at all.
 func TestAHostThatIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		cache := NewCache(counter(1))
 		cache.Set(corev1.Resource("pods"), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}, Spec: corev1.PodSpec{NodeName: "host-02"}})
 		cache.Set(corev1.Resource("nodes"), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02"}, Status: corev1.NodeStatus{

@@ -3,13 +3,14 @@ package api
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // recipe makes a copy of a ConfigMap.
@@ -60,7 +61,7 @@ func (s *shelf) Find(_, name string) {
 
 // A Supply fills the cache for a request, and may drop everything when nobody asks any more. A watch that began before cannot go on.
 func TestSupply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		c := NewCache(counter(1))
 		s := &shelf{cache: c}
 		c.Supply(configMaps, s)

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // event is one line of a watch.
@@ -271,7 +271,7 @@ func TestIdleWatchLasts(t *testing.T) {
 	for _, protocol := range []string{"h2", "http/1.1"} {
 		t.Run(protocol, func(t *testing.T) {
 			ca := apitest.NewAuthority(t)
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				cache := api.NewCache(apitest.Versions(1))
 				server, err := api.New(api.Options{Cache: cache, Backend: &apitest.Backend{Cache: cache}, TLSConfig: ca.ServerTLS(t)})
 				if err != nil {

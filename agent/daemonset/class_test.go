@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // While no update is pending, the others change nothing.
 func TestPlanNeedsNoOthers(t *testing.T) {
 	omitted := 0
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		v := viewOf(drawDS(t))
 		v.Others = map[string]PeerStatus{}
 		v.Common.Roster["host-00"], v.Common.Roster["host-02"] = Entry{Number: 1}, Entry{Number: 1}

@@ -12,6 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 const podUID = "8d4841e6-3698-5264-9fab-82ce533b0bcd"
@@ -204,7 +206,7 @@ func drawStatus(t *rapid.T) Status {
 
 // TestStatusSurvivesTheWay: whatever a status holds, it fits, it can be read, and reading and telling it again changes nothing.
 func TestStatusSurvivesTheWay(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		said := drawStatus(t)
 		b := said.Encode()
 		if len(b) > maxStatus {

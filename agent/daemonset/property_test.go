@@ -12,6 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // drawDS draws the things of a DaemonSet that Plan looks at.
@@ -65,7 +67,7 @@ func drawPods(t *rapid.T) []Pod {
 
 // TestPlanProperties holds for every single decision.
 func TestPlanProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		ds, node, pods := drawDS(t), drawNode(t), drawPods(t)
 		v, self := viewOf(ds), Self{Node: node}
 		if rapid.IntRange(0, 5).Draw(t, "deleted") == 0 {
@@ -209,7 +211,7 @@ func (w *world) checkPods(t *rapid.T) {
 
 // TestPlanConverges: from any state, carrying the decisions out over and over ends, and ends where it should.
 func TestPlanConverges(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		w := world{now: t0, pods: drawPods(t)}
 		w.view, w.node = viewOf(drawDS(t)), drawNode(t)
 		steps := 0
@@ -258,7 +260,7 @@ func drawWords(t *rapid.T) []Status {
 
 // TestSumProperties holds for every fleet.
 func TestSumProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		ds := drawDS(t)
 		ds.Generation = 3
 		words := drawWords(t)
@@ -327,7 +329,7 @@ func checkSilence(t *rapid.T, ds *appsv1.DaemonSet, words []Status, before appsv
 
 // TestHistoryProperties holds for every sequence of templates, limits and running pods.
 func TestHistoryProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		var history []*appsv1.ControllerRevision
 		for range rapid.IntRange(1, 30).Draw(t, "writes") {
 			limit := int32(rapid.IntRange(0, 4).Draw(t, "limit"))

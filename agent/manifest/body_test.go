@@ -22,6 +22,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 var (
@@ -101,7 +102,7 @@ func mustEncode(t testing.TB, obj Object) []byte {
 }
 
 func TestEncodedObjectsComeBack(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	simtest.Check(t, func(rt *rapid.T) {
 		obj := objects().Draw(rt, "object")
 		body := mustEncode(t, obj)
 		back, err := DecodeBody(body)
@@ -132,7 +133,7 @@ func TestEncodedObjectsComeBack(t *testing.T) {
 }
 
 func TestHashIsOfWhatTheUserWrote(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	simtest.Check(t, func(rt *rapid.T) {
 		obj := objects().Draw(rt, "object")
 		want := Hash(obj)
 		same := copyOf(obj)

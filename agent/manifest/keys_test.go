@@ -15,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestCorrectedFileLosesNothing(t *testing.T) {
@@ -50,7 +52,7 @@ func TestCorrectedFileLosesNothing(t *testing.T) {
 // Whatever a file said before, and whatever others have added: the object has what the file says, and what others have added.
 func TestFileSaysWhatItSays(t *testing.T) {
 	base := decodeDaemonSet(t, webYAML)
-	rapid.Check(t, func(rt *rapid.T) {
+	simtest.Check(t, func(rt *rapid.T) {
 		var current Object
 		added := false
 		for range rapid.IntRange(1, 5).Draw(rt, "files") {

@@ -9,12 +9,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -86,7 +86,7 @@ func TestHTTPHook(t *testing.T) {
 
 func TestSleepHook(t *testing.T) {
 	sleep := corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 7}}
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		began := time.Now()
 		checkError(t, hook(t.Context(), nil, sleep, ""), "")
 		expect(t, "slept", time.Since(began), 7*time.Second)

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"pgregory.net/rapid"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -104,7 +105,7 @@ func drawHooks(t *rapid.T, c *corev1.Container) {
 // TestMachineAlwaysGetsThere lets everything fail, get lost and be restarted in any order. Afterwards, when nothing fails any
 // more, the pod runs, or is gone without a trace if it was stopped; and at no time is a container doubled or an id used twice.
 func TestMachineAlwaysGetsThere(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		w := &model{
 			t: t, pod: drawPod(t), warm: rapid.Bool().Draw(t, "warm"), now: time.Unix(1e9, 0), containers: map[string]runtime.ContainerStatus{},
 			faults: true, everExited: map[string]bool{}, done: map[string]bool{}, failed: map[string]int{},

@@ -14,6 +14,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -32,7 +33,7 @@ type probedBench struct {
 
 func inProbedBench(t *testing.T, test func(b *probedBench)) {
 	t.Helper()
-	synctest.Test(t, func(*testing.T) {
+	simtest.Run(t, func(*testing.T) {
 		b := &probedBench{fake: runtimetest.NewFake(), start: time.Now(), script: map[string]string{}}
 		b.prober = newProber(&Config{Runtime: b.fake}, b.hear)
 		b.jitter = func() float64 { return 0 }
@@ -313,7 +314,7 @@ func (r slowRuntime) Exec(ctx context.Context, id string, e runtime.ExecConfig) 
 }
 
 func TestStartOfACommandDoesNotCountTowardTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		got, err := checkExec(t.Context(), slowRuntime{runtimetest.NewFake()}, "web-0", []string{"check"}, time.Second)
 		if err != nil || got.failed {
 			t.Errorf("%+v, %v", got, err)

@@ -14,6 +14,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -22,7 +23,7 @@ import (
 func inBubble(t *testing.T, pod *corev1.Pod, test func(b *bench)) {
 	t.Helper()
 	b := newBench(t, pod)
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		b.t = t
 		test(b)
 		if b.worker == nil {

@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // identity is a host's certificate and the authority that others check it with.
@@ -43,7 +43,7 @@ type https struct {
 
 func withHTTPS(t *testing.T, f func(t *testing.T, h *https)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		authority, err := pki.NewAuthority("fleet", time.Now())
 		if err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestAServerHearsThatItsClientWentAway(t *testing.T) {
 }
 
 func TestPortsAreGivenBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := n.Host("a"), n.Host("b")
 		for range 3 {

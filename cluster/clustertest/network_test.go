@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // listen makes a machine with one transport.
@@ -46,7 +48,7 @@ func sendAll(t *testing.T, from, to *Transport, count int) {
 }
 
 func TestPacketsArriveAfterTheDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		n.SetFaults(Faults{Delay: 10 * time.Millisecond})
@@ -67,7 +69,7 @@ func TestPacketsArriveAfterTheDelay(t *testing.T) {
 }
 
 func TestFaultsLoseDoubleAndReorder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(7)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		n.SetFaults(Faults{Loss: 0.2, Duplicate: 0.2, Reorder: 0.5, ReorderBy: time.Second})
@@ -98,7 +100,7 @@ func TestFaultsLoseDoubleAndReorder(t *testing.T) {
 }
 
 func TestAFullHostDropsAndNeverBlocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		sendAll(t, a, b, packetBuffer+100)
@@ -111,7 +113,7 @@ func TestAFullHostDropsAndNeverBlocks(t *testing.T) {
 }
 
 func TestCutIsOneWayAndPartitionBoth(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		arrives := func(from, to *Transport) bool {
@@ -158,7 +160,7 @@ func accept(t *Transport) {
 }
 
 func TestStreamsCarryMoreThanTheWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		n.SetFaults(Faults{Loss: 0.5, Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
 		a, b := listen(t, n, "a"), listen(t, n, "b")
@@ -178,7 +180,7 @@ func TestStreamsCarryMoreThanTheWindow(t *testing.T) {
 }
 
 func TestStreamDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		go accept(b)
@@ -208,7 +210,7 @@ func TestStreamDeadlines(t *testing.T) {
 }
 
 func TestStreamsWaitForACutToBeMended(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		go accept(b)
@@ -232,7 +234,7 @@ func TestStreamsWaitForACutToBeMended(t *testing.T) {
 }
 
 func TestDialing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		refused := func() bool {
@@ -264,7 +266,7 @@ func TestDialing(t *testing.T) {
 }
 
 func TestAStreamThatMeetsAShutdownIsReset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), n.Host("b")
 		for range 5000 {
@@ -286,7 +288,7 @@ func TestAStreamThatMeetsAShutdownIsReset(t *testing.T) {
 }
 
 func TestStreamsShareTheRateOfTheirMachine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := listen(t, n, "a"), listen(t, n, "b")
 		a.host.SetRate(1000)

@@ -10,8 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 var noticePattern = regexp.MustCompile(`^picket-logger: (\d+) lines were dropped: (.+)$`)
@@ -62,7 +63,7 @@ func TestEveryLineIsWrittenOrCounted(t *testing.T) {
 
 func TestDroppedLinesAreToldOfInSilence(t *testing.T) {
 	log, repair := brokenLog(t, 10<<20)
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		copyLines(strings.NewReader("a\n"), log, streamStdout)
 		time.Sleep(10 * retryAfter)
 		repair()

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // Free memory is returned when a burst of work is over, such as the start.
 func TestMemoryIsReturned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		done := make(chan struct{})
 		defer close(done)
 		go returnMemory(done, func() int { return 3 })

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // reloadTest is a reloader in virtual time with everything around it.
@@ -71,7 +73,7 @@ func (r *reloadTest) expect(what, taken string, refused int) {
 
 func TestReload(t *testing.T) {
 	path := write(t, "log: {level: info}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		r.changed <- struct{}{}
 		time.Sleep(time.Minute)
@@ -92,7 +94,7 @@ func TestReload(t *testing.T) {
 
 func TestReloadRefused(t *testing.T) {
 	path := write(t, "log: {level: debug}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		r.change("log: {level: loud}\nnode:\n  lables: {}\n")
 		r.expect("an invalid file", "", 1)
@@ -121,7 +123,7 @@ func TestReloadRefused(t *testing.T) {
 // Keys that the start passed over do not stand in the way of other changes; a new one may be a slip.
 func TestReloadWithUnknownKeys(t *testing.T) {
 	path := write(t, "log: {level: debug}\nmesh: {}\n")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		r.change("log: {level: warn}\nmesh: {a: b}\n")
 		r.expect("a known change beside a newer release's key", "warn", 0)
@@ -136,7 +138,7 @@ func TestReloadWithUnknownKeys(t *testing.T) {
 // What vanishes or runs empty is more often a slip than a wish: it takes an order.
 func TestReloadLost(t *testing.T) {
 	path := write(t, "log: {level: debug}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		r.change(" \n")
 		r.expect("an empty file", "", 1)
@@ -176,7 +178,7 @@ func TestReloadMissing(t *testing.T) {
 
 func TestReloadRestart(t *testing.T) {
 	path := write(t, "log: {level: info}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		r.agent.set(func(f *fakeAgent) { f.restart = []string{"api.listen", "dataDir"} })
 		r.change("log: {level: warn}\ndataDir: /x")
@@ -200,7 +202,7 @@ func TestReloadRestart(t *testing.T) {
 // Changes are taken together when they come close upon each other, but not put off for ever.
 func TestSettle(t *testing.T) {
 	path := write(t, "log: {level: info}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		r := runReload(t, path)
 		for _, level := range []string{"debug", "warn", "error"} {
 			r.write("log: {level: " + level + "}")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // supervised is a supervisor in virtual time, whose file is watched by nobody.
@@ -62,7 +63,7 @@ func (s *supervised) ended(t *testing.T) error {
 
 func TestSupervise(t *testing.T) {
 	path := write(t, "log: {level: info}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		s := supervise(t, path, &fakeAgent{summary: "fine"})
 		if got := s.systemd.take(); got[0] != "READY=1" || !slices.Contains(got, "STATUS=fine") || !slices.Contains(got, "WATCHDOG=1") {
 			t.Errorf("at the start systemd was told %q", got)
@@ -89,7 +90,7 @@ func TestSupervise(t *testing.T) {
 // systemd learns that picketd stops as soon as the host has left, so that it does not ignore a start.
 func TestLeavingIsAnnouncedToSystemd(t *testing.T) {
 	path := write(t, "")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		s := supervise(t, path, &fakeAgent{left: make(chan struct{})})
 		s.systemd.take()
 		close(s.agent.left)
@@ -105,7 +106,7 @@ func TestLeavingIsAnnouncedToSystemd(t *testing.T) {
 // The agent may take its time to stop, and is not killed for it by the watchdog; who cannot wait says so by a second signal.
 func TestSecondSignal(t *testing.T) {
 	path := write(t, "")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := &fakeAgent{unstopping: make(chan struct{})}
 		s := supervise(t, path, f)
 		s.signals <- syscall.SIGTERM
@@ -127,7 +128,7 @@ func TestSecondSignal(t *testing.T) {
 // When the host goes down the agent ends its pods before it ends; when only the service is stopped it leaves them alone.
 func TestHostGoesDown(t *testing.T) {
 	path := write(t, "")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := &fakeAgent{shutDown: make(chan struct{})}
 		s := supervise(t, path, f)
 		s.goingDown = true
@@ -172,7 +173,7 @@ func TestHostGoesDown(t *testing.T) {
 // A reload that is asked for too early comes when the agent is ready.
 func TestHangupBeforeReady(t *testing.T) {
 	path := write(t, "log: {level: warn}")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := &fakeAgent{getReady: make(chan struct{})}
 		s := supervise(t, path, f)
 		s.signals <- syscall.SIGHUP
@@ -196,7 +197,7 @@ func TestHangupBeforeReady(t *testing.T) {
 // Who stops an agent that is not ready yet need not wait for it.
 func TestStopBeforeReady(t *testing.T) {
 	path := write(t, "")
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		s := supervise(t, path, &fakeAgent{getReady: make(chan struct{})})
 		s.signals <- syscall.SIGTERM
 		if err := s.ended(t); err != nil {

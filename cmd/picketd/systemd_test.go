@@ -14,10 +14,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestWatchdog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var systemd told
 		var log output
 		f := &fakeAgent{}
@@ -52,7 +54,7 @@ func TestWatchdog(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var systemd told
 		f := &fakeAgent{summary: "0 pods"}
 		st := &statusLine{summary: f.Summary, notify: systemd.notify}

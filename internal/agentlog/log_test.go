@@ -14,6 +14,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func read(t *testing.T, l *Log, opts corev1.PodLogOptions) string {
@@ -26,7 +28,7 @@ func read(t *testing.T, l *Log, opts corev1.PodLogOptions) string {
 }
 
 func TestOptions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		dir := t.TempDir()
 		var l *Log
 		for i, run := range []string{"a b", "c d", "e"} {
@@ -57,7 +59,7 @@ func TestOptions(t *testing.T) {
 	})
 }
 
-func TestSizeIsBounded(t *testing.T) { synctest.Test(t, testSizeIsBounded) } // in virtual time, the disk is never slow
+func TestSizeIsBounded(t *testing.T) { simtest.Run(t, testSizeIsBounded) } // in virtual time, the disk is never slow
 
 func testSizeIsBounded(t *testing.T) {
 	dir := t.TempDir()
@@ -78,7 +80,7 @@ func testSizeIsBounded(t *testing.T) {
 }
 
 func TestFollow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		l := Open(t.TempDir())
 		defer l.Close()
 		fmt.Fprintln(l, "before")
@@ -109,7 +111,7 @@ func TestFollow(t *testing.T) {
 }
 
 func TestUnwritableDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		obstacle := filepath.Join(t.TempDir(), "data")
 		if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -134,7 +136,7 @@ func TestUnwritableDisk(t *testing.T) {
 }
 
 func TestHangingDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		l := Open(t.TempDir())
 		defer l.Close()
 		l.disk <- struct{}{}

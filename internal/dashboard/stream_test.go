@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/internal/dashboard"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // takes is how long the API of scripted explains a daemon set.
@@ -76,7 +76,7 @@ func (p pipe) Addr() net.Addr { return &net.TCPAddr{} }
 
 // watchLive asks for the live picture, in a bubble of virtual time.
 func watchLive(t *testing.T, look func(t *testing.T, browser net.Conn, api *scripted)) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		api := &scripted{changes: make(chan bool), left: make(chan bool, 10)}
 		handler := dashboard.New(dashboard.API{Base: &url.URL{Scheme: "http", Host: "api"}, RoundTripper: api}, nil)
 		server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}

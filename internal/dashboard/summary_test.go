@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -19,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestEveryPodReasonHasATitle(t *testing.T) {
@@ -58,7 +58,7 @@ func TestTitlesOfHostProblems(t *testing.T) {
 }
 
 func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		w := watcherOf(ready)
 		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
 		w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
@@ -101,7 +101,7 @@ func (l levelAPI) RoundTrip(*http.Request) (*http.Response, error) {
 
 // A door of an earlier release has stored the annotation, and all pods look healthy.
 func TestUncheckedOverridesAreAProblem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var level atomic.Uint32
 		level.Store(uint32(fleetlevel.Level6))
 		w := watcherOf(ready)

@@ -1,18 +1,23 @@
-// Package longtest keeps large simulations out of a plain `go test ./...`. They run whenever -run selects them, as in `make test`.
+// Package longtest selects the tier of tests. A plain `go test` runs the quick tests. PICKET_LONG=1 adds the large simulations, as in
+// `make test`. PICKET_SOAK=1 also adds the long campaigns, as in `make soak`.
 package longtest
 
 import (
-	"flag"
+	"os"
 	"testing"
 )
 
 // Enabled reports whether the large simulations run.
-func Enabled() bool { return flag.Lookup("test.run").Value.String() != "" }
+func Enabled() bool { return os.Getenv("PICKET_LONG") != "" || Soak() }
 
-// SkipUnlessEnabled marks the calling test as a large simulation.
+// Soak reports whether the long campaigns run.
+func Soak() bool { return os.Getenv("PICKET_SOAK") != "" }
+
+// SkipUnlessEnabled marks the calling test as a large simulation. The test also runs if PICKET_SEED asks for a replay, because a skipped
+// replay would look like a fixed failure.
 func SkipUnlessEnabled(t *testing.T) {
 	t.Helper()
-	if !Enabled() {
-		t.Skip("a large simulation: select it with -run, or use make test")
+	if !Enabled() && os.Getenv("PICKET_SEED") == "" {
+		t.Skip("a large simulation: set PICKET_LONG=1, or use make test")
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // ask sends one request to the mux as if from remote.
@@ -81,7 +83,7 @@ func TestHealthAndReadiness(t *testing.T) {
 
 // TestHangingCheckFails: the check waits for ever, the answer does not.
 func TestHangingCheckFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		hangs := func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
@@ -133,7 +135,7 @@ func TestMetricsAreServed(t *testing.T) {
 
 // Scrapers that ask and never read give their places back.
 func TestScrapersThatDoNotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		reg := prometheus.NewRegistry()
 		for i := range 200 { // more than what is written at once
 			reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: fmt.Sprintf("picket_test_%d", i), Help: strings.Repeat("x", 100)}))

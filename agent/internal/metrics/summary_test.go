@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,11 +15,12 @@ import (
 	stats "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
 func TestKubeletHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		web, pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", UID: "1"}}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "pending", UID: "2"}}
 		web.Status.HostIP = "127.0.0.1"
 		web.Spec.Containers = []corev1.Container{{Name: "a"}, {Name: "b"}}

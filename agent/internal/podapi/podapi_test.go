@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -110,7 +110,7 @@ func TestCredentialsSurviveARestart(t *testing.T) {
 }
 
 func TestDamagedKeyFileIsReportedAndKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		i := newTestIssuer(t.TempDir(), "10.87.0.1")
 		if err := os.WriteFile(i.keyFile, []byte("{"), 0o600); err != nil {
 			t.Fatal(err)

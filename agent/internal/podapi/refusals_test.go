@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestRefusalsThatPersistAreReported(t *testing.T) {
@@ -33,7 +33,7 @@ func TestRefusalsThatPersistAreReported(t *testing.T) {
 		{name: "occasional bursts", result: api.PodThrottled, at: []int{0, 120, 240, 360}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				var s Refusals
 				var changes []int
 				now, shown := 0, false
@@ -59,7 +59,7 @@ func TestRefusalsThatPersistAreReported(t *testing.T) {
 }
 
 func TestRefusalsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var s Refusals
 		var own []*corev1.Pod
 		for i := range 20 {

@@ -2,12 +2,13 @@ package podapi
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestAwaitAdoption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		for adoptedAfter, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Hour: adoptionTimeout} {
 			adopted, start := make(chan struct{}), time.Now()
 			timer := time.AfterFunc(adoptedAfter, func() { close(adopted) })

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // A tree depends on what is in it, not on how it came about.
 func TestTreeDependsOnContentOnly(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	simtest.Check(t, func(t *rapid.T) {
 		keys := rapid.SliceOfNDistinct(rapid.StringMatching("[a-z]{1,3}"), 1, 40, rapid.ID[string]).Draw(t, "keys")
 		a, b := New(), New()
 		for _, key := range keys {

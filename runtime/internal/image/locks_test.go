@@ -5,10 +5,12 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestLocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var l keyedMutex
 		ctx, cancel := context.WithCancel(t.Context())
 		has, gaveUp := make(chan bool, 1), make(chan error, 1)

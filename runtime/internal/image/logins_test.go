@@ -11,11 +11,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/errdefs"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // loginHost is a host whose Docker configuration, helpers and providers are in a directory of the test.
@@ -164,7 +165,7 @@ func TestProviderCacheEnds(t *testing.T) {
 	h := newLoginHost(t)
 	h.provider("defaultCacheDuration: 1h")
 	h.program("p", response(`"cacheKeyType": "Global", "auth": {"a.example": {"username": "u", "password": "p"}}`))
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		for i, step := range []struct {
 			before func()
 			calls  int

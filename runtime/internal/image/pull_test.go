@@ -5,10 +5,12 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestSharedPulls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var s sharedPulls
 		calls := 0
 		answer := make(chan pullResult)

@@ -5,8 +5,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestRetryAfterHeader(t *testing.T) {
@@ -65,7 +66,7 @@ func (s *limitingServer) expect(t *testing.T, g *limitGate, status, requests int
 }
 
 func TestRateLimitEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		limits, server := &rateLimits{}, &limitingServer{retryAfter: "60", limited: 1}
 		server.expect(t, &limitGate{limits: limits}, 429, 1)
 		time.Sleep(50 * time.Second)
@@ -77,7 +78,7 @@ func TestRateLimitEnds(t *testing.T) {
 
 // A short limit delays a request instead of failing it, but not for ever.
 func TestShortRateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		(&limitingServer{retryAfter: "1", limited: 2}).expect(t, &limitGate{limits: &rateLimits{}}, 200, 3)
 		(&limitingServer{retryAfter: "1", limited: 100}).expect(t, &limitGate{limits: &rateLimits{}}, 429, 4)
 	})
@@ -93,7 +94,7 @@ func (s sharedLimits) ShareRateLimit(l RateLimit)               { s.until[l.Serv
 func (s sharedLimits) RateLimitedUntil(server string) time.Time { return s.until[server] }
 
 func TestRateLimitOfAnotherHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		fleet := sharedLimits{until: map[string]time.Time{}}
 		first, second := &limitGate{limits: &rateLimits{}}, &limitGate{limits: &rateLimits{}}
 		first.shareWith(fleet)

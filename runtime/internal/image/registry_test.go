@@ -8,8 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // slowly is a registry that takes its time.
@@ -61,7 +62,7 @@ func TestPatience(t *testing.T) {
 		"just before too late": {2 * time.Second, slowly{2*time.Second - 1, 2*time.Second - 1, 3}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				g := &registryClient{read: byteCounter{total: new(atomic.Int64)}}
 				g.setIdleTimeout(c.patience)
 				want := c.sent

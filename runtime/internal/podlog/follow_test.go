@@ -13,9 +13,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/internal/podlog"
 )
 
@@ -85,7 +85,7 @@ func follow(t *testing.T, o podlog.Options, content string, test func(f *followe
 	if content != "" {
 		appendLog(t, path, content)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		f := &follower{t: t, path: path, end: cancel, ended: make(chan error, 1)}

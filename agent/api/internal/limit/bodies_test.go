@@ -6,12 +6,13 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestOneClientDecodesOneLargeBodyAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		all := NewBodies()
 		decode := func(b *Body) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -3,11 +3,12 @@ package limit
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestHandshakesAreLimitedByAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var h Handshakes
 		for range handshakeBurst {
 			h.of("192.0.2.1").Allow()

@@ -9,10 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestOnlyPersistentErrorsCount(t *testing.T) {
@@ -37,7 +38,7 @@ func TestOnlyPersistentErrorsCount(t *testing.T) {
 		"other errors":  {func(l *slog.Logger, i int) { l.Error("cannot save", "error", strings.Repeat("x", i)) }, 5, 5 * time.Second, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				var failures Failures
 				log := failures.Watch(slog.New(slog.DiscardHandler)) // log.level must not matter
 				for i := range c.attempts {
@@ -67,7 +68,7 @@ func TestWatchKeepsTheLogAndItsLevel(t *testing.T) {
 }
 
 func TestStorageReportsFailedAndStalledWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		s, results := NewStorage(Directory{Key: "dataDir", Path: "/data"}), make(chan error, 1)
 		s.write = func(Directory) error { return <-results }
 		expect := func(want string) {

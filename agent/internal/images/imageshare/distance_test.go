@@ -3,10 +3,10 @@ package imageshare
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // sites puts the hosts of a fleet into sites, in turn. They are in no zone.
@@ -48,7 +48,7 @@ func (f *testFleet) isRunOn(hosts []*testHost) {
 
 // Hosts that are new in two sites get an image from those that run it there.
 func TestNewHostsOfSites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 60)
 		defer f.close()
 		f.sites(2)
@@ -66,7 +66,7 @@ func TestNewHostsOfSites(t *testing.T) {
 
 // The hosts of a site get an image soon from one that runs it there, while it crosses slow lines to other sites.
 func TestSlowLines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 30)
 		defer f.close()
 		f.sites(3)
@@ -111,7 +111,7 @@ func TestSites(t *testing.T) {
 		"two, and a host that brings a part to one of them goes": {2, false, func(f *testFleet) { f.bringing().die() }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				f := newTestFleet(t, 200)
 				defer f.close()
 				f.sites(c.sites)

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -18,7 +18,7 @@ func TestFiveHundredHosts(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	one := time.Duration(float64(imageSize) / registrySpeed * float64(time.Second))
 	for _, n := range []int{5, 50, 500} {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, func(t *testing.T) {
 			f := newTestFleet(t, n)
 			defer f.close()
 			took := f.pullAll()
@@ -123,7 +123,7 @@ func TestFailures(t *testing.T) {
 		}, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				f := newTestFleet(t, 50)
 				defer f.close()
 				if c.before != nil {
@@ -150,7 +150,7 @@ func TestNobodyReachesTheRegistry(t *testing.T) {
 }
 
 func testNobodyReachesTheRegistry(t *testing.T, hosts int, silence, within time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, hosts)
 		defer f.close()
 		f.registryGone.Store(true)
@@ -175,7 +175,7 @@ func testNobodyReachesTheRegistry(t *testing.T, hosts int, silence, within time.
 
 // An image that was imported on one host reaches the others without a registry: they name that host.
 func TestImportedOnOneHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 20)
 		defer f.close()
 		f.registryGone.Store(true)
@@ -202,7 +202,7 @@ func TestImportedOnOneHost(t *testing.T) {
 
 // Hosts of two architectures that join a fleet get the image from those of their own, and the registry is not asked.
 func TestTwoArchitectures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 60)
 		defer f.close()
 		for i, h := range f.hosts {
@@ -232,7 +232,7 @@ func TestTwoArchitectures(t *testing.T) {
 
 // An image that no pod uses yet comes from the registry: others would refuse it.
 func TestPullAhead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 2)
 		defer f.close()
 		if x := f.hosts[0].Begin(t.Context(), "docker.io/library/next", "sha256:next"); x != nil {

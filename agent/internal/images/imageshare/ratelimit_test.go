@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -49,7 +49,7 @@ func (r *limitedRegistry) pull(h *testHost) error {
 
 // One host receives Retry-After, and no other host asks during that time. Afterwards few hosts download the layer.
 func TestFleetObeysRetryAfter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 50)
 		defer f.close()
 		r := &limitedRegistry{until: time.Now().Add(2 * time.Minute)}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -84,7 +85,7 @@ func TestBlobs(t *testing.T) {
 
 // A host that sends as much as it can says so at once, and nobody takes that for a failure.
 func TestBusy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 2)
 		defer f.close()
 		x := f.hosts[0].Exchange
@@ -123,7 +124,7 @@ func TestBusy(t *testing.T) {
 
 // A host whose source is busy is sent to another one at once.
 func TestBusySource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		f := newTestFleet(t, 3)
 		defer f.close()
 		begin := func(h *testHost) runtime.ImageExchange {

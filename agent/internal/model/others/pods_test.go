@@ -3,7 +3,6 @@ package others
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // shown returns the pods that a list shows, by host and DaemonSet.
@@ -30,7 +30,7 @@ func shown(cache *api.Cache, label, field string) map[string]*corev1.Pod {
 
 // Pods are in the cache only while somebody asks: first those of one host, then all, and none after a while.
 func TestPodsAreThereWhileSomebodyAsks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		cache := api.NewCache(apitest.Versions(1))
 		f := newFleet(t, cache, 10, 3)
 		held := func(want int) {
@@ -69,7 +69,7 @@ func TestPodsAreThereWhileSomebodyAsks(t *testing.T) {
 
 // The first host of a fleet is asked for pods before there are others. It keeps nothing of those that come later.
 func TestPodsOfAFleetThatGrows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		cache := api.NewCache(apitest.Versions(1))
 		f := newFleet(t, cache, 0, 2)
 		cache.List(pods.Resource, "", nil, nil)

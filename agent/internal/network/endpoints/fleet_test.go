@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // testFleet is a fleet as the host "self" sees it. The other hosts are h0, h1 and so on, at 10.1.0.0, 10.1.0.1 and so on.
@@ -59,7 +60,7 @@ func newTestFleet(t testing.TB, cache *api.Cache, hosts int) *testFleet {
 }
 
 func withTestFleet(t *testing.T, hosts int, test func(t *testing.T, f *testFleet)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newTestFleet(t, api.NewCache(apitest.Versions(1)), hosts)) })
+	simtest.Run(t, func(t *testing.T) { test(t, newTestFleet(t, api.NewCache(apitest.Versions(1)), hosts)) })
 }
 
 func hostName(i int) string { return fmt.Sprint("h", i) }

@@ -6,8 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func electionAmong(n int) *election {
@@ -21,7 +22,7 @@ func electionAmong(n int) *election {
 
 // In a fleet of many doors the keeper asks a few of them, once for all concurrent requests.
 func TestQuorumAsksFewDoors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var asked atomic.Int32
 		e := electionAmong(100)
 		q := &quorum{self: e.host, interrupted: func(time.Time) error { return nil }, ask: func(context.Context, string) (time.Time, bool) {
@@ -58,7 +59,7 @@ func TestQuorumNoticesAnotherKeeper(t *testing.T) {
 		{other, other, false, false},
 		{other, silent, false, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, func(t *testing.T) {
 			e, interrupted := electionAmong(3), false
 			q := &quorum{self: e.host, confirmedAt: time.Now(), interrupted: func(time.Time) error { interrupted = true; return nil }}
 			q.ask = func(ctx context.Context, door string) (time.Time, bool) {

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func newPaths(t *testing.T) Paths {
@@ -79,7 +80,7 @@ func TestFailedReplacementIsUndone(t *testing.T) {
 }
 
 func TestTokenFileIsRetriedWithBackOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		var mu sync.Mutex
 		attempts, condition := 0, ""
 		h := New(Config{

@@ -1,0 +1,33 @@
+package simtest
+
+import (
+	"os"
+	"runtime/debug"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/longtest"
+)
+
+// RunHosts is Run for simulated hosts, which write files and connect with TLS. It saves work that they do not observe: it collects garbage
+// less often, calls UseMemoryDisk, and leaves ML-KEM out of the key exchange, except in a soak. These settings apply to the whole process,
+// so the test cannot be parallel.
+func RunHosts(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	UseMemoryDisk(t)
+	if !longtest.Soak() {
+		t.Setenv("GODEBUG", "tlsmlkem=0,"+os.Getenv("GODEBUG"))
+	}
+	Run(t, f)
+}
+
+// UseMemoryDisk puts t.TempDir on a tmpfs, where fsync costs nothing. It does nothing if the tmpfs is small, as in many containers.
+func UseMemoryDisk(t *testing.T) {
+	const dir, needed = "/dev/shm", 2 << 30
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) == nil && int64(fs.Bavail)*fs.Bsize >= needed && unix.Access(dir, unix.W_OK) == nil {
+		t.Setenv("GOTMPDIR", dir)
+	}
+}
