@@ -30,6 +30,8 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // Tests in files real_*_test.go run whole agents on a real containerd, one for the whole test binary; every test has a
@@ -47,7 +49,7 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	shared.Lock()
 	if shared.containerd != nil {
-		shared.errs = append(shared.errs, shared.containerd.Close(), shared.registry.Close(), os.RemoveAll(shared.binaries))
+		shared.errs = append(shared.errs, shared.containerd.Close(), shared.registry.Close())
 	}
 	if err := errors.Join(shared.errs...); err != nil {
 		fmt.Fprintln(os.Stderr, "cannot clean up:", err)
@@ -64,7 +66,7 @@ func share(t testing.TB) {
 	if shared.containerd != nil {
 		return
 	}
-	dir := build(t)
+	dir := labtest.Programs(t)
 	registry, err := runtimetest.NewRegistry()
 	if err != nil {
 		t.Fatal(err)
@@ -83,33 +85,12 @@ func share(t testing.TB) {
 	shared.containerd, shared.registry, shared.binaries = containerd, registry, dir
 }
 
-// envBinaries tells the tests in a throw-away machine where the binaries are that were built outside.
-const envBinaries = "PICKET_TEST_BINARIES"
-
-// build makes the binaries, or finds those that are there.
-func build(t testing.TB) (dir string) {
-	t.Helper()
-	if dir := os.Getenv(envBinaries); dir != "" {
-		return dir
-	}
-	dir, err := os.MkdirTemp("", "picket-bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir+string(os.PathSeparator), "./cmd/...")
-	build.Dir, build.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("cannot build: %v\n%s", err, out)
-	}
-	return dir
-}
-
 // inMachine runs the calling test in a throw-away machine, and is true there (runtimetest.Machine).
 func inMachine(t *testing.T, flags ...string) bool {
 	t.Helper()
 	if !runtimetest.InMachine() {
 		share(t)
-		t.Setenv(envBinaries, shared.binaries)
+		t.Setenv(lab.EnvBinaries, shared.binaries)
 	}
 	return runtimetest.Machine(t, flags...)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/scripts/tutorial"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	site := newSite(t)
-	r := reader{hosts: map[string]container{}}
+	r := reader{hosts: map[string]labtest.Container{}}
 	for n := 1; n <= 3; n++ {
 		r.hosts[fmt.Sprint("host-0", n)] = site.newHost(t, n)
 	}
@@ -32,7 +33,7 @@ func TestFleet(t *testing.T) {
 			if joined += len(step.Hosts); joined == 2 {
 				t.Logf("a fleet of three after %.1f s", time.Since(installed).Seconds())
 				const countReady = "picket --kubeconfig=/root/picket-fleet/admin.kubeconfig get nodes | grep --count ' Ready ' || true"
-				if ready := door.run(t, countReady); ready != "3" {
+				if ready := door.Run(t, countReady); ready != "3" {
 					t.Errorf("%s hosts are Ready after the three commands", ready)
 				}
 			}
@@ -42,26 +43,20 @@ func TestFleet(t *testing.T) {
 		t.Fatalf("the tutorial joins %d hosts, want 2", joined)
 	}
 	for _, host := range r.hosts {
-		host.until(t, "picket status | grep 'Nothing is wrong'")
-		if restarts := host.run(t, "systemctl is-active --quiet picketd && systemctl show --value --property NRestarts picketd"); restarts != "0" {
+		host.Until(t, "picket status | grep 'Nothing is wrong'")
+		if restarts := host.Run(t, "systemctl is-active --quiet picketd && systemctl show --value --property NRestarts picketd"); restarts != "0" {
 			t.Errorf("systemd has restarted picketd %s times", restarts)
 		}
 	}
 
-	late := bootWith(t, site.files, disk{wants: []string{"systemd-networkd.service", "picketd.service"}, prepare: `
+	late := labtest.BootContainer(t, site.files, labtest.Disk{Wants: []string{"systemd-networkd.service", "picketd.service"}, Prepare: `
 		echo host-04 >etc/hostname
 		dpkg --root="$PWD" --install ` + filepath.Join(site.files, "picket.deb") + `
 		printf '[Match]\nName=eth0\n[Network]\nDHCP=ipv4\n' >etc/systemd/network/00-eth0.network
 		rm -rf etc/systemd/system/network-online.target.wants
 		echo ` + r.token + ` >etc/picket/join-token`})
-	late.until(t, "picket status | grep 'join-token.*10.0.0.1:9746'")
+	late.Until(t, "picket status | grep 'join-token.*10.0.0.1:9746'")
 	site.network.plug(t, late, 4)
-	door.until(t, "picket get node host-04 -o wide | grep ' Ready .* 10.0.0.100 '")
-	late.until(t, "picket status | grep 'Nothing is wrong' && test ! -e /etc/picket/join-token")
-}
-
-// until repeats a shell command in the container until it succeeds.
-func (c container) until(t *testing.T, script string) {
-	t.Helper()
-	c.run(t, "for attempt in $(seq 240); do if "+script+"; then exit; fi; sleep 0.5; done; picket status; exit 1")
+	door.Until(t, "picket get node host-04 -o wide | grep ' Ready .* 10.0.0.100 '")
+	late.Until(t, "picket status | grep 'Nothing is wrong' && test ! -e /etc/picket/join-token")
 }

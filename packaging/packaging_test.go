@@ -5,12 +5,12 @@ package packaging
 import (
 	"crypto/rand"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/scripts/recipes"
 )
 
@@ -64,46 +64,46 @@ func TestPackage(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(files, "web.yaml"), []byte(manifest), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	host := boot(t, files)
+	host := labtest.BootContainer(t, files, labtest.Disk{})
 
-	host.run(t, byHand)
+	host.Run(t, byHand)
 	const apply = "install -D -t /var/lib/picket/images /files/busybox.tar && picket apply -f /files/web.yaml && picket rollout status --timeout=60s daemonset/web"
-	host.run(t, apply)
+	host.Run(t, apply)
 	const tasks = "ctr --namespace picket tasks list | sort"
-	running := host.run(t, tasks)
+	running := host.Run(t, tasks)
 	if strings.Count(running, "RUNNING") != 2 {
 		t.Fatalf("want the container and its pod's reaper")
 	}
 	same := func(after string) {
 		t.Helper()
-		if now := host.run(t, tasks); now != running {
+		if now := host.Run(t, tasks); now != running {
 			t.Fatalf("after %s other processes run:\n%s\nbefore:\n%s", after, now, running)
 		}
 	}
 
 	const install = "apt-get install --yes --reinstall -o Dpkg::Options::=--force-confold /files/picket.deb 2>&1"
-	if said := host.run(t, install); strings.Count(said, "was installed by hand") != 2 {
+	if said := host.Run(t, install); strings.Count(said, "was installed by hand") != 2 {
 		t.Error("the package does not tell that other files come before its own")
 	}
-	host.run(t, documented(t, "rm -rf /usr/local/bin/picket*"))
+	host.Run(t, documented(t, "rm -rf /usr/local/bin/picket*"))
 	same("the upgrade")
 	const agent = "systemctl show --value --property MainPID picketd"
-	host.run(t, "systemctl is-enabled picketd && cmp /proc/$("+agent+")/exe /usr/bin/picketd && picket rollout status --timeout=60s daemonset/web")
-	pid := host.run(t, agent)
-	host.run(t, install)
-	if now := host.run(t, agent); now == pid || now == "0" {
+	host.Run(t, "systemctl is-enabled picketd && cmp /proc/$("+agent+")/exe /usr/bin/picketd && picket rollout status --timeout=60s daemonset/web")
+	pid := host.Run(t, agent)
+	host.Run(t, install)
+	if now := host.Run(t, agent); now == pid || now == "0" {
 		t.Errorf("picketd was process %s, and is %s after an upgrade", pid, now)
 	}
 	same("another upgrade")
-	host.nothing(t, "systemd-analyze --man=no verify picketd.service picket.slice 2>&1")
+	host.Nothing(t, "systemd-analyze --man=no verify picketd.service picket.slice 2>&1")
 
-	host.run(t, "apt-get remove --yes picket && test -e /etc/picket/picketd.yaml")
+	host.Run(t, "apt-get remove --yes picket && test -e /etc/picket/picketd.yaml")
 	same("the removal")
-	host.nothing(t, "pgrep -a -x picketd")
-	host.run(t, install+" && systemctl is-active picketd")
+	host.Nothing(t, "pgrep -a -x picketd")
+	host.Run(t, install+" && systemctl is-active picketd")
 	same("the second installation")
 
-	if said := host.run(t, "picketd uninstall --yes 2>&1 || true"); !strings.Contains(said, "systemctl disable --now picketd") {
+	if said := host.Run(t, "picketd uninstall --yes 2>&1 || true"); !strings.Contains(said, "systemctl disable --now picketd") {
 		t.Errorf("picketd uninstall beside picketd: %s", said)
 	}
 	same("a refused picketd uninstall")
@@ -115,46 +115,46 @@ func TestPackage(t *testing.T) {
 	purge := func(command string, traces ...string) {
 		t.Helper()
 		for _, trace := range traces {
-			host.run(t, trace+" | grep --quiet .")
+			host.Run(t, trace+" | grep --quiet .")
 		}
-		host.run(t, command)
+		host.Run(t, command)
 		for _, trace := range traces {
-			host.nothing(t, trace)
+			host.Nothing(t, trace)
 		}
 	}
 	purge("apt-get purge --yes picket", append(traces, "ctr namespaces list | grep picket", "find /sys/fs/cgroup -name 'picket*'")...)
 
 	// apt removes containerd before it purges picket.
-	checkNewHost(t, host, host.run(t, install))
-	host.run(t, apply)
+	checkNewHost(t, host, host.Run(t, install))
+	host.Run(t, apply)
 	purge("apt-get purge --yes picket containerd", traces...)
 }
 
 // copyPackage copies this machine's package to picket.deb in a directory.
 func copyPackage(t *testing.T, dir string) {
 	t.Helper()
-	found, _ := filepath.Glob("../dist/*_" + command(t, "dpkg", "--print-architecture") + ".deb")
+	found, _ := filepath.Glob("../dist/*_" + strings.TrimSpace(labtest.Exec(t, "dpkg", "--print-architecture")) + ".deb")
 	if len(found) != 1 {
 		t.Fatalf("dist has %d packages for this machine, want one: make packages", len(found))
 	}
-	command(t, "cp", found[0], filepath.Join(dir, "picket.deb"))
+	labtest.Exec(t, "cp", found[0], filepath.Join(dir, "picket.deb"))
 }
 
 // checkNewHost checks that a new installation encrypts its first Secret, revokes a certificate, and does not mention levels. output is that of apt.
-func checkNewHost(t *testing.T, host container, output string) {
+func checkNewHost(t *testing.T, host labtest.Container, output string) {
 	t.Helper()
 	password, marker := rand.Text(), rand.Text()
-	output += host.run(t, "picket create secret generic login --from-literal=password="+password+" 2>&1")
-	host.run(t, "picket create namespace later && picket annotate namespace later marker="+marker)
-	host.run(t, recipes.Search(marker, "/var/lib/picket")+" | grep .") // the search works
-	host.nothing(t, recipes.Search(password, "/etc/picket", "/var/lib/picket", "/var/lib/containerd", "/var/log", "/run"))
+	output += host.Run(t, "picket create secret generic login --from-literal=password="+password+" 2>&1")
+	host.Run(t, "picket create namespace later && picket annotate namespace later marker="+marker)
+	host.Run(t, recipes.Search(marker, "/var/lib/picket")+" | grep .") // the search works
+	host.Nothing(t, recipes.Search(password, "/etc/picket", "/var/lib/picket", "/var/lib/containerd", "/var/log", "/run"))
 
 	const asAdmin = "picket --kubeconfig=/var/lib/picket/kubeconfig get nodes"
-	output += host.run(t, asAdmin+" && picket pki revoke --file=/var/lib/picket/kubeconfig")
-	host.run(t, asAdmin+" 2>&1 | grep 'must be logged in'")
+	output += host.Run(t, asAdmin+" && picket pki revoke --file=/var/lib/picket/kubeconfig")
+	host.Run(t, asAdmin+" 2>&1 | grep 'must be logged in'")
 
-	output += host.run(t, "timeout 60 sh -c 'until picket status; do sleep 1; done'")
-	output += host.run(t, "picket get events -A; journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID picketd)")
+	output += host.Run(t, "timeout 60 sh -c 'until picket status; do sleep 1; done'")
+	output += host.Run(t, "picket get events -A; journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID picketd)")
 	for _, line := range recipes.LevelMentions(output) {
 		t.Errorf("the user of a new installation reads: %s", line)
 	}
@@ -170,26 +170,9 @@ func documented(t *testing.T, first string) string {
 	return block
 }
 
-// releaseBefore puts that release's programs, configuration and units into a directory. `make upgrade-test` may have built the programs.
+// releaseBefore puts that release's programs, configuration and units into a directory.
 func releaseBefore(t *testing.T, dir string) {
 	t.Helper()
-	commit := command(t, "git", "rev-parse", "--verify", before+"^{commit}")
-	command(t, "sh", "-ec", `mkdir "$1"; git -C .. archive "$0" | tar --extract --directory="$1"`, commit, dir)
-	built := "../.scratch/upgrade/" + commit
-	if _, err := os.Stat(built); err != nil {
-		command(t, "make", "--directory="+dir, "build", "VERSION="+before, "COMMIT="+commit)
-		command(t, "sh", "-ec", `mkdir -p "$(dirname "$1")"; cp -r "$0" "$1.new"; mv "$1.new" "$1"`, filepath.Join(dir, "bin"), built)
-		return
-	}
-	command(t, "cp", "-r", built, filepath.Join(dir, "bin"))
-}
-
-// command runs a command on this machine.
-func command(t *testing.T, name string, args ...string) string {
-	t.Helper()
-	out, err := exec.Command(name, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s %s: %v\n%s", name, args, err, out)
-	}
-	return strings.TrimSpace(string(out))
+	labtest.Extract(t, before, dir)
+	labtest.Exec(t, "cp", "-r", labtest.Release(t, before), filepath.Join(dir, "bin"))
 }

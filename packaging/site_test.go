@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // site is a network with a DHCP server and a registry mirror, which has the tutorials' images. It has no route to anywhere else.
@@ -48,16 +49,16 @@ func newSite(t *testing.T) site {
 }
 
 // newHost boots the machine host-0N with the address 10.0.0.N. The package is in root's home directory, and is not installed.
-func (s site) newHost(t *testing.T, n int) container {
+func (s site) newHost(t *testing.T, n int) labtest.Container {
 	t.Helper()
-	host := bootWith(t, s.files, disk{prepare: fmt.Sprintf(`
+	host := labtest.BootContainer(t, s.files, labtest.Disk{Prepare: fmt.Sprintf(`
 		echo host-0%d >etc/hostname
 		printf '127.0.0.1 localhost\n127.0.1.1 %%s\n' "$(cat etc/hostname)" >etc/hosts
 		rm -f etc/resolv.conf && touch etc/resolv.conf # the site has no name server
 		rm -f var/lib/apt/lists/*_* # the dependencies are installed, and apt is faster without lists`, n)})
 	s.network.plug(t, host, n)
-	host.run(t, fmt.Sprintf("ip address add 10.0.0.%d/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.0.254", n))
-	host.run(t, `cp -r /files/certs.d /etc/containerd/ && cp /files/picket.deb "/root/$(dpkg-deb --show --showformat='picket_${Version}_${Architecture}.deb' /files/picket.deb)"`)
+	host.Run(t, fmt.Sprintf("ip address add 10.0.0.%d/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.0.254", n))
+	host.Run(t, `cp -r /files/certs.d /etc/containerd/ && cp /files/picket.deb "/root/$(dpkg-deb --show --showformat='picket_${Version}_${Architecture}.deb' /files/picket.deb)"`)
 	return host
 }
 
@@ -95,9 +96,9 @@ func startSwitch(t *testing.T) networkSwitch {
 }
 
 // plug connects a container to a port of the switch. Its interface eth0 is down and has no address.
-func (s networkSwitch) plug(t *testing.T, c container, port int) {
+func (s networkSwitch) plug(t *testing.T, c labtest.Container, port int) {
 	t.Helper()
-	command(t, "nsenter", "--net", "--target", fmt.Sprint(s), "sh", "-ec",
+	labtest.Exec(t, "nsenter", "--net", "--target", fmt.Sprint(s), "sh", "-ec",
 		`ip link add "$0" type veth peer name eth0 netns "$1"; ip link set "$0" master lan up`,
-		fmt.Sprint("port", port), fmt.Sprintf("/proc/%d/root/proc/%s/ns/net", c.supervisor, c.leader))
+		fmt.Sprint("port", port), c.NetworkNamespace())
 }

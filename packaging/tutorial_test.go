@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/scripts/tutorial"
 )
 
@@ -24,13 +25,13 @@ var joinCommand = regexp.MustCompile(`(?m)^ +picket join (\S+)$`)
 
 func TestOneHostTutorial(t *testing.T) {
 	t.Parallel()
-	r := reader{hosts: map[string]container{"host-01": newSite(t).newHost(t, 1)}}
+	r := reader{hosts: map[string]labtest.Container{"host-01": newSite(t).newHost(t, 1)}}
 	r.follow(t, "one-host.md", func(tutorial.Step) {})
 }
 
 // reader follows a tutorial. It replaces only the word TOKEN, with the join token that an earlier step has printed.
 type reader struct {
-	hosts map[string]container
+	hosts map[string]labtest.Container
 	token string
 }
 
@@ -76,7 +77,7 @@ func (r *reader) run(t *testing.T, step tutorial.Step) []string {
 			t.Fatalf("line %d: the test has no %s", step.Line, name)
 		}
 		group.Go(func() {
-			cmd := host.command(ctx, "env", "--chdir=/root", "bash", "-c", script)
+			cmd := host.Command(ctx, "env", "--chdir=/root", "bash", "-c", script)
 			cmd.WaitDelay = time.Second // the timeout kills only nsenter
 			out, err := cmd.CombinedOutput()
 			if err != nil && step.IsExcerpt() { // the omitted lines could hide the failure
@@ -88,7 +89,7 @@ func (r *reader) run(t *testing.T, step tutorial.Step) []string {
 	group.Wait()
 	t.Logf("%4.1f s  the step in line %d", time.Since(began).Seconds(), step.Line)
 	if ctx.Err() != nil {
-		t.Fatalf("the step does not end:\n%s\n%s\n%s", script, outputs, r.hosts["host-01"].run(t, "picket status || true"))
+		t.Fatalf("the step does not end:\n%s\n%s\n%s", script, outputs, r.hosts["host-01"].Run(t, "picket status || true"))
 	}
 	if printed := joinCommand.FindStringSubmatch(outputs[0]); printed != nil {
 		r.token = printed[1]

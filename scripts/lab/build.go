@@ -2,20 +2,57 @@ package lab
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"sync"
 )
 
-// Build builds picketd, picket and picket-logger into a directory, from the module of the working directory.
-func Build(dir string) error {
-	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir+string(os.PathSeparator), "github.com/picketd/picket/cmd/...")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot build: %w: %s", err, bytes.TrimSpace(out))
+// EnvBinaries names a directory with the programs to test, such as those of a release.
+const EnvBinaries = "PICKET_BINARIES"
+
+// Programs returns the directory of picketd, picket and picket-logger. Unless EnvBinaries is set, the first call builds them.
+var Programs = sync.OnceValues(func() (string, error) {
+	if dir := os.Getenv(EnvBinaries); dir != "" {
+		return dir, nil
 	}
-	return nil
+	return Build("picket", "./cmd/...")
+})
+
+// Build builds packages of this module into .scratch/programs/name, and returns that directory. All test suites share it, and go build
+// links only the programs that are out of date.
+func Build(name, packages string, ldflags ...string) (string, error) {
+	root, err := ModuleRoot()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(root, ".scratch", "programs", name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", err
+	}
+	cmd := exec.Command("flock", dir+".lock", "go", "build", "-ldflags=-s -w "+strings.Join(ldflags, " "), "-o", dir+"/", packages)
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("cannot build %s: %w: %s", packages, err, bytes.TrimSpace(out))
+	}
+	return dir, nil
+}
+
+// ModuleRoot returns the nearest directory with a go.mod, from the working directory upwards.
+func ModuleRoot() (string, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	for ; !fileExists(filepath.Join(dir, "go.mod")); dir = filepath.Dir(dir) {
+		if dir == filepath.Dir(dir) {
+			return "", errors.New("cannot find go.mod: run this in picket's source tree")
+		}
+	}
+	return dir, nil
 }
 
 // Install copies picketd, picket and picket-logger from a directory to the host, as a package upgrade does. Running processes are not

@@ -30,7 +30,7 @@ const maxConcurrent = 8
 
 // Options configure a lab. The zero value is valid.
 type Options struct {
-	// Binaries is the directory of picketd, picket and picket-logger. If empty, Build builds them. Host.Install overrides them for one
+	// Binaries is the directory of picketd, picket and picket-logger. If empty, Programs builds them. Host.Install overrides them for one
 	// host.
 	Binaries string
 	// Labels returns the labels of host i, counted from 0. If nil, even hosts get disktype=ssd, and the zones are a, b, c in turn.
@@ -98,8 +98,7 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 		return l, fmt.Errorf("cannot remove what an earlier lab left: %w", err)
 	}
 	if l.options.Binaries == "" {
-		l.options.Binaries = filepath.Join(dir, "bin")
-		if err := Build(l.options.Binaries); err != nil {
+		if l.options.Binaries, err = Programs(); err != nil {
 			return l, err
 		}
 	}

@@ -28,16 +28,11 @@ func TestMain(m *testing.M) {
 		victim(dir)
 	}
 	var err error
-	if binaries, err = os.MkdirTemp("", "picket-bin"); err == nil {
-		err = Build(binaries)
-	}
-	if err != nil {
+	if binaries, err = Programs(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	code := m.Run()
-	os.RemoveAll(binaries)
-	os.Exit(code)
+	m.Run()
 }
 
 // fixture is a lab that ends with the test.

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 const webManifest = `apiVersion: apps/v1
@@ -43,7 +45,7 @@ spec:
 // directory that has fleet, hosts and the kubeconfigs.
 type fleet struct {
 	shell
-	lab         *lab.Lab
+	lab         *labtest.Fleet
 	hosts       []*lab.Host // the members
 	door, plain *lab.Host
 	// password is that of the Secret login, which web uses; token that of the Secret unused.
@@ -54,23 +56,11 @@ type fleet struct {
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	f := &fleet{shell: newShell(t).with("PICKET_KUBECONFIG=admin.kubeconfig"), password: rand.Text(), token: rand.Text()}
-	var err error
-	f.lab, err = lab.New("", 7, lab.Options{Binaries: programs, Config: func(_ int, config map[string]any) {
+	f.lab = labtest.NewFleet(t, 7, lab.Options{Config: func(_ int, config map[string]any) {
 		config["cluster.name"], config["cluster.join"] = "prod", config["cluster.join"].([]string)[:2]
 	}})
-	f.must(err)
 	f.door, f.plain = f.lab.Hosts[0], f.lab.Hosts[6]
 	f.hosts = []*lab.Host{f.door, f.lab.Hosts[1], f.plain}
-	t.Cleanup(func() {
-		for _, h := range f.hosts {
-			if t.Failed() {
-				t.Logf("%s:\n%s", h.Name, lastLines(h.Log(), 20))
-			}
-		}
-		if err := f.lab.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	f.run("rm -r " + f.lab.Dir + "/host-*/pki")
 	f.write("bin/journalctl", "#!/bin/sh\ntest \"$*\" = '-u picketd' && cat \"$HOST_LOG\"\n")
 	return f
@@ -92,15 +82,10 @@ func (f *fleet) create() (output string) {
 // start copies their files to the hosts and starts them.
 func (f *fleet) start(hosts ...*lab.Host) {
 	f.t.Helper()
-	errs := make(chan error, len(hosts))
 	for _, h := range hosts {
 		f.copy("hosts/"+h.Name+"/*", h)
-		go func() { errs <- h.Start(f.t.Context()) }()
 	}
-	for range hosts {
-		f.must(<-errs)
-	}
-	f.must(f.lab.Meet(f.t.Context()))
+	f.lab.Boot(hosts...)
 }
 
 // deploy stores two Secrets and starts a pod on the plain host.
@@ -171,15 +156,21 @@ func (f *fleet) waitUntilDoors(accept bool, id *pki.Identity) {
 		if h == f.plain || h.Name == id.Node() {
 			continue
 		}
-		f.eventually(fmt.Sprintf("%s accepts a certificate of %s: %t", h.Name, id.Node(), accept), func() (string, bool) {
+		labtest.Eventually(f.t, patience, fmt.Sprintf("%s accepts a certificate of %s: %t", h.Name, id.Node(), accept), func() error {
 			url := fmt.Sprintf("https://%s:9746%sfetch", h.Address, cluster.PeerPath)
 			response, err := client.Post(url, "", bytes.NewReader(append([]byte{0, byte(len(key))}, key...)))
 			if err != nil {
-				return err.Error(), !accept && strings.Contains(err.Error(), "remote error: tls")
+				if !accept && strings.Contains(err.Error(), "remote error: tls") {
+					return nil
+				}
+				return err
 			}
 			defer response.Body.Close()
 			refused := response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden
-			return response.Status, accept && response.StatusCode == http.StatusOK || !accept && refused
+			if accept && response.StatusCode == http.StatusOK || !accept && refused {
+				return nil
+			}
+			return errors.New(response.Status)
 		})
 	}
 }
@@ -187,9 +178,12 @@ func (f *fleet) waitUntilDoors(accept bool, id *pki.Identity) {
 // isRefused waits until the host of a kubeconfig refuses its user.
 func (s shell) isRefused(kubeconfig string) {
 	s.t.Helper()
-	s.eventually(kubeconfig+" is refused", func() (string, bool) {
+	labtest.Eventually(s.t, patience, kubeconfig+" is refused", func() error {
 		out, code := s.try("picket get nodes --insecure-skip-tls-verify --kubeconfig=" + kubeconfig)
-		return out, code == 1 && refusal.MatchString(out)
+		if code == 1 && refusal.MatchString(out) {
+			return nil
+		}
+		return errors.New(out)
 	})
 }
 
@@ -207,9 +201,12 @@ func (f *fleet) waitForAnnotation(key string, value func(*lab.Host) string) {
 	for _, h := range f.hosts {
 		want += h.Name + "=" + value(h) + ","
 	}
-	f.eventually(key+" is "+want, func() (string, bool) {
+	labtest.Eventually(f.t, patience, key+" is "+want, func() error {
 		out, _ := f.on(f.door).try(annotations(key))
-		return out, out == want
+		if out == want {
+			return nil
+		}
+		return errors.New(out)
 	})
 }
 
@@ -233,12 +230,15 @@ func (f *fleet) checkRoles() {
 func (s shell) checkDisks(value string, hosts []*lab.Host) {
 	s.t.Helper()
 	for _, h := range hosts {
-		s.eventually("the files of "+h.Name+" can be read", func() (string, bool) { // a file may be removed during the search
+		labtest.Eventually(s.t, patience, "the files of "+h.Name+" can be read", func() error { // a file may be removed during the search
 			files, code := s.try(Search(value, h.Dir))
 			if code == 0 && files != "" {
 				s.t.Fatalf("a Secret is readable on the disk of %s:\n%s", h.Name, files)
 			}
-			return files, code == 0
+			if code == 0 {
+				return nil
+			}
+			return errors.New(files)
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // The other two ways to create a fleet are tested in packaging and test/ansible.
@@ -65,7 +66,7 @@ func makeRun(t *testing.T) (s shell, l *lab.Lab, output string) {
 	checkout, err := os.MkdirTemp("", "") // t.TempDir is too long for sockets
 	s.must(err)
 	t.Cleanup(func() { s.run("cd " + checkout + " && run fleet-down && rm -r " + checkout) })
-	output = s.run(fmt.Sprintf("cd %s && ln -s %s bin && ln -s %s configs && run", checkout, programs, configs))
+	output = s.run(fmt.Sprintf("cd %s && ln -s %s bin && ln -s %s configs && run", checkout, labtest.Programs(t), configs))
 	l, err = lab.Open(filepath.Join(checkout, ".scratch/fleet"))
 	s.must(err)
 	return s, l, output

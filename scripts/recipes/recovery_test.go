@@ -4,10 +4,12 @@ package recipes
 
 import (
 	"encoding/base64"
+	"errors"
 	"regexp"
 	"strings"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 const passphrase = "a long passphrase"
@@ -118,7 +120,12 @@ func lostAuthority(r *reader) {
 
 func removeHost(r *reader) {
 	r.on(r.plain).run(r.printed("picket leave"))
-	r.eventually("picketd ends", func() (string, bool) { return "it runs", r.plain.PID() == 0 })
+	labtest.Eventually(r.t, patience, "picketd ends", func() error {
+		if r.plain.PID() != 0 {
+			return errors.New("it runs")
+		}
+		return nil
+	})
 	if files := r.run(Search(r.password, r.plain.Dir, r.plain.Dir+"/run/pods")); files != "" {
 		r.t.Errorf("the pod's Secret is still in %s", files)
 	}

@@ -5,6 +5,7 @@ package recipes
 import (
 	"bufio"
 	"context"
+	"errors"
 	"net/http"
 	"net/http/cookiejar"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 func replaceGossipKeys(r *reader) {
@@ -126,10 +128,10 @@ func stolenAuthority(r *reader) {
 // followRotation does what picket pki rotate-ca prints, until it prints a text.
 func followRotation(r *reader, dir, command, end string) {
 	done := map[string]bool{}
-	r.eventually("rotate-ca prints "+end, func() (string, bool) {
+	labtest.Eventually(r.t, patience, "rotate-ca prints "+end, func() error {
 		out := r.run(command)
 		if strings.Contains(out, end) {
-			return out, true
+			return nil
 		}
 		command = suggested(out, "rotate-ca")[0]
 		r.contains(command, "--kubeconfig=ana.kubeconfig")
@@ -147,7 +149,7 @@ func followRotation(r *reader, dir, command, end string) {
 				r.copy("hosts/"+h.Name+"/*", h)
 			}
 		}
-		return out, false
+		return errors.New(out)
 	})
 }
 

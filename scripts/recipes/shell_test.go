@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -18,26 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // patience is how long a command, or the wait for a state, may take on a loaded machine.
 const patience = 90 * time.Second
-
-// programs is the directory of picketd, picket and picket-logger.
-var programs string
-
-var buildPrograms = sync.OnceValue(func() error { return lab.Build(programs) })
-
-func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "picket-recipes-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	defer os.RemoveAll(dir)
-	programs = dir
-	m.Run()
-}
 
 // shell is an administrator's terminal.
 type shell struct {
@@ -49,8 +33,7 @@ type shell struct {
 func newShell(t *testing.T) shell {
 	t.Helper()
 	s := shell{t: t, dir: t.TempDir()}
-	s.must(buildPrograms())
-	s.env = []string{"PATH=" + s.path("bin") + ":" + programs + ":" + os.Getenv("PATH"), "HOME=" + s.dir}
+	s.env = []string{"PATH=" + s.path("bin") + ":" + labtest.Programs(t) + ":" + os.Getenv("PATH"), "HOME=" + s.dir}
 	return s
 }
 
@@ -109,7 +92,7 @@ func (s shell) terminal(lines []string) *os.File {
 func (s shell) exits(want int, script string, answers ...string) string {
 	s.t.Helper()
 	out, code := s.try(script, answers...)
-	s.t.Logf("$ %s\n%s", script, lastLines(out, 20))
+	s.t.Logf("$ %s\n%s", script, labtest.Tail(out, 20))
 	if code != want {
 		s.t.Fatalf("exit code %d, want %d", code, want)
 	}
@@ -124,24 +107,12 @@ func (s shell) run(script string, answers ...string) string {
 // until runs a script until it succeeds and prints a text.
 func (s shell) until(script, want string) {
 	s.t.Helper()
-	s.eventually(script, func() (string, bool) {
-		out, code := s.try(script)
-		return fmt.Sprintf("exit code %d, want 0 and %q:\n%s", code, want, out), code == 0 && strings.Contains(out, want)
+	labtest.Eventually(s.t, patience, script, func() error {
+		if out, code := s.try(script); code != 0 || !strings.Contains(out, want) {
+			return fmt.Errorf("exit code %d, want 0 and %q:\n%s", code, want, out)
+		}
+		return nil
 	})
-}
-
-// eventually waits for a state. The check also returns what it has found.
-func (s shell) eventually(what string, check func() (found string, ok bool)) {
-	s.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(300 * time.Millisecond) {
-		found, ok := check()
-		if ok {
-			return
-		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("timed out: %s: %s", what, found)
-		}
-	}
 }
 
 func (s shell) contains(out string, texts ...string) {
@@ -166,9 +137,4 @@ func (s shell) must(err error) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-}
-
-func lastLines(text string, n int) string {
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }

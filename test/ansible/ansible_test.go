@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/scripts/recipes"
 )
 
@@ -31,21 +32,18 @@ const (
 type fleet struct {
 	t        *testing.T
 	dir      string // the controller's home directory
-	machines []*machine
+	machines []*labtest.Machine
 }
 
 func TestPlaybooks(t *testing.T) {
-	if !runtimetest.InMachine() {
-		t.Cleanup(func() { removeCgroups(t) })
-	}
-	if !runtimetest.Machine(t) {
+	if !labtest.OnController(t) {
 		return
 	}
 	f := newFleet(t)
 	f.lint()
 
 	out := f.shell(printed(t, "ansible-playbook -i inventory.yml picketd.picket.site --check")[0])
-	if left := f.machines[0].run("ls -d /etc/picket /usr/bin/picket* /var/cache/picket* 2>/dev/null || true"); left != "" {
+	if left := f.machines[0].Run("ls -d /etc/picket /usr/bin/picket* /var/cache/picket* 2>/dev/null || true"); left != "" {
 		t.Errorf("check mode has made %s", left)
 	}
 	if _, err := os.Stat(f.pki()); err == nil {
@@ -91,10 +89,10 @@ func TestPlaybooks(t *testing.T) {
 	f.play("upgrade", "--extra-vars", "picket_serial=1 picket_patience=60 picket_programs=~/next")
 	unchanged("the upgrade")
 	for _, m := range f.machines {
-		if got, want := m.run("sha256sum </proc/$(pidof picketd)/exe"), must(t, "sh", "-c", "sha256sum <"+f.dir+"/next/bin/picketd"); got != want {
-			t.Errorf("%s runs another picketd", m.name)
+		if got, want := m.Run("sha256sum </proc/$(pidof picketd)/exe"), labtest.Exec(t, "sh", "-c", "sha256sum <"+f.dir+"/next/bin/picketd"); got != want {
+			t.Errorf("%s runs another picketd", m.Name)
 		}
-		m.run("rm /usr/bin/picket*") // from here on, the programs are outside of sudo's secure_path
+		m.Run("rm /usr/bin/picket*") // from here on, the programs are outside of sudo's secure_path
 	}
 
 	soak := os.Getenv("PICKET_SOAK") != ""
@@ -113,7 +111,7 @@ func TestPlaybooks(t *testing.T) {
 	if got, want := f.picket("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
 		t.Errorf("in the fleet are %q, not %q", got, want)
 	}
-	if left := f.machines[2].run("ctr --namespace picket tasks list --quiet; find /var/lib/picket /etc/picket -type f 2>/dev/null || true"); left != "" {
+	if left := f.machines[2].Run("ctr --namespace picket tasks list --quiet; find /var/lib/picket /etc/picket -type f 2>/dev/null || true"); left != "" {
 		t.Errorf("on the host that was removed are still %s", left)
 	}
 	if soak {
@@ -143,18 +141,17 @@ func newFleet(t *testing.T) *fleet {
 		t.Fatal(err)
 	}
 	key := filepath.Join(f.dir, "key")
-	must(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+	labtest.Exec(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
 	examples := filepath.Join(source, "configs/examples") // its subdirectory needs public images
-	must(t, "install", "-D", "-t", f.manifests(), examples+"/hello.yaml", examples+"/disk-report.yaml")
-	network(t)
+	labtest.Exec(t, "install", "-D", "-t", f.manifests(), examples+"/hello.yaml", examples+"/disk-report.yaml")
 	for i := range 3 {
-		f.machines = append(f.machines, boot(t, fmt.Sprintf("host-%02d", i+1), fmt.Sprintf("10.0.0.%d", i+1), f.dir, key))
+		f.machines = append(f.machines, labtest.BootMachine(t, fmt.Sprintf("host-%02d", i+1), fmt.Sprintf("10.0.0.%d", i+1), f.dir, key))
 	}
-	must(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
+	labtest.Exec(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
 	f.write("inventory.yml", strings.ReplaceAll(strings.Join(printed(t, "picket:"), "\n"), "amd64", goruntime.GOARCH))
 	f.shell(printed(t, "ansible-galaxy")[0])
 	for _, m := range f.machines {
-		m.eventually("systemctl is-active containerd")
+		m.Eventually("systemctl is-active containerd")
 		f.giveImage(m)
 	}
 	return f
@@ -170,9 +167,9 @@ func printed(t *testing.T, first string) []string {
 	return strings.Split(block, "\n")
 }
 
-func (f *fleet) giveImage(m *machine) {
+func (f *fleet) giveImage(m *labtest.Machine) {
 	f.t.Helper()
-	must(f.t, "install", "-D", "-t", filepath.Join(m.dir, "root/var/lib/picket/images"), filepath.Join(f.dir, "busybox.tar"))
+	labtest.Exec(f.t, "install", "-D", "-t", filepath.Join(m.Dir, "root/var/lib/picket/images"), filepath.Join(f.dir, "busybox.tar"))
 }
 
 // write creates a file of the controller.
@@ -198,19 +195,19 @@ func (f *fleet) checkNewFleet(output string) {
 	door, plain := f.machines[0], f.machines[2]
 	const picket = "../../bin/picket"
 	kubeconfig, password, marker := filepath.Join(f.dir, "ana.kubeconfig"), rand.Text(), rand.Text()
-	must(f.t, picket, "pki", "user", "ana", "--role=admin", "--server="+door.address+":9746", "--dir="+f.pki(), "--out="+kubeconfig)
-	output += must(f.t, picket, "--kubeconfig="+kubeconfig, "create", "secret", "generic", "login", "--from-literal=password="+password)
-	door.run("picket create namespace later && picket annotate namespace later marker=" + marker)
+	labtest.Exec(f.t, picket, "pki", "user", "ana", "--role=admin", "--server="+door.Address+":9746", "--dir="+f.pki(), "--out="+kubeconfig)
+	output += labtest.Exec(f.t, picket, "--kubeconfig="+kubeconfig, "create", "secret", "generic", "login", "--from-literal=password="+password)
+	door.Run("picket create namespace later && picket annotate namespace later marker=" + marker)
 	for _, m := range f.machines {
-		m.eventually(recipes.Search(marker, "/var/lib/picket") + " | grep .") // the search works, and the host has saved a later write
-		if files := m.eventually(recipes.Search(password, "/etc", "/var", "/run")); files != "" {
-			f.t.Errorf("the Secret is readable on %s: %s", m.name, files)
+		m.Eventually(recipes.Search(marker, "/var/lib/picket") + " | grep .") // the search works, and the host has saved a later write
+		if files := m.Eventually(recipes.Search(password, "/etc", "/var", "/run")); files != "" {
+			f.t.Errorf("the Secret is readable on %s: %s", m.Name, files)
 		}
-		output += m.eventually("picket status") + m.run("journalctl -u picketd")
+		output += m.Eventually("picket status") + m.Run("journalctl -u picketd")
 	}
-	plain.run("picket get secret login 2>&1 | grep 'not found'")
+	plain.Run("picket get secret login 2>&1 | grep 'not found'")
 
-	output += door.run("picket pki revoke ana")
+	output += door.Run("picket pki revoke ana")
 	if out, err := exec.Command(picket, "--kubeconfig="+kubeconfig, "get", "nodes").CombinedOutput(); err == nil || !strings.Contains(string(out), "must be logged in") {
 		f.t.Errorf("ana is not refused: %v: %s", err, out)
 	}
@@ -218,7 +215,7 @@ func (f *fleet) checkNewFleet(output string) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	if out := door.run(audit); !strings.Contains(out, "name=login") {
+	if out := door.Run(audit); !strings.Contains(out, "name=login") {
 		f.t.Errorf("%s does not show what ana did:\n%s", audit, out)
 	}
 	for _, line := range recipes.LevelMentions(output) {
@@ -230,9 +227,9 @@ func (f *fleet) checkNewFleet(output string) {
 func (f *fleet) next() {
 	f.t.Helper()
 	next := filepath.Join(f.dir, "next")
-	must(f.t, "mkdir", next)
-	must(f.t, "cp", "-r", "../../bin", "../../systemd", next)
-	must(f.t, "sh", "-c", "echo >>"+next+"/bin/picketd")
+	labtest.Exec(f.t, "mkdir", next)
+	labtest.Exec(f.t, "cp", "-r", "../../bin", "../../systemd", next)
+	labtest.Exec(f.t, "sh", "-c", "echo >>"+next+"/bin/picketd")
 }
 
 // rotate replaces all keys and certificates.
@@ -249,7 +246,7 @@ func (f *fleet) rotate() {
 	f.play("rotate_certificates")
 	for _, step := range []struct{ finish, authorities string }{{"false", "2"}, {"true", "1"}} {
 		f.play("rotate_authority", "--extra-vars", "picket_finish="+step.finish)
-		if got := strings.TrimSpace(f.machines[0].run("grep -c 'BEGIN CERTIFICATE' /etc/picket/pki/ca.crt")); got != step.authorities {
+		if got := strings.TrimSpace(f.machines[0].Run("grep -c 'BEGIN CERTIFICATE' /etc/picket/pki/ca.crt")); got != step.authorities {
 			f.t.Errorf("with picket_finish=%s a host trusts %s authorities, want %s", step.finish, got, step.authorities)
 		}
 	}
@@ -331,20 +328,20 @@ func (f *fleet) changed(out string) bool { return changedHost.MatchString(out) }
 // picket asks the first host.
 func (f *fleet) picket(args ...string) string {
 	f.t.Helper()
-	return f.machines[0].run("picket '" + strings.Join(args, "' '") + "'")
+	return f.machines[0].Run("picket '" + strings.Join(args, "' '") + "'")
 }
 
 // healthy waits until every pod of every host runs.
 func (f *fleet) healthy() {
 	f.t.Helper()
-	f.machines[0].eventually("picket rollout status daemonset/hello --timeout=1s && picket status")
+	f.machines[0].Eventually("picket rollout status daemonset/hello --timeout=1s && picket status")
 }
 
 func (f *fleet) containers() string {
 	f.t.Helper()
 	all := ""
 	for _, m := range f.machines {
-		all += m.name + "\n" + m.containers()
+		all += m.Name + "\n" + m.Containers()
 	}
 	return all
 }

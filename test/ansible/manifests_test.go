@@ -5,6 +5,8 @@ package ansible
 import (
 	"path/filepath"
 	"strings"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 const onlyManifests = "--tags=picket_manifests"
@@ -26,7 +28,7 @@ func (f *fleet) expect(when, daemonSets, files string) {
 	if got := f.picket("get", "daemonsets", "-o", "jsonpath={.items[*].metadata.name}"); got != daemonSets {
 		f.t.Errorf("%s, the DaemonSets are %q, want %q", when, got, daemonSets)
 	}
-	if got := strings.TrimSpace(f.machines[0].run("ls /etc/picket/manifests.d | xargs")); got != files {
+	if got := strings.TrimSpace(f.machines[0].Run("ls /etc/picket/manifests.d | xargs")); got != files {
 		f.t.Errorf("%s, the files are %q, want %q", when, got, files)
 	}
 }
@@ -35,14 +37,14 @@ func (f *fleet) expect(when, daemonSets, files string) {
 func (f *fleet) checkPruning() {
 	f.t.Helper()
 	const both, untouched = "disk-report hello", "disk-report.yaml hello.yaml other.yaml"
-	f.machines[0].run("picket create configmap other --dry-run=client -o yaml >/etc/picket/manifests.d/other.yaml")
-	must(f.t, "rm", filepath.Join(f.manifests(), "disk-report.yaml"))
+	f.machines[0].Run("picket create configmap other --dry-run=client -o yaml >/etc/picket/manifests.d/other.yaml")
+	labtest.Exec(f.t, "rm", filepath.Join(f.manifests(), "disk-report.yaml"))
 
 	f.write("prod/manifests/crash.yaml", strings.Replace(crashing, "containers:", "contaners:", 1))
 	f.failSite("contaners", twoDoors, prune)
 	f.expect("after a syntax error", both, untouched)
 
-	must(f.t, "mkdir", filepath.Join(f.dir, "empty"))
+	labtest.Exec(f.t, "mkdir", filepath.Join(f.dir, "empty"))
 	f.failSite("has no manifests", twoDoors, onlyManifests, prune, "--limit=host-01,host-02", "--extra-vars=picket_manifests=~/empty")
 	f.expect("with an empty directory", both, untouched)
 
@@ -50,18 +52,18 @@ func (f *fleet) checkPruning() {
 	f.failSite("default/crash", twoDoors, onlyManifests, impatient)
 	f.expect("without pruning", "crash "+both, "crash.yaml hello.yaml other.yaml")
 
-	must(f.t, "rm", filepath.Join(f.manifests(), "crash.yaml"))
-	f.machines[1].run("systemctl stop picketd")
+	labtest.Exec(f.t, "rm", filepath.Join(f.manifests(), "crash.yaml"))
+	f.machines[1].Run("systemctl stop picketd")
 	f.failSite("DoorUnreachable", twoDoors, onlyManifests, prune, impatient)
 	f.expect("with a door down", "crash "+both, "hello.yaml other.yaml")
 
-	f.machines[1].run("systemctl start picketd")
+	f.machines[1].Run("systemctl start picketd")
 	if out := f.play("site", twoDoors, onlyManifests, prune, noSettling); !strings.Contains(out, "no record of copying them: other.yaml") {
 		f.t.Errorf("site does not report the file that it keeps:\n%s", out)
 	}
 	f.expect("after pruning", "hello", "hello.yaml other.yaml")
 	f.picket("get", "configmap", "other")
-	f.machines[2].eventually("test $(ctr --namespace picket tasks list --quiet | wc -l) = 1")
+	f.machines[2].Eventually("test $(ctr --namespace picket tasks list --quiet | wc -l) = 1")
 }
 
 // checkUnrecordedFiles starts from doors as an earlier version of the role left them: with a leftover file and no record.
@@ -69,7 +71,7 @@ func (f *fleet) checkUnrecordedFiles() {
 	f.t.Helper()
 	const doors, exclusive = "--limit=host-01,host-02", "--extra-vars=picket_manifests_exclusive=true"
 	for _, door := range f.machines[:2] {
-		door.run("rm /etc/picket/manifests.ansible")
+		door.Run("rm /etc/picket/manifests.ansible")
 	}
 	f.play("site", twoDoors, doors, onlyManifests, prune, noSettling)
 	if out := f.play("site", twoDoors, doors, onlyManifests, prune, exclusive, "--check"); !strings.Contains(out, "(item=other.yaml)") {

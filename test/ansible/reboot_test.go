@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // slowDaemon becomes ready only some seconds after its start, and notes that time on the host.
@@ -38,16 +40,16 @@ const noteShutdown = "systemd-run --quiet --property=RemainAfterExit=yes --prope
 func (f *fleet) checkReboots() {
 	f.t.Helper()
 	kubeconfig := filepath.Join(f.dir, "ben.kubeconfig")
-	must(f.t, "../../bin/picket", "pki", "user", "ben", "--role=admin", "--dir="+f.pki(), "--out="+kubeconfig)
+	labtest.Exec(f.t, "../../bin/picket", "pki", "user", "ben", "--role=admin", "--dir="+f.pki(), "--out="+kubeconfig)
 	picket := func(args ...string) *exec.Cmd {
 		return f.command("picket/bin/picket", append([]string{"--kubeconfig=" + kubeconfig}, args...)...)
 	}
-	f.machines[0].run("picket apply -f - <<'END'\n" + slowDaemon + "END")
+	f.machines[0].Run("picket apply -f - <<'END'\n" + slowDaemon + "END")
 	before := f.bootIDs()
 	f.checkRebootsThatDoNothing()
-	f.machines[0].eventually("picket rollout status daemonset/slow --timeout=1s && picket status")
+	f.machines[0].Eventually("picket rollout status daemonset/slow --timeout=1s && picket status")
 	for _, m := range f.machines {
-		m.run(noteShutdown)
+		m.Run(noteShutdown)
 	}
 	if now := f.bootIDs(); !slices.Equal(now, before) {
 		f.t.Fatalf("a machine has rebooted too early: the boot IDs were %s, and are %s", before, now)
@@ -60,13 +62,13 @@ func (f *fleet) checkReboots() {
 	stopWatching()
 	for i, id := range f.bootIDs() {
 		if id == before[i] {
-			f.t.Errorf("%s was not rebooted", f.machines[i].name)
+			f.t.Errorf("%s was not rebooted", f.machines[i].Name)
 		}
 	}
-	order := []*machine{f.machines[0], f.machines[2], f.machines[1]} // the playbook reboots the last door last
+	order := []*labtest.Machine{f.machines[0], f.machines[2], f.machines[1]} // the playbook reboots the last door last
 	for i, next := range order[1:] {
-		if ready, down := order[i].noted("slow-ready"), next.noted("shutdown"); !ready.After(order[i].noted("shutdown")) || !down.After(ready) {
-			f.t.Errorf("%s went down at %s, but the daemon of %s was ready at %s", next.name, down, order[i].name, ready)
+		if ready, down := f.noted(order[i], "slow-ready"), f.noted(next, "shutdown"); !ready.After(f.noted(order[i], "shutdown")) || !down.After(ready) {
+			f.t.Errorf("%s went down at %s, but the daemon of %s was ready at %s", next.Name, down, order[i].Name, ready)
 		}
 	}
 	f.checkLostHost(picket)
@@ -79,10 +81,10 @@ func (f *fleet) checkRebootsThatDoNothing() {
 		f.t.Errorf("check mode does not show the plan:\n%s", out)
 	}
 	door := f.machines[0]
-	if out, err := door.try("picket reboot --all"); err == nil || !strings.Contains(out, "add --yes") || !strings.Contains(out, "runs on host-01") {
+	if out, err := door.Try("picket reboot --all"); err == nil || !strings.Contains(out, "add --yes") || !strings.Contains(out, "runs on host-01") {
 		f.t.Errorf("without a terminal: %v\n%s", err, out)
 	}
-	if out := door.run("picket reboot --all --if-required --yes"); !strings.Contains(out, "Rebooted 0 hosts; 3 hosts required no reboot") {
+	if out := door.Run("picket reboot --all --if-required --yes"); !strings.Contains(out, "Rebooted 0 hosts; 3 hosts required no reboot") {
 		f.t.Errorf("with --if-required:\n%s", out)
 	}
 }
@@ -120,18 +122,18 @@ func (f *fleet) watchStatus(picket func(...string) *exec.Cmd) (stop func()) {
 func (f *fleet) checkLostHost(picket func(...string) *exec.Cmd) {
 	f.t.Helper()
 	before, lost := f.bootIDs(), f.machines[0]
-	broken := filepath.Join(lost.dir, "broken")
-	must(f.t, "touch", broken)
+	broken := filepath.Join(lost.Dir, "broken")
+	labtest.Exec(f.t, "touch", broken)
 	out, err := picket("reboot", "--all", "--yes", "--timeout=10s").CombinedOutput()
 	f.t.Logf("picket reboot:\n%s", out)
 	if want := `(?s)Rebooted 0 hosts.*Failed: host-01\nNot rebooted .*: host-02, host-03\n`; err == nil || !regexp.MustCompile(want).Match(out) {
 		f.t.Errorf("got %v; want a failure that matches %s", err, want)
 	}
-	if out, err := f.machines[1].try("picket status"); err == nil || !strings.Contains(out, "host-01") {
+	if out, err := f.machines[1].Try("picket status"); err == nil || !strings.Contains(out, "host-01") {
 		f.t.Errorf("picket status does not report the host: %v\n%s", err, out)
 	}
-	must(f.t, "rm", broken)
-	lost.eventually("! grep " + before[0] + " /proc/sys/kernel/random/boot_id && picket rollout status daemonset/slow --timeout=1s")
+	labtest.Exec(f.t, "rm", broken)
+	lost.Eventually("! grep " + before[0] + " /proc/sys/kernel/random/boot_id && picket rollout status daemonset/slow --timeout=1s")
 	if now := f.bootIDs(); now[1] != before[1] || now[2] != before[2] {
 		f.t.Errorf("further hosts have rebooted: the boot IDs were %s, and are %s", before, now)
 	}
@@ -140,24 +142,24 @@ func (f *fleet) checkLostHost(picket func(...string) *exec.Cmd) {
 	}
 	f.picket("delete", "jobs", "--all")
 	for _, m := range f.machines {
-		m.eventually("picket status")
+		m.Eventually("picket status")
 	}
 }
 
 func (f *fleet) bootIDs() (ids []string) {
 	f.t.Helper()
 	for _, m := range f.machines {
-		ids = append(ids, strings.TrimSpace(m.run("cat /proc/sys/kernel/random/boot_id")))
+		ids = append(ids, strings.TrimSpace(m.Run("cat /proc/sys/kernel/random/boot_id")))
 	}
 	return ids
 }
 
 // noted returns when a file in /var/local was last touched.
-func (m *machine) noted(name string) time.Time {
-	m.t.Helper()
-	info, err := os.Stat(filepath.Join(m.dir, "root/var/local", name))
+func (f *fleet) noted(m *labtest.Machine, name string) time.Time {
+	f.t.Helper()
+	info, err := os.Stat(filepath.Join(m.Dir, "root/var/local", name))
 	if err != nil {
-		m.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return info.ModTime()
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // showVariables runs only the checks of the role, and writes what it makes of its variables to a file. It connects to no host.
@@ -40,7 +42,7 @@ type controller struct{ dir string }
 func newController(t *testing.T) controller {
 	t.Helper()
 	c := controller{t.TempDir()}
-	must(t, "ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", c.dir)
+	labtest.Exec(t, "ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", c.dir)
 	const inventory = `
 picket:
   vars: {picket_pki_dir: pki, ansible_ssh_executable: /bin/false}
@@ -82,7 +84,7 @@ config:
 doors: [b, c]
 from: file
 ports: [9745/udp, 9747/tcp]`
-	defaults := readYAML(t, must(t, "cat", "../../deploy/ansible/roles/picket/defaults/main.yml"))
+	defaults := readYAML(t, labtest.Exec(t, "cat", "../../deploy/ansible/roles/picket/defaults/main.yml"))
 	if got, all := slices.Sorted(maps.Keys(variables)), slices.Sorted(maps.Keys(defaults)); !slices.Equal(got, all) {
 		t.Errorf("the test sets %s, and the role has %s", got, all)
 	}
@@ -94,7 +96,7 @@ ports: [9745/udp, 9747/tcp]`
 	if out, err := c.play(args...); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if got := readYAML(t, must(t, "cat", filepath.Join(c.dir, "result.json"))); !reflect.DeepEqual(got, readYAML(t, want)) {
+	if got := readYAML(t, labtest.Exec(t, "cat", filepath.Join(c.dir, "result.json"))); !reflect.DeepEqual(got, readYAML(t, want)) {
 		text, _ := json.Marshal(got)
 		t.Errorf("got %s, want%s", text, want)
 	}

@@ -35,17 +35,17 @@ type credential struct {
 
 // with returns a client that connects from a host, with a certificate or without one.
 func (f *realFleet) with(from *lab.Host, name string, pair pki.Pair) credential {
-	f.t.Helper()
+	f.T.Helper()
 	config := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // who is served is tested, not who serves
 	if len(pair.Cert) > 0 {
 		cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-		f.must(err)
+		f.Must(err)
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}
 	transport := &http.Transport{TLSClientConfig: config, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		return from.Dial(ctx, network, address)
 	}}
-	f.t.Cleanup(transport.CloseIdleConnections)
+	f.T.Cleanup(transport.CloseIdleConnections)
 	return credential{name, &http.Client{Transport: transport, Timeout: 30 * time.Second}}
 }
 
@@ -82,7 +82,7 @@ type route struct{ what, method, path string }
 // routes lists everything that a host serves, by its own discovery, and the paths beside it. Nothing is changed: names are absent, and
 // writes are dry runs.
 func (f *realFleet) routes(as credential, h *lab.Host) []route {
-	f.t.Helper()
+	f.T.Helper()
 	methods := map[string]string{
 		"get": http.MethodGet, "list": http.MethodGet, "create": http.MethodPost, "update": http.MethodPut, "patch": http.MethodPatch,
 		"delete": http.MethodDelete, "deletecollection": http.MethodDelete,
@@ -90,15 +90,15 @@ func (f *realFleet) routes(as credential, h *lab.Host) []route {
 	var all []route
 	groups := []string{"/api/v1"}
 	var list metav1.APIGroupList
-	_, text := as.ask(f.t.(*testing.T), h, http.MethodGet, "/apis", nil)
-	f.must(json.Unmarshal(text, &list))
+	_, text := as.ask(f.T.(*testing.T), h, http.MethodGet, "/apis", nil)
+	f.Must(json.Unmarshal(text, &list))
 	for _, g := range list.Groups {
 		groups = append(groups, "/apis/"+g.PreferredVersion.GroupVersion)
 	}
 	for _, group := range groups {
 		var resources metav1.APIResourceList
-		_, text := as.ask(f.t.(*testing.T), h, http.MethodGet, group, nil)
-		f.must(json.Unmarshal(text, &resources))
+		_, text := as.ask(f.T.(*testing.T), h, http.MethodGet, group, nil)
+		f.Must(json.Unmarshal(text, &resources))
 		for _, r := range resources.APIResources {
 			name, sub, _ := strings.Cut(r.Name, "/")
 			path := group + "/" + name
@@ -136,31 +136,32 @@ func (f *realFleet) routes(as credential, h *lab.Host) []route {
 // What every kind of certificate is allowed to ask for is in testdata/access.txt, which SECURITY.md sums up. Withdrawn certificates are
 // allowed what anybody is.
 func TestRealAccess(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 4, 0, lab.Options{NoDoor: func(i int) bool { return i == 2 || i == 3 }})
 	door, user, other := f.Hosts[1], f.Hosts[2], f.Hosts[3]
 	now := time.Now()
 	person := func(name string, role pki.Role, at time.Time, validity time.Duration) pki.Pair {
 		p, err := f.Authority.IssueUser(pki.User{Name: name, Role: role, Validity: validity}, at)
-		f.must(err)
+		f.Must(err)
 		return p
 	}
 	host := func(name string, isDoor bool, at time.Time, validity time.Duration) pki.Pair {
 		p, err := f.Authority.IssueHost(pki.Host{Node: name, Door: isDoor, Validity: validity}, at)
-		f.must(err)
+		f.Must(err)
 		return p
 	}
 	own := func(h *lab.Host) (p pki.Pair) {
 		var err error
 		p.Cert, err = os.ReadFile(h.Dir + "/pki/" + pki.FileHost)
-		f.must(err)
+		f.Must(err)
 		p.Key, err = os.ReadFile(h.Dir + "/pki/" + pki.FileHostKey)
-		f.must(err)
+		f.Must(err)
 		return p
 	}
 	stranger, err := pki.NewAuthority("lab", now)
-	f.must(err)
+	f.Must(err)
 	foreign, err := stranger.IssueUser(pki.User{Name: "admin", Role: pki.Admin}, now)
-	f.must(err)
+	f.Must(err)
 
 	anybody := f.with(other, "nobody", pki.Pair{})
 	admin := f.with(other, "admin", person("ana", pki.Admin, now, 0))
@@ -175,7 +176,7 @@ func TestRealAccess(t *testing.T) {
 		f.with(other, "replaced door", host("host-03", true, now.Add(-time.Hour), 0)), // before it became a plain host
 		f.with(other, "expired door", host("host-02", true, now.Add(-48*time.Hour), time.Hour)),
 	}
-	f.run(door, "", "pki", "revoke", "rita")
+	f.Run(door, "", "pki", "revoke", "rita")
 
 	var table strings.Builder
 	fmt.Fprintf(&table, "%-44s", "")
@@ -208,17 +209,17 @@ func TestRealAccess(t *testing.T) {
 	text := strings.Join(lines, "\n") + "\n"
 	const path = "testdata/access.txt"
 	if *updateAccess {
-		f.must(os.WriteFile(path, []byte(text), 0o644))
+		f.Must(os.WriteFile(path, []byte(text), 0o644))
 	}
 	if want, err := os.ReadFile(path); err != nil || string(want) != text {
 		t.Errorf("%s is not what is allowed (%v); -update-access writes it anew:\n%s", path, err, text)
 	}
 
 	// Of Secrets, a host gets what its pods name.
-	f.run(door, "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: open-sesame}}", "apply", "-f", "-")
+	f.Run(door, "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: open-sesame}}", "apply", "-f", "-")
 	web := strings.Replace(fleetWeb, "    spec:\n", "    spec:\n      nodeSelector: {kubernetes.io/hostname: host-03}\n      volumes: [{name: login, secret: {secretName: login}}]\n", 1)
-	f.run(door, web, "apply", "-f", "-")
-	f.eventually("web runs", func() bool { return len(f.pods(door)) == 1 })
+	f.Run(door, web, "apply", "-f", "-")
+	f.Until("web runs", func() bool { return len(f.pods(door)) == 1 })
 	const key = "Secret/default/login"
 	fetch := append([]byte{0, byte(len(key))}, key...) // the set of objects, and one key
 	for _, c := range []struct {
@@ -239,7 +240,7 @@ func TestRealAccess(t *testing.T) {
 	}
 	// A deleted host gets nothing, also on a connection that is open.
 	deleted := known[len(known)-1]
-	f.run(door, "", "delete", "node", "host-01")
+	f.Run(door, "", "delete", "node", "host-01")
 	for _, r := range routes {
 		if public, _ := anybody.ask(t, door, r.method, r.path, []byte("{}")); refused(public) {
 			if code, answer := deleted.ask(t, door, r.method, r.path, []byte("{}")); !refused(code) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // Both manifests take the name of the profile.
@@ -76,12 +77,12 @@ func TestRealAppArmorProfileFromADaemon(t *testing.T) {
 	h := f.Hosts[0]
 	f.pushImage("apparmor:1", runtimetest.Image{Files: parser})
 
-	f.run(h, fmt.Sprintf(confinedDaemon, profile), "apply", "-f", "-")
+	f.Run(h, fmt.Sprintf(confinedDaemon, profile), "apply", "-f", "-")
 	why := "AppArmor profile " + profile + " is not loaded on this host"
 	f.awaitOutput(h, why, "get", "pods", "-o", "jsonpath={.items[*].status.containerStatuses[*].state.waiting}")
 	f.awaitOutput(h, why, "status")
 
-	f.run(h, fmt.Sprintf(profileLoader, profile), "apply", "-f", "-")
+	f.Run(h, fmt.Sprintf(profileLoader, profile), "apply", "-f", "-")
 	want := profile + " (enforce)\nallowed\ntouch: /denied: Permission denied\ndone\n"
 	if got := f.awaitOutput(h, "done", "logs", "daemonset/confined"); got != want {
 		t.Errorf("got the log %q, want %q", got, want)
@@ -91,17 +92,14 @@ func TestRealAppArmorProfileFromADaemon(t *testing.T) {
 
 // awaitOutput repeats a command until its output contains a text, whatever its exit code. The limit is for an emulated processor.
 func (f *realFleet) awaitOutput(h *lab.Host, want string, args ...string) string {
-	f.t.Helper()
-	deadline, tick := time.Now().Add(5*time.Minute), time.NewTicker(time.Second)
-	defer tick.Stop()
-	for ; ; <-tick.C {
-		out, err := f.picket(h, "", args...)
-		if strings.Contains(strings.Join(strings.Fields(out), " "), want) {
-			f.t.Logf("picket %s:\n%s", strings.Join(args, " "), out)
-			return out
+	f.T.Helper()
+	var out string
+	labtest.Eventually(f.T, 5*time.Minute, "picket "+strings.Join(args, " "), func() (err error) {
+		if out, err = f.Try(h, "", args...); !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+			return fmt.Errorf("it does not show %q: %v\n%s", want, err, out)
 		}
-		if time.Now().After(deadline) {
-			f.t.Fatalf("picket %s does not show %q: %v\n%s", strings.Join(args, " "), want, err, out)
-		}
-	}
+		return nil
+	})
+	f.T.Logf("picket %s:\n%s", strings.Join(args, " "), out)
+	return out
 }

@@ -16,12 +16,12 @@ import (
 
 // holds is everything that users have put into the fleet, as a host shows it.
 func (f *realFleet) holds(h *lab.Host) string {
-	out, err := f.picket(h, "", "get", "daemonsets,configmaps,secrets,namespaces,controllerrevisions,nodes", "-o", "json")
+	out, err := f.Try(h, "", "get", "daemonsets,configmaps,secrets,namespaces,controllerrevisions,nodes", "-o", "json")
 	if err != nil {
 		return err.Error()
 	}
 	var list struct{ Items []map[string]any }
-	f.must(json.Unmarshal([]byte(out), &list))
+	f.Must(json.Unmarshal([]byte(out), &list))
 	for _, item := range list.Items {
 		delete(item, "status")
 		metadata := item["metadata"].(map[string]any)
@@ -38,25 +38,26 @@ func (f *realFleet) holds(h *lab.Host) string {
 		}
 	}
 	text, err := json.MarshalIndent(list.Items, "", " ")
-	f.must(err)
+	f.Must(err)
 	return string(text)
 }
 
 // The authority of a running fleet is replaced. After that every agent, and then every host, starts again, and nothing is missing.
 func TestRealFleetGetsAnotherAuthority(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	one := f.Hosts[0]
-	f.run(one, fleetWeb, "apply", "-f", "-")
-	f.run(one, "", "create", "configmap", "settings", "--from-literal=a=b")
-	f.run(one, "", "label", "node", "host-02", "rack=r1")
-	f.run(one, "", "taint", "node", "host-02", "dedicated=db:PreferNoSchedule")
-	f.run(one, "", "cordon", "host-03")
+	f.Run(one, fleetWeb, "apply", "-f", "-")
+	f.Run(one, "", "create", "configmap", "settings", "--from-literal=a=b")
+	f.Run(one, "", "label", "node", "host-02", "rack=r1")
+	f.Run(one, "", "taint", "node", "host-02", "dedicated=db:PreferNoSchedule")
+	f.Run(one, "", "cordon", "host-03")
 	same := func(want string) func() bool {
 		return func() bool {
 			return f.ready(f.Hosts, 3) && !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return f.holds(h) != want || len(f.pods(h)) != 3 })
 		}
 	}
-	f.eventually("web runs on all, and all show the same", func() bool { return same(f.holds(one))() })
+	f.Until("web runs on all, and all show the same", func() bool { return same(f.holds(one))() })
 	before := f.holds(one)
 	for _, want := range []string{"rack", "dedicated", "unschedulable", "settings"} {
 		if !strings.Contains(before, want) {
@@ -65,7 +66,7 @@ func TestRealFleetGetsAnotherAuthority(t *testing.T) {
 	}
 
 	next, err := pki.NewAuthority("lab", time.Now())
-	f.must(err)
+	f.Must(err)
 	both := append(f.Authority.TrustedPEM(), next.TrustedPEM()...)
 	for i, step := range []struct {
 		by *pki.Authority
@@ -73,13 +74,13 @@ func TestRealFleetGetsAnotherAuthority(t *testing.T) {
 	}{{f.Authority, both}, {next, both}, {next, next.TrustedPEM()}} {
 		for _, h := range f.Hosts {
 			pair, err := step.by.IssueHost(pki.Host{Node: h.Name, Addresses: []string{h.Address.String()}, Door: true}, time.Now())
-			f.must(err)
+			f.Must(err)
 			dir := filepath.Join(h.Dir, "pki")
 			gossip, err := pki.ReadGossipKeys(filepath.Join(dir, pki.FileGossipKeys))
-			f.must(err)
-			f.must(pki.HostKit{CA: step.ca, Pair: pair, Gossip: gossip}.Write(dir, true))
+			f.Must(err)
+			f.Must(pki.HostKit{CA: step.ca, Pair: pair, Gossip: gossip}.Write(dir, true))
 		}
-		f.eventually("all have taken it up", func() bool {
+		f.Until("all have taken it up", func() bool {
 			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return strings.Count(h.Log(), "loaded new certificates") <= i })
 		})
 	}
@@ -88,14 +89,14 @@ func TestRealFleetGetsAnotherAuthority(t *testing.T) {
 		end  func(*lab.Host) error
 	}{{"agent", (*lab.Host).Kill}, {"host", (*lab.Host).Crash}} {
 		for _, h := range f.Hosts {
-			f.must(restart.end(h))
+			f.Must(restart.end(h))
 		}
 		for _, h := range f.Hosts {
-			f.must(h.Start(t.Context()))
+			f.Must(h.Start(t.Context()))
 		}
-		f.eventually("all is there after the start of every "+restart.what, same(before))
+		f.Until("all is there after the start of every "+restart.what, same(before))
 	}
-	if out, err := f.picket(one, "", "status"); err != nil || !strings.Contains(out, "Nothing is wrong") {
+	if out, err := f.Try(one, "", "status"); err != nil || !strings.Contains(out, "Nothing is wrong") {
 		t.Errorf("status: %v\n%s", err, out)
 	}
 }

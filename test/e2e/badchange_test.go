@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // shippedDaemon exits if its image or its configuration is bad. It appends its pid to a file in DIR that has the name of its host.
@@ -82,7 +83,7 @@ var goodShipment = shipment{"good", "good"}
 // With each client, a bad image or ConfigMap stops at the canary, is undone, and is reported as a failure. Its correction succeeds.
 func TestRealBadChange(t *testing.T) {
 	f := newRealFleet(t, 3, 0, lab.Options{})
-	f.must(buildKubectl(binaries))
+	labtest.Kubectl(f.T) // builds it before any timeout runs
 	for _, tag := range []string{"good", "bad", "corrected"} {
 		f.pushVersion("ship:"+tag, "")
 	}
@@ -99,7 +100,7 @@ func TestRealBadChange(t *testing.T) {
 		}
 	}
 	for _, client := range []string{"helm3", "helm4"} {
-		f.must(exec.Command("../../scripts/tool", client, "version").Run()) // builds it if it is missing
+		f.Must(exec.Command("../../scripts/tool", client, "version").Run()) // builds it if it is missing
 		cases[client+"-job"] = (*shipper).expectJobResults
 	}
 	var running sync.WaitGroup // t.Parallel would run only one case for each processor
@@ -108,7 +109,7 @@ func TestRealBadChange(t *testing.T) {
 		dir := t.TempDir()
 		running.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				test(&shipper{realFleet: &realFleet{f.Lab, t}, client: client, name: name, dir: dir})
+				test(&shipper{realFleet: &realFleet{f.For(t)}, client: client, name: name, dir: dir})
 			})
 		})
 	}
@@ -122,14 +123,14 @@ type shipper struct {
 }
 
 func (s *shipper) expectUpdate(v shipment) {
-	s.t.Helper()
+	s.T.Helper()
 	s.expectSuccess(s.deploy(shippedDaemon, v))
 	s.await(fmt.Sprint("all hosts run ", v), func() bool { return s.allRun(v) })
 	s.waitWith("rollout", "status", "ds/"+s.name) // Helm 3 does not wait for the last pod
 }
 
 func (s *shipper) expectRollback(bad shipment) {
-	s.t.Helper()
+	s.T.Helper()
 	spared := s.Hosts[:2]
 	before := s.observe(spared...)
 	checkSpared := func() {
@@ -144,25 +145,25 @@ func (s *shipper) expectRollback(bad shipment) {
 			return len(failures) > 0
 		})
 		// A short deadline in the manifest would also fail good updates on a busy machine.
-		s.run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline=5")
+		s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline=5")
 		s.await("the canary returns", func() bool { checkSpared(); return s.allRun(goodShipment) })
-		s.run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline-")
+		s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline-")
 		s.waitWith("wait", "ds/"+s.name, "--for=jsonpath={.status.numberAvailable}=3")
 	})
 	checkSpared()
-	if out, err := s.picket(s.Hosts[0], "", "rollout", "status", "ds/"+s.name); err == nil || !strings.Contains(err.Error(), "rolled back") {
-		s.t.Errorf("after the rollback, rollout status returns %v: %s", err, out)
+	if out, err := s.Try(s.Hosts[0], "", "rollout", "status", "ds/"+s.name); err == nil || !strings.Contains(err.Error(), "rolled back") {
+		s.T.Errorf("after the rollback, rollout status returns %v: %s", err, out)
 	}
 }
 
 // expectHelmRollback returns to the release that the hosts already run.
 func (s *shipper) expectHelmRollback() {
-	s.t.Helper()
+	s.T.Helper()
 	before := s.observe(s.Hosts...)
 	s.expectSuccess(s.helm("rollback", s.name, "1", "--wait"))
 	s.waitWith("rollout", "status", "ds/"+s.name)
 	if now := s.observe(s.Hosts...); !slices.Equal(now, before) {
-		s.t.Errorf("helm rollback has changed the hosts from %q to %q", before, now)
+		s.T.Errorf("helm rollback has changed the hosts from %q to %q", before, now)
 	}
 }
 
@@ -170,7 +171,7 @@ func (s *shipper) expectJobResults() {
 	for range 2 { // the upgrade finds the finished Job
 		s.expectSuccess(s.deploy(shippedJob, goodShipment))
 		if n := s.get("job", "{.status.succeeded}"); n != "3" {
-			s.t.Fatalf("Helm reports success after %q hosts", n)
+			s.T.Fatalf("Helm reports success after %q hosts", n)
 		}
 	}
 	s.name += "-bad"
@@ -185,20 +186,20 @@ func (s *shipper) deploy(manifest string, v shipment) *exec.Cmd {
 	manifest = strings.NewReplacer("NAME", s.name, "DIR", s.dir, "TAG", v.tag, "CONF", v.conf).Replace(manifest)
 	door, chart := s.Hosts[0], filepath.Join(s.dir, "chart")
 	path := filepath.Join(chart, "templates", "all.yaml")
-	s.must(os.MkdirAll(filepath.Dir(path), 0o700))
-	s.must(os.WriteFile(path, []byte(manifest), 0o600))
+	s.Must(os.MkdirAll(filepath.Dir(path), 0o700))
+	s.Must(os.WriteFile(path, []byte(manifest), 0o600))
 	switch s.client {
 	case "file":
 		before := s.get("ds", "{.metadata.generation}")
-		s.must(os.WriteFile(filepath.Join(door.ManifestsDir(), s.name+".yaml"), []byte(manifest), 0o600))
+		s.Must(os.WriteFile(filepath.Join(door.ManifestsDir(), s.name+".yaml"), []byte(manifest), 0o600))
 		s.await("the file is applied", func() bool { return s.get("ds", "{.metadata.generation}") != before })
 		return door.Picket(s.stepContext(), "rollout", "status", "ds/"+s.name)
 	case "kubectl":
-		kubectl := filepath.Join(binaries, "kubectl")
+		kubectl := labtest.Kubectl(s.T)
 		s.expectSuccess(s.command(kubectl, "apply", "-f", path))
 		return s.command(kubectl, "rollout", "status", "ds/"+s.name)
 	}
-	s.must(os.WriteFile(filepath.Join(chart, "Chart.yaml"), []byte("{apiVersion: v2, name: ship, version: 1.0.0}"), 0o600))
+	s.Must(os.WriteFile(filepath.Join(chart, "Chart.yaml"), []byte("{apiVersion: v2, name: ship, version: 1.0.0}"), 0o600))
 	return s.helm("upgrade", "--install", s.name, chart, "--wait", "--wait-for-jobs")
 }
 
@@ -214,23 +215,23 @@ func (s *shipper) command(program string, args ...string) *exec.Cmd {
 }
 
 func (s *shipper) stepContext() context.Context {
-	ctx, cancel := context.WithTimeout(s.t.Context(), shipTimeout)
-	s.t.Cleanup(cancel)
+	ctx, cancel := context.WithTimeout(s.T.Context(), shipTimeout)
+	s.T.Cleanup(cancel)
 	return ctx
 }
 
 // waitWith runs a command of picket that waits.
 func (s *shipper) waitWith(args ...string) {
-	s.t.Helper()
+	s.T.Helper()
 	s.expectSuccess(s.Hosts[0].Picket(s.stepContext(), append(args, "--timeout="+shipTimeout.String())...))
 }
 
 func (s *shipper) get(kind, path string) string {
-	return s.run(s.Hosts[0], "", "get", kind, s.name, "--ignore-not-found", "-o", "jsonpath="+path)
+	return s.Run(s.Hosts[0], "", "get", kind, s.name, "--ignore-not-found", "-o", "jsonpath="+path)
 }
 
 func (s *shipper) expectSuccess(cmd *exec.Cmd) {
-	s.t.Helper()
+	s.T.Helper()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		s.fail(fmt.Sprintf("%s: %v\n%s", cmd, err, out))
 	}
@@ -239,21 +240,21 @@ func (s *shipper) expectSuccess(cmd *exec.Cmd) {
 // expectFailure runs a client during awaitEnd. Some clients fail only at their timeout. A signal stands in for that, because a fixed timeout
 // could expire before the end, where the client must not report success.
 func (s *shipper) expectFailure(cmd *exec.Cmd, awaitEnd func()) {
-	s.t.Helper()
+	s.T.Helper()
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out
-	s.must(cmd.Start())
+	s.Must(cmd.Start())
 	awaitEnd()
 	defer time.AfterFunc(clientGrace, func() { cmd.Process.Signal(syscall.SIGTERM) }).Stop()
 	err := cmd.Wait()
 	if err == nil {
 		s.fail(fmt.Sprintf("%s reports success:\n%s", cmd, &out))
 	}
-	s.t.Logf("%v: %s", err, tail(out.String(), 1))
+	s.T.Logf("%v: %s", err, labtest.Tail(out.String(), 1))
 }
 
 func (s *shipper) await(what string, ok func() bool) {
-	s.t.Helper()
+	s.T.Helper()
 	for began := time.Now(); !ok(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > shipTimeout {
 			s.fail("timed out waiting until " + what)
@@ -262,16 +263,16 @@ func (s *shipper) await(what string, ok func() bool) {
 }
 
 func (s *shipper) fail(message string) {
-	s.t.Helper()
+	s.T.Helper()
 	for _, h := range s.Hosts {
 		for line := range strings.Lines(h.Log()) {
 			if slices.Contains(strings.Fields(line), "daemonset=default/"+s.name) {
-				s.t.Log(strings.TrimSpace(line))
+				s.T.Log(strings.TrimSpace(line))
 			}
 		}
 	}
-	why, _ := s.picket(s.Hosts[0], "", "why", "ds/"+s.name)
-	s.t.Fatalf("%s\nthe hosts run %q\n%s", message, s.observe(s.Hosts...), why)
+	why, _ := s.Try(s.Hosts[0], "", "why", "ds/"+s.name)
+	s.T.Fatalf("%s\nthe hosts run %q\n%s", message, s.observe(s.Hosts...), why)
 }
 
 // shippedProcess has the pids of all containers that a host has started, and the files of the last; these are empty if it has exited.
@@ -288,7 +289,7 @@ func (s *shipper) observe(hosts ...*lab.Host) (list []shippedProcess) {
 	}
 	for _, h := range hosts {
 		pids := read(s.dir, h.Name)
-		root := filepath.Join("/proc", tail(pids, 1), "root")
+		root := filepath.Join("/proc", labtest.Tail(pids, 1), "root")
 		list = append(list, shippedProcess{pids, shipment{strings.TrimPrefix(read(root, "version"), "ship:"), read(root, "conf/conf")}})
 	}
 	return list

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/scripts/transcript"
 )
 
@@ -28,7 +28,7 @@ var commandName = regexp.MustCompile(`(^|[^\w./:-])picket($|[^\w./:-])`)
 
 // person is somebody at a shell who calls a client kubectl, in a namespace of their own.
 type person struct {
-	client, address, namespace string
+	client, program, address, namespace string
 }
 
 // TestRealCommands: what people type, in the sessions of testdata/kubectl, gets the answers of Kubernetes, from the picket that is built
@@ -40,18 +40,17 @@ type person struct {
 func TestRealCommands(t *testing.T) {
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	files, err := transcript.Sessions("testdata/kubectl")
-	f.must(err)
-	f.must(buildKubectl(binaries))
+	f.Must(err)
 	var fleet sync.RWMutex
 	busy := make(map[string]*sync.Mutex) // one plays a session at a time: what it makes outside of the namespace has one name
 	for _, file := range files {
 		busy[file] = &sync.Mutex{}
 	}
 	for i, p := range []person{
-		{"kubectl", "KUBECONFIG=" + f.Hosts[1].Kubeconfig, "judge-one"},
-		{"picket", "PICKET_SOCKET=" + f.Hosts[0].Socket, "judge-two"},
+		{"kubectl", labtest.Kubectl(t), "KUBECONFIG=" + f.Hosts[1].Kubeconfig, "judge-one"},
+		{"picket", filepath.Join(labtest.Programs(t), "picket"), "PICKET_SOCKET=" + f.Hosts[0].Socket, "judge-two"},
 	} {
-		f.run(f.Hosts[i], "", "create", "namespace", p.namespace)
+		f.Run(f.Hosts[i], "", "create", "namespace", p.namespace)
 		env := p.shell(t)
 		order := slices.Clone(files)
 		if i > 0 {
@@ -107,22 +106,10 @@ func (p person) play(t *testing.T, file string, env []string, write bool) {
 func (p person) shell(t *testing.T) []string {
 	t.Helper()
 	home := t.TempDir()
-	script := fmt.Sprintf("#!/bin/sh\nexec %s/%s --namespace=%s \"$@\"\n", binaries, p.client, p.namespace)
+	script := fmt.Sprintf("#!/bin/sh\nexec %s --namespace=%s \"$@\"\n", p.program, p.namespace)
 	if err := os.WriteFile(filepath.Join(home, "kubectl"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	// Commands end before their memory is worth collecting: that would be a fifth of what they cost.
 	return []string{"HOME=" + home, "PATH=" + home + ":" + os.Getenv("PATH"), "GOGC=off", p.address}
-}
-
-// buildKubectl builds the judge. It must know its version, or it would warn of every server.
-func buildKubectl(dir string) error {
-	const stamp = "-X k8s.io/component-base/version."
-	flags := stamp + "gitVersion=v1.37.0 " + stamp + "gitMajor=1 " + stamp + "gitMinor=37"
-	cmd := exec.Command("go", "build", "-ldflags", flags, "-o", dir+string(os.PathSeparator), "./scripts/kubectl")
-	cmd.Dir, cmd.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot build kubectl: %w: %s", err, out)
-	}
-	return nil
 }

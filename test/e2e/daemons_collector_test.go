@@ -40,12 +40,12 @@ func TestRealDaemonsCollector(t *testing.T) {
 		" path: /var/log/pods", " path: "+f.Dir,
 		" mountPath: /var/log/pods", " mountPath: /var/log/pods\n              subPathExpr: $(K8S_NODE_NAME)/logs/pods",
 	).Replace(f.example("otel-collector.yaml", collector))
-	f.run(door, manifest+"---"+talker, "apply", "-f", "-")
+	f.Run(door, manifest+"---"+talker, "apply", "-f", "-")
 	f.awaitCollected(door)
 	f.awaitCollected(plain)
 	f.awaitHealthy(door, f.awaitRunningPod(door, "otel-collector"))
 
-	f.must(door.Crash())
+	f.Must(door.Crash())
 	for _, app := range []string{"talker", "otel-collector"} {
 		f.replacePods(plain, app)
 		f.awaitCollected(plain)
@@ -54,11 +54,11 @@ func TestRealDaemonsCollector(t *testing.T) {
 
 // awaitCollected waits until the host's collector has printed a log record of the talker, and the metrics of it and of the host.
 func (f *realFleet) awaitCollected(h *lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	collector, pod := f.awaitRunningPod(h, "otel-collector"), f.awaitRunningPod(h, "talker")
 	node := []string{"k8s.node.name=" + h.Name}
 	ofPod := append([]string{
-		"k8s.cluster.uid=" + f.run(h, "", "get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"), "k8s.namespace.name=default",
+		"k8s.cluster.uid=" + f.Run(h, "", "get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"), "k8s.namespace.name=default",
 		"k8s.daemonset.name=talker", "k8s.pod.name=" + pod.Name, "k8s.pod.uid=" + string(pod.UID), "app=talker", "team=platform",
 	}, node...)
 	ofContainer := append([]string{"k8s.container.name=talk", "container.image.tag=latest"}, ofPod...)
@@ -74,7 +74,7 @@ func (f *realFleet) awaitCollected(h *lab.Host) {
 
 	var log string
 	f.awaitDaemon(h, collector, func() (err error) {
-		if log, err = f.picket(h, "", "logs", "-n", collector.Namespace, collector.Name); err != nil {
+		if log, err = f.Try(h, "", "logs", "-n", collector.Namespace, collector.Name); err != nil {
 			return err
 		}
 		for start, attributes := range want {
@@ -85,7 +85,7 @@ func (f *realFleet) awaitCollected(h *lab.Host) {
 		return nil
 	})
 	if problems := regexp.MustCompile(`(?m)^(\S+\terror\t|E\d{4} ).*`).FindAllString(log, 5); problems != nil {
-		f.t.Errorf("the collector on %s logs errors:\n%s", h.Name, strings.Join(problems, "\n"))
+		f.T.Errorf("the collector on %s logs errors:\n%s", h.Name, strings.Join(problems, "\n"))
 	}
 }
 

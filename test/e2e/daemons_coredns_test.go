@@ -30,15 +30,15 @@ func TestRealDaemonsCoreDNS(t *testing.T) {
 	})
 	door, plain := f.Hosts[0], f.Hosts[1]
 	f.pushImage("who:1", runtimetest.Image{})
-	f.run(door, fleetPodRange, "apply", "-f", "-")
+	f.Run(door, fleetPodRange, "apply", "-f", "-")
 	f.routeTo(door, plain)
 	f.routeTo(plain, door)
 	// No query may leave the lab.
-	f.run(door, regexp.MustCompile(` *forward .*\n`).ReplaceAllString(f.example("../dns/coredns.yaml", image), ""), "apply", "-f", "-")
-	f.run(door, "", "apply", "-f", "testdata/daemons/who.yaml")
-	f.run(door, whoServices, "apply", "-f", "-")
+	f.Run(door, regexp.MustCompile(` *forward .*\n`).ReplaceAllString(f.example("../dns/coredns.yaml", image), ""), "apply", "-f", "-")
+	f.Run(door, "", "apply", "-f", "testdata/daemons/who.yaml")
+	f.Run(door, whoServices, "apply", "-f", "-")
 	near, far := f.awaitRunningPod(door, "who"), f.awaitRunningPod(plain, "who")
-	clusterIP := strings.TrimSpace(f.run(door, "", "get", "service", "who", "-o", "jsonpath={.spec.clusterIP}"))
+	clusterIP := strings.TrimSpace(f.Run(door, "", "get", "service", "who", "-o", "jsonpath={.spec.clusterIP}"))
 	if !strings.HasPrefix(clusterIP, "10.96.") {
 		t.Fatalf("the Service has the address %q", clusterIP)
 	}
@@ -55,7 +55,7 @@ func TestRealDaemonsCoreDNS(t *testing.T) {
 	})
 	f.awaitHealthy(door, near)
 
-	f.must(door.Stop())
+	f.Must(door.Stop())
 	f.replacePods(plain, "coredns")
 	f.awaitRunningPod(plain, "coredns")
 	f.awaitExec(plain, far, "Address: "+clusterIP+"\n", "nslookup", "-type=a", "who.default.svc.cluster.local")

@@ -75,16 +75,16 @@ func TestRealDaemonsKubeProxy(t *testing.T) {
 	// The lab's hosts share this machine's file system.
 	ownPaths := strings.NewReplacer(" path: /run/xtables.lock", " path: "+filepath.Join(f.Dir, "xtables.lock"), " path: /lib/modules", " path: "+t.TempDir())
 
-	f.run(door, "{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}", "apply", "-f", "-")
-	f.run(door, fmt.Sprintf(servedDaemon, "everywhere", "type: NodePort", "port: 80, nodePort: 30080", true)+
+	f.Run(door, "{apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: services}, spec: {cidrs: [10.96.0.0/16]}}", "apply", "-f", "-")
+	f.Run(door, fmt.Sprintf(servedDaemon, "everywhere", "type: NodePort", "port: 80, nodePort: 30080", true)+
 		fmt.Sprintf(servedDaemon, "local", "internalTrafficPolicy: Local", "port: 80", false), "apply", "-f", "-")
-	f.eventually("the plain host has the Services", func() bool {
-		_, err := f.picket(plain, "", "get", "servicecidr/services", "service/everywhere", "service/local")
+	f.Until("the plain host has the Services", func() bool {
+		_, err := f.Try(plain, "", "get", "servicecidr/services", "service/everywhere", "service/local")
 		return err == nil
 	})
-	f.run(door, talker, "apply", "-f", "-") // its containers get the variables of the Services
+	f.Run(door, talker, "apply", "-f", "-") // its containers get the variables of the Services
 	kubeadm := ownPaths.Replace(kubeadmProxyManifest(t))
-	f.run(door, kubeadm, "apply", "-f", "-")
+	f.Run(door, kubeadm, "apply", "-f", "-")
 	for _, h := range f.Hosts {
 		f.awaitAnswers(h, "k8s-app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door, plain)
 		f.awaitAnswers(h, "k8s-app=kube-proxy", "$LOCAL_SERVICE_HOST", h)
@@ -92,12 +92,12 @@ func TestRealDaemonsKubeProxy(t *testing.T) {
 	f.awaitAnswers(plain, "k8s-app=kube-proxy", door.Address.String()+":30080", door, plain)
 	proxy := f.awaitSelectedPod(plain, "k8s-app=kube-proxy")
 	f.awaitDaemon(plain, proxy, func() error {
-		if out, err := f.picket(door, "", "get", "events", "--field-selector", "reportingComponent=kube-proxy"); !strings.Contains(out, "node/"+plain.Name) {
+		if out, err := f.Try(door, "", "get", "events", "--field-selector", "reportingComponent=kube-proxy"); !strings.Contains(out, "node/"+plain.Name) {
 			return fmt.Errorf("no event of kube-proxy: %v %s", err, out)
 		}
 		return nil
 	})
-	if problems := regexp.MustCompile(`(?m)^E\d{4} .*(reflector|event|Failed|failed).*`).FindAllString(f.run(plain, "", "logs", "-n", "kube-system", proxy.Name), 5); problems != nil {
+	if problems := regexp.MustCompile(`(?m)^E\d{4} .*(reflector|event|Failed|failed).*`).FindAllString(f.Run(plain, "", "logs", "-n", "kube-system", proxy.Name), 5); problems != nil {
 		t.Errorf("kube-proxy logs errors:\n%s", strings.Join(problems, "\n"))
 	}
 	if rule := "-d 10.87.0.1/32 .*KUBE\\|KUBE.* -d 10.87.0.1/32"; plain.Run("sh", "-c", "iptables-save | grep -q -e '"+rule+"'") == nil {
@@ -107,8 +107,8 @@ func TestRealDaemonsKubeProxy(t *testing.T) {
 	f.makeUnready(plain)
 	f.awaitAnswers(plain, "k8s-app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door)
 
-	f.run(door, kubeadm, "delete", "--cascade=foreground", "-f", "-")
-	f.run(door, ownPaths.Replace(example), "apply", "-f", "-")
+	f.Run(door, kubeadm, "delete", "--cascade=foreground", "-f", "-")
+	f.Run(door, ownPaths.Replace(example), "apply", "-f", "-")
 	f.replacePods(plain, "everywhere")
 	f.awaitAnswers(plain, "app=kube-proxy", "$EVERYWHERE_SERVICE_HOST", door, plain)
 	f.awaitHealthy(door, f.awaitRunningPod(door, "kube-proxy"))
@@ -116,14 +116,14 @@ func TestRealDaemonsKubeProxy(t *testing.T) {
 
 // awaitAnswers waits until the requests from a pod on the host to an address are answered by exactly the wanted hosts.
 func (f *realFleet) awaitAnswers(h *lab.Host, proxySelector, address string, want ...*lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	var names []string
 	for _, host := range want {
 		names = append(names, host.Name)
 	}
 	client := f.awaitRunningPod(h, "talker")
 	f.awaitDaemon(h, f.awaitSelectedPod(h, proxySelector), func() error {
-		out, err := f.picket(h, "", "exec", client.Name, "--", "sh", "-ec", "for i in $(seq 20); do timeout 5 wget -qO- http://"+address+"; done")
+		out, err := f.Try(h, "", "exec", client.Name, "--", "sh", "-ec", "for i in $(seq 20); do timeout 5 wget -qO- http://"+address+"; done")
 		if got := slices.Compact(slices.Sorted(strings.FieldsSeq(out))); err != nil || !slices.Equal(got, names) {
 			return fmt.Errorf("%s is answered by %v, not by %v: %v", address, got, names, err)
 		}
@@ -133,20 +133,20 @@ func (f *realFleet) awaitAnswers(h *lab.Host, proxySelector, address string, wan
 
 // makeUnready fails the probe of the host's pod behind the Service everywhere, and logs when it is out of the rules of all hosts.
 func (f *realFleet) makeUnready(h *lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	pod := f.awaitRunningPod(h, "everywhere")
 	inRules := func(on *lab.Host) bool {
 		return on.Run("sh", "-c", "iptables-save -t nat | grep -qF 'destination "+pod.Status.PodIP+":8080'") == nil
 	}
 	if !inRules(f.Hosts[0]) {
-		f.t.Fatal("the pod is not in the rules while it is ready")
+		f.T.Fatal("the pod is not in the rules while it is ready")
 	}
-	f.run(h, "", "exec", pod.Name, "--", "rm", "/www/index.html")
+	f.Run(h, "", "exec", pod.Name, "--", "rm", "/www/index.html")
 	broken := time.Now()
-	f.run(h, "", "wait", "--for=condition=Ready=false", "--timeout=2m", "pod", pod.Name)
+	f.Run(h, "", "wait", "--for=condition=Ready=false", "--timeout=2m", "pod", pod.Name)
 	unready := time.Now()
-	f.eventually("the pod is out of the rules", func() bool { return !slices.ContainsFunc(f.Hosts, inRules) })
-	f.t.Logf("out of the rules of all hosts %v after the pod turned unready, and %v after its daemon broke (the probe runs every second)",
+	f.Until("the pod is out of the rules", func() bool { return !slices.ContainsFunc(f.Hosts, inRules) })
+	f.T.Logf("out of the rules of all hosts %v after the pod turned unready, and %v after its daemon broke (the probe runs every second)",
 		time.Since(unready).Round(time.Millisecond), time.Since(broken).Round(time.Millisecond))
 }
 

@@ -49,32 +49,32 @@ func TestRealDaemonsLeaderElection(t *testing.T) {
 	f := newRealFleet(t, 3, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
 	door, first, second := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	f.pushImage("candidate:1", image)
-	f.run(door, candidates, "apply", "-f", "-")
-	f.run(door, "", "label", "node", first.Name, "candidate=true")
+	f.Run(door, candidates, "apply", "-f", "-")
+	f.Run(door, "", "label", "node", first.Name, "candidate=true")
 	f.awaitLeadership(first, "started")
-	f.run(door, "", "label", "node", second.Name, "candidate=true")
+	f.Run(door, "", "label", "node", second.Name, "candidate=true")
 	follower := f.awaitRunningPod(second, "candidate")
 
-	f.must(f.Isolate(first))
+	f.Must(f.Isolate(first))
 	cut := time.Now()
 	stopped, started := f.awaitLeadership(first, "stopped"), f.awaitLeadership(second, "started")
 	t.Logf("the leader stopped %s after the cut, and its successor started after %s", stopped.Sub(cut), started.Sub(cut))
 	if !stopped.Before(started) {
 		t.Errorf("both pods led for %s", stopped.Sub(started))
 	}
-	f.must(f.Heal())
+	f.Must(f.Heal())
 	f.awaitHealthy(door, follower)
-	if out := f.run(door, "", "get", "lease", "candidate"); !strings.Contains(out, second.Name) {
+	if out := f.Run(door, "", "get", "lease", "candidate"); !strings.Contains(out, second.Name) {
 		t.Errorf("%s does not hold the Lease:\n%s", second.Name, out)
 	}
 }
 
 // awaitLeadership returns when the candidate on a host first started or stopped leading.
 func (f *realFleet) awaitLeadership(h *lab.Host, change string) time.Time {
-	f.t.Helper()
+	f.T.Helper()
 	pod, nanoseconds := f.awaitRunningPod(h, "candidate"), int64(0)
 	f.awaitDaemon(h, pod, func() error {
-		out, err := f.picket(h, "", "logs", pod.Name)
+		out, err := f.Try(h, "", "logs", pod.Name)
 		if err != nil {
 			return err
 		}

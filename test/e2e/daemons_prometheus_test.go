@@ -30,18 +30,18 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	}
 	f, door, plain := newDaemonFleet(t)
 	f.pushImage("prometheus:1", prometheus)
-	f.run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
+	f.Run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
 	manifest, roles := readFile(t, "testdata/daemons/prometheus.yaml"), []string{"endpoints"}
 	if readsSlicesV1(t, os.Getenv("PICKET_PROMETHEUS")) {
 		manifest, roles = strings.Replace(manifest, "#slices: ", "", 1), append(roles, "endpointslice")
 	} else {
 		t.Log("the role endpointslice is not tested: this Prometheus lacks discovery.k8s.io/v1")
 	}
-	f.run(door, manifest, "apply", "-f", "-")
+	f.Run(door, manifest, "apply", "-f", "-")
 	f.awaitScrapes(door, roles)
 	f.awaitScrapes(plain, roles)
 
-	f.must(door.Crash())
+	f.Must(door.Crash())
 	f.replacePods(plain, "prometheus", "node-exporter")
 	f.awaitScrapes(plain, roles)
 }
@@ -59,7 +59,7 @@ func readsSlicesV1(t *testing.T, path string) bool {
 // awaitScrapes waits until the host's Prometheus has the series of that host's node-exporter and kubelet, and of no other host except
 // through /sd/daemons and the roles that discover the endpoints of Services.
 func (f *realFleet) awaitScrapes(h *lab.Host, roles []string) {
-	f.t.Helper()
+	f.T.Helper()
 	prometheus, exporter := f.awaitRunningPod(h, "prometheus"), f.awaitRunningPod(h, "node-exporter")
 	target := fmt.Sprintf(`job="pods", instance="%s:9100", node=%q, namespace="kube-system", pod=%q, uid=%q, app="node-exporter"`,
 		h.Address, h.Name, exporter.Name, exporter.UID)

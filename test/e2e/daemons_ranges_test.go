@@ -31,20 +31,20 @@ func TestRealDaemonsPodRanges(t *testing.T) {
 	door, plain := f.Hosts[0], f.Hosts[1]
 	f.pushImage("prometheus:1", image)
 	f.pushImage("who:1", runtimetest.Image{})
-	f.run(door, "", "apply", "-f", "testdata/daemons/who.yaml")
-	f.run(door, readFile(t, "testdata/daemons/prometheus-central.yaml")+recommendedJob(t), "apply", "-f", "-")
+	f.Run(door, "", "apply", "-f", "testdata/daemons/who.yaml")
+	f.Run(door, readFile(t, "testdata/daemons/prometheus-central.yaml")+recommendedJob(t), "apply", "-f", "-")
 	old := f.awaitRunningPod(plain, "who")
 	f.awaitQuery(door, `who{job="unfiltered", node="host-02", self="host-01"} unless on () up{job="pods"}`)
 
-	f.run(door, fleetPodRange, "apply", "-f", "-")
+	f.Run(door, fleetPodRange, "apply", "-f", "-")
 	f.routeTo(plain, door)
 	plainRange := f.routeTo(door, plain)
-	f.eventually("picket status lists the pod with its old address", func() bool {
-		out, _ := f.picket(door, "", "status")
+	f.Until("picket status lists the pod with its old address", func() bool {
+		out, _ := f.Try(door, "", "status")
 		return strings.Contains(out, "picket delete pod -n default "+old.Name)
 	})
 	f.replacePods(door, "who")
-	f.must(plain.Restart(t.Context()))
+	f.Must(plain.Restart(t.Context()))
 	near := f.awaitRunningPod(door, "who")
 	f.awaitReply(door, near, plain.Address.String(), `self="host-02"`) // through the host port
 	f.awaitReply(plain, old, near.Status.PodIP, fmt.Sprintf(`self="host-01",client="%s"`, plain.Address))
@@ -76,28 +76,28 @@ func recommendedJob(t *testing.T) string {
 
 // routeTo gives a host a route to the pod range of another host, and a firewall that drops forwarded packets by default.
 func (f *realFleet) routeTo(from, to *lab.Host) (podRange netip.Prefix) {
-	f.t.Helper()
-	f.eventually(to.Name+" has a pod range", func() bool {
-		out, _ := f.picket(to, "", "get", "node", to.Name, "-o", "jsonpath={.spec.podCIDR}")
+	f.T.Helper()
+	f.Until(to.Name+" has a pod range", func() bool {
+		out, _ := f.Try(to, "", "get", "node", to.Name, "-o", "jsonpath={.spec.podCIDR}")
 		podRange, _ = netip.ParsePrefix(strings.TrimSpace(out))
 		return podRange.IsValid()
 	})
-	f.must(from.Run("ip", "route", "add", podRange.String(), "via", to.Address.String()))
-	f.must(from.Run("iptables", "--wait", "-P", "FORWARD", "DROP"))
+	f.Must(from.Run("ip", "route", "add", podRange.String(), "via", to.Address.String()))
+	f.Must(from.Run("iptables", "--wait", "-P", "FORWARD", "DROP"))
 	return podRange
 }
 
 // awaitReply waits until a pod's request to the daemon who at an address gets a reply that contains want.
 func (f *realFleet) awaitReply(h *lab.Host, from corev1.Pod, address, want string) {
-	f.t.Helper()
+	f.T.Helper()
 	f.awaitExec(h, from, want, "timeout", "5", "wget", "-qO-", "http://"+address+":8080/cgi-bin/who")
 }
 
 // awaitExec waits until a command in a pod prints want.
 func (f *realFleet) awaitExec(h *lab.Host, in corev1.Pod, want string, command ...string) {
-	f.t.Helper()
+	f.T.Helper()
 	f.awaitDaemon(h, in, func() error {
-		if out, _ := f.picket(h, "", append([]string{"exec", "-n", in.Namespace, in.Name, "--"}, command...)...); !strings.Contains(out, want) {
+		if out, _ := f.Try(h, "", append([]string{"exec", "-n", in.Namespace, in.Name, "--"}, command...)...); !strings.Contains(out, want) {
 			return fmt.Errorf("%v printed %q, want %q", command, out, want)
 		}
 		return nil
@@ -106,7 +106,7 @@ func (f *realFleet) awaitExec(h *lab.Host, in corev1.Pod, want string, command .
 
 // awaitQuery waits until the central Prometheus has exactly one result for a query.
 func (f *realFleet) awaitQuery(h *lab.Host, query string) {
-	f.t.Helper()
+	f.T.Helper()
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: h.Dial}}
 	defer client.CloseIdleConnections()
 	api := "http://" + h.Address.String() + ":9090/api/v1/"

@@ -55,19 +55,19 @@ func TestRealDaemonsRBACProxy(t *testing.T) {
 	}
 	f, door, plain := newDaemonFleet(t)
 	exporter, err := runtimetest.NodeExporterImage()
-	f.must(err)
+	f.Must(err)
 	f.pushImage("node-exporter:1", exporter)
 	f.pushImage("kube-rbac-proxy:1", proxy)
 	manifest := regexp.MustCompile(` image: \S+/(\S+):\S+`).ReplaceAllString(string(published), " image: $1:1")
-	f.run(door, talker+"---"+proxyAccounts+manifest, "apply", "-f", "-")
+	f.Run(door, talker+"---"+proxyAccounts+manifest, "apply", "-f", "-")
 
 	tokens := map[*lab.Host]string{}
 	for _, h := range f.Hosts {
-		tokens[h] = f.run(h, "", "exec", f.awaitRunningPod(h, "talker").Name, "--", "cat", "/var/run/secrets/kubernetes.io/serviceaccount/token")
+		tokens[h] = f.Run(h, "", "exec", f.awaitRunningPod(h, "talker").Name, "--", "cat", "/var/run/secrets/kubernetes.io/serviceaccount/token")
 		f.awaitProxy(h, tokens[h], "403 Forbidden")
 	}
 	f.awaitProxy(plain, tokens[door], "401 Unauthorized")
-	f.run(door, scrapeRule, "apply", "-f", "-")
+	f.Run(door, scrapeRule, "apply", "-f", "-")
 	for _, h := range f.Hosts {
 		f.awaitProxy(h, tokens[h], "node_memory_MemTotal_bytes") // the proxy caches a refusal for 30 s
 	}
@@ -75,7 +75,7 @@ func TestRealDaemonsRBACProxy(t *testing.T) {
 
 // awaitProxy waits until the body or the error of a scrape contains want.
 func (f *realFleet) awaitProxy(h *lab.Host, token, want string) {
-	f.t.Helper()
+	f.T.Helper()
 	connections := &http.Transport{DialContext: h.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // the proxy signs its own certificate
 	defer connections.CloseIdleConnections()
 	client := &http.Client{Timeout: 30 * time.Second, Transport: transport.NewBearerAuthRoundTripper(token, connections)}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // The tests in the files daemons_*_test.go run real programs on a door and a plain host.
@@ -40,50 +41,44 @@ func daemonImage(t *testing.T, name, variable, hint string) runtimetest.Image {
 }
 
 func (f *realFleet) pushImage(name string, image runtimetest.Image) {
-	f.t.Helper()
+	f.T.Helper()
 	content, err := image.Build()
-	f.must(err)
-	f.must(f.Registry.Push(name, content))
+	f.Must(err)
+	f.Must(f.Registry.Push(name, content))
 }
 
 // example returns a manifest of configs/examples/monitoring, and serves image under the name of its public image.
 func (f *realFleet) example(file string, image runtimetest.Image) string {
-	f.t.Helper()
+	f.T.Helper()
 	content, err := os.ReadFile("../../configs/examples/monitoring/" + file)
-	f.must(err)
+	f.Must(err)
 	f.pushImage(string(regexp.MustCompile(` image: (\S+)`).FindSubmatch(content)[1]), image)
 	return string(content)
 }
 
 // awaitDaemon waits until check returns nil. After three minutes it fails with the last error and the log of the daemon's pod.
 func (f *realFleet) awaitDaemon(h *lab.Host, daemon corev1.Pod, check func() error) {
-	f.t.Helper()
-	deadline := time.Now().Add(3 * time.Minute)
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			log, _ := f.picket(h, "", "logs", "--all-containers", "--tail=40", "-n", daemon.Namespace, daemon.Name)
-			f.t.Fatalf("%s on %s: %v\nits log:\n%s", daemon.Name, h.Name, err, log)
-		}
-		<-tick.C
+	f.T.Helper()
+	if err := labtest.Poll(3*time.Minute, check); err != nil {
+		log, _ := f.Try(h, "", "logs", "--all-containers", "--tail=40", "-n", daemon.Namespace, daemon.Name)
+		f.T.Fatalf("%s on %s: %v\nits log:\n%s", daemon.Name, h.Name, err, log)
 	}
 }
 
 // replacePods deletes the host's pods with the given labels app, and waits until they are gone.
 func (f *realFleet) replacePods(h *lab.Host, apps ...string) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, app := range apps {
 		old := f.awaitRunningPod(h, app)
-		f.run(h, "", "delete", "pod", "-n", old.Namespace, old.Name)
+		f.Run(h, "", "delete", "pod", "-n", old.Namespace, old.Name)
 	}
 }
 
 // awaitHealthy waits until picket status reports no problem. It would report API requests that keep being refused.
 func (f *realFleet) awaitHealthy(h *lab.Host, daemon corev1.Pod) {
-	f.t.Helper()
+	f.T.Helper()
 	f.awaitDaemon(h, daemon, func() error {
-		if out, err := f.picket(h, "", "status"); err != nil || !strings.Contains(out, "Nothing is wrong") {
+		if out, err := f.Try(h, "", "status"); err != nil || !strings.Contains(out, "Nothing is wrong") {
 			return errors.Join(err, errors.New(out))
 		}
 		return nil
@@ -92,16 +87,16 @@ func (f *realFleet) awaitHealthy(h *lab.Host, daemon corev1.Pod) {
 
 // awaitRunningPod waits until the host has exactly one pod with the label app, and that pod runs.
 func (f *realFleet) awaitRunningPod(h *lab.Host, app string) corev1.Pod {
-	f.t.Helper()
+	f.T.Helper()
 	return f.awaitSelectedPod(h, "app="+app)
 }
 
 func (f *realFleet) awaitSelectedPod(h *lab.Host, selector string) corev1.Pod {
-	f.t.Helper()
+	f.T.Helper()
 	var pods corev1.PodList
-	f.eventually(selector+" runs on "+h.Name, func() bool {
+	f.Until(selector+" runs on "+h.Name, func() bool {
 		pods = corev1.PodList{}
-		out, err := f.picket(h, "", "get", "pods", "-A", "-l", selector, "--field-selector", "spec.nodeName="+h.Name, "-o", "json")
+		out, err := f.Try(h, "", "get", "pods", "-A", "-l", selector, "--field-selector", "spec.nodeName="+h.Name, "-o", "json")
 		return err == nil && json.Unmarshal([]byte(out), &pods) == nil &&
 			len(pods.Items) == 1 && pods.Items[0].Status.Phase == corev1.PodRunning && pods.Items[0].Status.PodIP != ""
 	})

@@ -26,28 +26,29 @@ import (
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // clientset talks to a host of the lab.
 func (f *realFleet) clientset(h *lab.Host) *kubernetes.Clientset {
-	f.t.Helper()
+	f.T.Helper()
 	config, err := clientcmd.BuildConfigFromFlags("", h.Kubeconfig)
-	f.must(err)
+	f.Must(err)
 	config.Dial, config.QPS = h.Dial, -1
 	return kubernetes.NewForConfigOrDie(config)
 }
 
 // containerd is a client of a host's containerd, in the namespace of its agent.
 func (f *realFleet) containerd(h *lab.Host) (*client.Client, context.Context) {
-	f.t.Helper()
+	f.T.Helper()
 	c, err := client.New(filepath.Join(h.Dir, "c", "c.sock"))
-	f.must(err)
-	f.t.Cleanup(func() { c.Close() })
+	f.Must(err)
+	f.T.Cleanup(func() { c.Close() })
 	list, err := c.NamespaceService().List(context.Background())
-	f.must(err)
+	f.Must(err)
 	at := slices.IndexFunc(list, func(n string) bool { return strings.HasPrefix(n, "picket-") })
 	if at < 0 {
-		f.t.Fatalf("the agent's namespace is not among %v", list)
+		f.T.Fatalf("the agent's namespace is not among %v", list)
 	}
 	return c, namespaces.WithNamespace(context.Background(), list[at])
 }
@@ -83,23 +84,23 @@ func newProbeFleetWith(b testing.TB, n, more int, options lab.Options) (*realFle
 	b.Helper()
 	f := newRealFleet(b, n, more, options)
 	probe, err := runtimetest.ProbeImage()
-	f.must(err)
+	f.Must(err)
 	image, err := probe.Build()
-	f.must(err)
-	f.must(f.Registry.Push("probe:1", image))
+	f.Must(err)
+	f.Must(f.Registry.Push("probe:1", image))
 	return f, b.TempDir()
 }
 
 // bares are bare clients, one on each host, with contexts of theirs; their files are under dir.
 func (f *realFleet) bares(dir string) (bare []*runtimetest.Bare, contexts []context.Context) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, h := range f.Hosts {
 		c, ctx := f.containerd(h)
 		image, err := c.GetImage(ctx, "docker.io/library/probe:1")
-		f.must(err)
+		f.Must(err)
 		own := filepath.Join(dir, h.Name)
-		f.must(os.Mkdir(own, 0o755))
-		bare = append(bare, &runtimetest.Bare{Client: c, Image: image, Logger: filepath.Join(binaries, "picket-logger"), Dir: own})
+		f.Must(os.Mkdir(own, 0o755))
+		bare = append(bare, &runtimetest.Bare{Client: c, Image: image, Logger: filepath.Join(labtest.Programs(f.T), "picket-logger"), Dir: own})
 		contexts = append(contexts, ctx)
 	}
 	return bare, contexts
@@ -123,17 +124,17 @@ func benchmarkFleetStart(b *testing.B, hostNetwork bool) {
 		ds.Spec.Template.Spec.HostNetwork = hostNetwork
 		began := time.Now()
 		_, err := sets.Create(ctx, ds, metav1.CreateOptions{})
-		f.must(err)
+		f.Must(err)
 		var last time.Time
 		for _, h := range f.Hosts {
 			started, err := runtimetest.AwaitProbe(ctx, filepath.Join(dir, name+"-"+h.Name), 1)
-			f.must(err)
+			f.Must(err)
 			if started.After(last) {
 				last = started
 			}
 		}
-		f.must(sets.Delete(ctx, name, metav1.DeleteOptions{}))
-		f.eventually("nothing runs", func() bool { return len(f.pods(f.Hosts[0])) == 0 })
+		f.Must(sets.Delete(ctx, name, metav1.DeleteOptions{}))
+		f.Until("nothing runs", func() bool { return len(f.pods(f.Hosts[0])) == 0 })
 		return last.Sub(began)
 	}
 	run(-1) // brings the image
@@ -154,7 +155,7 @@ func benchmarkFleetStart(b *testing.B, hostNetwork bool) {
 		group.Wait()
 		floor = append(floor, slices.Max(took))
 		for i := range bare {
-			f.must(bare[i].Delete(contexts[i]))
+			f.Must(bare[i].Delete(contexts[i]))
 		}
 		ours = append(ours, run(n))
 		n++
@@ -172,13 +173,13 @@ func BenchmarkLostHost(b *testing.B) {
 	others := []*kubernetes.Clientset{f.clientset(f.Hosts[0]), f.clientset(f.Hosts[1])}
 	for b.Loop() {
 		began := time.Now()
-		f.must(f.Hosts[2].Kill())
-		f.eventually("it is NotReady", func() bool {
+		f.Must(f.Hosts[2].Kill())
+		f.Until("it is NotReady", func() bool {
 			return !slices.ContainsFunc(others, func(c *kubernetes.Clientset) bool { return nodeStatus(c, "host-03") == corev1.ConditionTrue })
 		})
 		took = append(took, time.Since(began))
-		f.must(f.Hosts[2].Start(context.Background()))
-		f.eventually("it is Ready", func() bool {
+		f.Must(f.Hosts[2].Start(context.Background()))
+		f.Until("it is Ready", func() bool {
 			return !slices.ContainsFunc(others, func(c *kubernetes.Clientset) bool { return nodeStatus(c, "host-03") != corev1.ConditionTrue })
 		})
 	}
@@ -206,24 +207,24 @@ func BenchmarkLateHost(b *testing.B) {
 	f, dir := newProbeFleet(b, 2, 1)
 	late := f.Hosts[2]
 	ctx := context.Background()
-	f.must(late.Start(ctx)) // once, for the image
-	f.run(f.Hosts[0], probeSet("web", dir), "apply", "-f", "-")
+	f.Must(late.Start(ctx)) // once, for the image
+	f.Run(f.Hosts[0], probeSet("web", dir), "apply", "-f", "-")
 	var took []time.Duration
 	file := filepath.Join(dir, "web-host-03")
 	starts := 0
 	await := func() time.Time {
 		starts++
 		at, err := runtimetest.AwaitProbe(ctx, file, starts)
-		f.must(err)
+		f.Must(err)
 		return at
 	}
 	await()
 	for b.Loop() {
-		f.must(late.Crash())
-		f.must(os.RemoveAll(filepath.Join(late.DataDir(), "state.db")))
-		f.must(os.RemoveAll(filepath.Join(late.DataDir(), "pods")))
+		f.Must(late.Crash())
+		f.Must(os.RemoveAll(filepath.Join(late.DataDir(), "state.db")))
+		f.Must(os.RemoveAll(filepath.Join(late.DataDir(), "pods")))
 		began := time.Now()
-		f.must(late.Start(ctx))
+		f.Must(late.Start(ctx))
 		took = append(took, await().Sub(began))
 	}
 	b.ReportMetric(0, "ns/op")
@@ -237,11 +238,11 @@ func TestRealNoFalseAlarm(t *testing.T) {
 		t.Skip("an hour: PICKET_SOAK=1")
 	}
 	f := newRealFleet(t, 3, 0, lab.Options{})
-	f.run(f.Hosts[0], fleetWeb, "apply", "-f", "-")
+	f.Run(f.Hosts[0], fleetWeb, "apply", "-f", "-")
 	for range 4 {
 		busy := exec.Command("busybox", "sh", "-c", "while :; do :; done")
 		busy.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		f.must(busy.Start())
+		f.Must(busy.Start())
 		t.Cleanup(func() { _ = busy.Process.Kill(); _ = busy.Wait() })
 	}
 	time.Sleep(time.Hour)

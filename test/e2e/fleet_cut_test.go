@@ -15,10 +15,10 @@ import (
 
 // containers are the ids of the containers that run on a host, by what its containerd says, with the pids of their processes.
 func (f *realFleet) containers(h *lab.Host) map[string]uint32 {
-	f.t.Helper()
+	f.T.Helper()
 	c, ctx := f.containerd(h)
 	list, err := c.Containers(ctx)
-	f.must(err)
+	f.Must(err)
 	running := map[string]uint32{}
 	for _, container := range list {
 		if task, err := container.Task(ctx, nil); err == nil {
@@ -30,36 +30,37 @@ func (f *realFleet) containers(h *lab.Host) map[string]uint32 {
 
 // A host is cut off from the others for a minute, both sides take orders, and it is killed and rebooted meanwhile.
 func TestRealFleetCut(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
-	f.run(one, fleetWeb, "apply", "-f", "-")
-	f.eventually("web runs", func() bool { return len(f.pods(two)) == 3 && len(f.pods(one)) == 3 })
+	f.Run(one, fleetWeb, "apply", "-f", "-")
+	f.Until("web runs", func() bool { return len(f.pods(two)) == 3 && len(f.pods(one)) == 3 })
 	before := map[string]map[string]uint32{}
 	for _, h := range f.Hosts {
 		before[h.Name] = f.containers(h)
 	}
 	cutAt := time.Now()
-	f.must(f.Partition([]*lab.Host{one}, []*lab.Host{two, three}))
+	f.Must(f.Partition([]*lab.Host{one}, []*lab.Host{two, three}))
 	named := func(name string) string { return strings.ReplaceAll(fleetWeb, "web", name) }
-	f.run(one, named("left"), "apply", "-f", "-")
-	f.run(two, named("right"), "apply", "-f", "-")
-	f.run(one, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {side: left}\n", "apply", "-f", "-")
-	f.run(three, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {side: right}\n", "apply", "-f", "-")
-	f.eventually("both sides run what they were told", func() bool {
+	f.Run(one, named("left"), "apply", "-f", "-")
+	f.Run(two, named("right"), "apply", "-f", "-")
+	f.Run(one, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {side: left}\n", "apply", "-f", "-")
+	f.Run(three, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {side: right}\n", "apply", "-f", "-")
+	f.Until("both sides run what they were told", func() bool {
 		return len(f.containers(one)) == 2 && len(f.containers(two)) == 2 && len(f.containers(three)) == 2
 	})
-	f.eventually("both sides see the other one as NotReady", func() bool {
-		return strings.Count(f.run(one, "", "get", "nodes"), "NotReady") == 2 && strings.Count(f.run(two, "", "get", "nodes"), "NotReady") == 1
+	f.Until("both sides see the other one as NotReady", func() bool {
+		return strings.Count(f.Run(one, "", "get", "nodes"), "NotReady") == 2 && strings.Count(f.Run(two, "", "get", "nodes"), "NotReady") == 1
 	})
-	if out := f.run(one, "", "describe", "node", "host-02"); !strings.Contains(out, "unreachable since") {
+	if out := f.Run(one, "", "describe", "node", "host-02"); !strings.Contains(out, "unreachable since") {
 		t.Errorf("describe does not say why host-02 is NotReady:\n%s", out)
 	}
 	// A daemon that crashes is restarted, on either side; an agent that is killed comes back and restarts nothing.
-	_, _ = f.picket(one, "", "exec", "daemonset/left", "--", "kill", "1") // which may end with the container, before it has ended itself
-	f.must(one.Kill())
-	f.must(one.Start(t.Context()))
-	f.eventually("the crashed daemon runs again", func() bool {
-		restarts := f.run(one, "", "get", "pods", "-l", "app=left", "-o", "jsonpath={.items[*].status.containerStatuses[0].restartCount}")
+	_, _ = f.Try(one, "", "exec", "daemonset/left", "--", "kill", "1") // which may end with the container, before it has ended itself
+	f.Must(one.Kill())
+	f.Must(one.Start(t.Context()))
+	f.Until("the crashed daemon runs again", func() bool {
+		restarts := f.Run(one, "", "get", "pods", "-l", "app=left", "-o", "jsonpath={.items[*].status.containerStatuses[0].restartCount}")
 		return strings.Contains(restarts, "1") && len(f.containers(one)) == 2
 	})
 	time.Sleep(time.Until(cutAt.Add(time.Minute)))
@@ -72,11 +73,11 @@ func TestRealFleetCut(t *testing.T) {
 		}
 	}
 	healed := time.Now()
-	f.must(f.Heal())
-	f.eventually("all agree", func() bool {
+	f.Must(f.Heal())
+	f.Until("all agree", func() bool {
 		var c []string
 		for _, h := range f.Hosts {
-			out, err := f.picket(h, "", "get", "configmap", "c", "-o", "jsonpath={.data.side}")
+			out, err := f.Try(h, "", "get", "configmap", "c", "-o", "jsonpath={.data.side}")
 			if err != nil || len(f.pods(h)) != 9 {
 				return false
 			}
@@ -87,30 +88,31 @@ func TestRealFleetCut(t *testing.T) {
 	t.Logf("all agree %s after the heal", time.Since(healed).Round(10*time.Millisecond)) // the bar is 10 s
 	told := ""
 	for _, h := range f.Hosts {
-		told += f.run(h, "", "get", "events", "--field-selector", "reason=Overwritten")
+		told += f.Run(h, "", "get", "events", "--field-selector", "reason=Overwritten")
 	}
 	if !strings.Contains(told, "on host-01") || !strings.Contains(told, "on host-03") {
 		t.Errorf("no event names both writers of the ConfigMap:\n%s", told)
 	}
 
 	// Power cut while alone: what it ran, it runs again, without anybody.
-	f.must(f.Partition([]*lab.Host{one}, []*lab.Host{two, three}))
-	f.must(one.Crash())
-	f.must(one.Start(t.Context()))
-	f.eventually("all that it ran runs again", func() bool { return len(f.containers(one)) == 3 })
+	f.Must(f.Partition([]*lab.Host{one}, []*lab.Host{two, three}))
+	f.Must(one.Crash())
+	f.Must(one.Start(t.Context()))
+	f.Until("all that it ran runs again", func() bool { return len(f.containers(one)) == 3 })
 	if now := f.containers(one); len(now) != 3 || slices.ContainsFunc(slices.Collect(maps.Keys(now)), func(id string) bool { _, old := before[one.Name][id]; return old }) {
 		t.Errorf("after a power cut it runs %v", now)
 	}
-	f.must(f.Heal())
-	f.eventually("all agree again", func() bool { return f.ready(f.Hosts, 3) && len(f.pods(two)) == 9 })
+	f.Must(f.Heal())
+	f.Until("all agree again", func() bool { return f.ready(f.Hosts, 3) && len(f.pods(two)) == 9 })
 }
 
 // What is followed on a host that loses its power ends by itself, and says so.
 func TestRealFleetFollowsNobody(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 2, 0, lab.Options{})
 	one, two := f.Hosts[0], f.Hosts[1]
-	f.run(one, fleetWeb, "apply", "-f", "-")
-	f.eventually("web runs", func() bool { return len(f.pods(one)) == 2 })
+	f.Run(one, fleetWeb, "apply", "-f", "-")
+	f.Until("web runs", func() bool { return len(f.pods(one)) == 2 })
 	var remote string
 	for _, p := range f.pods(one) {
 		if host, name, _ := strings.Cut(p, "/"); host == two.Name {
@@ -119,12 +121,12 @@ func TestRealFleetFollowsNobody(t *testing.T) {
 	}
 	cmd := one.Picket(t.Context(), "logs", "-f", remote)
 	out, err := cmd.StdoutPipe()
-	f.must(err)
-	f.must(cmd.Start())
+	f.Must(err)
+	f.Must(cmd.Start())
 	first := make([]byte, 4)
 	_, err = out.Read(first)
-	f.must(err)
-	f.must(f.Isolate(two)) // as silent as one without power
+	f.Must(err)
+	f.Must(f.Isolate(two)) // as silent as one without power
 	ended := make(chan error, 1)
 	go func() {
 		_, _ = io.Copy(io.Discard, out)
@@ -136,5 +138,5 @@ func TestRealFleetFollowsNobody(t *testing.T) {
 		t.Error("logs -f of a host that is gone has not ended within a minute")
 		_ = cmd.Process.Kill()
 	}
-	f.must(f.Heal())
+	f.Must(f.Heal())
 }

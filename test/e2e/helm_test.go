@@ -16,6 +16,7 @@ import (
 // TestRealHelm: a chart of a daemon, with all that charts have beside it, is installed, upgraded, tested, rolled back and uninstalled by
 // Helm 3 and 4 as on Kubernetes. Helm waits each time until everything is ready.
 func TestRealHelm(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 1, 0, lab.Options{})
 	for _, version := range []string{"helm3", "helm4"} {
 		t.Run(version, func(t *testing.T) {
@@ -28,7 +29,7 @@ func TestRealHelm(t *testing.T) {
 				"HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)}
 			picket := func(args ...string) string {
 				t.Helper()
-				out, err := f.picket(f.Hosts[0], "", append([]string{"--namespace=" + version}, args...)...)
+				out, err := f.Try(f.Hosts[0], "", append([]string{"--namespace=" + version}, args...)...)
 				if err != nil {
 					t.Fatal(err)
 				}

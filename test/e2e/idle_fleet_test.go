@@ -33,7 +33,7 @@ const (
 func BenchmarkIdleFleet(b *testing.B) {
 	const hosts = 3
 	f := newRealFleet(b, hosts, 0, lab.Options{})
-	f.run(f.Hosts[0], fleetWeb, "apply", "--wait", "-f", "-")
+	f.Run(f.Hosts[0], fleetWeb, "apply", "--wait", "-f", "-")
 	var agents, members []int
 	first := ""
 	for _, h := range f.Hosts {
@@ -71,7 +71,7 @@ func BenchmarkOwnMemory(b *testing.B) {
 	f := newRealFleet(b, 3, 0, lab.Options{})
 	for n := range 5 * daemons {
 		daemon := strings.NewReplacer("web", fmt.Sprint("web-", n%daemons), "sleep 0.1", fmt.Sprintf("sleep %d & wait", 10000+n))
-		f.run(f.Hosts[0], daemon.Replace(fleetWeb), "apply", "--wait", "-f", "-")
+		f.Run(f.Hosts[0], daemon.Replace(fleetWeb), "apply", "--wait", "-f", "-")
 	}
 	time.Sleep(20 * time.Second)
 	most := sampleOwnMemory(b, f.Hosts)

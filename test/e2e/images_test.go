@@ -54,11 +54,11 @@ func largeImage(t testing.TB, layers, megabytes int) v1.Image {
 
 // metric sums a counter of a host over its labels.
 func (f *realFleet) metric(h *lab.Host, name string) (sum float64) {
-	text, err := h.Metrics(f.t.Context())
-	f.must(err)
+	text, err := h.Metrics(f.T.Context())
+	f.Must(err)
 	for _, m := range regexp.MustCompile(`(?m)^`+name+`(?:\{.*\})? (\S+)$`).FindAllStringSubmatch(text, -1) {
 		value, err := strconv.ParseFloat(m[1], 64)
-		f.must(err)
+		f.Must(err)
 		sum += value
 	}
 	return sum
@@ -67,9 +67,9 @@ func (f *realFleet) metric(h *lab.Host, name string) (sum float64) {
 // processorTime returns what the agents of the first hosts have used on average, and their containerds with the shims.
 func (f *realFleet) processorTime(hosts int) (agents, containerds time.Duration) {
 	for _, h := range f.Hosts[:hosts] {
-		agents += runtimetest.CPUTime(f.t, h.PID())
-		for _, pid := range runtimetest.ProcessesOf(f.t, "containerd", filepath.Join(h.Dir, "c")) {
-			containerds += runtimetest.CPUTime(f.t, pid)
+		agents += runtimetest.CPUTime(f.T, h.PID())
+		for _, pid := range runtimetest.ProcessesOf(f.T, "containerd", filepath.Join(h.Dir, "c")) {
+			containerds += runtimetest.CPUTime(f.T, pid)
 		}
 	}
 	round := func(d time.Duration) time.Duration { return (d / time.Duration(hosts)).Round(10 * time.Millisecond) }
@@ -87,13 +87,13 @@ func TestRealImagesFromPeers(t *testing.T) {
 	f := newRealFleet(t, hosts, 1, lab.Options{})
 	image := largeImage(t, layers, megabytes)
 	digest, err := image.Digest()
-	f.must(err)
-	f.must(f.Registry.Push("large:1", image))
+	f.Must(err)
+	f.Must(f.Registry.Push("large:1", image))
 	f.Registry.Slow(speed)
 	f.Registry.Requests()
 	agentsBefore, containerdsBefore := f.processorTime(hosts)
 	began := time.Now()
-	f.run(f.Hosts[0], strings.Replace(fleetWeb, "image: busybox", "image: large@"+digest.String(), 1), "apply", "-f", "-")
+	f.Run(f.Hosts[0], strings.Replace(fleetWeb, "image: busybox", "image: large@"+digest.String(), 1), "apply", "-f", "-")
 	size := float64(layers * megabytes << 20)
 	one := time.Duration(size / speed * float64(time.Second))
 	poll := time.NewTicker(200 * time.Millisecond) // each look costs the host some milliseconds
@@ -106,8 +106,8 @@ func TestRealImagesFromPeers(t *testing.T) {
 		}
 	}
 	there := time.Since(began)
-	f.run(f.Hosts[0], "", "rollout", "status", "daemonset/web", "--timeout=50s")
-	f.eventually("the image runs everywhere", func() bool { return len(f.pods(f.Hosts[0])) == hosts })
+	f.Run(f.Hosts[0], "", "rollout", "status", "daemonset/web", "--timeout=50s")
+	f.Until("the image runs everywhere", func() bool { return len(f.pods(f.Hosts[0])) == hosts })
 	took, asked := time.Since(began), f.Registry.Requests()
 	t.Logf("%d hosts have %.0f MB after %s, %.2f times what one host needs, and run it after %s; %.2f times the image has left the registry, in %d requests",
 		hosts, size/1e6, there.Round(100*time.Millisecond), float64(there)/float64(one), took.Round(100*time.Millisecond), float64(asked.Bytes)/size, asked.Total())
@@ -125,7 +125,7 @@ func TestRealImagesFromPeers(t *testing.T) {
 		t.Errorf("%d bytes have left the registry, more than three times the image", asked.Bytes)
 	}
 
-	f.must(f.Registry.Refuse())
-	f.must(f.Hosts[hosts].Start(t.Context()))
-	f.eventually("the new host runs it, too", func() bool { return runsOn(f.pods(f.Hosts[0]), f.Hosts[hosts].Name) })
+	f.Must(f.Registry.Refuse())
+	f.Must(f.Hosts[hosts].Start(t.Context()))
+	f.Until("the new host runs it, too", func() bool { return runsOn(f.pods(f.Hosts[0]), f.Hosts[hosts].Name) })
 }

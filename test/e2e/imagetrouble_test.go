@@ -15,30 +15,31 @@ import (
 // While the registry is away, `picket status` names the image that only one of the hosts has that need it, with the command that brings it to
 // the others. An image that one host is to have is all right.
 func TestRealImageAtRisk(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	one, two := f.Hosts[0], f.Hosts[1]
 	image := largeImage(t, 1, 1)
 	digest, err := image.Digest()
-	f.must(err)
+	f.Must(err)
 	next := "next@" + digest.String()
-	f.must(f.Registry.Push("next:1", image))
-	f.must(f.Registry.Push("single:1", largeImage(t, 1, 2)))
+	f.Must(f.Registry.Push("next:1", image))
+	f.Must(f.Registry.Push("single:1", largeImage(t, 1, 2)))
 	single := strings.NewReplacer("busybox", "single:1", "web", "single", "      containers:", "      nodeSelector: {kubernetes.io/hostname: host-03}\n      containers:").Replace(fleetWeb)
-	f.run(one, single, "apply", "-f", "-")
+	f.Run(one, single, "apply", "-f", "-")
 	web := strings.Replace(fleetWeb, "spec:\n", "spec:\n  updateStrategy: {type: OnDelete}\n", 1)
-	f.run(one, web, "apply", "-f", "-")
-	f.eventually("all run", func() bool { return len(f.pods(one)) == 4 })
-	f.run(one, strings.Replace(web, "busybox", next, 1), "apply", "-f", "-")
-	f.run(one, "", "delete", "pod", "-l", "app=web", "--field-selector=spec.nodeName=host-02")
-	f.eventually("the second host runs the next image", func() bool { return len(f.pods(one)) == 4 })
+	f.Run(one, web, "apply", "-f", "-")
+	f.Until("all run", func() bool { return len(f.pods(one)) == 4 })
+	f.Run(one, strings.Replace(web, "busybox", next, 1), "apply", "-f", "-")
+	f.Run(one, "", "delete", "pod", "-l", "app=web", "--field-selector=spec.nodeName=host-02")
+	f.Until("the second host runs the next image", func() bool { return len(f.pods(one)) == 4 })
 	status := func() string {
-		out, _ := f.picket(one, "", "status") // fails if something is wrong, such as a full disk
+		out, _ := f.Try(one, "", "status") // fails if something is wrong, such as a full disk
 		return out
 	}
 	if out := status(); strings.Contains(out, next) {
 		t.Errorf("the registry has it:\n%s", out)
 	}
-	f.must(f.Registry.Refuse())
+	f.Must(f.Registry.Refuse())
 	out := status()
 	_, risk, _ := strings.Cut(out, "default/web needs the image "+next)
 	why, command, _ := strings.Cut(risk, "\n    picket ")
@@ -46,14 +47,14 @@ func TestRealImageAtRisk(t *testing.T) {
 		t.Fatalf("without the registry:\n%s", out)
 	}
 	command, _, _ = strings.Cut(command, "\n")
-	t.Log(f.run(one, "", strings.Fields(command)...))
+	t.Log(f.Run(one, "", strings.Fields(command)...))
 	if out := status(); strings.Contains(out, next) {
 		t.Errorf("all have it:\n%s", out)
 	}
-	if out := f.run(two, "", "image", "list"); !regexp.MustCompile(next + `.* 1 \(host-02\) +2 \(host-01, host-03\)`).MatchString(out) {
+	if out := f.Run(two, "", "image", "list"); !regexp.MustCompile(next + `.* 1 \(host-02\) +2 \(host-01, host-03\)`).MatchString(out) {
 		t.Errorf("who has it ready:\n%s", out)
 	}
-	if out := f.run(two, "", "image", "list", "-o", "jsonpath={.items[*].running}"); !strings.Contains(out, `["host-02"]`) {
+	if out := f.Run(two, "", "image", "list", "-o", "jsonpath={.items[*].running}"); !strings.Contains(out, `["host-02"]`) {
 		t.Errorf("as JSON: %s", out)
 	}
 }
@@ -64,8 +65,8 @@ func TestRealImagesThroughTrouble(t *testing.T) {
 	const layers, megabytes = 4, 12
 	f := newRealFleet(t, 4, 0, lab.Options{})
 	one := f.Hosts[0]
-	f.run(one, fleetWeb, "apply", "-f", "-")
-	f.eventually("all run", func() bool { return len(f.pods(one)) == 4 })
+	f.Run(one, fleetWeb, "apply", "-f", "-")
+	f.Until("all run", func() bool { return len(f.pods(one)) == 4 })
 	before := f.pods(one)
 	allGoOn := func(h *lab.Host) {
 		t.Helper()
@@ -74,42 +75,42 @@ func TestRealImagesThroughTrouble(t *testing.T) {
 			t.Errorf("%v run, not %v", now, before)
 		}
 	}
-	f.must(f.Registry.Push("large:1", largeImage(t, layers, megabytes)))
+	f.Must(f.Registry.Push("large:1", largeImage(t, layers, megabytes)))
 	f.Registry.Slow(6_000_000)
 	f.Registry.Requests()
 	sent := int64(0)
 	leaves := func(part float64) {
-		f.eventually(fmt.Sprintf("%.0f %% of the image have left the registry", 100*part), func() bool {
+		f.Until(fmt.Sprintf("%.0f %% of the image have left the registry", 100*part), func() bool {
 			sent += f.Registry.Requests().Bytes
 			return float64(sent) > part*layers*megabytes*(1<<20)
 		})
 	}
-	f.run(one, strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
+	f.Run(one, strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
 	leaves(0.4)
-	f.must(f.Registry.Refuse())
-	f.eventually("the reason is told", func() bool {
-		out, _ := f.picket(one, "", "status")
+	f.Must(f.Registry.Refuse())
+	f.Until("the reason is told", func() bool {
+		out, _ := f.Try(one, "", "status")
 		return strings.Contains(out, "registry cannot be reached")
 	})
 	allGoOn(one)
-	f.must(f.Registry.Reopen())
+	f.Must(f.Registry.Reopen())
 	leaves(0.8)
 	byParts := slices.Clone(f.Hosts)
 	slices.SortFunc(byParts, func(a, b *lab.Host) int {
 		return int(f.metric(b, "picket_image_received_bytes_total") - f.metric(a, "picket_image_received_bytes_total"))
 	})
-	f.must(byParts[0].Crash())
-	f.must(byParts[1].Kill())
-	f.must(byParts[1].Start(t.Context()))
-	f.eventually("those that are left have it", func() bool {
-		out, err := f.picket(byParts[2], "", "image", "list")
+	f.Must(byParts[0].Crash())
+	f.Must(byParts[1].Kill())
+	f.Must(byParts[1].Start(t.Context()))
+	f.Until("those that are left have it", func() bool {
+		out, err := f.Try(byParts[2], "", "image", "list")
 		return err == nil && regexp.MustCompile(`large:1 +\S+ +\S+ +<none> +3 \(`).MatchString(out)
 	})
 	allGoOn(byParts[2])
-	f.must(byParts[0].Start(t.Context()))
-	f.run(byParts[0], "", "rollout", "status", "daemonset/web", "--timeout=60s")
-	f.eventually("all run it", func() bool {
-		return regexp.MustCompile(`large:1 +\S+ +\S+ +4 \(`).MatchString(f.run(one, "", "image", "list"))
+	f.Must(byParts[0].Start(t.Context()))
+	f.Run(byParts[0], "", "rollout", "status", "daemonset/web", "--timeout=60s")
+	f.Until("all run it", func() bool {
+		return regexp.MustCompile(`large:1 +\S+ +\S+ +4 \(`).MatchString(f.Run(one, "", "image", "list"))
 	})
 	sent += f.Registry.Requests().Bytes
 	t.Logf("%.2f times the image has left the registry", float64(sent)/(layers*megabytes<<20))

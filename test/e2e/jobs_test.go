@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // jobFleet runs Jobs on host-01, a door, and host-02, a plain host. Each start of a Job's command is recorded in a file of dir.
@@ -28,8 +29,8 @@ type jobFleet struct {
 
 // expectJobs tests Jobs with an unmodified kubectl, and picket each.
 func (f *realFleet) expectJobs(door, plain *lab.Host) {
-	f.must(buildKubectl(binaries))
-	j := jobFleet{f, door, plain, f.t.TempDir()}
+	labtest.Kubectl(f.T) // builds it before any timeout runs
+	j := jobFleet{f, door, plain, f.T.TempDir()}
 	began := time.Now()
 	j.expectOneRunOnEachHost()
 	j.expectHalt()
@@ -38,22 +39,22 @@ func (f *realFleet) expectJobs(door, plain *lab.Host) {
 	j.expectEach()
 	j.expectInterruptedEach()
 	j.expectEachBesideCutHost()
-	f.t.Logf("the Jobs took %s", time.Since(began).Round(100*time.Millisecond))
+	f.T.Logf("the Jobs took %s", time.Since(began).Round(100*time.Millisecond))
 }
 
 func (j jobFleet) kubectl(stdin string, args ...string) string {
-	j.t.Helper()
-	cmd := exec.CommandContext(j.t.Context(), filepath.Join(binaries, "kubectl"), args...)
+	j.T.Helper()
+	cmd := exec.CommandContext(j.T.Context(), labtest.Kubectl(j.T), args...)
 	cmd.Stdin, cmd.Env = strings.NewReader(stdin), []string{"KUBECONFIG=" + j.door.Kubeconfig, "HOME=" + j.dir}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		j.t.Fatalf("kubectl %s: %v\n%s", strings.Join(args, " "), err, out)
+		j.T.Fatalf("kubectl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return string(out)
 }
 
 func (j jobFleet) apply(name string, parallelism int, script string) {
-	j.t.Helper()
+	j.T.Helper()
 	j.kubectl(fmt.Sprintf(`apiVersion: batch/v1
 kind: Job
 metadata: {name: %[1]s, annotations: {picket.io/run-on: EveryHost}}
@@ -80,9 +81,9 @@ func (j jobFleet) starts(name string) string {
 }
 
 func (j jobFleet) expect(what, got, pattern string) {
-	j.t.Helper()
+	j.T.Helper()
 	if !regexp.MustCompile(pattern).MatchString(got) {
-		j.t.Errorf("%s does not match %q:\n%s", what, pattern, got)
+		j.T.Errorf("%s does not match %q:\n%s", what, pattern, got)
 	}
 }
 
@@ -103,41 +104,41 @@ func (j jobFleet) expectHalt() {
 }
 
 func (j jobFleet) hostStates(name string) string {
-	return j.run(j.door, "", "why", "job/"+name, "-o", "jsonpath={.hosts[*].state}")
+	return j.Run(j.door, "", "why", "job/"+name, "-o", "jsonpath={.hosts[*].state}")
 }
 
 // The door's container survives the death of its agent. The plain host loses power.
 func (j jobFleet) expectNoSecondRunAfterCrashes() {
 	j.apply("crash", 2, "until [ -e /shared/continue ]; do sleep 0.1; done")
-	j.eventually("both hosts run the Job", func() bool { return j.starts("crash") == "host-01 host-02" })
-	j.must(j.door.Kill())
-	j.must(j.plain.Crash())
-	j.must(j.door.Start(j.t.Context()))
-	j.must(j.plain.Start(j.t.Context()))
-	j.must(os.WriteFile(filepath.Join(j.dir, "continue"), nil, 0o644))
+	j.Until("both hosts run the Job", func() bool { return j.starts("crash") == "host-01 host-02" })
+	j.Must(j.door.Kill())
+	j.Must(j.plain.Crash())
+	j.Must(j.door.Start(j.T.Context()))
+	j.Must(j.plain.Start(j.T.Context()))
+	j.Must(os.WriteFile(filepath.Join(j.dir, "continue"), nil, 0o644))
 	j.kubectl("", "wait", "--for=condition=failed", "job/crash", "--timeout=60s")
-	j.eventually("the door succeeds, and the plain host is interrupted", func() bool { return j.hostStates("crash") == "Succeeded Interrupted" })
-	j.eventually("both hosts are Ready", func() bool { return j.ready(j.Hosts, 2) })
+	j.Until("the door succeeds, and the plain host is interrupted", func() bool { return j.hostStates("crash") == "Succeeded Interrupted" })
+	j.Until("both hosts are Ready", func() bool { return j.ready(j.Hosts, 2) })
 	for name, want := range map[string]string{"once": "host-01 host-02", "fails": "host-01", "crash": "host-01 host-02"} {
 		j.expect("starts of "+name, j.starts(name), "^"+want+"$")
 	}
 }
 
 func (j jobFleet) each(code int, args ...string) string {
-	j.t.Helper()
-	cmd := j.door.Picket(j.t.Context(), append([]string{"each", "--timeout=2m"}, args...)...)
+	j.T.Helper()
+	cmd := j.door.Picket(j.T.Context(), append([]string{"each", "--timeout=2m"}, args...)...)
 	out, _ := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); got != code {
-		j.t.Errorf("picket each %s exits with %d:\n%s", strings.Join(args, " "), got, out)
+		j.T.Errorf("picket each %s exits with %d:\n%s", strings.Join(args, " "), got, out)
 	}
 	return string(out)
 }
 
 func (j jobFleet) expectEach() {
-	kernel := regexp.QuoteMeta(readFile(j.t, "/proc/sys/kernel/osrelease"))
-	j.run(j.door, "", "taint", "node", j.plain.Name, "dedicated=db:NoExecute")
+	kernel := regexp.QuoteMeta(readFile(j.T, "/proc/sys/kernel/osrelease"))
+	j.Run(j.door, "", "taint", "node", j.plain.Name, "dedicated=db:NoExecute")
 	j.expect("each", j.each(0, "-l", "kubernetes.io/os=linux", "--", "uname", "-r"), `^host-01, host-02: exit code 0\n    `+kernel+`\nSucceeded on 2 of 2 hosts\.\n$`)
-	j.run(j.door, "", "taint", "node", j.plain.Name, "dedicated-")
+	j.Run(j.door, "", "taint", "node", j.plain.Name, "dedicated-")
 	j.expect("the audit log", j.door.Log(), `msg=audit .*user=unix-socket .*verb=create resource=jobs .*hosts="kubernetes.io/os=linux" .*command="uname -r" code=201`)
 
 	// The command has the host's files and network, and its arguments arrive unchanged.
@@ -148,36 +149,36 @@ func (j jobFleet) expectEach() {
 
 	j.expect("each with an image", j.each(0, j.plain.Name, "--image=busybox", "-o", "jsonpath={.hosts[*]['node','output']}", "--", "sh", "-c", "echo /host"+j.dir+"/cont*"),
 		`^host-02 /host`+regexp.QuoteMeta(j.dir)+`/continue\n$`)
-	j.expect("Jobs", j.run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
+	j.expect("Jobs", j.Run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
 }
 
 // The command's container has copies of all mounts below /host, which must not keep another pod from being removed.
 func (j jobFleet) expectInterruptedEach() {
-	j.run(j.door, fleetWeb, "apply", "-f", "-")
-	j.eventually("a daemon runs", func() bool { return runsOn(j.pods(j.door), j.plain.Name) })
-	cmd := j.door.Picket(j.t.Context(), "each", j.plain.Name, "--image=busybox", "--", "sh", "-c", "echo host-02 >>/host"+j.dir+"/sleeps; exec sleep 600")
+	j.Run(j.door, fleetWeb, "apply", "-f", "-")
+	j.Until("a daemon runs", func() bool { return runsOn(j.pods(j.door), j.plain.Name) })
+	cmd := j.door.Picket(j.T.Context(), "each", j.plain.Name, "--image=busybox", "--", "sh", "-c", "echo host-02 >>/host"+j.dir+"/sleeps; exec sleep 600")
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out
-	j.must(cmd.Start())
-	j.eventually("the command runs", func() bool { return j.starts("sleeps") != "" })
-	j.eventually("only the daemon and the command have records", func() bool { return j.podRecords(j.plain) == 2 })
-	j.run(j.door, "", "delete", "daemonset/web")
-	j.eventually("the daemon's files are removed", func() bool { return j.podRecords(j.plain) == 1 })
-	j.must(cmd.Process.Signal(os.Interrupt))
+	j.Must(cmd.Start())
+	j.Until("the command runs", func() bool { return j.starts("sleeps") != "" })
+	j.Until("only the daemon and the command have records", func() bool { return j.podRecords(j.plain) == 2 })
+	j.Run(j.door, "", "delete", "daemonset/web")
+	j.Until("the daemon's files are removed", func() bool { return j.podRecords(j.plain) == 1 })
+	j.Must(cmd.Process.Signal(os.Interrupt))
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 {
-		j.t.Errorf("after Ctrl-C: %v", err)
+		j.T.Errorf("after Ctrl-C: %v", err)
 	}
 	j.expect("each after Ctrl-C", out.String(), `error: picket each was interrupted`)
-	j.eventually("the command has stopped", func() bool { return j.podRecords(j.plain) == 0 })
-	j.expect("Jobs after Ctrl-C", j.run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
+	j.Until("the command has stopped", func() bool { return j.podRecords(j.plain) == 0 })
+	j.expect("Jobs after Ctrl-C", j.Run(j.door, "", "get", "jobs", "-o", "name"), `^$`)
 }
 
 func (j jobFleet) expectEachBesideCutHost() {
-	j.must(j.Isolate(j.plain))
-	j.eventually("the door notices the cut", func() bool { return strings.Contains(j.run(j.door, "", "get", "nodes"), "NotReady") })
+	j.Must(j.Isolate(j.plain))
+	j.Until("the door notices the cut", func() bool { return strings.Contains(j.Run(j.door, "", "get", "nodes"), "NotReady") })
 	j.expect("each beside a cut host", j.each(1, "--all", "--", "echo", "hello"),
 		`^host-01: exit code 0\n    hello\n\nhost-02: missed: .*unreachable.*\n\nSucceeded on 1 of 2 hosts, 1 missed\.\n$`)
-	j.must(j.Heal())
+	j.Must(j.Heal())
 }
 
 // podRecords counts the pods of a host. A record is removed after its pod's containers, mounts and files.
@@ -185,7 +186,7 @@ func (f *realFleet) podRecords(h *lab.Host) int {
 	count := 0
 	for _, pattern := range []string{"*.json", "*.job"} { // of DaemonSets, and of Jobs
 		records, err := filepath.Glob(filepath.Join(h.DataDir(), "pods", pattern))
-		f.must(err)
+		f.Must(err)
 		count += len(records)
 	}
 	return count
@@ -198,7 +199,7 @@ func BenchmarkEach(b *testing.B) {
 	door := f.Hosts[0]
 	sets := f.clientset(door).AppsV1().DaemonSets("default")
 	settle := func() {
-		f.eventually("nothing runs", func() bool {
+		f.Until("nothing runs", func() bool {
 			return !slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return f.podRecords(h) > 0 })
 		})
 		time.Sleep(time.Second) // containerd collects its garbage
@@ -207,20 +208,20 @@ func BenchmarkEach(b *testing.B) {
 		defer settle()
 		name, began := fmt.Sprintf("probe-%d", n), time.Now()
 		_, err := sets.Create(b.Context(), decodeDaemonSet(b, probeSet(name, dir)), metav1.CreateOptions{})
-		f.must(err)
+		f.Must(err)
 		var took time.Duration
 		for _, h := range f.Hosts {
 			started, err := runtimetest.AwaitProbe(b.Context(), filepath.Join(dir, name+"-"+h.Name), 1)
-			f.must(err)
+			f.Must(err)
 			took = max(took, started.Sub(began))
 		}
-		f.must(sets.Delete(b.Context(), name, metav1.DeleteOptions{}))
+		f.Must(sets.Delete(b.Context(), name, metav1.DeleteOptions{}))
 		return took
 	}
 	each := func() time.Duration {
 		defer settle()
 		began := time.Now()
-		f.run(door, "", "each", "--all", "--", "uname", "-r")
+		f.Run(door, "", "each", "--all", "--", "uname", "-r")
 		return time.Since(began)
 	}
 	startPods(0) // pulls the image

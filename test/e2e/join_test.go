@@ -34,26 +34,26 @@ spec:
 func TestRealInitAndJoin(t *testing.T) {
 	t.Parallel()
 	f := newRealFleet(t, 0, 2, lab.Options{Standalone: func(int) bool { return true }})
-	f.must(f.Start(t.Context()))
+	f.Must(f.Start(t.Context()))
 	door, host, dir := f.Hosts[0], f.Hosts[1], filepath.Join(t.TempDir(), "fleet")
 	containers := func() (ids string) {
 		for _, h := range f.Hosts {
-			f.run(h, "", "rollout", "status", "daemonset/sleeper")
-			ids += f.run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={..containerID} ")
+			f.Run(h, "", "rollout", "status", "daemonset/sleeper")
+			ids += f.Run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={..containerID} ")
 		}
 		return ids
 	}
 	for _, h := range f.Hosts {
-		f.run(h, sleeper, "apply", "-f", "-")
+		f.Run(h, sleeper, "apply", "-f", "-")
 	}
 	before := containers()
 
 	f.refuses(door, `--address: this host has the addresses .*`+door.Address.String(), "init", "--dir="+dir, "--address=10.9.9.9")
-	token := f.run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
-	_, err := f.picket(door, "", "init", "--dir="+dir+"2")
+	token := f.Run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
+	_, err := f.Try(door, "", "init", "--dir="+dir+"2")
 	f.matches(fmt.Sprint(err), "already in the fleet prod; nothing was changed")
 	f.refuses(host, "is not empty", "init", "--dir="+dir)
-	f.must(host.Configure(func(c map[string]any) { c["cluster.name"] = "other" }))
+	f.Must(host.Configure(func(c map[string]any) { c["cluster.name"] = "other" }))
 	f.refuses(host, "cluster.name is other", "init", "--dir="+dir+"2")
 	if _, err := os.Stat(dir + "2"); err == nil {
 		t.Error("a refused picket init leaves its directory")
@@ -62,38 +62,38 @@ func TestRealInitAndJoin(t *testing.T) {
 	f.checkRefusedSetups(door, host, token)
 
 	// picketd was killed while it wrote its files.
-	f.must(host.Kill())
+	f.Must(host.Kill())
 	for _, name := range []string{".joining", pki.FileManaged, pki.FileCA, pki.FileGossipKeys} {
-		f.must(pki.WriteSecret(filepath.Join(host.PKIDir(), name), []byte("half"), false))
+		f.Must(pki.WriteSecret(filepath.Join(host.PKIDir(), name), []byte("half"), false))
 	}
-	f.must(host.Start(t.Context()))
+	f.Must(host.Start(t.Context()))
 	if left := pkiFiles(host); len(left) > 0 {
 		t.Errorf("an interrupted join leaves %q", left)
 	}
 
 	mend := f.reject(host, "tcp", 9746)
-	_, err = f.picket(host, token+"\n", "join", "-", "--timeout=1s")
+	_, err = f.Try(host, token+"\n", "join", "-", "--timeout=1s")
 	f.matches(fmt.Sprint(err), `host-02 is a member of the fleet prod, but is not Ready`)
-	f.eventually("picket join reports the closed port", func() bool {
-		_, err := f.picket(host, "", "join", token, "--timeout=600ms")
+	f.Until("picket join reports the closed port", func() bool {
+		_, err := f.Try(host, "", "join", token, "--timeout=600ms")
 		return strings.Contains(fmt.Sprint(err), fmt.Sprintf("host-01 reports: cannot reach host-02 at %s:9746", host.Address))
 	})
 	mend()
 	certificate := pkiFiles(host)[pki.FileHost]
-	f.matches(f.run(host, "", "join", token), "already in the fleet prod as a plain host")
+	f.matches(f.Run(host, "", "join", token), "already in the fleet prod as a plain host")
 	if !f.ready(f.Hosts, 2) || pkiFiles(host)[pki.FileHost] != certificate {
 		t.Error("after joining again, the hosts are not Ready or the certificate has changed")
 	}
 
-	f.must(os.WriteFile(host.Dir+"/token", []byte(f.run(door, "", "token", "create", "--door", host.Name, "--dir="+dir)), 0o600))
-	f.matches(f.run(host, "", "join", "--token-file="+host.Dir+"/token"), "has joined the fleet prod as a door")
-	f.run(host, "", "create", "namespace", "through-the-second-door")
+	f.Must(os.WriteFile(host.Dir+"/token", []byte(f.Run(door, "", "token", "create", "--door", host.Name, "--dir="+dir)), 0o600))
+	f.matches(f.Run(host, "", "join", "--token-file="+host.Dir+"/token"), "has joined the fleet prod as a door")
+	f.Run(host, "", "create", "namespace", "through-the-second-door")
 	if after := containers(); after != before {
 		t.Errorf("the containers were %s, and are %s", before, after)
 	}
-	f.eventually("nothing is wrong", func() bool {
+	f.Until("nothing is wrong", func() bool {
 		time.Sleep(time.Second / 2)
-		_, err := f.picket(door, "", "status")
+		_, err := f.Try(door, "", "status")
 		return err == nil
 	})
 	f.checkNewCertificates(door, host, token, dir)
@@ -101,56 +101,56 @@ func TestRealInitAndJoin(t *testing.T) {
 
 // checkNewCertificates checks that a member gets a certificate when it was deleted, and, with PICKET_SOAK, when its certificate has expired.
 func (f *realFleet) checkNewCertificates(door, host *lab.Host, token, dir string) {
-	f.t.Helper()
-	f.run(door, "", "delete", "node", host.Name)
-	f.eventually("the shared token is refused for a deleted host", func() bool {
+	f.T.Helper()
+	f.Run(door, "", "delete", "node", host.Name)
+	f.Until("the shared token is refused for a deleted host", func() bool {
 		time.Sleep(time.Second / 2)
-		_, err := f.picket(host, "", "join", token, "--timeout=600ms")
+		_, err := f.Try(host, "", "join", token, "--timeout=600ms")
 		return strings.Contains(fmt.Sprint(err), "picket token create --host "+host.Name)
 	})
-	named := f.run(door, "", "token", "create", "--host="+host.Name)
-	f.matches(f.run(host, named, "join", "-"), "has joined the fleet prod as a plain host")
+	named := f.Run(door, "", "token", "create", "--host="+host.Name)
+	f.matches(f.Run(host, named, "join", "-"), "has joined the fleet prod as a plain host")
 	if _, kept := pkiFiles(host)[pki.FileRenewKey]; kept {
-		f.t.Error("the former door keeps renew.key")
+		f.T.Error("the former door keeps renew.key")
 	}
 
 	if os.Getenv("PICKET_SOAK") == "" {
 		return
 	}
 	time.Sleep(time.Second) // certificates are ordered by whole seconds
-	f.run(door, "", "pki", "host", host.Name, "--door=false", "--validity=15s", "--force", "--dir="+dir, "--out="+host.PKIDir())
-	f.eventually("the host replaces its expired certificate", func() bool {
+	f.Run(door, "", "pki", "host", host.Name, "--door=false", "--validity=15s", "--force", "--dir="+dir, "--out="+host.PKIDir())
+	f.Until("the host replaces its expired certificate", func() bool {
 		time.Sleep(time.Second / 2)
-		out, _ := f.picket(host, "", "join", token)
+		out, _ := f.Try(host, "", "join", token)
 		return strings.Contains(out, "has joined")
 	})
 }
 
 func (f *realFleet) checkRefusedTokens(door, host *lab.Host, token string) {
-	f.t.Helper()
+	f.T.Helper()
 	f.refuses(host, "cluster.name is other, but the fleet is called prod", "join", token)
-	f.must(host.Configure(func(c map[string]any) { c["node.name"] = door.Name }))
+	f.Must(host.Configure(func(c map[string]any) { c["node.name"] = door.Name }))
 	f.refuses(host, "rejected the request: .*host-01", "join", token)
-	f.must(host.Configure(func(c map[string]any) { c["cluster.bind"] = "127.0.0.1:9745" }))
+	f.Must(host.Configure(func(c map[string]any) { c["cluster.bind"] = "127.0.0.1:9745" }))
 	f.refuses(host, "would not start in a fleet.*cluster.bind", "join", token)
-	f.must(host.Configure(nil))
+	f.Must(host.Configure(nil))
 	f.refuses(host, "truncated", "join", token[:80])
 	f.refuses(host, "mistyped", "join", token[:80]+"1"+token[81:])
-	deleted := strings.TrimSpace(f.run(door, "", "token", "create"))
-	f.run(door, "", "token", "delete", deleted)
+	deleted := strings.TrimSpace(f.Run(door, "", "token", "create"))
+	f.Run(door, "", "token", "delete", deleted)
 	f.refuses(host, "picket token create", "join", deleted[:80], deleted[80:])
 
-	f.must(os.WriteFile(host.JoinTokenFile(), []byte(deleted), 0o600))
-	f.eventually("picket status reports the token file", func() bool {
+	f.Must(os.WriteFile(host.JoinTokenFile(), []byte(deleted), 0o600))
+	f.Until("picket status reports the token file", func() bool {
 		time.Sleep(time.Second / 2)
-		out, _ := f.picket(host, "", "status")
+		out, _ := f.Try(host, "", "status")
 		return strings.Contains(out, "cannot join with "+host.JoinTokenFile())
 	})
-	f.must(os.Remove(host.JoinTokenFile()))
+	f.Must(os.Remove(host.JoinTokenFile()))
 }
 
 func (f *realFleet) checkRefusedSetups(door, host *lab.Host, token string) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, port := range []struct {
 		protocol string
 		number   int
@@ -160,33 +160,33 @@ func (f *realFleet) checkRefusedSetups(door, host *lab.Host, token string) {
 		f.refuses(host, fmt.Sprintf("%s:%d.*%s", door.Address, port.number, port.want), "join", token)
 		mend()
 	}
-	f.must(os.MkdirAll(host.PKIDir(), 0o700))
-	f.must(unix.Mount("tmpfs", host.PKIDir(), "tmpfs", 0, "nr_blocks=4")) // some of the files fit
-	defer func() { f.must(unix.Unmount(host.PKIDir(), 0)) }()
+	f.Must(os.MkdirAll(host.PKIDir(), 0o700))
+	f.Must(unix.Mount("tmpfs", host.PKIDir(), "tmpfs", 0, "nr_blocks=4")) // some of the files fit
+	defer func() { f.Must(unix.Unmount(host.PKIDir(), 0)) }()
 	f.refuses(host, "no space left", "join", token)
-	f.must(os.WriteFile(filepath.Join(host.PKIDir(), pki.FileCA), []byte("of another fleet"), 0o600))
+	f.Must(os.WriteFile(filepath.Join(host.PKIDir(), pki.FileCA), []byte("of another fleet"), 0o600))
 	f.refuses(host, "remove .*ca.crt", "join", token)
 }
 
 // refuses checks that a command fails with a message, and leaves the host's certificate directory unchanged.
 func (f *realFleet) refuses(h *lab.Host, message string, args ...string) {
-	f.t.Helper()
+	f.T.Helper()
 	before := pkiFiles(h)
-	_, err := f.picket(h, "", args...)
+	_, err := f.Try(h, "", args...)
 	if err == nil {
-		f.t.Fatalf("picket %s succeeds, want %q", args[0], message)
+		f.T.Fatalf("picket %s succeeds, want %q", args[0], message)
 	}
 	_, stderr, _ := strings.Cut(err.Error(), "exit status 1: ")
 	f.matches(stderr, message)
 	if after := pkiFiles(h); !maps.Equal(before, after) {
-		f.t.Fatalf("picket %s fails, but changes %q to %q", args[0], before, after)
+		f.T.Fatalf("picket %s fails, but changes %q to %q", args[0], before, after)
 	}
 }
 
 func (f *realFleet) matches(text, pattern string) {
-	f.t.Helper()
-	if f.t.Log(text); !regexp.MustCompile(pattern).MatchString(text) {
-		f.t.Errorf("that does not match %q", pattern)
+	f.T.Helper()
+	if f.T.Log(text); !regexp.MustCompile(pattern).MatchString(text) {
+		f.T.Errorf("that does not match %q", pattern)
 	}
 }
 
@@ -196,8 +196,8 @@ func (f *realFleet) reject(h *lab.Host, protocol string, port int) (mend func())
 	if protocol == "tcp" {
 		rule = append(rule, "--reject-with", "tcp-reset")
 	}
-	f.must(h.Run("iptables", append([]string{"-I"}, rule...)...))
-	return func() { f.must(h.Run("iptables", append([]string{"-D"}, rule...)...)) }
+	f.Must(h.Run("iptables", append([]string{"-I"}, rule...)...))
+	return func() { f.Must(h.Run("iptables", append([]string{"-D"}, rule...)...)) }
 }
 
 func pkiFiles(h *lab.Host) map[string]string {

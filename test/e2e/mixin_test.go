@@ -68,13 +68,13 @@ type mixinFleet struct {
 
 // until scrapes until ok, and returns the last scrape.
 func (f mixinFleet) until(what string, ok func(scrape) bool) (s scrape) {
-	f.t.Helper()
-	f.eventually(what, func() bool { s = f.scrape(); return ok(s) })
+	f.T.Helper()
+	f.Until(what, func() bool { s = f.scrape(); return ok(s) })
 	return s
 }
 
 func (f mixinFleet) scrape() scrape {
-	return scrapeKubernetes(f.t, f.Hosts[0].Address.String()+":9747")
+	return scrapeKubernetes(f.T, f.Hosts[0].Address.String()+":9747")
 }
 
 // well reports whether nothing is wrong in a fleet with web on its three hosts.
@@ -87,8 +87,8 @@ func well(s scrape) bool {
 
 // trouble applies a DaemonSet to host-02, with lines for its container and its pod, and returns the first scrape for which ok holds.
 func (f mixinFleet) trouble(container, pod string, ok func(scrape) bool) scrape {
-	f.t.Helper()
-	f.run(f.Hosts[0], fmt.Sprintf(troubleYAML, "trouble", container, pod), "apply", "-f", "-")
+	f.T.Helper()
+	f.Run(f.Hosts[0], fmt.Sprintf(troubleYAML, "trouble", container, pod), "apply", "-f", "-")
 	return f.until("trouble shows", ok)
 }
 
@@ -117,14 +117,14 @@ func TestRealMixin(t *testing.T) {
 	rules := mixinRules(t)
 	f := mixinFleet{newRealFleet(t, 2, 1, lab.Options{})}
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
-	f.must(os.MkdirAll(three.DataDir(), 0o700))
-	f.must(unix.Mount("tmpfs", three.DataDir(), "tmpfs", 0, "size=64m")) // a disk of its own, to fill it
-	f.must(three.Start(t.Context()))
+	f.Must(os.MkdirAll(three.DataDir(), 0o700))
+	f.Must(unix.Mount("tmpfs", three.DataDir(), "tmpfs", 0, "size=64m")) // a disk of its own, to fill it
+	f.Must(three.Start(t.Context()))
 	records := filepath.Join(two.DataDir(), "pods")
 	const resources = "resources: {requests: {cpu: 10m, memory: 16Mi}, limits: {cpu: 1, memory: 64Mi}}\n        command:"
-	f.run(one, strings.Replace(fleetWeb, "command:", resources, 1), "apply", "-f", "-")
+	f.Run(one, strings.Replace(fleetWeb, "command:", resources, 1), "apply", "-f", "-")
 
-	t.Run("dashboards", func(t *testing.T) { f.t = t; f.queries(t, rules) })
+	t.Run("dashboards", func(t *testing.T) { f.T = t; f.queries(t, rules) })
 	for _, trouble := range []struct {
 		name   string
 		make   func() []scrape
@@ -133,7 +133,7 @@ func TestRealMixin(t *testing.T) {
 	}{
 		{"all is well", func() []scrape { return f.twice(f.scrape()) }, nil, ""},
 		{"a pod is never available", func() []scrape {
-			f.run(one, strings.Replace(fmt.Sprintf(troubleYAML, "trouble", idle, ""), "spec:", "spec:\n  minReadySeconds: 3600", 1), "apply", "-f", "-")
+			f.Run(one, strings.Replace(fmt.Sprintf(troubleYAML, "trouble", idle, ""), "spec:", "spec:\n  minReadySeconds: 3600", 1), "apply", "-f", "-")
 			return []scrape{f.until("it is ready", func(s scrape) bool { return s.has("kube_daemonset_status_number_ready", 1, `"trouble"`) })}
 		}, nil, "KubeDaemonSetRolloutStuck"},
 		{"a pod is not ready", func() []scrape {
@@ -164,7 +164,7 @@ func TestRealMixin(t *testing.T) {
 		{"a pod writes too much", func() []scrape {
 			before := f.scrape()
 			done := filepath.Join(two.Dir, "written")
-			f.must(os.Mkdir(done, 0o755))
+			f.Must(os.Mkdir(done, 0o755))
 			write := fmt.Sprintf(`command: [sh, -c, "mkdir %s/once && head -c 3000000 /dev/zero >/scratch/file; sleep 1000000"]`, done) +
 				fmt.Sprintf(`, volumeMounts: [{name: scratch, mountPath: /scratch}, {name: done, mountPath: %s}]`, done)
 			volumes := fmt.Sprintf(`volumes: [{name: scratch, emptyDir: {sizeLimit: 1Mi}}, {name: done, hostPath: {path: %s}}]`, done)
@@ -173,15 +173,15 @@ func TestRealMixin(t *testing.T) {
 			})}
 		}, nil, "KubeNodeEviction"},
 		{"a pod runs where it should not", func() []scrape {
-			f.run(one, "", "taint", "node", "host-02", "dedicated=db:NoSchedule")
+			f.Run(one, "", "taint", "node", "host-02", "dedicated=db:NoSchedule")
 			return []scrape{f.until("it is misscheduled", func(s scrape) bool { return s.has("kube_daemonset_status_number_misscheduled", 1, `"web"`) })}
-		}, func() { f.run(one, "", "taint", "node", "host-02", "dedicated-") }, "KubeDaemonSetMisScheduled KubeDaemonSetRolloutStuck"},
+		}, func() { f.Run(one, "", "taint", "node", "host-02", "dedicated-") }, "KubeDaemonSetMisScheduled KubeDaemonSetRolloutStuck"},
 		{"a host cannot make a pod", func() []scrape {
-			f.must(unix.Mount("tmpfs", records, "tmpfs", unix.MS_RDONLY, ""))
+			f.Must(unix.Mount("tmpfs", records, "tmpfs", unix.MS_RDONLY, ""))
 			return []scrape{f.trouble(idle, "", func(s scrape) bool {
 				return s.has("kube_daemonset_status_desired_number_scheduled", 1, `"trouble"`) && s.has("kube_daemonset_status_current_number_scheduled", 0, `"trouble"`)
 			})}
-		}, func() { f.must(unix.Unmount(records, 0)) }, "KubeDaemonSetNotScheduled KubeDaemonSetRolloutStuck"},
+		}, func() { f.Must(unix.Unmount(records, 0)) }, "KubeDaemonSetNotScheduled KubeDaemonSetRolloutStuck"},
 		{"a host has as many pods as it may", func() (last []scrape) {
 			for all := 0; all < 105; {
 				var next strings.Builder
@@ -189,7 +189,7 @@ func TestRealMixin(t *testing.T) {
 					fmt.Fprintf(&next, troubleYAML, fmt.Sprint("trouble-", all), idle, "")
 					all++
 				}
-				f.run(one, next.String(), "apply", "-f", "-")
+				f.Run(one, next.String(), "apply", "-f", "-")
 				last = []scrape{f.until("all run", func(s scrape) bool { return s.has("kubelet_running_pods", float64(1+all)) })}
 			}
 			return last
@@ -199,14 +199,14 @@ func TestRealMixin(t *testing.T) {
 			return []scrape{f.until("it is in use", expires)}
 		}, func() { f.certify(two, 0) }, "KubeletClientCertificateExpiration"},
 		{"containerd is down", func() []scrape {
-			f.must(two.StopContainerd())
+			f.Must(two.StopContainerd())
 			return []scrape{f.until("the host is not ready", notReady)}
-		}, func() { f.must(two.RestartContainerd(t.Context())) }, "KubeNodeNotReady"},
+		}, func() { f.Must(two.RestartContainerd(t.Context())) }, "KubeNodeNotReady"},
 		{"an agent comes and goes", func() (all []scrape) {
 			for range 2 {
-				f.must(two.Kill())
+				f.Must(two.Kill())
 				all = append(all, f.until("the host is not heard", notReady))
-				f.must(two.Start(t.Context()))
+				f.Must(two.Start(t.Context()))
 				all = append(all, f.until("it is back", well))
 			}
 			return all
@@ -216,20 +216,20 @@ func TestRealMixin(t *testing.T) {
 			return []scrape{f.until("the others hear of it", func(s scrape) bool {
 				return s.has("kube_node_status_condition", 1, `condition="DiskPressure"`, `status="true"`)
 			})}
-		}, func() { f.must(os.Remove(filepath.Join(three.DataDir(), "filler"))) }, "KubeNodePressure"},
+		}, func() { f.Must(os.Remove(filepath.Join(three.DataDir(), "filler"))) }, "KubeNodePressure"},
 		{"a host is lost", func() []scrape {
-			f.must(three.Crash())
+			f.Must(three.Crash())
 			return []scrape{f.until("the others miss it", notReady)}
-		}, func() { f.must(three.Start(t.Context())) }, "KubeDaemonSetRolloutStuck KubeNodeNotReady KubeNodeUnreachable KubeletInstanceUnreachable"},
+		}, func() { f.Must(three.Start(t.Context())) }, "KubeDaemonSetRolloutStuck KubeNodeNotReady KubeNodeUnreachable KubeletInstanceUnreachable"},
 	} {
 		t.Run(trouble.name, func(t *testing.T) {
-			f.t = t // until the next
+			f.T = t // until the next
 			f.until("all is well", well)
 			defer func() {
 				if trouble.undo != nil {
 					trouble.undo()
 				}
-				f.run(one, "", "delete", "daemonsets", "--selector=made=for-a-while")
+				f.Run(one, "", "delete", "daemonsets", "--selector=made=for-a-while")
 			}()
 			testRules(t, rules, []promtest.RuleTest{alertTest(trouble.name, trouble.make(), trouble.alerts)})
 		})
@@ -296,13 +296,13 @@ func notReady(s scrape) bool {
 
 // certify gives a host a certificate of this validity; 0 is the usual one.
 func (f mixinFleet) certify(h *lab.Host, validity time.Duration) {
-	f.t.Helper()
+	f.T.Helper()
 	pair, err := f.Authority.IssueHost(pki.Host{Node: h.Name, Addresses: []string{h.Address.String()}, Door: true, Validity: validity}, time.Now())
-	f.must(err)
+	f.Must(err)
 	dir := filepath.Join(h.Dir, "pki")
 	gossip, err := pki.ReadGossipKeys(filepath.Join(dir, pki.FileGossipKeys))
-	f.must(err)
-	f.must(pki.HostKit{CA: f.Authority.TrustedPEM(), Pair: pair, Gossip: gossip}.Write(dir, true))
+	f.Must(err)
+	f.Must(pki.HostKit{CA: f.Authority.TrustedPEM(), Pair: pair, Gossip: gossip}.Write(dir, true))
 }
 
 // fill leaves no room on a directory's disk.

@@ -53,8 +53,8 @@ func BenchmarkPodAPIUnused(b *testing.B) {
 	for round := range rounds {
 		hosts, costs := []*lab.Host{f.Hosts[round%2], f.Hosts[1-round%2]}, []*podAPICosts{&on, &off}
 		for i, address := range []string{podAPIAddress, ""} {
-			f.must(hosts[i].Configure(func(config map[string]any) { config["podAPI.address"] = address }))
-			f.must(hosts[i].Restart(b.Context()))
+			f.Must(hosts[i].Configure(func(config map[string]any) { config["podAPI.address"] = address }))
+			f.Must(hosts[i].Restart(b.Context()))
 		}
 		clients := []*kubernetes.Clientset{f.clientset(hosts[0]), f.clientset(hosts[1])}
 		for n := range 2 * (starts + 1) {
@@ -83,15 +83,15 @@ func BenchmarkPodAPIUnused(b *testing.B) {
 
 // timeStart returns the time from the POST of a DaemonSet for one host to its container's first instruction. It removes the DaemonSet.
 func (f *realFleet) timeStart(h *lab.Host, client *kubernetes.Clientset, name, dir string) time.Duration {
-	ctx, ds := f.t.Context(), decodeDaemonSet(f.t, probeSet(name, dir))
+	ctx, ds := f.T.Context(), decodeDaemonSet(f.T, probeSet(name, dir))
 	ds.Spec.Template.Spec.NodeSelector = map[string]string{corev1.LabelHostname: h.Name}
 	began := time.Now()
 	_, err := client.AppsV1().DaemonSets("default").Create(ctx, ds, metav1.CreateOptions{})
-	f.must(err)
+	f.Must(err)
 	started, err := runtimetest.AwaitProbe(ctx, filepath.Join(dir, name+"-"+h.Name), 1)
-	f.must(err)
-	f.must(client.AppsV1().DaemonSets("default").Delete(ctx, name, metav1.DeleteOptions{}))
-	f.eventually("the pod is removed", func() bool {
+	f.Must(err)
+	f.Must(client.AppsV1().DaemonSets("default").Delete(ctx, name, metav1.DeleteOptions{}))
+	f.Until("the pod is removed", func() bool {
 		list, err := client.CoreV1().Pods("default").List(ctx, metav1.ListOptions{LabelSelector: "app=" + name, FieldSelector: "spec.nodeName=" + h.Name})
 		return err == nil && len(list.Items) == 0
 	})
@@ -101,12 +101,12 @@ func (f *realFleet) timeStart(h *lab.Host, client *kubernetes.Clientset, name, d
 // liveHeap returns the bytes on an agent's heap after garbage collection.
 func (f *realFleet) liveHeap(h *lab.Host) float64 {
 	for range 2 { // the second collection empties the pools
-		f.run(h, "", "get", "--raw", "/debug/pprof/heap?gc=1")
+		f.Run(h, "", "get", "--raw", "/debug/pprof/heap?gc=1")
 	}
-	text, err := h.Metrics(f.t.Context())
-	f.must(err)
+	text, err := h.Metrics(f.T.Context())
+	f.Must(err)
 	bytes, err := strconv.ParseFloat(regexp.MustCompile(`(?m)^go_memstats_heap_alloc_bytes (.*)$`).FindStringSubmatch(text)[1], 64)
-	f.must(err)
+	f.Must(err)
 	return bytes
 }
 
@@ -120,7 +120,7 @@ func (f *realFleet) runSleepers(n int) {
 {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: sleeper-%[1]d}, spec: {selector: {matchLabels: {app: sleeper-%[1]d}},
   template: {metadata: {labels: {app: sleeper-%[1]d}}, spec: {hostNetwork: %[2]t, containers: [{name: c, image: busybox, command: [sleep, 1d]}]}}}}`, i, i%2 == 0)
 	}
-	f.run(f.Hosts[0], "---\n"+manifest, "apply", "--wait", "-f", "-")
+	f.Run(f.Hosts[0], "---\n"+manifest, "apply", "--wait", "-f", "-")
 }
 
 // podCaller sends requests with the credentials of a pod, from its host's network.
@@ -132,10 +132,10 @@ type podCaller struct {
 func (f *realFleet) podCaller(sleeper int) podCaller {
 	const dir = "/var/run/secrets/kubernetes.io/serviceaccount/"
 	h, roots := f.Hosts[0], x509.NewCertPool()
-	token, ca, _ := strings.Cut(f.run(h, "", "exec", fmt.Sprint("ds/sleeper-", sleeper), "--", "sh", "-c", "cat "+dir+"token; echo; cat "+dir+"ca.crt"), "\n")
+	token, ca, _ := strings.Cut(f.Run(h, "", "exec", fmt.Sprint("ds/sleeper-", sleeper), "--", "sh", "-c", "cat "+dir+"token; echo; cat "+dir+"ca.crt"), "\n")
 	roots.AppendCertsFromPEM([]byte(ca))
 	c := podCaller{token, &http.Transport{DialContext: h.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
-	f.t.Cleanup(c.transport.CloseIdleConnections)
+	f.T.Cleanup(c.transport.CloseIdleConnections)
 	return c
 }
 
@@ -187,7 +187,7 @@ func newPodAPIHost(b *testing.B, pods int) *realFleet {
 func BenchmarkPodAPISummary(b *testing.B) {
 	f := newPodAPIHost(b, 20)
 	h, c := f.Hosts[0], f.podCaller(0)
-	f.must(c.call(b.Context(), summaryURL, ""))
+	f.Must(c.call(b.Context(), summaryURL, ""))
 	pids := runtimetest.ProcessesOf(b, "containerd", h.Dir)
 	used := func() (agent, containerd time.Duration) {
 		for _, pid := range pids {
@@ -201,7 +201,7 @@ func BenchmarkPodAPISummary(b *testing.B) {
 	for range requests {
 		time.Sleep(510 * time.Millisecond) // the agent reuses a sample for half a second
 		began := time.Now()
-		f.must(c.call(b.Context(), summaryURL, ""))
+		f.Must(c.call(b.Context(), summaryURL, ""))
 		took = append(took, time.Since(began))
 	}
 	agent, containerd := used()
@@ -221,7 +221,7 @@ func BenchmarkPodAPIFlood(b *testing.B) {
 	for i := range 20 {
 		meta := metav1.ObjectMeta{Name: fmt.Sprint("large-", i), Annotations: map[string]string{"text": strings.Repeat("x", 200_000)}}
 		_, err := admin.CoreV1().ServiceAccounts("default").Create(b.Context(), &corev1.ServiceAccount{ObjectMeta: meta}, metav1.CreateOptions{})
-		f.must(err)
+		f.Must(err)
 	}
 	for i, flood := range []struct{ name, url, body string }{
 		{"small requests", podAPIURL + "/api/v1/namespaces/default", ""},
@@ -236,7 +236,7 @@ func BenchmarkPodAPIFlood(b *testing.B) {
 		if flood.url == "" {
 			send = loud.handshake
 		}
-		f.must(send(b.Context()))
+		f.Must(send(b.Context()))
 		before := f.latencies(admin, quiet, time.Second)
 		ctx, cancel := context.WithCancel(b.Context())
 		var clients sync.WaitGroup
@@ -264,7 +264,7 @@ func BenchmarkPodAPIFlood(b *testing.B) {
 
 // latencies measures, for a period, a request that waits for the agent's loop and a request of a pod. It prints medians and 90th percentiles.
 func (f *realFleet) latencies(admin *kubernetes.Clientset, pod podCaller, period time.Duration) string {
-	ctx, pid := f.t.Context(), f.Hosts[0].PID()
+	ctx, pid := f.T.Context(), f.Hosts[0].PID()
 	requests := []func() error{
 		func() error {
 			return admin.RESTClient().Get().AbsPath("/apis/picket.io/v1/namespaces/default/daemonsets/sleeper-0/why").Do(ctx).Error()
@@ -272,15 +272,15 @@ func (f *realFleet) latencies(admin *kubernetes.Clientset, pod podCaller, period
 		func() error { return pod.call(ctx, podAPIURL+"/api/v1/namespaces/default", "") },
 	}
 	var took [2][]time.Duration
-	start, cpu := time.Now(), runtimetest.CPUTime(f.t, pid)
+	start, cpu := time.Now(), runtimetest.CPUTime(f.T, pid)
 	for ; time.Since(start) < period; time.Sleep(25 * time.Millisecond) {
 		for i, request := range requests {
 			began := time.Now()
-			f.must(request())
+			f.Must(request())
 			took[i] = append(took[i], time.Since(began))
 		}
 	}
-	share := 100 * (runtimetest.CPUTime(f.t, pid) - cpu) / time.Since(start)
+	share := 100 * (runtimetest.CPUTime(f.T, pid) - cpu) / time.Since(start)
 	percentiles := func(list []time.Duration) string {
 		slices.Sort(list)
 		return fmt.Sprintf("%.1f/%.1f ms", inMillis(list[len(list)/2]), inMillis(list[len(list)*9/10]))

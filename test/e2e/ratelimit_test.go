@@ -16,13 +16,13 @@ func TestRealRetryAfter(t *testing.T) {
 	f := newRealFleet(t, hosts, 0, lab.Options{})
 	image := largeImage(t, 3, 1)
 	manifest, err := image.Manifest()
-	f.must(err)
-	f.must(f.Registry.Push("large:1", image))
+	f.Must(err)
+	f.Must(f.Registry.Push("large:1", image))
 	f.Registry.Limit(manifest.Layers[len(manifest.Layers)-1].Digest.String(), 5*time.Minute)
-	f.run(f.Hosts[0], strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
+	f.Run(f.Hosts[0], strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
 	for _, h := range f.Hosts {
-		f.eventually("the pod on "+h.Name+" shows the limit", func() bool {
-			message, _ := f.picket(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name,
+		f.Until("the pod on "+h.Name+" shows the limit", func() bool {
+			message, _ := f.Try(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name,
 				"-o", "jsonpath={.items[*].status.containerStatuses[0].state.waiting.message}")
 			return strings.Contains(message, "Retry-After")
 		})

@@ -37,19 +37,19 @@ func newRolloutFleet(t testing.TB) (f *realFleet, dir string) {
 
 // firstRollout applies web and waits until it runs everywhere.
 func (f *realFleet) firstRollout(dir, web string) {
-	f.t.Helper()
-	f.run(f.Hosts[0], web, "apply", "-f", "-")
+	f.T.Helper()
+	f.Run(f.Hosts[0], web, "apply", "-f", "-")
 	for _, h := range f.Hosts {
 		_, err := runtimetest.AwaitProbe(context.Background(), filepath.Join(dir, "web-"+h.Name), 1)
-		f.must(err)
+		f.Must(err)
 	}
 	f.rolledOut(f.Hosts[0])
 }
 
 // rolledOut waits as a user does.
 func (f *realFleet) rolledOut(h *lab.Host) string {
-	f.t.Helper()
-	return f.run(h, "", "rollout", "status", "ds/web", "--timeout=60s")
+	f.T.Helper()
+	return f.Run(h, "", "rollout", "status", "ds/web", "--timeout=60s")
 }
 
 // BenchmarkFleetUpdate prints what an update of three hosts costs, one at a time: from the apply to the last new container's first
@@ -63,7 +63,7 @@ func BenchmarkFleetUpdate(b *testing.B) {
 	bare, contexts := f.bares(dir)
 	for i := range bare {
 		_, err := bare[i].BareStart(contexts[i])
-		f.must(err)
+		f.Must(err)
 	}
 	var total, without, floor, cold []time.Duration
 	n := 1
@@ -71,25 +71,25 @@ func BenchmarkFleetUpdate(b *testing.B) {
 		restarts := time.Now()
 		for i := range bare {
 			_, err := bare[i].BareRestart(contexts[i])
-			f.must(err)
+			f.Must(err)
 		}
 		cold = append(cold, time.Since(restarts))
 		for i := range bare {
 			took, err := bare[i].BareExchange(contexts[i])
-			f.must(err)
+			f.Must(err)
 			floor = append(floor, took)
 		}
 		n++
 		total = append(total, f.update(sets, dir, n))
 		for _, h := range f.Hosts {
 			gap, err := runtimetest.Without(ctx, filepath.Join(dir, "web-"+h.Name), n)
-			f.must(err)
+			f.Must(err)
 			without = append(without, gap)
 		}
 		f.rolledOut(f.Hosts[1])
 	}
 	for i := range bare {
-		f.must(bare[i].Delete(contexts[i]))
+		f.Must(bare[i].Delete(contexts[i]))
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(milliseconds(runtimetest.Median(total)), "update-ms")
@@ -105,16 +105,16 @@ func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 
 // update changes the template of web for the nth time, the creation included, and returns how long it takes until the last host's new
 // container has run its first instruction.
 func (f *realFleet) update(sets appsclient.DaemonSetInterface, dir string, n int) time.Duration {
-	f.t.Helper()
+	f.T.Helper()
 	ctx := context.Background()
 	patch := fmt.Sprintf(`{"spec":{"template":{"metadata":{"annotations":{"version":"%d"}}}}}`, n)
 	began := time.Now()
 	_, err := sets.Patch(ctx, "web", types.StrategicMergePatchType, []byte(patch), metav1.PatchOptions{})
-	f.must(err)
+	f.Must(err)
 	var last time.Time
 	for _, h := range f.Hosts {
 		started, err := runtimetest.AwaitProbe(ctx, filepath.Join(dir, "web-"+h.Name), n)
-		f.must(err)
+		f.Must(err)
 		if started.After(last) {
 			last = started
 		}
@@ -132,20 +132,20 @@ func BenchmarkFleetSurge(b *testing.B) {
 	bare, contexts := f.bares(dir)
 	for i := range bare {
 		_, err := bare[i].BareStart(contexts[i])
-		f.must(err)
+		f.Must(err)
 	}
 	var total, floor []time.Duration
 	for n := 2; b.Loop(); n++ {
 		began := time.Now()
 		for i := range bare {
-			f.must(bare[i].BareSurge(contexts[i]))
+			f.Must(bare[i].BareSurge(contexts[i]))
 		}
 		floor = append(floor, time.Since(began))
 		total = append(total, f.update(sets, dir, n))
 		f.rolledOut(f.Hosts[1])
 	}
 	for i := range bare {
-		f.must(bare[i].Delete(contexts[i]))
+		f.Must(bare[i].Delete(contexts[i]))
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(milliseconds(runtimetest.Median(total)), "update-ms")
@@ -216,7 +216,7 @@ func TestRealNeverTwoDown(t *testing.T) {
 	f, dir := newRolloutFleet(t)
 	w := f.watch(f.Hosts)
 	for n := range 20 {
-		f.run(f.Hosts[n%3], answeringSet(dir, fmt.Sprint(n+1), ""), "apply", "-f", "-")
+		f.Run(f.Hosts[n%3], answeringSet(dir, fmt.Sprint(n+1), ""), "apply", "-f", "-")
 		f.rolledOut(f.Hosts[(n+1)%3])
 	}
 	w.end()
@@ -235,11 +235,11 @@ func TestRealBadUpdates(t *testing.T) {
 	const deadline = `picket.io/progress-deadline: "5"`
 	why := func(want string) {
 		t.Helper()
-		f.eventually("it says "+want, func() bool { return strings.Contains(f.run(f.Hosts[2], "", "get", "ds/web", "-o", "yaml"), want) })
+		f.Until("it says "+want, func() bool { return strings.Contains(f.Run(f.Hosts[2], "", "get", "ds/web", "-o", "yaml"), want) })
 	}
 	back := func(version string) {
 		t.Helper()
-		f.run(f.Hosts[1], answeringSet(dir, version, ""), "apply", "-f", "-")
+		f.Run(f.Hosts[1], answeringSet(dir, version, ""), "apply", "-f", "-")
 		f.rolledOut(f.Hosts[1]) // another one may not have heard of it, and say that the bad one is stuck
 	}
 	for i, bad := range []struct {
@@ -258,29 +258,29 @@ func TestRealBadUpdates(t *testing.T) {
 	} {
 		t.Run(bad.name, func(t *testing.T) {
 			w := f.watch(f.Hosts)
-			f.run(f.Hosts[i%3], bad.change(answeringSet(dir, fmt.Sprint("bad-", i), deadline)), "apply", "-f", "-")
+			f.Run(f.Hosts[i%3], bad.change(answeringSet(dir, fmt.Sprint("bad-", i), deadline)), "apply", "-f", "-")
 			why(bad.why)
 			w.end()
 			if w.most > 1 || bad.why == "CannotMakePod" && w.most > 0 {
 				t.Errorf("%d were down at once", w.most)
 			}
-			t.Log(f.run(f.Hosts[i%3], "", "why", "ds/web"))
+			t.Log(f.Run(f.Hosts[i%3], "", "why", "ds/web"))
 			back(fmt.Sprint("good-", i))
 			w = f.watch(f.Hosts)
-			f.run(f.Hosts[i%3], bad.change(answeringSet(dir, fmt.Sprint("bad-again-", i), deadline+", picket.io/on-failure: Rollback")), "apply", "-f", "-")
-			f.eventually("it is rolled back", func() bool {
-				return f.run(f.Hosts[i%3], "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == fmt.Sprint("good-", i)
+			f.Run(f.Hosts[i%3], bad.change(answeringSet(dir, fmt.Sprint("bad-again-", i), deadline+", picket.io/on-failure: Rollback")), "apply", "-f", "-")
+			f.Until("it is rolled back", func() bool {
+				return f.Run(f.Hosts[i%3], "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == fmt.Sprint("good-", i)
 			})
-			if _, err := f.picket(f.Hosts[i%3], "", "rollout", "status", "ds/web", "--timeout=60s"); err == nil || !strings.Contains(err.Error(), "rolled back") {
+			if _, err := f.Try(f.Hosts[i%3], "", "rollout", "status", "ds/web", "--timeout=60s"); err == nil || !strings.Contains(err.Error(), "rolled back") {
 				t.Errorf("rollout status after the rollback: %v", err)
 			}
-			f.run(f.Hosts[i%3], "", "annotate", "ds/web", "picket.io/update-failed-")
+			f.Run(f.Hosts[i%3], "", "annotate", "ds/web", "picket.io/update-failed-")
 			f.rolledOut(f.Hosts[i%3])
 			w.end()
 			if w.most > 1 {
 				t.Errorf("%d were down at once, with Rollback", w.most)
 			}
-			f.eventually("all answer after the rollback", func() bool { return len(f.silent(f.Hosts)) == 0 })
+			f.Until("all answer after the rollback", func() bool { return len(f.silent(f.Hosts)) == 0 })
 		})
 	}
 }
@@ -301,14 +301,14 @@ func TestRealUpdateThroughCrashes(t *testing.T) {
 		{"host", func(h *lab.Host) error { return errors.Join(h.Crash(), h.Start(context.Background())) }, f.Hosts[1:]},
 		{"cut", func(h *lab.Host) error {
 			err := f.Isolate(h)
-			f.eventually("the others miss it", func() bool { return !f.ready(f.Hosts[1:2], 3) })
+			f.Until("the others miss it", func() bool { return !f.ready(f.Hosts[1:2], 3) })
 			return errors.Join(err, f.Heal())
 		}, f.Hosts},
 	} {
 		t.Run(crash.name, func(t *testing.T) {
 			w := f.watch(crash.alive)
 			var group sync.WaitGroup
-			f.run(f.Hosts[1], answeringSet(dir, fmt.Sprint("crash-", n), ""), "apply", "-f", "-")
+			f.Run(f.Hosts[1], answeringSet(dir, fmt.Sprint("crash-", n), ""), "apply", "-f", "-")
 			group.Go(func() {
 				if err := crash.happen(f.Hosts[0]); err != nil {
 					t.Error(err)
@@ -329,13 +329,13 @@ func TestRealLateCrashIsRolledBack(t *testing.T) {
 	f, dir := newRolloutFleet(t)
 	door := f.Hosts[0]
 	bad := rolloutSet(dir, "bad", `picket.io/on-failure: Rollback, picket.io/progress-deadline: "15"`)
-	f.run(door, strings.Replace(bad, "command: [", `command: [/bin/sh, -c, 'trap exit TERM; sleep 14 & wait; exit 1', `, 1), "apply", "-f", "-")
-	f.eventually("it is rolled back", func() bool {
-		return f.run(door, "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == "0"
+	f.Run(door, strings.Replace(bad, "command: [", `command: [/bin/sh, -c, 'trap exit TERM; sleep 14 & wait; exit 1', `, 1), "apply", "-f", "-")
+	f.Until("it is rolled back", func() bool {
+		return f.Run(door, "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == "0"
 	})
-	f.eventually("all hosts run the first revision", func() bool {
-		return f.run(door, "", "get", "pods", "-o", "jsonpath={.items[*].metadata.annotations.version}") == "0 0 0" && len(f.silent(f.Hosts)) == 0
+	f.Until("all hosts run the first revision", func() bool {
+		return f.Run(door, "", "get", "pods", "-o", "jsonpath={.items[*].metadata.annotations.version}") == "0 0 0" && len(f.silent(f.Hosts)) == 0
 	})
-	f.run(door, rolloutSet(dir, "corrected", ""), "apply", "-f", "-")
+	f.Run(door, rolloutSet(dir, "corrected", ""), "apply", "-f", "-")
 	f.rolledOut(door)
 }

@@ -26,32 +26,32 @@ func TestRealJoinedHostsFollowRotations(t *testing.T) {
 		joining = 30
 	}
 	f := newRealFleet(t, 0, 1+joining, lab.Options{Standalone: func(int) bool { return true }})
-	f.must(f.Start(t.Context()))
+	f.Must(f.Start(t.Context()))
 	door, down, dir := f.Hosts[0], f.Hosts[joining], filepath.Join(t.TempDir(), "fleet")
-	token := f.run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
+	token := f.Run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
 	began := time.Now()
 	var joins errgroup.Group
 	for _, h := range f.Hosts[1:] {
 		joins.Go(func() error { return withOutput(h.Picket(t.Context(), "join", token, "--timeout=5m").CombinedOutput()) })
 	}
-	f.must(joins.Wait())
+	f.Must(joins.Wait())
 	t.Logf("%d hosts have joined and are Ready after %s", joining, time.Since(began).Round(100*time.Millisecond))
 
-	f.run(door, fleetWeb, "apply", "-f", "-")
-	f.run(door, "", "rollout", "status", "daemonset/web")
+	f.Run(door, fleetWeb, "apply", "-f", "-")
+	f.Run(door, "", "rollout", "status", "daemonset/web")
 	containers := func() (ids []string) {
 		for _, h := range f.Hosts {
-			ids = append(ids, f.run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={..containerID} {..restartCount}"))
+			ids = append(ids, f.Run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={..containerID} {..restartCount}"))
 		}
 		return ids
 	}
 	before, oldCA := containers(), readFile(t, filepath.Join(dir, pki.FileCA))
-	f.eventually("the door knows that the last host follows rotations", func() bool {
+	f.Until("the door knows that the last host follows rotations", func() bool {
 		time.Sleep(time.Second / 2)
-		return strings.Contains(f.run(door, "", "get", "node", down.Name, "-o", "json"), pki.AnnotationManagedKey)
+		return strings.Contains(f.Run(door, "", "get", "node", down.Name, "-o", "json"), pki.AnnotationManagedKey)
 	})
-	f.must(down.Kill())
-	f.run(door, "", "wait", "node", down.Name, "--for=condition=Ready=Unknown", "--timeout=50s")
+	f.Must(down.Kill())
+	f.Run(door, "", "wait", "node", down.Name, "--for=condition=Ready=Unknown", "--timeout=50s")
 
 	began = time.Now()
 	flags := []string{"--dir=" + dir, "--kubeconfig=" + filepath.Join(dir, "admin.kubeconfig")}
@@ -60,10 +60,10 @@ func TestRealJoinedHostsFollowRotations(t *testing.T) {
 	t.Logf("both rotations took %s", time.Since(began).Round(100*time.Millisecond))
 
 	began = time.Now()
-	f.must(down.Start(t.Context()))
-	f.eventually("nothing is wrong", func() bool {
+	f.Must(down.Start(t.Context()))
+	f.Until("nothing is wrong", func() bool {
 		time.Sleep(time.Second / 2)
-		_, err := f.picket(door, "", "status", flags[1])
+		_, err := f.Try(door, "", "status", flags[1])
 		return err == nil && f.ready([]*lab.Host{down}, len(f.Hosts))
 	})
 	t.Logf("the host that was down is Ready after %s", time.Since(began).Round(100*time.Millisecond))
@@ -88,16 +88,16 @@ func withOutput(output []byte, err error) error {
 
 // followInstructions runs a command, and the commands that it prints, until none is left.
 func (f *realFleet) followInstructions(door, down *lab.Host, first []string) {
-	f.t.Helper()
+	f.T.Helper()
 	const most = 12
 	printed := regexp.MustCompile(`(?m)^  picket (.*)$`)
 	var out string
 	queue := [][]string{first}
 	for i := 0; i < len(queue); i++ {
-		out = f.run(door, "", queue[i]...)
-		f.t.Logf("picket %s\n%s", strings.Join(queue[i], " "), out)
+		out = f.Run(door, "", queue[i]...)
+		f.T.Logf("picket %s\n%s", strings.Join(queue[i], " "), out)
 		if i == most || queue[i][1] != "user" && strings.Contains(strings.ToLower(out), "copy") {
-			f.t.Fatal("the rotation needs help")
+			f.T.Fatal("the rotation needs help")
 		}
 		for _, match := range printed.FindAllStringSubmatch(out, -1) {
 			if queue[i][1] != "user" {
@@ -106,6 +106,6 @@ func (f *realFleet) followInstructions(door, down *lab.Host, first []string) {
 		}
 	}
 	if !strings.Contains(out, "will be updated when they return: "+down.Name) {
-		f.t.Errorf("%s is not listed as down", down.Name)
+		f.T.Errorf("%s is not listed as down", down.Name)
 	}
 }

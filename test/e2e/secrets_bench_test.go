@@ -20,25 +20,25 @@ import (
 // startWithSecret returns how long it takes from the POST of a new Secret on one host, followed by a DaemonSet that names it, until all
 // containers have run their first instruction.
 func (f *realFleet) startWithSecret(dir, name string) time.Duration {
-	f.t.Helper()
+	f.T.Helper()
 	ctx, client := context.Background(), f.clientset(f.Hosts[0])
-	ds := decodeDaemonSet(f.t, strings.Replace(probeSet(name, dir), "      - name: probe\n", "      - name: probe\n        envFrom: [{secretRef: {name: "+name+"}}]\n", 1))
+	ds := decodeDaemonSet(f.T, strings.Replace(probeSet(name, dir), "      - name: probe\n", "      - name: probe\n        envFrom: [{secretRef: {name: "+name+"}}]\n", 1))
 	began := time.Now()
 	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}, StringData: map[string]string{"PASSWORD": "sesame"}}
 	_, err := client.CoreV1().Secrets("default").Create(ctx, secret, metav1.CreateOptions{})
-	f.must(err)
+	f.Must(err)
 	_, err = client.AppsV1().DaemonSets("default").Create(ctx, ds, metav1.CreateOptions{})
-	f.must(err)
+	f.Must(err)
 	var last time.Time
 	for _, h := range f.Hosts {
 		started, err := runtimetest.AwaitProbe(ctx, filepath.Join(dir, name+"-"+h.Name), 1)
-		f.must(err)
+		f.Must(err)
 		if started.After(last) {
 			last = started
 		}
 	}
-	f.must(client.AppsV1().DaemonSets("default").Delete(ctx, name, metav1.DeleteOptions{}))
-	f.eventually("nothing runs", func() bool { return len(f.pods(f.Hosts[0])) == 0 })
+	f.Must(client.AppsV1().DaemonSets("default").Delete(ctx, name, metav1.DeleteOptions{}))
+	f.Until("nothing runs", func() bool { return len(f.pods(f.Hosts[0])) == 0 })
 	return last.Sub(began)
 }
 

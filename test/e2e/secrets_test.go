@@ -71,30 +71,31 @@ func onDisk(t *testing.T, h *lab.Host, text []byte) (found bool) {
 
 // The bytes of a Secret are on doors and where a pod names it, and nowhere on other hosts, also when they had it before the fleet was raised.
 func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{Unraised: true, NoDoor: func(i int) bool { return i > 0 }})
 	door, user, other := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	first, second := []byte(rand.Text()), []byte(rand.Text())
-	f.run(door, "", "create", "secret", "generic", "login", "--from-literal=password="+string(first))
-	f.eventually("all hosts have it at first", func() bool {
-		out, err := f.picket(other, "", "get", "secret", "login", "-o", "name")
+	f.Run(door, "", "create", "secret", "generic", "login", "--from-literal=password="+string(first))
+	f.Until("all hosts have it at first", func() bool {
+		out, err := f.Try(other, "", "get", "secret", "login", "-o", "name")
 		return err == nil && out != ""
 	})
 	const warning = "every host stores all Secrets"
-	if out, _ := f.picket(door, "", "status"); !strings.Contains(out, warning) {
+	if out, _ := f.Try(door, "", "status"); !strings.Contains(out, warning) {
 		t.Errorf("picket status does not warn:\n%s", out)
 	}
 	if out, err := door.Picket(t.Context(), "label", "secret/login", "a=b").CombinedOutput(); err != nil || !strings.Contains(string(out), warning) {
 		t.Errorf("a write of a Secret does not warn: %v: %s", err, out)
 	}
-	f.run(door, "", "raise")
+	f.Run(door, "", "raise")
 	web := strings.Replace(fleetWeb, "    spec:\n", "    spec:\n      nodeSelector: {kubernetes.io/hostname: host-02}\n      volumes: [{name: login, secret: {secretName: login}}]\n", 1)
-	f.run(door, web, "apply", "-f", "-")
-	f.eventually("web runs", func() bool { return len(f.pods(door)) == 1 })
-	f.eventually("the other host forgets it", func() bool {
-		_, err := f.picket(other, "", "get", "secret", "login", "-o", "name")
+	f.Run(door, web, "apply", "-f", "-")
+	f.Until("web runs", func() bool { return len(f.pods(door)) == 1 })
+	f.Until("the other host forgets it", func() bool {
+		_, err := f.Try(other, "", "get", "secret", "login", "-o", "name")
 		return err != nil && strings.Contains(err.Error(), "not found")
 	})
-	f.run(door, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: %s}}", second), "apply", "-f", "-")
+	f.Run(door, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: %s}}", second), "apply", "-f", "-")
 	volume := func() string {
 		all, _ := filepath.Glob(filepath.Join(user.Dir, "*/pods/*/volumes/login/password"))
 		if len(all) != 1 {
@@ -103,7 +104,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 		b, _ := os.ReadFile(all[0])
 		return string(b)
 	}
-	f.eventually("the pod has the new password", func() bool { return volume() == string(second) })
+	f.Until("the pod has the new password", func() bool { return volume() == string(second) })
 	if !inMemory(t, user.PID(), second) {
 		t.Error("the host that needs it does not have it: the search finds nothing")
 	}
@@ -119,6 +120,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 
 // A new fleet protects its first Secret and can revoke a certificate, prune and run Jobs, and does not mention levels.
 func TestRealNewFleetIsProtected(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 2, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
 	door, plain := f.Hosts[0], f.Hosts[1]
 	password := []byte(rand.Text())
@@ -126,9 +128,9 @@ func TestRealNewFleetIsProtected(t *testing.T) {
 	if err != nil || strings.Contains(string(out), "Warning") {
 		t.Fatalf("%v: %s", err, out)
 	}
-	f.run(door, "", "create", "namespace", "later")
-	f.eventually("the plain host has what was written after the Secret", func() bool {
-		_, err := f.picket(plain, "", "get", "namespace", "later")
+	f.Run(door, "", "create", "namespace", "later")
+	f.Until("the plain host has what was written after the Secret", func() bool {
+		_, err := f.Try(plain, "", "get", "namespace", "later")
 		return err == nil
 	})
 	encoded := []byte(base64.StdEncoding.EncodeToString(password)[:32])
@@ -136,8 +138,8 @@ func TestRealNewFleetIsProtected(t *testing.T) {
 		if onDisk(t, h, password) || onDisk(t, h, encoded) {
 			t.Errorf("%s has the Secret readable on its disk", h.Name)
 		}
-		status, _ := f.picket(h, "", "status")
-		if text := strings.ToLower(status + f.run(h, "", "get", "events", "-A")); strings.Contains(text, "level") || strings.Contains(text, "raise") ||
+		status, _ := f.Try(h, "", "status")
+		if text := strings.ToLower(status + f.Run(h, "", "get", "events", "-A")); strings.Contains(text, "level") || strings.Contains(text, "raise") ||
 			strings.Contains(text, "upgrade") {
 			t.Errorf("%s shows:\n%s", h.Name, text)
 		}
@@ -145,7 +147,7 @@ func TestRealNewFleetIsProtected(t *testing.T) {
 	if inMemory(t, plain.PID(), password) || inMemory(t, plain.PID(), encoded) {
 		t.Error("the plain host has the Secret")
 	}
-	f.run(door, "", "pki", "revoke", "ana")
+	f.Run(door, "", "pki", "revoke", "ana")
 	f.expectPruning(door)
 	f.expectJobs(door, plain)
 }

@@ -35,14 +35,14 @@ func testNothingIsLeft(t *testing.T, s *streams) {
 		rounds = 1700
 	}
 	config, err := clientcmd.BuildConfigFromFlags("", s.Hosts[0].Kubeconfig)
-	s.must(err)
+	s.Must(err)
 	s.vanish(config, 1) // connections that are kept, and what is made once
-	s.eventually("the first have left", func() bool { return s.left()[neverEnds] == 0 })
+	s.Until("the first have left", func() bool { return s.left()[neverEnds] == 0 })
 	before := s.left()
 	s.vanish(config, rounds)
 	var after map[string]int
 	defer func() { t.Logf("before %v, after %d clients have vanished %v", before, rounds*6, after) }()
-	s.eventually("all is as before, but for what comes and goes", func() bool {
+	s.Until("all is as before, but for what comes and goes", func() bool {
 		after = s.left()
 		for what, n := range after {
 			if n > before[what]+rounds/2 {
@@ -55,7 +55,7 @@ func testNothingIsLeft(t *testing.T, s *streams) {
 
 // vanish has clients of all kinds start something, and hang up without a word: at once, after a moment, or when it runs.
 func (s *streams) vanish(config *rest.Config, rounds int) {
-	s.t.Helper()
+	s.T.Helper()
 	var group errgroup.Group
 	group.SetLimit(4)
 	for i := range rounds {
@@ -67,7 +67,7 @@ func (s *streams) vanish(config *rest.Config, rounds int) {
 			group.Go(func() error { return s.stopForwarding(config, webSocket) })
 		}
 	}
-	s.must(group.Wait())
+	s.Must(group.Wait())
 }
 
 func (s *streams) path(sub string, query ...string) *url.URL {
@@ -87,9 +87,9 @@ func (s *streams) hangUp(config *rest.Config, webSocket bool, round int, sub str
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Duration(1+round%3*100)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(s.T.Context(), time.Duration(1+round%3*100)*time.Millisecond)
 	if round%4 == 3 {
-		ctx, cancel = context.WithTimeout(s.t.Context(), time.Minute)
+		ctx, cancel = context.WithTimeout(s.T.Context(), time.Minute)
 	}
 	defer cancel()
 	input, typed := io.Pipe()
@@ -147,10 +147,10 @@ func (s *streams) stopForwarding(config *rest.Config, webSocket bool) error {
 
 // left counts what the hosts have of processes, by what they run, of descriptors, goroutines, pipes and sockets.
 func (s *streams) left() map[string]int {
-	s.t.Helper()
+	s.T.Helper()
 	left := map[string]int{}
 	processes, err := filepath.Glob("/proc/[0-9]*")
-	s.must(err)
+	s.Must(err)
 	for _, process := range processes {
 		line, _ := os.ReadFile(process + "/cmdline")
 		command := strings.TrimSpace(strings.ReplaceAll(string(line), "\x00", " "))
@@ -171,14 +171,14 @@ func (s *streams) left() map[string]int {
 		return nil // what goes away meanwhile is not left
 	})
 	for _, h := range s.Hosts {
-		metrics, err := h.Metrics(s.t.Context())
-		s.must(err)
+		metrics, err := h.Metrics(s.T.Context())
+		s.Must(err)
 		found := regexp.MustCompile(`(?m)^go_goroutines (\d+)$`).FindStringSubmatch(metrics)
 		if found == nil {
-			s.t.Fatalf("%s does not tell its goroutines", h.Name)
+			s.T.Fatalf("%s does not tell its goroutines", h.Name)
 		}
 		left["goroutines of "+h.Name], err = strconv.Atoi(found[1])
-		s.must(err)
+		s.Must(err)
 	}
 	return left
 }

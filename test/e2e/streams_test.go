@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // streamsSet has pods that can be asked, and one container to type to.
@@ -62,21 +63,21 @@ type streams struct {
 }
 
 func (s *streams) kubectl(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, filepath.Join(binaries, "kubectl"), append([]string{"--kubeconfig", s.Hosts[0].Kubeconfig}, args...)...)
+	return exec.CommandContext(ctx, labtest.Kubectl(s.T), append([]string{"--kubeconfig", s.Hosts[0].Kubeconfig}, args...)...)
 }
 
 // Everything that enters a running pod works through another host, as a user types it.
 func TestRealFleetStreams(t *testing.T) {
 	s := &streams{realFleet: newRealFleet(t, 2, 0, lab.Options{})}
-	s.must(buildKubectl(binaries))
-	s.run(s.Hosts[0], streamsSet, "apply", "-f", "-")
-	s.eventually("the pods run", func() bool { return len(s.pods(s.Hosts[0])) == 2 })
+	labtest.Kubectl(s.T) // builds it before any timeout runs
+	s.Run(s.Hosts[0], streamsSet, "apply", "-f", "-")
+	s.Until("the pods run", func() bool { return len(s.pods(s.Hosts[0])) == 2 })
 	for _, p := range s.pods(s.Hosts[0]) {
 		if on, name, _ := strings.Cut(p, "/"); on == "host-02" {
 			s.pod = name
 		}
 	}
-	s.eventually("the page is there", func() bool { return s.try("exec", s.pod, "-c", "web", "--", "ls", "/www/index.html").code == 0 })
+	s.Until("the page is there", func() bool { return s.try("exec", s.pod, "-c", "web", "--", "ls", "/www/index.html").code == 0 })
 	for _, step := range []struct {
 		name string
 		test func(t *testing.T, s *streams)
@@ -91,7 +92,7 @@ func TestRealFleetStreams(t *testing.T) {
 		{"run", testRun},
 		{"leaks", testNothingIsLeft},
 	} {
-		t.Run(step.name, func(t *testing.T) { step.test(t, &streams{&realFleet{s.Lab, t}, s.pod}) })
+		t.Run(step.name, func(t *testing.T) { step.test(t, &streams{&realFleet{s.For(t)}, s.pod}) })
 	}
 }
 
@@ -104,30 +105,30 @@ type said struct {
 func (s *streams) try(args ...string) said { return s.tryWith(nil, args...) }
 
 func (s *streams) tryWith(stdin io.Reader, args ...string) said {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	s.T.Helper()
+	ctx, cancel := context.WithTimeout(s.T.Context(), time.Minute)
 	defer cancel()
 	cmd := s.kubectl(ctx, args...)
 	var out, errOut bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, &errOut
 	err := cmd.Run()
 	if cmd.ProcessState == nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return said{out.String(), errOut.String(), cmd.ProcessState.ExitCode()}
 }
 
 // expect runs a command that is to do well, and to print what the pattern says.
 func (s *streams) expect(pattern string, args ...string) {
-	s.t.Helper()
+	s.T.Helper()
 	if r := s.try(args...); r.code != 0 || !regexp.MustCompile(`^(?s:`+pattern+`)$`).MatchString(r.out) {
-		s.t.Errorf("kubectl %s: exit %d\n%s%s\nwant %s", strings.Join(args, " "), r.code, r.out, r.err, pattern)
+		s.T.Errorf("kubectl %s: exit %d\n%s%s\nwant %s", strings.Join(args, " "), r.code, r.out, r.err, pattern)
 	}
 }
 
 func testLogs(t *testing.T, s *streams) {
 	all := func() string { return s.try("logs", "-l", "app=web", "--all-containers", "--prefix", "--tail=-1").out }
-	s.eventually("both logs are written", func() bool { return strings.Count(all(), "/web] second\n") == 2 })
+	s.Until("both logs are written", func() bool { return strings.Count(all(), "/web] second\n") == 2 })
 	s.expect("second\n", "logs", s.pod, "-c", "web", "--tail=1")
 	s.expect("first", "logs", s.pod, "-c", "web", "--limit-bytes=5")
 	s.expect("first on host-02\nsecond\n", "logs", s.pod, "-c", "web", "--since=1h")
@@ -141,20 +142,20 @@ func testLogs(t *testing.T, s *streams) {
 	defer cancel()
 	follower, followed := s.kubectl(ctx, "logs", "-f", s.pod, "-c", "web"), &screen{}
 	follower.Stdout = followed
-	s.must(follower.Start())
-	s.eventually("logs -f follows", func() bool { return followed.String() == "first on host-02\nsecond\n" })
+	s.Must(follower.Start())
+	s.Until("logs -f follows", func() bool { return followed.String() == "first on host-02\nsecond\n" })
 	s.try("exec", s.pod, "-c", "web", "--", "kill", "1") // which may end with the container, before it has ended itself
 	if err := follower.Wait(); err != nil || followed.String() != "first on host-02\nsecond\n" {
 		t.Errorf("logs -f: %v, %q", err, followed)
 	}
-	s.eventually("it runs again", func() bool { return s.try("exec", s.pod, "-c", "web", "--", "ls", "/www/index.html").code == 0 })
+	s.Until("it runs again", func() bool { return s.try("exec", s.pod, "-c", "web", "--", "ls", "/www/index.html").code == 0 })
 	s.expect("first on host-02\nsecond\n", "logs", s.pod, "-c", "web", "--previous")
 }
 
 func testCopy(t *testing.T, s *streams) {
 	dir := t.TempDir()
 	data := bytes.Repeat([]byte("0123456789abcde\n"), 200_000)
-	s.must(os.WriteFile(filepath.Join(dir, "there"), data, 0o600))
+	s.Must(os.WriteFile(filepath.Join(dir, "there"), data, 0o600))
 	s.expect("", "cp", filepath.Join(dir, "there"), s.pod+":/tmp/file", "-c", "web")
 	s.expect("tar: .*|", "cp", s.pod+":/tmp/file", filepath.Join(dir, "back"), "-c", "web")
 	if back := readFile(t, filepath.Join(dir, "back")); back != string(data) {
@@ -183,7 +184,7 @@ func testAttach(t *testing.T, s *streams) {
 	if code := terminal.ends(t); code != 0 {
 		t.Errorf("attach -it ends with %d\n%s", code, terminal.out)
 	}
-	s.eventually("the shell is started again", func() bool {
+	s.Until("the shell is started again", func() bool {
 		return s.try("get", "pod", s.pod, "-o", `jsonpath={.status.containerStatuses[?(@.name=="shell")].restartCount} {.status.containerStatuses[?(@.name=="shell")].ready}`).out == "1 true"
 	})
 }
@@ -194,9 +195,9 @@ func testPortForward(t *testing.T, s *streams) {
 		defer cancel()
 		cmd, out, failed := s.kubectl(ctx, "port-forward", target, ":8080", ":9"), &screen{}, &screen{}
 		cmd.Stdout, cmd.Stderr = out, failed
-		s.must(cmd.Start())
+		s.Must(cmd.Start())
 		ports := regexp.MustCompile(`127\.0\.0\.1:(\d+) -> `)
-		s.eventually("it listens", func() bool { return len(ports.FindAllString(out.String(), -1)) == 2 })
+		s.Until("it listens", func() bool { return len(ports.FindAllString(out.String(), -1)) == 2 })
 		local := ports.FindAllStringSubmatch(out.String(), -1)
 		page, err := fetchPage("http://127.0.0.1:" + local[0][1])
 		if err != nil || !strings.HasPrefix(page, "page of host-0") || strings.HasPrefix(target, "pod") && page != "page of host-02\n" {
@@ -205,7 +206,7 @@ func testPortForward(t *testing.T, s *streams) {
 		if page, err := fetchPage("http://127.0.0.1:" + local[1][1]); err == nil {
 			t.Errorf("%s: port 9 says %q", target, page)
 		}
-		s.eventually("it says why", func() bool { return strings.Contains(failed.String(), "nothing is listening on port 9") })
+		s.Until("it says why", func() bool { return strings.Contains(failed.String(), "nothing is listening on port 9") })
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}
@@ -231,7 +232,7 @@ func testDebug(t *testing.T, s *streams) {
 	if code := terminal.ends(t); code != 0 {
 		t.Errorf("debug ends with %d\n%s", code, terminal.out)
 	}
-	s.eventually("its end is shown", func() bool {
+	s.Until("its end is shown", func() bool {
 		return strings.Contains(s.try("describe", "pod", s.pod).out, "Ephemeral Containers:\n  look:") &&
 			s.try("get", "pods", "-l", "app=web", "-o", "jsonpath={.items[*].status.ephemeralContainerStatuses[*].state.terminated.exitCode}").out == "0"
 	})
@@ -248,14 +249,14 @@ func testDebugNode(t *testing.T, s *streams) {
 		t.Errorf("debug node ends with %d\n%s", code, terminal.out)
 	}
 	name := regexp.MustCompile(`node-debugger-host-02-\w+`).FindString(terminal.out.String())
-	s.eventually("it is over", func() bool { return strings.Contains(s.try("get", "pod", name).out, "Completed") })
+	s.Until("it is over", func() bool { return strings.Contains(s.try("get", "pod", name).out, "Completed") })
 	s.expect(`pod "`+name+`" deleted.*`, "delete", "pod", name)
-	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, name) })
+	s.Until("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, name) })
 }
 
 func testRun(t *testing.T, s *streams) {
 	run := []string{"run", "--image=busybox", "--image-pull-policy=IfNotPresent", "--restart=Never"}
-	s.run(s.Hosts[0], "", append(run, "once", "--", "echo", "done")...)
+	s.Run(s.Hosts[0], "", append(run, "once", "--", "echo", "done")...)
 	s.expect(`pod/once condition met\n`, "wait", "pod/once", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=50s")
 	s.expect("done\n", "logs", "once")
 	s.expect(`pod "once" deleted.*`, "delete", "pod", "once")
@@ -265,7 +266,7 @@ func testRun(t *testing.T, s *streams) {
 	if code := terminal.ends(t); code != 3 {
 		t.Errorf("run ends with %d\n%s", code, terminal.out)
 	}
-	s.eventually("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, "box") })
+	s.Until("it is gone", func() bool { return !strings.Contains(s.try("get", "pods").out, "box") })
 }
 
 // screen is what a command has printed so far.
@@ -295,42 +296,42 @@ type terminal struct {
 }
 
 func (s *streams) terminal(args ...string) *terminal {
-	s.t.Helper()
+	s.T.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	s.must(err)
-	s.must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
+	s.Must(err)
+	s.Must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
-	s.must(err)
+	s.Must(err)
 	slave, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	s.must(err)
+	s.Must(err)
 	defer slave.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	s.t.Cleanup(func() { cancel(); master.Close() })
+	s.T.Cleanup(func() { cancel(); master.Close() })
 	t := &terminal{s: s, cmd: s.kubectl(ctx, args...), master: master, out: &screen{}}
 	t.cmd.Stdin, t.cmd.Stdout, t.cmd.Stderr = slave, slave, slave
 	t.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	t.size(50, 20)
-	s.must(t.cmd.Start())
+	s.Must(t.cmd.Start())
 	go func() { _, _ = io.Copy(t.out, master) }()
 	return t
 }
 
 func (t *terminal) size(columns, rows uint16) {
-	t.s.t.Helper()
-	t.s.must(unix.IoctlSetWinsize(int(t.master.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: columns, Row: rows}))
+	t.s.T.Helper()
+	t.s.Must(unix.IoctlSetWinsize(int(t.master.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: columns, Row: rows}))
 }
 
 func (t *terminal) types(text string) {
-	t.s.t.Helper()
+	t.s.T.Helper()
 	_, err := t.master.WriteString(text)
-	t.s.must(err)
+	t.s.Must(err)
 }
 
 // asks types a command until the answer is there: a shell that is about to start hears nothing yet.
 func (t *terminal) asks(test *testing.T, command, want string) {
 	test.Helper()
 	var asked time.Time
-	t.s.eventually(command+" says "+want, func() bool {
+	t.s.Until(command+" says "+want, func() bool {
 		if time.Since(asked) > time.Second {
 			asked = time.Now()
 			t.types(command + "\n")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 const supportManifests = `{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {value: planted-value}}
@@ -38,8 +39,9 @@ spec:
 
 // The daemons' scrape targets, the log of an agent that has crashed, and a support bundle, each through a host that is not the subject.
 func TestRealSupport(t *testing.T) {
+	t.Parallel()
 	f, door, plain := newDaemonFleet(t)
-	f.run(door, supportManifests, "apply", "-f", "-")
+	f.Run(door, supportManifests, "apply", "-f", "-")
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: door.Dial, DisableKeepAlives: true}}
 	pod := f.awaitRunningPod(plain, "exporter")
 	f.awaitDaemon(plain, pod, func() error {
@@ -60,23 +62,23 @@ func TestRealSupport(t *testing.T) {
 	awaitLog := func(want string, flags ...string) {
 		t.Helper()
 		f.awaitDaemon(plain, pod, func() error {
-			if log, err := f.picket(door, "", append([]string{"logs", "node/" + plain.Name}, flags...)...); !strings.Contains(log, want) {
-				return fmt.Errorf("the agent's log lacks %q, error %v:\n%s", want, err, tail(log, 10))
+			if log, err := f.Try(door, "", append([]string{"logs", "node/" + plain.Name}, flags...)...); !strings.Contains(log, want) {
+				return fmt.Errorf("the agent's log lacks %q, error %v:\n%s", want, err, labtest.Tail(log, 10))
 			}
 			return nil
 		})
 	}
 	awaitLog("refused")
-	f.must(syscall.Kill(plain.PID(), syscall.SIGABRT)) // as systemd's watchdog does
+	f.Must(syscall.Kill(plain.PID(), syscall.SIGABRT)) // as systemd's watchdog does
 	<-plain.Ended()
-	f.must(plain.Start(t.Context()))
+	f.Must(plain.Start(t.Context()))
 	awaitLog("SIGABRT", "--previous")
 
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "bundle.tar.gz")
-	f.run(door, "", "support-bundle", archive, "--all-hosts", "--cpu-profile=1s")
+	f.Run(door, "", "support-bundle", archive, "--all-hosts", "--cpu-profile=1s")
 	content, err := exec.CommandContext(t.Context(), "sh", "-ec", `tar -xzf "$1" -C "$2"; cd "$2"/picket-support-*; find . -type f -print -exec zcat -f {} \;`, "-", archive, dir).Output()
-	f.must(err)
+	f.Must(err)
 	for _, want := range []string{"hosts/host-02/cpu.pprof", "dataDir: " + plain.DataDir(), "SIGABRT", "refused [REDACTED]", `"name": "PLAIN"`} {
 		if !strings.Contains(string(content), want) {
 			t.Errorf("the archive lacks %q", want)

@@ -16,19 +16,19 @@ import (
 
 // pushVersion lets a tag of the fleet's registry name an image that differs from all others, and returns its digest.
 func (f *realFleet) pushVersion(tag, version string) string {
-	f.t.Helper()
+	f.T.Helper()
 	image, err := runtimetest.Image{Files: map[string]runtimetest.File{"/version": {Content: []byte(tag + version)}}}.Build()
-	f.must(err)
-	f.must(f.Registry.Push(tag, image))
+	f.Must(err)
+	f.Must(f.Registry.Push(tag, image))
 	digest, err := image.Digest()
-	f.must(err)
+	f.Must(err)
 	return digest.String()
 }
 
 // imageIDs returns the different images that the pods of a fleet run, and how many of the pods are ready. Only a pod's own host knows its image.
 func (f *realFleet) imageIDs() (ids []string, ready int) {
 	for _, h := range f.Hosts {
-		out, err := f.picket(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o",
+		out, err := f.Try(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o",
 			`jsonpath={range .items[*]}{.status.containerStatuses[0].ready}={.status.containerStatuses[0].imageID}{"\n"}{end}`)
 		for _, line := range strings.Fields(out) {
 			if id, ok := strings.CutPrefix(line, "true="); ok && err == nil {
@@ -43,6 +43,7 @@ func (f *realFleet) imageIDs() (ids []string, ready int) {
 // A tag moves while three hosts start, while they update, and before one of them is made anew. All run the same image at all times, the registry
 // is asked once for each revision, and what users store does not change by it.
 func TestRealATagMoves(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	const ds = `apiVersion: apps/v1
@@ -61,84 +62,85 @@ spec:
 		t.Helper()
 		defer func() {
 			if t.Failed() {
-				t.Log(f.run(two, "", "describe", "pods"), f.run(two, "", "why", "ds/web"))
+				t.Log(f.Run(two, "", "describe", "pods"), f.Run(two, "", "why", "ds/web"))
 			}
 		}()
-		f.eventually("all run "+digest, func() bool {
+		f.Until("all run "+digest, func() bool {
 			ids, ready := f.imageIDs()
 			return ready == 3 && slices.Equal(ids, []string{"docker.io/library/moving@" + digest})
 		})
 	}
 	first := f.pushVersion("moving:latest", "1")
-	f.run(one, ds, "apply", "-f", "-")
-	f.eventually("it is known what the tag means", func() bool {
-		return strings.Contains(f.run(two, "", "why", "ds/web"), "Image moving:latest: "+first+"\n")
+	f.Run(one, ds, "apply", "-f", "-")
+	f.Until("it is known what the tag means", func() bool {
+		return strings.Contains(f.Run(two, "", "why", "ds/web"), "Image moving:latest: "+first+"\n")
 	})
 	second := f.pushVersion("moving:latest", "2")
 	runs(first)
-	if out := f.run(three, ds, "diff", "-f", "-"); out != "" {
+	if out := f.Run(three, ds, "diff", "-f", "-"); out != "" {
 		t.Errorf("diff says %s", out)
 	}
-	if out := f.run(three, ds, "apply", "-f", "-"); out != "daemonset.apps/web unchanged\n" {
+	if out := f.Run(three, ds, "apply", "-f", "-"); out != "daemonset.apps/web unchanged\n" {
 		t.Error(out)
 	}
-	f.run(two, "", "delete", "pod", strings.Split(f.pods(two)[0], "/")[1])
+	f.Run(two, "", "delete", "pod", strings.Split(f.pods(two)[0], "/")[1])
 	runs(first)
 
-	f.run(two, "", "rollout", "restart", "ds/web")
-	f.eventually("one host has it", func() bool {
+	f.Run(two, "", "rollout", "restart", "ds/web")
+	f.Until("one host has it", func() bool {
 		ids, _ := f.imageIDs()
 		return slices.Contains(ids, "docker.io/library/moving@"+second)
 	})
 	f.pushVersion("moving:latest", "3")
 	runs(second)
-	f.run(three, "", "rollout", "undo", "ds/web")
+	f.Run(three, "", "rollout", "undo", "ds/web")
 	runs(first)
-	if out := f.run(one, "", "get", "ds", "web", "-o", `jsonpath={.status.conditions[?(@.type=="ImagesResolved")].message}`); out != fmt.Sprintf("moving:latest is %s", first) {
+	if out := f.Run(one, "", "get", "ds", "web", "-o", `jsonpath={.status.conditions[?(@.type=="ImagesResolved")].message}`); out != fmt.Sprintf("moving:latest is %s", first) {
 		t.Error(out)
 	}
 }
 
 // Images come to a fleet that has no registry: from an archive, and ahead of the change that needs them.
 func TestRealImageCommands(t *testing.T) {
+	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{})
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	digest := f.pushVersion("tool:1", "1")
-	if out := f.run(one, "", "image", "pull", "tool:1", "--hosts=kubernetes.io/hostname!="+two.Name); strings.Count(out, " pulled "+digest+"\n") != 2 || strings.Contains(out, two.Name) {
+	if out := f.Run(one, "", "image", "pull", "tool:1", "--hosts=kubernetes.io/hostname!="+two.Name); strings.Count(out, " pulled "+digest+"\n") != 2 || strings.Contains(out, two.Name) {
 		t.Error(out)
 	}
-	if out := f.run(three, "", "image", "pull", "tool:1"); strings.Count(out, " already has the image\n") != 2 || !strings.Contains(out, two.Name+" pulled "+digest) {
+	if out := f.Run(three, "", "image", "pull", "tool:1"); strings.Count(out, " already has the image\n") != 2 || !strings.Contains(out, two.Name+" pulled "+digest) {
 		t.Error(out)
 	}
-	if out, err := f.picket(one, "", "image", "pull", "absent:1"); err == nil || !strings.Contains(err.Error(), "absent:1") {
+	if out, err := f.Try(one, "", "image", "pull", "absent:1"); err == nil || !strings.Contains(err.Error(), "absent:1") {
 		t.Error(out, err)
 	}
 
 	archive := filepath.Join(t.TempDir(), "sent.tar")
 	image, err := runtimetest.Image{}.Build()
-	f.must(err)
-	f.must(runtimetest.WriteArchive(archive, "sent:1", image))
-	f.run(one, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}},
+	f.Must(err)
+	f.Must(runtimetest.WriteArchive(archive, "sent:1", image))
+	f.Run(one, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}},
   spec: {nodeSelector: {kubernetes.io/hostname: `+two.Name+`}, terminationGracePeriodSeconds: 0, containers: [{name: c, image: "sent:1", command: [sleep, "1000000"]}]}}}}`, "apply", "-f", "-")
-	f.eventually("it is lacking", func() bool { return strings.Contains(f.run(three, "", "image", "list"), "1 ("+two.Name+")") })
-	if out := f.run(two, "", "image", "import", archive); !strings.Contains(out, "docker.io/library/sent:1 is on "+two.Name+" as sha256:") || !strings.HasSuffix(out, "; it is used by default/web\n") {
+	f.Until("it is lacking", func() bool { return strings.Contains(f.Run(three, "", "image", "list"), "1 ("+two.Name+")") })
+	if out := f.Run(two, "", "image", "import", archive); !strings.Contains(out, "docker.io/library/sent:1 is on "+two.Name+" as sha256:") || !strings.HasSuffix(out, "; it is used by default/web\n") {
 		t.Error(out)
 	}
-	f.run(three, "", "rollout", "status", "ds/web", "--timeout=30s")
-	t.Log(f.run(three, "", "image", "list"))
+	f.Run(three, "", "rollout", "status", "ds/web", "--timeout=30s")
+	t.Log(f.Run(three, "", "image", "list"))
 
 	// The other hosts get it from that one.
-	f.run(one, "", "patch", "ds/web", "--type=json", "-p", `[{"op": "remove", "path": "/spec/template/spec/nodeSelector"}]`)
-	f.run(three, "", "rollout", "status", "ds/web", "--timeout=60s")
-	if out := f.run(three, "", "image", "list"); !strings.Contains(out, "3 (host-01, host-02, host-03)") {
+	f.Run(one, "", "patch", "ds/web", "--type=json", "-p", `[{"op": "remove", "path": "/spec/template/spec/nodeSelector"}]`)
+	f.Run(three, "", "rollout", "status", "ds/web", "--timeout=60s")
+	if out := f.Run(three, "", "image", "list"); !strings.Contains(out, "3 (host-01, host-02, host-03)") {
 		t.Error(out)
 	}
 	received := regexp.MustCompile(`FROM HOSTS +FROM REGISTRIES\n(?s:.*)sent:1 .* [0-9.]*[1-9] MB +0\.0 MB\n`)
-	if out := f.run(three, "", "image", "list", "-o", "wide"); !received.MatchString(out) {
+	if out := f.Run(three, "", "image", "list", "-o", "wide"); !received.MatchString(out) {
 		t.Errorf("not all of it is from other hosts: %s", out)
 	}
 	const perHost = `{range .items[?(@.reference=="sent:1")].received[*]}{.host} {.fromRegistries}{"\n"}{end}`
-	if out := f.run(three, "", "image", "list", "-o", "jsonpath="+perHost); out != one.Name+" 0\n"+three.Name+" 0\n" {
+	if out := f.Run(three, "", "image", "list", "-o", "jsonpath="+perHost); out != one.Name+" 0\n"+three.Name+" 0\n" {
 		t.Errorf("the hosts that got it from another one: %s", out)
 	}
 	if n := f.metric(one, "picket_image_source_bytes"); n == 0 {

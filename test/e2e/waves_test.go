@@ -15,7 +15,7 @@ const waved = `picket.io/waves: "kubernetes.io/hostname=host-03; kubernetes.io/h
 
 // versions returns the version that each host's available pod has, in the order of the hosts.
 func (f *realFleet) versions(h *lab.Host) string {
-	out, err := f.picket(h, "", "get", "pods", "-o",
+	out, err := f.Try(h, "", "get", "pods", "-o",
 		`jsonpath={range .items[?(@.status.phase=="Running")]}{.spec.nodeName}={.metadata.annotations.version}={.status.containerStatuses[0].ready}{"\n"}{end}`)
 	if err != nil {
 		return err.Error()
@@ -40,21 +40,21 @@ func TestRealWaves(t *testing.T) {
 	one, two, four := f.Hosts[0], f.Hosts[1], f.Hosts[3]
 	apply := func(version, soak string) {
 		t.Helper()
-		f.run(two, answeringSet(dir, version, waved+`, picket.io/wave-soak: "`+soak+`"`), "apply", "-f", "-")
+		f.Run(two, answeringSet(dir, version, waved+`, picket.io/wave-soak: "`+soak+`"`), "apply", "-f", "-")
 	}
 	reach := func(want string) {
 		t.Helper()
 		var now string
 		defer func() {
 			if t.Failed() {
-				t.Logf("the hosts run %s\n%s", now, f.run(four, "", "why", "ds/web"))
+				t.Logf("the hosts run %s\n%s", now, f.Run(four, "", "why", "ds/web"))
 			}
 		}()
-		f.eventually("the hosts run "+want, func() bool { now = f.versions(four); return now == want })
+		f.Until("the hosts run "+want, func() bool { now = f.versions(four); return now == want })
 	}
 	promote := func(h *lab.Host, flags ...string) {
 		t.Helper()
-		t.Log(f.run(h, "", append([]string{"rollout", "promote", "ds/web"}, flags...)...))
+		t.Log(f.Run(h, "", append([]string{"rollout", "promote", "ds/web"}, flags...)...))
 	}
 
 	// A soak time of two seconds for the first wave, and a user after the second one.
@@ -65,9 +65,9 @@ func TestRealWaves(t *testing.T) {
 	at := func(h *lab.Host, path string) time.Time {
 		t.Helper()
 		const pod = `.items[?(@.metadata.annotations.version=="1")]` // the old one is listed until its clean-up is done
-		text := f.run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={"+pod+".status."+path+"}")
+		text := f.Run(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o", "jsonpath={"+pod+".status."+path+"}")
 		when, err := time.Parse(time.RFC3339, text)
-		f.must(err)
+		f.Must(err)
 		return when
 	}
 	if soaked := at(one, "containerStatuses[0].state.running.startedAt").Sub(at(f.Hosts[2], `conditions[?(@.type=="Ready")].lastTransitionTime`)); soaked < 2*time.Second {
@@ -84,12 +84,12 @@ func TestRealWaves(t *testing.T) {
 	// A canary that crashes stops everything, with one pod down. The way back needs no waves.
 	w = f.watch(f.Hosts)
 	bad := strings.Replace(answeringSet(dir, "2", waved+`, picket.io/progress-deadline: "3"`), "command: [", "command: [/bin/false, ", 1)
-	f.run(one, bad, "apply", "-f", "-")
-	f.eventually("it halts", func() bool { return strings.Contains(f.run(two, "", "get", "ds/web", "-o", "yaml"), "HostStuck") })
+	f.Run(one, bad, "apply", "-f", "-")
+	f.Until("it halts", func() bool { return strings.Contains(f.Run(two, "", "get", "ds/web", "-o", "yaml"), "HostStuck") })
 	if now := f.versions(four); now != "1 1 - 1 1" {
 		t.Errorf("the hosts run %s", now)
 	}
-	f.run(four, "", "rollout", "undo", "ds/web")
+	f.Run(four, "", "rollout", "undo", "ds/web")
 	reach("1 1 1 1 1")
 	w.end()
 	if w.most > 1 {
@@ -107,17 +107,17 @@ func TestRealWaves(t *testing.T) {
 	// Hosts that are lost: before their wave they hold nobody up, in it they do.
 	apply("5", "Hold, 0s")
 	reach("4 4 5 4 4")
-	f.must(f.Hosts[4].Crash())
+	f.Must(f.Hosts[4].Crash())
 	promote(two)
-	f.eventually("the others go on without it", func() bool { return strings.HasPrefix(f.versions(four), "5 5 5 5") })
-	f.must(f.Hosts[4].Start(context.Background()))
+	f.Until("the others go on without it", func() bool { return strings.HasPrefix(f.versions(four), "5 5 5 5") })
+	f.Must(f.Hosts[4].Start(context.Background()))
 	reach("5 5 5 5 5")
 	apply("6", "Hold, 3s")
 	reach("5 5 6 5 5")
 	promote(two)
-	f.eventually("the second wave has begun", func() bool { return strings.HasPrefix(f.versions(four), "6 5 6 5") })
-	f.must(one.Crash())
-	f.eventually("the update waits for it", func() bool { return strings.Contains(f.run(two, "", "why", "ds/web"), "host-01") })
-	f.must(one.Start(context.Background()))
+	f.Until("the second wave has begun", func() bool { return strings.HasPrefix(f.versions(four), "6 5 6 5") })
+	f.Must(one.Crash())
+	f.Until("the update waits for it", func() bool { return strings.Contains(f.Run(two, "", "why", "ds/web"), "host-01") })
+	f.Must(one.Start(context.Background()))
 	reach("6 6 6 6 6")
 }

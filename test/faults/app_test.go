@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+
+	"github.com/picketd/picket/scripts/lab"
 )
 
 // app is a DaemonSet that runs on the affected host alone. Its container sees the file that breakApp creates as /flags/broken.
@@ -46,7 +48,7 @@ spec:
 // run applies the DaemonSet and waits until its pod is available.
 func (a app) run(f *fleet) {
 	a.apply(f)
-	f.picket(f.Hosts[0], "rollout", "status", "ds/app")
+	f.Run(f.Hosts[0], "", "rollout", "status", "ds/app")
 }
 
 var (
@@ -57,9 +59,9 @@ var (
 
 // installClient gives the app the program /flags/picket, and a kubeconfig with its token.
 func installClient(f *fleet) {
-	dir, err := binaries()
-	f.must(err)
-	f.must(f.affected.Run("install", "-D", filepath.Join(dir, "picket"), f.path("flags/picket")))
+	dir, err := lab.Programs()
+	f.Must(err)
+	f.Must(f.affected.Run("install", "-D", filepath.Join(dir, "picket"), f.path("flags/picket")))
 	const mounted = "/var/run/secrets/kubernetes.io/serviceaccount"
 	write("flags/kubeconfig", `{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: c}}],
   clusters: [{name: c, cluster: {server: "https://kubernetes.default.svc", certificate-authority: `+mounted+`/ca.crt}}],

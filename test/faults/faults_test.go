@@ -84,7 +84,7 @@ var faults = []fault{
 	},
 	{
 		name: "forwarding refused", inject: firewall("FORWARD -j DROP"), repair: revert,
-		prepare: func(f *fleet) { f.must(f.affected.Run("ip", "route", "add", "default", "dev", "eth0")) },
+		prepare: func(f *fleet) { f.Must(f.affected.Run("ip", "route", "add", "default", "dev", "eth0")) },
 		want:    alarm{cause: `chain FORWARD .*blocks outgoing pod traffic`, command: describeNode},
 	},
 	{
@@ -135,12 +135,12 @@ var faults = []fault{
 	},
 	{
 		name:   "containerd stopped",
-		inject: func(f *fleet) { f.must(f.affected.StopContainerd()) }, repair: func(f *fleet) { f.must(f.affected.RestartContainerd(f.t.Context())) },
+		inject: func(f *fleet) { f.Must(f.affected.StopContainerd()) }, repair: func(f *fleet) { f.Must(f.affected.RestartContainerd(f.T.Context())) },
 		want: alarm{cause: `containerd|container runtime`, command: `^systemctl status containerd`},
 	},
 	{
 		name:   "containerd hung",
-		inject: func(f *fleet) { f.must(f.affected.HangContainerd(true)) }, repair: func(f *fleet) { f.must(f.affected.HangContainerd(false)) },
+		inject: func(f *fleet) { f.Must(f.affected.HangContainerd(true)) }, repair: func(f *fleet) { f.Must(f.affected.HangContainerd(false)) },
 		want: alarm{cause: `containerd|container runtime`, command: `^systemctl status containerd`},
 	},
 	{
@@ -309,7 +309,7 @@ var faults = []fault{
 	},
 	{
 		name: "missing hostPath", inject: app{volume: "{name: spool, hostPath: {path: $DIR/spool, type: Directory}}"}.apply,
-		repair: func(f *fleet) { f.must(os.Mkdir(f.path("spool"), 0o755)) },
+		repair: func(f *fleet) { f.Must(os.Mkdir(f.path("spool"), 0o755)) },
 		want:   alarm{cause: `/spool`, command: describePod},
 	},
 	{

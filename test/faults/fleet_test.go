@@ -4,7 +4,6 @@ package faults
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // layout describes a fleet. The zero value is two doors, which are the seeds in cluster.join, and the plain host host-03, which is
@@ -33,8 +33,7 @@ var onDoor = layout{affected: 2}
 
 // fleet is the lab of one row.
 type fleet struct {
-	*lab.Lab
-	t *testing.T
+	*labtest.Fleet
 	// affected gets the fault. witness stays healthy, and is the host through which objects are written if it is a door.
 	affected, witness *lab.Host
 	// undo reverts what the steps of the row have injected.
@@ -60,102 +59,53 @@ var starting = make(chan struct{}, 2)
 func newFleet(t *testing.T, l layout) *fleet {
 	starting <- struct{}{}
 	defer func() { <-starting }()
-	f := &fleet{t: t}
-	dir, err := binaries()
-	f.must(err)
+	f := &fleet{}
 	hosts, doors := cmp.Or(l.hosts, 3), cmp.Or(l.doors, 2)
-	f.Lab, err = lab.New("", hosts, lab.Options{
-		Binaries: dir,
-		NoDoor:   func(i int) bool { return i >= doors },
+	f.Fleet = labtest.NewFleet(t, hosts, lab.Options{
+		NoDoor: func(i int) bool { return i >= doors },
 		Config: func(i int, config map[string]any) {
 			seeds := config["cluster.join"].([]string)
 			config["cluster.join"] = seeds[:min(2, len(seeds))]
 			// The hosts share the machine's disk, of which less than the default 15 % may be free.
 			config["node.pressureThresholds"] = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
-			if l.config != nil && f.Lab != nil {
+			if l.config != nil && f.Fleet != nil {
 				l.config(f.Hosts[i], config)
 			}
 		},
 	})
-	f.must(err)
-	t.Cleanup(f.close)
+	f.Timeout = 2 * time.Minute
 	f.affected, f.witness = f.Hosts[cmp.Or(l.affected, hosts)-1], f.Hosts[cmp.Or(l.witness, 1)-1]
 	for _, h := range f.Hosts {
-		f.must(h.Configure(nil)) // again, now that l.config can be given the host
+		f.Must(h.Configure(nil)) // again, now that l.config can be given the host
 	}
 	if l.beforeStart != nil {
 		l.beforeStart(f)
 	}
 	for _, h := range f.Hosts[:hosts-l.off] {
-		f.must(h.Start(t.Context()))
+		f.Must(h.Start(t.Context()))
 	}
-	f.must(f.Meet(t.Context()))
+	f.Must(f.Meet(t.Context()))
 	f.apply(web)
-	f.picket(f.Hosts[0], "rollout", "status", "ds/web")
+	f.Run(f.Hosts[0], "", "rollout", "status", "ds/web")
 	f.awaitHealth("in a new fleet", within)
 	return f
 }
 
-func (f *fleet) close() {
-	if f.t.Failed() {
-		for _, h := range f.Hosts {
-			lines := strings.Split(strings.TrimSpace(h.Log()), "\n")
-			f.t.Logf("the log of %s ends:\n%s", h.Name, strings.Join(lines[max(0, len(lines)-15):], "\n"))
-		}
-	}
-	if err := f.Close(); err != nil {
-		f.t.Error(err)
-	}
-}
-
-func (f *fleet) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
-// try runs a command on a host, and returns its standard output.
-func (f *fleet) try(h *lab.Host, input string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
-	defer cancel()
-	var stderr strings.Builder
-	cmd := h.Picket(ctx, args...)
-	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf("picket %s on %s: %w: %s%s", strings.Join(args, " "), h.Name, err, out, &stderr)
-	}
-	return string(out), err
-}
-
-// picket is like try for a command without input that must succeed.
-func (f *fleet) picket(h *lab.Host, args ...string) string {
-	f.t.Helper()
-	out, err := f.try(h, "", args...)
-	f.must(err)
-	return out
-}
-
 // apply applies a manifest through the first door. $HOST stands for the name of the affected host, and $DIR for its directory.
 func (f *fleet) apply(manifest string) {
-	f.t.Helper()
-	_, err := f.try(f.Hosts[0], strings.NewReplacer("$HOST", f.affected.Name, "$DIR", f.affected.Dir).Replace(manifest), "apply", "-f", "-")
-	f.must(err)
+	f.T.Helper()
+	f.Run(f.Hosts[0], strings.NewReplacer("$HOST", f.affected.Name, "$DIR", f.affected.Dir).Replace(manifest), "apply", "-f", "-")
 }
 
 // awaitOutput repeats a command on a host until its output matches a regular expression.
 func (f *fleet) awaitOutput(h *lab.Host, want string, args ...string) {
-	f.t.Helper()
-	for deadline := time.Now().Add(within); ; time.Sleep(pollEvery) {
-		out, err := f.try(h, "", args...)
-		if err == nil && matches(want, out) {
-			return
+	f.T.Helper()
+	labtest.Eventually(f.T, within, "picket "+strings.Join(args, " ")+" on "+h.Name, func() error {
+		if out, err := f.Try(h, "", args...); err != nil || !matches(want, out) {
+			return fmt.Errorf("want %q; got %q, %v", want, out, err)
 		}
-		if time.Now().After(deadline) {
-			f.t.Fatalf("picket %s on %s: want %q; got %q, %v", strings.Join(args, " "), h.Name, want, out, err)
-		}
-	}
+		return nil
+	})
 }
 
 // path returns the path of a file of the affected host.

@@ -69,7 +69,7 @@ func (r fault) alarms(f *fleet) map[*lab.Host]alarm {
 		delete(alarms, f.affected)
 	}
 	if r.unknownToDoors != "" {
-		f.t.Logf("no alarm is expected on %s: %s", f.witness.Name, r.unknownToDoors)
+		f.T.Logf("no alarm is expected on %s: %s", f.witness.Name, r.unknownToDoors)
 		delete(alarms, f.witness)
 	}
 	for h, a := range alarms {
@@ -93,7 +93,7 @@ func (f *fleet) awaitAlarms(alarms map[*lab.Host]alarm) map[*lab.Host]time.Durat
 			mu.Lock()
 			took[h] = time.Since(began)
 			mu.Unlock()
-			f.t.Logf("%s: %s", h.Name, s)
+			f.T.Logf("%s: %s", h.Name, s)
 			f.keep(h, "while the fault lasts", time.Now().Add(alarmLasts), alarming)
 		})
 	}
@@ -115,7 +115,7 @@ func (f *fleet) awaitHealth(when string, limit time.Duration) time.Duration {
 				return err
 			})
 			if !ok {
-				f.t.FailNow()
+				f.T.FailNow()
 			}
 		}
 	}

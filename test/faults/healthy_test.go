@@ -20,18 +20,18 @@ var setups = []setup{
 	{name: "one door", layout: layout{doors: 1}, note: `host-01 is the only door`},
 	{name: "other ports", layout: layout{config: otherPorts}},
 	{name: "dead entry in cluster.join", layout: layout{config: deadSeed}},
-	{name: "no manifests directory", layout: layout{affected: 2, beforeStart: func(f *fleet) { f.must(os.Remove(f.affected.ManifestsDir())) }}},
+	{name: "no manifests directory", layout: layout{affected: 2, beforeStart: func(f *fleet) { f.Must(os.Remove(f.affected.ManifestsDir())) }}},
 	{name: "latency of 200 ms", arrange: func(f *fleet) {
 		for _, h := range f.Hosts {
-			f.must(f.Delay(h, 100*time.Millisecond, 0)) // each way
+			f.Must(f.Delay(h, 100*time.Millisecond, 0)) // each way
 		}
 	}},
-	{name: "packet loss of 3 percent", arrange: func(f *fleet) { f.must(f.Drop(f.affected, 3)) }},
+	{name: "packet loss of 3 percent", arrange: func(f *fleet) { f.Must(f.Drop(f.affected, 3)) }},
 	{name: "constant writes", sample: true, arrange: writeConstantly},
 	{name: "default podAPI.address in use, and no pod needs a token", arrange: usePodAPIAddress("10.87.0.1")},
 	{name: "cordoned host", arrange: picket("cordon", "host-03")},
 	{name: "host that left", arrange: func(f *fleet) {
-		f.picket(f.affected, "leave")
+		f.Run(f.affected, "", "leave")
 		<-f.affected.Ended()
 	}},
 	{name: "restarted picketd", layout: onDoor, arrange: steps(restart, awaitOneFleet)},
@@ -78,16 +78,16 @@ func deadSeed(h *lab.Host, config map[string]any) {
 // writeConstantly changes the Secret that all hosts use, several times a second, until the test ends.
 func writeConstantly(f *fleet) {
 	done := make(chan struct{})
-	f.t.Cleanup(func() { <-done })
+	f.T.Cleanup(func() { <-done })
 	go func() {
 		defer close(done)
 		for i := 0; ; i++ {
-			_, err := f.try(f.witness, "", "patch", "secret", "web", "-p", fmt.Sprintf(`{"stringData":{"token":"%d"}}`, i))
-			if f.t.Context().Err() != nil {
+			_, err := f.Try(f.witness, "", "patch", "secret", "web", "-p", fmt.Sprintf(`{"stringData":{"token":"%d"}}`, i))
+			if f.T.Context().Err() != nil {
 				return
 			}
 			if err != nil {
-				f.t.Error(err)
+				f.T.Error(err)
 				return
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -99,19 +99,18 @@ func writeConstantly(f *fleet) {
 // without cluster.name.
 func joinWithoutName(f *fleet) {
 	h := f.affected
-	f.must(os.RemoveAll(h.PKIDir()))
-	f.must(h.Configure(func(config map[string]any) {
+	f.Must(os.RemoveAll(h.PKIDir()))
+	f.Must(h.Configure(func(config map[string]any) {
 		delete(config, "cluster.name")
 		delete(config, "cluster.join")
 		config["cluster.gossipKeys"] = ""
 	}))
 	start(f)
-	_, err := f.try(h, web, "apply", "-f", "-")
-	f.must(err)
-	f.picket(h, "rollout", "status", "ds/web")
+	f.Run(h, web, "apply", "-f", "-")
+	f.Run(h, "", "rollout", "status", "ds/web")
 	stop(f)
-	f.must(h.Certify(nil))
-	f.must(h.Configure(func(config map[string]any) { delete(config, "cluster.name") }))
+	f.Must(h.Certify(nil))
+	f.Must(h.Configure(func(config map[string]any) { delete(config, "cluster.name") }))
 	start(f)
 	awaitOneFleet(f)
 }

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/picketd/picket/scripts/lab"
 )
 
 // fleetsAtOnce limits the rows that run at the same time. They mostly wait, so this does not depend on the number of processors.
@@ -20,8 +18,6 @@ const fleetsAtOnce = 16
 
 var (
 	places = make(chan struct{}, fleetsAtOnce)
-	// built is the directory of the binaries that this run has built; "" if it has built none.
-	built string
 	// summary has the result of each row, by the name of its test.
 	summary   = map[string]string{}
 	summaryMu sync.Mutex
@@ -32,20 +28,8 @@ func TestMain(m *testing.M) {
 	for _, name := range slices.Sorted(maps.Keys(summary)) {
 		fmt.Printf("%-62s %s\n", name, summary[name])
 	}
-	os.RemoveAll(built)
 	os.Exit(code)
 }
-
-// binaries returns the directory of the programs under test.
-var binaries = sync.OnceValues(func() (dir string, err error) {
-	if dir := os.Getenv("PICKET_BINARIES"); dir != "" {
-		return dir, nil
-	}
-	if built, err = os.MkdirTemp("", "picket-bin"); err != nil {
-		return "", err
-	}
-	return built, lab.Build(built)
-})
 
 // row is a row of either table.
 type row interface {

@@ -25,7 +25,7 @@ func (s status) String() string { return fmt.Sprintf("exit code %d:\n%s", s.code
 
 // status runs `picket status` on a host.
 func (f *fleet) status(h *lab.Host) status {
-	ctx, cancel := context.WithTimeout(f.t.Context(), within)
+	ctx, cancel := context.WithTimeout(f.T.Context(), within)
 	defer cancel()
 	cmd := h.Picket(ctx, "status")
 	if h.PID() == 0 { // the command looks for a picketd in /proc, and must not find those of other hosts
@@ -110,7 +110,7 @@ func (f *fleet) await(h *lab.Host, when string, deadline time.Time, want func(st
 			return s, true
 		}
 		if time.Sleep(pollEvery); time.Now().After(deadline) {
-			f.t.Errorf("%s, %s: %v; got %s", h.Name, when, err, s)
+			f.T.Errorf("%s, %s: %v; got %s", h.Name, when, err, s)
 			return s, false
 		}
 	}
@@ -122,7 +122,7 @@ func (f *fleet) keep(h *lab.Host, when string, deadline time.Time, want func(sta
 		time.Sleep(pollEvery)
 		s := f.status(h)
 		if err := want(s); err != nil {
-			f.t.Errorf("%s, %s: %v; got %s", h.Name, when, err, s)
+			f.T.Errorf("%s, %s: %v; got %s", h.Name, when, err, s)
 			return
 		}
 	}

@@ -31,21 +31,21 @@ func revert(f *fleet) {
 }
 
 // picket runs a command on the first door.
-func picket(args ...string) step { return func(f *fleet) { f.picket(f.Hosts[0], args...) } }
+func picket(args ...string) step { return func(f *fleet) { f.Run(f.Hosts[0], "", args...) } }
 
 // Processes
 
-func start(f *fleet)    { f.must(f.affected.Start(f.t.Context())) }
-func stop(f *fleet)     { f.must(f.affected.Stop()) }
-func restart(f *fleet)  { f.must(f.affected.Restart(f.t.Context())) }
-func kill(f *fleet)     { f.must(f.affected.Kill()) }
-func crash(f *fleet)    { f.must(f.affected.Crash()) }
-func powerOff(f *fleet) { f.must(f.affected.PowerOff(f.t.Context())) }
+func start(f *fleet)    { f.Must(f.affected.Start(f.T.Context())) }
+func stop(f *fleet)     { f.Must(f.affected.Stop()) }
+func restart(f *fleet)  { f.Must(f.affected.Restart(f.T.Context())) }
+func kill(f *fleet)     { f.Must(f.affected.Kill()) }
+func crash(f *fleet)    { f.Must(f.affected.Crash()) }
+func powerOff(f *fleet) { f.Must(f.affected.PowerOff(f.T.Context())) }
 
 // startInVain starts a picketd that must refuse to run.
 func startInVain(f *fleet) {
-	if f.affected.Start(f.t.Context()) == nil {
-		f.t.Fatal("picketd has started")
+	if f.affected.Start(f.T.Context()) == nil {
+		f.T.Fatal("picketd has started")
 	}
 }
 
@@ -53,9 +53,9 @@ func signal(s syscall.Signal) step {
 	return func(f *fleet) {
 		pid := f.affected.PID()
 		if pid == 0 {
-			f.t.Fatal("picketd is not running")
+			f.T.Fatal("picketd is not running")
 		}
-		f.must(syscall.Kill(pid, s))
+		f.Must(syscall.Kill(pid, s))
 	}
 }
 
@@ -63,7 +63,7 @@ func signal(s syscall.Signal) step {
 
 // usePodAPIAddress gives an interface of the affected host an address, so that the API for pods cannot have it.
 func usePodAPIAddress(address string) step {
-	return func(f *fleet) { f.must(f.affected.Run("ip", "address", "add", address+"/32", "dev", "eth0")) }
+	return func(f *fleet) { f.Must(f.affected.Run("ip", "address", "add", address+"/32", "dev", "eth0")) }
 }
 
 // giveRanges gives every host a pod range.
@@ -78,7 +78,7 @@ var replaceWeb = steps(picket("rollout", "restart", "ds/web"), picket("rollout",
 
 // overlapRanges adds or deletes an address whose subnet contains all pod ranges.
 func overlapRanges(verb string) step {
-	return func(f *fleet) { f.must(f.affected.Run("ip", "address", verb, "10.244.255.254/16", "dev", "eth0")) }
+	return func(f *fleet) { f.Must(f.affected.Run("ip", "address", verb, "10.244.255.254/16", "dev", "eth0")) }
 }
 
 // firewall inserts iptables rules.
@@ -86,7 +86,7 @@ func firewall(rules ...string) step {
 	return func(f *fleet) {
 		for _, rule := range rules {
 			iptables := func(verb string) {
-				f.must(f.affected.Run("iptables", append([]string{"--wait", verb}, strings.Fields(rule)...)...))
+				f.Must(f.affected.Run("iptables", append([]string{"--wait", verb}, strings.Fields(rule)...)...))
 			}
 			iptables("-I")
 			f.undo = append(f.undo, func() { iptables("-D") })
@@ -108,17 +108,17 @@ func block(protocol string, port int) step {
 	return firewall(inbound(protocol, port), outbound(protocol, port))
 }
 
-func isolate(f *fleet) { f.must(f.Isolate(f.affected)) }
-func heal(f *fleet)    { f.must(f.Heal()) }
+func isolate(f *fleet) { f.Must(f.Isolate(f.affected)) }
+func heal(f *fleet)    { f.Must(f.Heal()) }
 
 // listen occupies a TCP port of the host, as another program would.
 func listen(port int) step {
 	return func(f *fleet) {
-		f.must(f.affected.Inside(func() error {
+		f.Must(f.affected.Inside(func() error {
 			l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
 			if err == nil {
 				f.undo = append(f.undo, func() { l.Close() })
-				f.t.Cleanup(func() { l.Close() })
+				f.T.Cleanup(func() { l.Close() })
 			}
 			return err
 		}))
@@ -128,17 +128,17 @@ func listen(port int) step {
 // missingDefaultRuntime gives containerd a default runtime whose program does not exist.
 func missingDefaultRuntime(f *fleet) {
 	config, err := os.ReadFile(f.path("c/config.toml"))
-	f.must(err)
+	f.Must(err)
 	write("c/config.toml", string(config)+fmt.Sprintf(`
 [plugins."io.containerd.grpc.v1.cri".containerd]
   default_runtime_name = "gpu"
   runtimes.gpu = {runtime_type = "io.containerd.runc.v2", options = {BinaryName = %q}}
 `, f.path("gpu-runtime")))(f)
-	f.must(f.affected.RestartContainerd(f.t.Context()))
+	f.Must(f.affected.RestartContainerd(f.T.Context()))
 }
 
 func installDefaultRuntime(f *fleet) {
-	f.must(os.WriteFile(f.path("gpu-runtime"), []byte("#!/bin/sh\nexec runc \"$@\"\n"), 0o700))
+	f.Must(os.WriteFile(f.path("gpu-runtime"), []byte("#!/bin/sh\nexec runc \"$@\"\n"), 0o700))
 }
 
 // Files
@@ -147,15 +147,15 @@ func installDefaultRuntime(f *fleet) {
 func write(name, content string) step {
 	return func(f *fleet) {
 		f.remember(name)
-		f.must(os.MkdirAll(filepath.Dir(f.path(name)), 0o755))
-		f.must(os.WriteFile(f.path(name), []byte(content), 0o600))
+		f.Must(os.MkdirAll(filepath.Dir(f.path(name)), 0o755))
+		f.Must(os.WriteFile(f.path(name), []byte(content), 0o600))
 	}
 }
 
 func remove(name string) step {
 	return func(f *fleet) {
 		f.remember(name)
-		f.must(os.Remove(f.path(name)))
+		f.Must(os.Remove(f.path(name)))
 	}
 }
 
@@ -163,30 +163,30 @@ func remove(name string) step {
 func (f *fleet) remember(name string) {
 	content, err := os.ReadFile(f.path(name))
 	if errors.Is(err, os.ErrNotExist) {
-		f.undo = append(f.undo, func() { f.must(os.RemoveAll(f.path(name))) })
+		f.undo = append(f.undo, func() { f.Must(os.RemoveAll(f.path(name))) })
 		return
 	}
-	f.must(err)
-	f.undo = append(f.undo, func() { f.must(os.WriteFile(f.path(name), content, 0o600)) })
+	f.Must(err)
+	f.undo = append(f.undo, func() { f.Must(os.WriteFile(f.path(name), content, 0o600)) })
 }
 
 // configure sets a key of picketd.yaml.
 func configure(key string, value any) step {
 	return func(f *fleet) {
 		f.remember("picketd.yaml")
-		f.must(f.affected.Configure(func(config map[string]any) { config[key] = value }))
+		f.Must(f.affected.Configure(func(config map[string]any) { config[key] = value }))
 	}
 }
 
 // certify installs a new certificate. A validity of 0 is the default one.
 func certify(validity time.Duration) step {
-	return func(f *fleet) { f.must(f.affected.Certify(func(h *pki.Host) { h.Validity = validity })) }
+	return func(f *fleet) { f.Must(f.affected.Certify(func(h *pki.Host) { h.Validity = validity })) }
 }
 
 // foreignGossipKeys installs the gossip keys of another fleet.
 func foreignGossipKeys(f *fleet) {
-	keys, err := pki.FirstGossipKey(f.t.TempDir(), time.Now())
-	f.must(err)
+	keys, err := pki.FirstGossipKey(f.T.TempDir(), time.Now())
+	f.Must(err)
 	write("pki/gossip.keys", string(keys.Text()))(f)
 }
 
@@ -195,8 +195,8 @@ func foreignGossipKeys(f *fleet) {
 // ownDisk returns the layout with a small tmpfs in the place of a directory.
 func (l layout) ownDisk(dir string) layout {
 	l.beforeStart = func(f *fleet) {
-		f.must(os.MkdirAll(f.path(dir), 0o700))
-		f.must(unix.Mount("picket-lab", f.path(dir), "tmpfs", 0, "mode=700,size=64m,nr_inodes=2000"))
+		f.Must(os.MkdirAll(f.path(dir), 0o700))
+		f.Must(unix.Mount("picket-lab", f.path(dir), "tmpfs", 0, "mode=700,size=64m,nr_inodes=2000"))
 	}
 	return l
 }
@@ -222,33 +222,33 @@ func exhaust(dir string, content []byte) step {
 			err = os.WriteFile(filepath.Join(f.path(ballast), fmt.Sprint(i)), content, 0o600)
 		}
 		if !errors.Is(err, unix.ENOSPC) {
-			f.t.Fatalf("%s is not full: %v", dir, err)
+			f.T.Fatalf("%s is not full: %v", dir, err)
 		}
 	}
 }
 
 // remount changes the flags of a directory from ownDisk. No file may be open for writing if it becomes read-only.
 func remount(dir string, flags uintptr) step {
-	return func(f *fleet) { f.must(unix.Mount("", f.path(dir), "", unix.MS_REMOUNT|flags, "")) }
+	return func(f *fleet) { f.Must(unix.Mount("", f.path(dir), "", unix.MS_REMOUNT|flags, "")) }
 }
 
 // mountDataDisk mounts an ext4 image at dataDir, as a boot does. The first call creates the image.
 func mountDataDisk(f *fleet) {
 	image := f.path("data.img")
 	if _, err := os.Stat(image); err != nil {
-		f.must(os.Mkdir(f.affected.DataDir(), 0o700))
-		f.must(f.affected.Run("mkfs.ext4", "-q", image, "64M"))
+		f.Must(os.Mkdir(f.affected.DataDir(), 0o700))
+		f.Must(f.affected.Run("mkfs.ext4", "-q", image, "64M"))
 	} else {
 		// A mount namespace that another test has created meanwhile keeps the old file system alive, and mount would return to it.
-		f.must(f.affected.Run("cp", image, image+".copy"))
-		f.must(os.Rename(image+".copy", image))
+		f.Must(f.affected.Run("cp", image, image+".copy"))
+		f.Must(os.Rename(image+".copy", image))
 	}
-	f.must(f.affected.Run("mount", "-o", "loop", image, f.affected.DataDir()))
+	f.Must(f.affected.Run("mount", "-o", "loop", image, f.affected.DataDir()))
 }
 
 // abortDataDisk makes the disk of mountDataDisk refuse all writes, as ext4 does after an I/O error.
 func abortDataDisk(f *fleet) {
-	f.must(f.affected.Run("mount", "-o", "remount,abort", f.affected.DataDir()))
+	f.Must(f.affected.Run("mount", "-o", "remount,abort", f.affected.DataDir()))
 }
 
 // Fleets
@@ -256,22 +256,22 @@ func abortDataDisk(f *fleet) {
 // takeName starts the last host with the name and a certificate of the affected host.
 func takeName(f *fleet) {
 	twin := f.Hosts[len(f.Hosts)-1]
-	f.must(twin.Certify(func(h *pki.Host) { h.Node = f.affected.Name }))
-	f.must(twin.Configure(func(config map[string]any) { config["node.name"] = f.affected.Name }))
-	f.must(twin.Start(f.t.Context()))
+	f.Must(twin.Certify(func(h *pki.Host) { h.Node = f.affected.Name }))
+	f.Must(twin.Configure(func(config map[string]any) { config["node.name"] = f.affected.Name }))
+	f.Must(twin.Start(f.T.Context()))
 	f.undo = append(f.undo, func() {
-		f.must(twin.Crash())
-		f.must(f.affected.Certify(nil)) // the fleet refuses a certificate that is older than the twin's
+		f.Must(twin.Crash())
+		f.Must(f.affected.Certify(nil)) // the fleet refuses a certificate that is older than the twin's
 	})
 }
 
 // setColour writes a value of the ConfigMap colour through a host.
 func (f *fleet) setColour(h *lab.Host, value string) {
-	f.picket(h, "patch", "configmap", "colour", "-p", fmt.Sprintf(`{"data":{"colour":%q}}`, value))
+	f.Run(h, "", "patch", "configmap", "colour", "-p", fmt.Sprintf(`{"data":{"colour":%q}}`, value))
 }
 
 func createColour(f *fleet) {
-	f.picket(f.affected, "create", "configmap", "colour", "--from-literal=colour=red")
+	f.Run(f.affected, "", "create", "configmap", "colour", "--from-literal=colour=red")
 	f.awaitOutput(f.witness, "colour", "get", "configmap", "colour")
 }
 
@@ -301,9 +301,9 @@ func createService(trafficPolicy string) step {
 func requestAddressOnBothSides(f *fleet) {
 	isolate(f)
 	for name, h := range map[string]*lab.Host{"a": f.affected, "b": f.witness} {
-		_, err := f.try(h, "{apiVersion: v1, kind: Service, metadata: {name: "+name+", labels: {service.kubernetes.io/service-proxy-name: other}}, "+
+		_, err := f.Try(h, "{apiVersion: v1, kind: Service, metadata: {name: "+name+", labels: {service.kubernetes.io/service-proxy-name: other}}, "+
 			"spec: {clusterIP: 10.96.0.10, ports: [{port: 80}]}}", "apply", "-f", "-")
-		f.must(err)
+		f.Must(err)
 	}
 	heal(f)
 }
@@ -313,23 +313,23 @@ func runPrintedPatch(f *fleet) {
 	s := f.status(f.witness)
 	printed := regexp.MustCompile(`picket (patch [^'\n]*)'([^']*)'`).FindStringSubmatch(s.text)
 	if printed == nil {
-		f.t.Fatalf("want a picket patch; got %s", s)
+		f.T.Fatalf("want a picket patch; got %s", s)
 	}
-	f.picket(f.witness, append(strings.Fields(printed[1]), printed[2])...)
+	f.Run(f.witness, "", append(strings.Fields(printed[1]), printed[2])...)
 }
 
 // cutOffSeeds separates the two seeds from the other hosts.
-func cutOffSeeds(f *fleet) { f.must(f.Partition(f.Hosts[:2], f.Hosts[2:])) }
+func cutOffSeeds(f *fleet) { f.Must(f.Partition(f.Hosts[:2], f.Hosts[2:])) }
 
 // emptySeeds takes both seeds down, and starts them again with an empty dataDir.
 func emptySeeds(takeDown func(*lab.Host) error) step {
 	return func(f *fleet) {
 		for _, h := range f.Hosts[:2] {
-			f.must(takeDown(h))
-			f.must(os.Rename(h.DataDir(), h.DataDir()+".lost"))
+			f.Must(takeDown(h))
+			f.Must(os.Rename(h.DataDir(), h.DataDir()+".lost"))
 		}
 		for _, h := range f.Hosts[:2] {
-			f.must(h.Start(f.t.Context()))
+			f.Must(h.Start(f.T.Context()))
 		}
 	}
 }
@@ -348,6 +348,6 @@ func clusterCIDR(name, ipv4 string) step {
 // moveWebToRanges replaces the pods that started before their hosts had a range.
 func moveWebToRanges(f *fleet) {
 	f.awaitOutput(f.affected, `PodCIDR: +10\.245\.`, "describe", "node", f.affected.Name)
-	f.picket(f.Hosts[0], "rollout", "restart", "ds/web")
-	f.picket(f.Hosts[0], "rollout", "status", "ds/web")
+	f.Run(f.Hosts[0], "", "rollout", "restart", "ds/web")
+	f.Run(f.Hosts[0], "", "rollout", "status", "ds/web")
 }

@@ -4,10 +4,8 @@ package upgrade
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,15 +16,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
-
-// patience is how long anything may take on a busy machine. A manifest file that was refused is retried after 30 s.
-const patience = time.Minute
 
 // fleet is three hosts whose programs are replaced one by one.
 type fleet struct {
-	*lab.Lab
-	t    *testing.T
+	*labtest.Fleet
 	runs map[*lab.Host]build
 
 	web, config, file daemon // as they were applied last
@@ -37,112 +32,58 @@ type fleet struct {
 
 func newFleet(t *testing.T, b build) *fleet {
 	t.Helper()
-	l, err := lab.New("", 3, lab.Options{Binaries: b.dir, Unraised: true, Log: t.Output()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fleet{Lab: l, t: t, runs: map[*lab.Host]build{}}
+	f := &fleet{Fleet: labtest.NewFleet(t, 3, lab.Options{Binaries: b.dir, Unraised: true, Log: t.Output()}), runs: map[*lab.Host]build{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			f.keepLogs()
 		}
-		if err := l.Close(); err != nil {
-			t.Error(err)
-		}
 	})
-	for _, h := range l.Hosts {
-		f.must(h.Install(b.dir))
+	for _, h := range f.Hosts {
+		f.Must(h.Install(b.dir))
 		f.runs[h] = b
 	}
-	f.must(l.Start(t.Context()))
-	f.must(l.Meet(t.Context()))
+	f.Boot(f.Hosts...)
 	return f
 }
 
 // keepLogs copies the agents' logs to where a person finds them when the lab is gone.
 func (f *fleet) keepLogs() {
 	for _, h := range f.Hosts {
-		path := scratch(f.t, h.Name+".log")
-		f.t.Logf("the log of %s is %s (%v)", h.Name, path, os.WriteFile(path, []byte(h.Log()), 0o600))
+		path := scratch(f.T, filepath.Base(f.T.Name())+"-"+h.Name+".log")
+		f.T.Logf("the log of %s, which runs %s, is %s (%v)", h.Name, f.runs[h].name, path, os.WriteFile(path, []byte(h.Log()), 0o600))
 	}
 }
 
 // install replaces a host's programs and restarts its agent.
 func (f *fleet) install(h *lab.Host, b build) {
-	f.t.Helper()
-	f.must(h.Install(b.dir))
-	f.must(h.Restart(f.t.Context()))
+	f.T.Helper()
+	f.Must(h.Install(b.dir))
+	f.Must(h.Restart(f.T.Context()))
 	f.runs[h] = b
-	f.must(f.Meet(f.t.Context()))
+	f.Must(f.Meet(f.T.Context()))
 }
 
 func (f *fleet) logf(format string, args ...any) {
-	f.t.Logf(time.Now().Format("15:04:05 ")+format, args...)
-}
-
-func (f *fleet) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
-// try runs a command of the host's own picket.
-func (f *fleet) try(h *lab.Host, stdin string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
-	defer cancel()
-	cmd := h.Picket(ctx, args...)
-	cmd.Stdin = strings.NewReader(stdin)
-	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		err = fmt.Errorf("picket %s on %s (%s): %w: %s", strings.Join(args, " "), h.Name, f.runs[h].name, err, exit.Stderr)
-	}
-	return string(out), err
-}
-
-func (f *fleet) picket(h *lab.Host, args ...string) string {
-	f.t.Helper()
-	out, err := f.try(h, "", args...)
-	f.must(err)
-	return out
+	f.T.Logf(time.Now().Format("15:04:05 ")+format, args...)
 }
 
 func (f *fleet) apply(h *lab.Host, manifest string) {
-	f.t.Helper()
-	_, err := f.try(h, manifest, "apply", "-f", "-")
-	f.must(err)
+	f.T.Helper()
+	f.Run(h, manifest, "apply", "-f", "-")
 }
 
 // write puts a file into a host's manifests directory.
 func (f *fleet) write(h *lab.Host, name, manifest string) {
-	f.t.Helper()
-	f.must(os.WriteFile(filepath.Join(h.ManifestsDir(), name), []byte(manifest), 0o600))
-}
-
-// eventually waits until check finds nothing wrong any more.
-func (f *fleet) eventually(what string, check func() error) {
-	f.t.Helper()
-	if err := until(check); err != nil {
-		f.t.Fatalf("%s: %v", what, err)
-	}
-}
-
-// until is eventually for other goroutines than the test's.
-func until(check func() error) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		if err := check(); err == nil || time.Now().After(deadline) {
-			return err
-		}
-	}
+	f.T.Helper()
+	f.Must(os.WriteFile(filepath.Join(h.ManifestsDir(), name), []byte(manifest), 0o600))
 }
 
 // processes are those of all containers, each with the time when it started and its pod.
 func (f *fleet) processes() map[string]string {
-	f.t.Helper()
+	f.T.Helper()
 	all := map[string]string{}
 	for _, h := range f.Hosts {
-		f.must(processesOn(f.t.Context(), h, all))
+		f.Must(processesOn(f.T.Context(), h, all))
 	}
 	return all
 }

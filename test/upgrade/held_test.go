@@ -29,6 +29,7 @@ func heldDaemon(name string, step, value int) string {
 func TestUpgradeDuringAHold(t *testing.T) {
 	all := releases(t)
 	old, this := all[len(all)-1].built(t), thisSource(t)
+	t.Parallel()
 	f := newFleet(t, old)
 	f.raiseToOwnLevel()
 	door, names := f.Hosts[0], []string{"idle", "template", "config"}
@@ -37,7 +38,7 @@ func TestUpgradeDuringAHold(t *testing.T) {
 		f.apply(door, heldDaemon(name, 0, 0))
 	}
 	for _, name := range names {
-		f.picket(door, "rollout", "status", "daemonset/"+name, "--timeout=60s")
+		f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
 	}
 	f.apply(door, heldDaemon("template", 1, 0)+configMap("config", 1))
 	f.awaitHolds("template", "config")
@@ -48,10 +49,10 @@ func TestUpgradeDuringAHold(t *testing.T) {
 		f.awaitHolds("template", "config")
 		f.unchanged(before)
 	}
-	f.picket(door, "finish-upgrade")
+	f.Run(door, "", "finish-upgrade")
 	f.sameEverywhere()
 	f.apply(door, heldDaemon("idle", 0, 0)+heldDaemon("template", 1, 0)+heldDaemon("config", 0, 1))
-	f.picket(door, "label", "daemonsets", "--all", "written=again")
+	f.Run(door, "", "label", "daemonsets", "--all", "written=again")
 	time.Sleep(5 * time.Second) // hosts wait before they act on a new configuration
 	f.awaitHolds("template", "config")
 	f.unchanged(before)
@@ -62,11 +63,11 @@ func TestUpgradeDuringAHold(t *testing.T) {
 
 // awaitHolds waits until all hosts report that the canary runs an update, which awaits its promotion.
 func (f *fleet) awaitHolds(names ...string) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, h := range f.Hosts {
 		for _, name := range names {
-			f.eventually("the update is not held", func() error {
-				out, err := f.try(h, "", "get", "daemonset/"+name, "-o", "jsonpath={.status.updatedNumberScheduled}/{.status.numberAvailable} {.status.conditions}")
+			f.Eventually("the update is not held", func() error {
+				out, err := f.Try(h, "", "get", "daemonset/"+name, "-o", "jsonpath={.status.updatedNumberScheduled}/{.status.numberAvailable} {.status.conditions}")
 				if err == nil && (!strings.HasPrefix(out, "1/3 ") || !strings.Contains(out, "WaveHeld")) {
 					err = fmt.Errorf("%s shows %s as %s", h.Name, name, out)
 				}
@@ -78,20 +79,20 @@ func (f *fleet) awaitHolds(names ...string) {
 
 // checkBadConfigIsContained breaks the ConfigMaps of DaemonSets. The spared processes never see that, and the canary recovers.
 func (f *fleet) checkBadConfigIsContained(names []string, spared map[string]string) {
-	f.t.Helper()
+	f.T.Helper()
 	door := f.Hosts[0]
 	for _, name := range names {
 		f.apply(door, configMap(name, badValue))
 	}
 	checkSpared := func() {
 		if values := mountedValues(spared); len(values) != 2*len(names) || slices.Contains(values, strconv.Itoa(badValue)) {
-			f.t.Fatalf("the running containers of the other hosts have the values %q", values)
+			f.T.Fatalf("the running containers of the other hosts have the values %q", values)
 		}
 	}
 	for _, name := range names {
-		f.eventually("the canary does not recover", func() error {
+		f.Eventually("the canary does not recover", func() error {
 			checkSpared()
-			out, err := f.try(door, "", "get", "daemonset/"+name, "-o", "jsonpath={.status.numberAvailable} {.status.conditions}")
+			out, err := f.Try(door, "", "get", "daemonset/"+name, "-o", "jsonpath={.status.numberAvailable} {.status.conditions}")
 			if err == nil && (!strings.HasPrefix(out, "3 ") || !strings.Contains(out, "RolledBack")) {
 				err = fmt.Errorf("%s: %s", name, out)
 			}

@@ -22,13 +22,13 @@ spec:
 
 // checkJobsAreRejected expects a fleet in which only the first host is upgraded. No host accepts a Job, which the others would not run.
 func (f *fleet) checkJobsAreRejected() {
-	f.t.Helper()
+	f.T.Helper()
 	one, two := f.Hosts[0], f.Hosts[1]
-	if _, err := f.try(one, jobOnEveryHost, "apply", "-f", "-"); !strings.Contains(fmt.Sprint(err), "Jobs cannot be created, because") ||
+	if _, err := f.Try(one, jobOnEveryHost, "apply", "-f", "-"); !strings.Contains(fmt.Sprint(err), "Jobs cannot be created, because") ||
 		!strings.Contains(fmt.Sprint(err), two.Name) {
-		f.t.Errorf("a Job on the upgraded host: %v", err)
+		f.T.Errorf("a Job on the upgraded host: %v", err)
 	}
-	if out, err := f.try(two, jobOnEveryHost, "apply", "-f", "-"); err == nil {
-		f.t.Errorf("a Job on an older host: %s", out)
+	if out, err := f.Try(two, jobOnEveryHost, "apply", "-f", "-"); err == nil {
+		f.T.Errorf("a Job on an older host: %s", out)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // The next release is this source with one more of everything that a release may bring: a field in Kubernetes' PodSpec, a default in the
@@ -50,16 +52,16 @@ func nextRelease(t *testing.T, this build) build {
 	if err := errors.Join(os.RemoveAll(tree), os.MkdirAll(tree, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	run(t, root, "sh", "-c", `tar -c --exclude=./.git --exclude=./.scratch --exclude=./bin . | tar -x -C "$0"`, tree)
-	module := strings.TrimSpace(run(t, root, "go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/api"))
-	run(t, root, "cp", "-r", "--no-preserve=mode", module, filepath.Join(tree, "api"))
-	run(t, tree, "go", "mod", "edit", "-replace", "k8s.io/api=./api")
+	labtest.Output(t, root, "sh", "-c", `git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$0"`, tree)
+	module := strings.TrimSpace(labtest.Output(t, root, "go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/api"))
+	labtest.Output(t, root, "cp", "-r", "--no-preserve=mode", module, filepath.Join(tree, "api"))
+	labtest.Output(t, tree, "go", "mod", "edit", "-replace", "k8s.io/api=./api")
 	for _, c := range nextChanges {
 		change(t, filepath.Join(tree, c.file), c.before, c.after)
 	}
 	changeTypes(t, filepath.Join(tree, "agent/api/openapi"))
-	compile(t, tree, b.dir, "./cmd/picketd", "VERSION=next", "COMMIT=next")
-	run(t, this.dir, "cp", "picket", "picket-logger", b.dir)
+	labtest.Compile(t, tree, b.dir, "./cmd/picketd", "VERSION=next", "COMMIT=next")
+	labtest.Output(t, this.dir, "cp", "picket", "picket-logger", b.dir)
 	return b
 }
 

@@ -26,33 +26,33 @@ spec:
 // checkOverrides upgrades the first host of a fleet whose release has stored overrides and ignores them. No container restarts, picket
 // status reports the DaemonSet, and the upgraded host rejects another such DaemonSet.
 func (f *fleet) checkOverrides(to build) {
-	f.t.Helper()
+	f.T.Helper()
 	one, two := f.Hosts[0], f.Hosts[1]
 	f.apply(two, strings.ReplaceAll(withOverrides, "NAME", "stored"))
-	f.picket(two, "rollout", "status", "daemonset/stored", "--timeout=60s")
+	f.Run(two, "", "rollout", "status", "daemonset/stored", "--timeout=60s")
 	before := f.processes()
 	f.install(one, to)
-	f.eventually("picket status does not report the overrides", func() error {
-		if out, err := f.try(one, "", "status", "-o", "json"); !strings.Contains(out, "UpgradeRequired") {
+	f.Eventually("picket status does not report the overrides", func() error {
+		if out, err := f.Try(one, "", "status", "-o", "json"); !strings.Contains(out, "UpgradeRequired") {
 			return fmt.Errorf("%s (%v)", out, err)
 		}
 		return nil
 	})
-	f.eventually("overrides are not rejected with the names of the older hosts", func() error {
-		_, err := f.try(one, strings.ReplaceAll(withOverrides, "NAME", "new"), "apply", "-f", "-")
+	f.Eventually("overrides are not rejected with the names of the older hosts", func() error {
+		_, err := f.Try(one, strings.ReplaceAll(withOverrides, "NAME", "new"), "apply", "-f", "-")
 		if !strings.Contains(fmt.Sprint(err), "install this release on "+two.Name+", "+f.Hosts[2].Name) {
 			return fmt.Errorf("picket apply returns %v", err)
 		}
 		return nil
 	})
 	f.checkJobsAreRejected()
-	f.picket(one, "rollout", "status", "daemonset/stored", "--timeout=60s")
+	f.Run(one, "", "rollout", "status", "daemonset/stored", "--timeout=60s")
 	f.unchanged(before)
-	f.picket(two, "delete", "daemonset/stored")
-	f.eventually("the containers do not stop", func() error {
+	f.Run(two, "", "delete", "daemonset/stored")
+	f.Eventually("the containers do not stop", func() error {
 		running := map[string]string{}
 		for _, h := range f.Hosts {
-			if err := processesOn(f.t.Context(), h, running); err != nil { // a container may be removed while it is read
+			if err := processesOn(f.T.Context(), h, running); err != nil { // a container may be removed while it is read
 				return err
 			}
 		}

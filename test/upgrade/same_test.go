@@ -26,12 +26,12 @@ import (
 
 // sameEverywhere waits until every host shows the same objects, of all kinds that it serves.
 func (f *fleet) sameEverywhere() {
-	f.t.Helper()
+	f.T.Helper()
 	mixed := slices.ContainsFunc(f.Hosts, func(h *lab.Host) bool { return f.runs[h] != f.runs[f.Hosts[0]] })
-	f.eventually("hosts show different objects", func() error {
+	f.Eventually("hosts show different objects", func() error {
 		var first map[string]any
 		for _, h := range f.Hosts {
-			shown, err := objectsOf(f.t.Context(), h)
+			shown, err := objectsOf(f.T.Context(), h)
 			if err != nil {
 				return fmt.Errorf("%s: %w", h.Name, err)
 			}
@@ -126,7 +126,7 @@ func listsOnlyLocalPods(o *unstructured.Unstructured) bool {
 // checkEndpoints checks the hosts that serve endpoints: they list the pods with hostNetwork of all hosts, whatever release these hosts run,
 // and only their own pod on the pod network.
 func (f *fleet) checkEndpoints() {
-	f.t.Helper()
+	f.T.Helper()
 	var all []string
 	for _, h := range f.Hosts {
 		all = append(all, h.Name)
@@ -136,8 +136,8 @@ func (f *fleet) checkEndpoints() {
 			continue
 		}
 		for service, want := range map[string][]string{"inert": {h.Name}, "config": all} {
-			f.eventually("a host lists the wrong endpoints", func() error {
-				out, err := f.try(h, "", "get", "endpoints", service, "-o", "jsonpath={.subsets[*].addresses[*].nodeName}")
+			f.Eventually("a host lists the wrong endpoints", func() error {
+				out, err := f.Try(h, "", "get", "endpoints", service, "-o", "jsonpath={.subsets[*].addresses[*].nodeName}")
 				if got := slices.Sorted(strings.FieldsSeq(out)); err == nil && !slices.Equal(got, want) {
 					err = fmt.Errorf("%s lists the pods on %s for Service %s, want %s", h.Name, got, service, want)
 				}

@@ -33,32 +33,32 @@ PICKET_KUBECONFIG=/kubeconfig /client/picket get --raw /api/v1/namespaces/defaul
 // deployClient runs a client of the API on the second host. It comes from a manifest file, whose ServiceAccount and RoleBinding the
 // releases below level 7 skip.
 func (f *fleet) deployClient(picket build) {
-	f.t.Helper()
+	f.T.Helper()
 	two := f.Hosts[1]
 	f.hasToken = f.runs[two].has(fleetlevel.Level7)
 	f.write(two, "client.yaml", "---\n"+fmt.Sprintf(clientManifest, two.Name, picket.dir))
-	f.eventually("the client does not start", func() error { _, err := f.inClient("true"); return err })
+	f.Eventually("the client does not start", func() error { _, err := f.inClient("true"); return err })
 }
 
 func (f *fleet) inClient(script string) (string, error) {
-	return f.try(f.Hosts[1], "", "exec", "daemonset/client", "--", "sh", "-c", script)
+	return f.Try(f.Hosts[1], "", "exec", "daemonset/client", "--", "sh", "-c", script)
 }
 
 // checkClient checks that the client gets a token at its first restart after the upgrade, and that this token works after all later
 // installations.
 func (f *fleet) checkClient() {
-	f.t.Helper()
+	f.T.Helper()
 	if !f.runs[f.Hosts[1]].has(fleetlevel.Level7) {
-		f.eventually("the release does not remove the tokens of replaced pods", f.onlyClientHasToken)
+		f.Eventually("the release does not remove the tokens of replaced pods", f.onlyClientHasToken)
 		return
 	}
 	if !f.hasToken {
 		if out, err := f.inClient("env | grep KUBERNETES; ls /var/run/secrets; kill 1"); out != "" {
-			f.t.Fatalf("a container of the release has %q (%v)", out, err)
+			f.T.Fatalf("a container of the release has %q (%v)", out, err)
 		}
 		f.hasToken = true
 	}
-	f.eventually("the client cannot use the API", func() error { _, err := f.inClient(getOwnPod); return err })
+	f.Eventually("the client cannot use the API", func() error { _, err := f.inClient(getOwnPod); return err })
 	f.sameEverywhere()
 }
 

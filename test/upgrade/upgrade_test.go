@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. Hosts are upgraded one by
@@ -22,9 +23,11 @@ import (
 func TestUpgrade(t *testing.T) {
 	all := releases(t)
 	this := thisSource(t)
+	t.Parallel()
 	for i, old := range all {
 		t.Run(old.name, func(t *testing.T) {
 			old := old.built(t)
+			t.Parallel()
 			f := newFleet(t, old)
 			f.raiseToOwnLevel()
 			f.furnish()
@@ -46,14 +49,14 @@ func TestUpgrade(t *testing.T) {
 
 // raiseToOwnLevel raises a new fleet to the level of its release.
 func (f *fleet) raiseToOwnLevel() {
-	f.t.Helper()
+	f.T.Helper()
 	if one := f.Hosts[0]; f.runs[one].level > 0 {
-		f.eventually("the fleet cannot be raised", func() error { _, err := f.try(one, "", "raise"); return err })
+		f.Eventually("the fleet cannot be raised", func() error { _, err := f.Try(one, "", "raise"); return err })
 	}
 }
 
 func (f *fleet) upgrade(from, to build) {
-	f.t.Helper()
+	f.T.Helper()
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	for i, step := range []struct {
 		host *lab.Host
@@ -74,7 +77,7 @@ func (f *fleet) upgrade(from, to build) {
 		f.sameEverywhere()
 		f.unchanged(before)
 		if now := f.revisions(step.host); now != revisions {
-			f.t.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
+			f.T.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
 		}
 		f.allIsWell()
 		f.changesInPlace(step.doors)
@@ -93,16 +96,16 @@ func (f *fleet) upgrade(from, to build) {
 }
 
 func (f *fleet) revisions(h *lab.Host) string {
-	f.t.Helper()
-	return f.picket(h, "get", "controllerrevisions", "-o", "name")
+	f.T.Helper()
+	return f.Run(h, "", "get", "controllerrevisions", "-o", "name")
 }
 
 // allIsWell asks every host how the fleet is.
 func (f *fleet) allIsWell() {
-	f.t.Helper()
+	f.T.Helper()
 	for _, h := range f.Hosts {
-		f.eventually("a host finds something wrong", func() error {
-			out, err := f.try(h, "", "status")
+		f.Eventually("a host finds something wrong", func() error {
+			out, err := f.Try(h, "", "status")
 			if err == nil && !strings.Contains(out, "Nothing is wrong.") {
 				err = fmt.Errorf("%s: %s", h.Name, out)
 			}
@@ -114,11 +117,11 @@ func (f *fleet) allIsWell() {
 // raise lets the fleet use the formats of its new release. A host that gets the old one after that says what to install, and leaves its
 // containers alone.
 func (f *fleet) raise(old, now build) {
-	f.t.Helper()
+	f.T.Helper()
 	f.logf("the fleet is raised to %s", now.name)
 	one, three := f.Hosts[0], f.Hosts[2]
 	before := f.processes()
-	f.picket(one, "raise")
+	f.Run(one, "", "raise")
 	f.sameEverywhere()
 	f.unchanged(before)
 	f.changesInPlace([2]*lab.Host{one, three})
@@ -126,9 +129,9 @@ func (f *fleet) raise(old, now build) {
 
 	before = f.processes()
 	logged := len(three.Log())
-	f.must(three.Install(old.dir))
-	f.must(three.Restart(f.t.Context()))
-	f.eventually("an outdated agent does not say what to install", func() error {
+	f.Must(three.Install(old.dir))
+	f.Must(three.Restart(f.T.Context()))
+	f.Eventually("an outdated agent does not say what to install", func() error {
 		text := three.Log()[logged:]
 		said := regexp.MustCompile(`.*(PicketdOutdated|UnreadableObject).*install.*`).FindString(text)
 		if said == "" {
@@ -137,7 +140,7 @@ func (f *fleet) raise(old, now build) {
 		f.logf("%s says: %s", old.name, said)
 		return nil
 	})
-	f.picket(one, "label", "--overwrite", "daemonset/steady", "missed=yes")
+	f.Run(one, "", "label", "--overwrite", "daemonset/steady", "missed=yes")
 	f.runOn(before)
 	f.install(three, now)
 	f.sameEverywhere()
@@ -147,20 +150,20 @@ func (f *fleet) raise(old, now build) {
 
 // unchanged compares the containers' processes with those of before.
 func (f *fleet) unchanged(before map[string]string) {
-	f.t.Helper()
+	f.T.Helper()
 	if now := f.processes(); !maps.Equal(before, now) {
-		f.t.Fatalf("containers were restarted:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
+		f.T.Fatalf("containers were restarted:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
 	}
 }
 
 // runOn compares those processes only that there were before. The first release does not know that it is outdated: it prepares pods, which
 // never get their turn.
 func (f *fleet) runOn(before map[string]string) {
-	f.t.Helper()
+	f.T.Helper()
 	now := f.processes()
 	maps.DeleteFunc(now, func(container, _ string) bool { _, ran := before[container]; return !ran })
 	if !maps.Equal(before, now) {
-		f.t.Fatalf("containers were restarted:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
+		f.T.Fatalf("containers were restarted:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
 	}
 }
 
@@ -180,14 +183,14 @@ func (f *fleet) next() int {
 
 // changesInPlace writes through every door what changes objects and restarts nothing.
 func (f *fleet) changesInPlace(doors [2]*lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, door := range doors {
 		n := f.next()
 		step := "step=" + strconv.Itoa(n)
 		f.web.annotations, f.web.value = fmt.Sprintf(`step: "%d"`, n), n
 		f.apply(door, f.web.String())
-		f.picket(door, "label", "--overwrite", "daemonset/steady", step)
-		f.picket(door, "label", "--overwrite", "node/"+door.Name, step)
+		f.Run(door, "", "label", "--overwrite", "daemonset/steady", step)
+		f.Run(door, "", "label", "--overwrite", "node/"+door.Name, step)
 		f.file.annotations, f.file.value = fmt.Sprintf(`step: "%d"`, n), n
 		f.writeFrom(door)
 		f.write(door, "own.yaml", configMap("own-"+door.Name, n))
@@ -198,37 +201,37 @@ func (f *fleet) changesInPlace(doors [2]*lab.Host) {
 // keepsLater writes through a host of the next release what only that one knows, and changes it through both doors: hosts that do not know
 // it keep it.
 func (f *fleet) keepsLater(writer *lab.Host, doors [2]*lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	before := f.processesOf("steady")
 	f.apply(writer, later)
 	for _, door := range doors {
 		n := strconv.Itoa(f.next())
-		f.picket(door, "label", "--overwrite", "daemonset/later", "step="+n)
-		f.picket(door, "set", "env", "daemonset/later", "STEP="+n)
+		f.Run(door, "", "label", "--overwrite", "daemonset/later", "step="+n)
+		f.Run(door, "", "set", "env", "daemonset/later", "STEP="+n)
 		for _, h := range f.Hosts {
 			if f.runs[h] != *f.later {
 				continue
 			}
-			f.eventually("a host has lost what the next release added", func() error {
-				out, err := f.try(h, "", "get", "daemonset/later", "-o", "jsonpath={.spec.template.spec.later} {.metadata.labels.step}")
+			f.Eventually("a host has lost what the next release added", func() error {
+				out, err := f.Try(h, "", "get", "daemonset/later", "-o", "jsonpath={.spec.template.spec.later} {.metadata.labels.step}")
 				if err == nil && out != "no "+n {
 					err = fmt.Errorf("%s shows %q, want \"no %s\", after a change through %s (%s)", h.Name, out, n, door.Name, f.runs[door].name)
 				}
 				return err
 			})
-			f.eventually("a host has lost an object", func() error { _, err := f.try(h, "", "get", "resourcequota/later"); return err })
+			f.Eventually("a host has lost an object", func() error { _, err := f.Try(h, "", "get", "resourcequota/later"); return err })
 		}
-		f.picket(writer, "rollout", "status", "daemonset/later", "--timeout=60s")
+		f.Run(writer, "", "rollout", "status", "daemonset/later", "--timeout=60s")
 	}
 	f.unchangedOf("steady", before)
 }
 
 // writeFrom gives all hosts the file that they share, one of them first.
 func (f *fleet) writeFrom(first *lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	f.write(first, "file.yaml", f.file.String())
 	if f.later == nil || f.runs[first] == *f.later { // else it may refuse what would delete the next release's field
-		f.eventually("the file is not applied", func() error { return f.has(first, "file", f.file.value) })
+		f.Eventually("the file is not applied", func() error { return f.has(first, "file", f.file.value) })
 	}
 	for _, h := range f.Hosts {
 		f.write(h, "file.yaml", f.file.String())
@@ -238,7 +241,7 @@ func (f *fleet) writeFrom(first *lab.Host) {
 // has says what a host shows of a ConfigMap whose value is not n.
 func (f *fleet) has(h *lab.Host, name string, n int) error {
 	var shown corev1.ConfigMap
-	err := get(f.t.Context(), h, "/api/v1/namespaces/default/configmaps/"+name, &shown)
+	err := get(f.T.Context(), h, "/api/v1/namespaces/default/configmaps/"+name, &shown)
 	if value := shown.Data["value"]; err == nil && value != strconv.Itoa(n) {
 		err = fmt.Errorf("the value in ConfigMap %s on %s is %q, want %d", name, h.Name, value, n)
 	}
@@ -247,43 +250,43 @@ func (f *fleet) has(h *lab.Host, name string, n int) error {
 
 // settled waits until the last changes are the same everywhere.
 func (f *fleet) settled() {
-	f.t.Helper()
+	f.T.Helper()
 	for _, h := range f.Hosts {
-		f.eventually("a change does not arrive", func() error { return f.has(h, "web", f.web.value) })
-		f.eventually("a change does not arrive", func() error { return f.has(h, "file", f.file.value) })
+		f.Eventually("a change does not arrive", func() error { return f.has(h, "web", f.web.value) })
+		f.Eventually("a change does not arrive", func() error { return f.has(h, "file", f.file.value) })
 	}
 	f.sameEverywhere()
 }
 
 // hostDown kills the agent that is no door; it finds what was written meanwhile when it is back.
 func (f *fleet) hostDown(doors [2]*lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	for _, h := range f.Hosts {
 		if h == doors[0] || h == doors[1] {
 			continue
 		}
-		f.must(h.Kill())
-		f.picket(doors[0], "wait", "node/"+h.Name, "--for=condition=Ready=Unknown", "--timeout=60s")
+		f.Must(h.Kill())
+		f.Run(doors[0], "", "wait", "node/"+h.Name, "--for=condition=Ready=Unknown", "--timeout=60s")
 		f.web.value = f.next()
 		f.apply(doors[0], configMap("web", f.web.value))
-		f.picket(doors[1], "label", "--overwrite", "node/"+h.Name, "missed="+strconv.Itoa(f.web.value))
-		f.must(h.Start(f.t.Context()))
-		f.must(f.Meet(f.t.Context()))
+		f.Run(doors[1], "", "label", "--overwrite", "node/"+h.Name, "missed="+strconv.Itoa(f.web.value))
+		f.Must(h.Start(f.T.Context()))
+		f.Must(f.Meet(f.T.Context()))
 	}
 	f.settled()
 }
 
 // updates rolls out a template, a file and a ConfigMap at the same time, through two doors.
 func (f *fleet) updates(a, b *lab.Host) {
-	f.t.Helper()
+	f.T.Helper()
 	steady := f.processesOf("steady")
 	f.web.step, f.file.step, f.config.value = f.next(), f.next(), f.next()
 	f.apply(a, f.web.String())
 	f.apply(b, configMap("config", f.config.value))
 	f.writeFrom(a)
 	for _, d := range []daemon{f.web, f.file, f.config} {
-		f.picket(b, "rollout", "status", "daemonset/"+d.name, "--timeout=60s")
-		f.eventually("an update does not finish", func() error { return f.printed(a, d) })
+		f.Run(b, "", "rollout", "status", "daemonset/"+d.name, "--timeout=60s")
+		f.Eventually("an update does not finish", func() error { return f.printed(a, d) })
 	}
 	f.sameEverywhere()
 	f.unchangedOf("steady", steady)
@@ -291,26 +294,26 @@ func (f *fleet) updates(a, b *lab.Host) {
 
 // unchangedOf compares the processes of a DaemonSet that nobody has changed.
 func (f *fleet) unchangedOf(name string, before map[string]string) {
-	f.t.Helper()
+	f.T.Helper()
 	if now := f.processesOf(name); !maps.Equal(before, now) {
-		f.t.Fatalf("an update restarted others:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
+		f.T.Fatalf("an update restarted others:\n%s", strings.Join(differences("", generic(before), generic(now)), "\n"))
 	}
 }
 
 // processesOf are those of one DaemonSet's containers.
 func (f *fleet) processesOf(name string) map[string]string {
-	f.t.Helper()
+	f.T.Helper()
 	all := f.processes()
 	maps.DeleteFunc(all, func(_, process string) bool { return !strings.Contains(process, " of "+name+"-") })
 	if len(all) == 0 {
-		f.t.Fatalf("no container of %s is found", name)
+		f.T.Fatalf("no container of %s is found", name)
 	}
 	return all
 }
 
 // printed asks for the logs of all pods of a DaemonSet, which say what they were started with.
 func (f *fleet) printed(door *lab.Host, d daemon) error {
-	out, err := f.try(door, "", "logs", "-l", "app="+d.name, "--tail=1")
+	out, err := f.Try(door, "", "logs", "-l", "app="+d.name, "--tail=1")
 	if err != nil {
 		return err
 	}
@@ -324,15 +327,15 @@ func (f *fleet) printed(door *lab.Host, d daemon) error {
 
 // reachEachOther runs a command in a pod of every host through every host, and reads its log.
 func (f *fleet) reachEachOther() {
-	f.t.Helper()
-	pods := strings.Fields(f.picket(f.Hosts[0], "get", "pods", "-l", "app=web", "-o", "name"))
+	f.T.Helper()
+	pods := strings.Fields(f.Run(f.Hosts[0], "", "get", "pods", "-l", "app=web", "-o", "name"))
 	if len(pods) != len(f.Hosts) {
-		f.t.Fatalf("the pods of web are %s", pods)
+		f.T.Fatalf("the pods of web are %s", pods)
 	}
-	f.must(f.together(func(h *lab.Host) error {
+	f.Must(f.together(func(h *lab.Host) error {
 		for _, pod := range pods {
-			err := until(func() error { // a mounted ConfigMap changes in place
-				out, err := f.try(h, "", "exec", pod, "--", "cat", "/etc/given/value")
+			err := labtest.Poll(f.Timeout, func() error { // a mounted ConfigMap changes in place
+				out, err := f.Try(h, "", "exec", pod, "--", "cat", "/etc/given/value")
 				if err == nil && out != strconv.Itoa(f.web.value) {
 					err = fmt.Errorf("%s has %q mounted, want %d", pod, out, f.web.value)
 				}
@@ -341,7 +344,7 @@ func (f *fleet) reachEachOther() {
 			if err != nil {
 				return err
 			}
-			if out, err := f.try(h, "", "logs", pod, "--tail=1"); err != nil || !strings.HasPrefix(out, "web on host-") {
+			if out, err := f.Try(h, "", "logs", pod, "--tail=1"); err != nil || !strings.HasPrefix(out, "web on host-") {
 				return fmt.Errorf("the log of %s through %s is %q: %w", pod, h.Name, out, err)
 			}
 		}

@@ -131,7 +131,7 @@ spec:
 
 // furnish gives the fleet one object of every kind, and DaemonSets that differ in what an upgrade may take for a change.
 func (f *fleet) furnish() {
-	f.t.Helper()
+	f.T.Helper()
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	f.web = daemon{name: "web"}
 	f.config = daemon{name: "config", annotations: `picket.io/restart-on-config: "true"`, spec: "hostNetwork: true"}
@@ -143,10 +143,10 @@ func (f *fleet) furnish() {
 	for _, h := range f.Hosts {
 		f.write(h, "file.yaml", f.file.String())
 	}
-	f.picket(one, "label", "node", three.Name, "kept=yes")
-	f.picket(two, "taint", "node", one.Name, "kept=yes:PreferNoSchedule")
+	f.Run(one, "", "label", "node", three.Name, "kept=yes")
+	f.Run(two, "", "taint", "node", one.Name, "kept=yes:PreferNoSchedule")
 	for _, name := range []string{"web", "config", "steady", "file"} {
-		f.eventually("no host has "+name, func() error { _, err := f.try(one, "", "get", "daemonset", name); return err })
-		f.picket(one, "rollout", "status", "daemonset/"+name, "--timeout=60s")
+		f.Eventually("no host has "+name, func() error { _, err := f.Try(one, "", "get", "daemonset", name); return err })
+		f.Run(one, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
 	}
 }

@@ -1,6 +1,4 @@
-//go:build ansible
-
-package ansible
+package labtest
 
 import (
 	"crypto/rand"
@@ -10,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -23,21 +20,30 @@ import (
 // one that runtimetest.Machine makes.
 const cgroupsOf = "picket-ansible-test"
 
-// controllerAddress is on the network of the example in docs/ansible.md.
-const controllerAddress = "10.0.0.254"
+// ControllerAddress is on the network of the example in docs/ansible.md.
+const ControllerAddress = "10.0.0.254"
 
-// machine is a system with systemd, containerd and sshd of its own. Its /usr is this one's, with the packages of scripts/test-packages.sh.
-type machine struct {
+// Machine is a system with systemd, containerd and sshd of its own. Its /usr is this one's, with the packages of scripts/test-packages.sh.
+type Machine struct {
 	t             *testing.T
-	name, address string
-	dir, key      string // of all that it has; the private key that opens it
+	Name, Address string
+	Dir           string // has its disk, in root. While it has a file named broken, the machine does not return from a reboot
+	key           string // the private key for ssh
 }
 
-// network makes the bridge that the machines are on, and this side of it.
-func network(t *testing.T) {
-	must(t, "ip", "link", "add", "machines", "type", "bridge")
-	must(t, "ip", "address", "add", controllerAddress+"/24", "dev", "machines")
-	must(t, "ip", "link", "set", "machines", "up")
+// OnController reruns the test in a runtimetest.Machine, with a bridge for BootMachine, and returns true there.
+func OnController(t *testing.T) bool {
+	t.Helper()
+	if !runtimetest.InMachine() {
+		t.Cleanup(func() { removeCgroups(t) })
+	}
+	if !runtimetest.Machine(t) {
+		return false
+	}
+	Exec(t, "ip", "link", "add", "machines", "type", "bridge")
+	Exec(t, "ip", "address", "add", ControllerAddress+"/24", "dev", "machines")
+	Exec(t, "ip", "link", "set", "machines", "up")
+	return true
 }
 
 // powerSupply runs the machine $1 in the directory $2. With --keep-unit, systemd-nspawn exits with code 133 when the machine reboots. The
@@ -57,16 +63,16 @@ while :; do
 	ip link delete vb-$1 2>/dev/null
 done`
 
-// boot starts a machine.
-func boot(t *testing.T, name, address, dir, key string) *machine {
+// BootMachine starts a machine below dir, which runs until the process of OnController exits. key is the path of a private key for ssh.
+func BootMachine(t *testing.T, name, address, dir, key string) *Machine {
 	t.Helper()
-	m := &machine{t: t, name: name, address: address, dir: filepath.Join(dir, name), key: key}
-	root := filepath.Join(m.dir, "root")
+	m := &Machine{t: t, Name: name, Address: address, Dir: filepath.Join(dir, name), key: key}
+	root := filepath.Join(m.Dir, "root")
 	debian, err := runtimetest.DebianDir()
 	m.check(err)
 	m.furnish(root)
 	m.configurePackages(root, debian)
-	at := func(name string) string { return filepath.Join(m.dir, name) }
+	at := func(name string) string { return filepath.Join(m.Dir, name) }
 	layers := fmt.Sprintf("lowerdir=/usr:%s/usr,upperdir=%s,workdir=%s", debian, at("usr"), at("work"))
 	if err := unix.Mount("overlay", filepath.Join(root, "usr"), "overlay", 0, layers); err != nil {
 		t.Fatalf("cannot make /usr of %s: %v", name, err)
@@ -76,7 +82,7 @@ func boot(t *testing.T, name, address, dir, key string) *machine {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command("sh", "-c", powerSupply, cgroupsOf, name, m.dir)
+	cmd := exec.Command("sh", "-c", powerSupply, cgroupsOf, name, m.Dir)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1"), log, log
 	if _, err := runtimetest.Launch(cmd, ""); err != nil {
 		t.Fatal(err)
@@ -85,7 +91,7 @@ func boot(t *testing.T, name, address, dir, key string) *machine {
 }
 
 // furnish makes the machine's disk, but for /usr: a copy of /etc with no service but three, and nothing else of this machine.
-func (m *machine) furnish(root string) {
+func (m *Machine) furnish(root string) {
 	m.t.Helper()
 	const units = "etc/systemd/system"
 	for _, dir := range []string{"dev", "proc", "run", "sys", "tmp", "usr", "root/.ssh", "var/lib/dpkg", "var/log"} {
@@ -94,11 +100,11 @@ func (m *machine) furnish(root string) {
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
 		m.check(os.Symlink("usr/"+dir, filepath.Join(root, dir)))
 	}
-	must(m.t, "cp", "-a", "/etc", root)
-	must(m.t, "cp", "-a", "/var/lib/dpkg", filepath.Join(root, "var/lib"))
+	Exec(m.t, "cp", "-a", "/etc", root)
+	Exec(m.t, "cp", "-a", "/var/lib/dpkg", filepath.Join(root, "var/lib"))
 	m.check(os.RemoveAll(filepath.Join(root, units)))
 	m.check(os.MkdirAll(filepath.Join(root, units, "multi-user.target.wants"), 0o755))
-	m.check(errors.Join(os.MkdirAll(filepath.Join(m.dir, "work"), 0o755), os.MkdirAll(filepath.Join(m.dir, "usr"), 0o755)))
+	m.check(errors.Join(os.MkdirAll(filepath.Join(m.Dir, "work"), 0o755), os.MkdirAll(filepath.Join(m.Dir, "usr"), 0o755)))
 
 	passwd, err := os.ReadFile("/etc/passwd")
 	m.check(err)
@@ -108,11 +114,11 @@ func (m *machine) furnish(root string) {
 	_, _ = rand.Read(id) // never fails
 	for name, text := range map[string]string{
 		"etc/fstab":                            "",
-		"etc/hostname":                         m.name + "\n",
+		"etc/hostname":                         m.Name + "\n",
 		"etc/hosts":                            "127.0.0.1 localhost\n",
 		"etc/machine-id":                       hex.EncodeToString(id) + "\n",
 		"etc/passwd":                           string(passwd) + "sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin\n",
-		"etc/systemd/network/10-host0.network": "[Match]\nName=host0\n[Network]\nAddress=" + m.address + "/24\n",
+		"etc/systemd/network/10-host0.network": "[Match]\nName=host0\n[Network]\nAddress=" + m.Address + "/24\n",
 		"root/.ssh/authorized_keys":            string(public),
 		units + "/sshd.service": "[Service]\nRuntimeDirectory=sshd\n" +
 			"ExecStartPre=-/usr/bin/ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/picket\n" + // after a reboot, the key exists
@@ -129,9 +135,9 @@ func (m *machine) furnish(root string) {
 }
 
 // configurePackages does what the installation of sudo, ufw and firewalld would do. sudo has the secure_path of RHEL, and apt has no sources.
-func (m *machine) configurePackages(root, debian string) {
+func (m *Machine) configurePackages(root, debian string) {
 	m.t.Helper()
-	must(m.t, "sh", "-ec", `cd "$0"
+	Exec(m.t, "sh", "-ec", `cd "$0"
 		rm -rf etc/apt etc/sudoers etc/sudoers.d
 		mkdir -p etc/apt/apt.conf.d etc/apt/preferences.d etc/apt/sources.list.d var/cache/apt/archives/partial var/lib/apt/lists/partial ../usr/lib
 		cp -r "$1"/etc/firewalld "$1"/etc/ufw "$1"/etc/default "$1"/etc/pam.d etc
@@ -141,57 +147,49 @@ func (m *machine) configurePackages(root, debian string) {
 		chmod 440 etc/sudoers`, root, debian)
 }
 
-func (m *machine) check(err error) {
+func (m *Machine) check(err error) {
 	m.t.Helper()
 	if err != nil {
-		m.t.Fatalf("cannot make %s: %v", m.name, err)
+		m.t.Fatalf("cannot make %s: %v", m.Name, err)
 	}
 }
 
-// try runs a command in the machine.
-func (m *machine) try(command string) (string, error) {
+// Try runs a command in the machine.
+func (m *Machine) Try(command string) (string, error) {
 	out, err := exec.Command("ssh", "-i", m.key, "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR",
-		"-o", "ConnectTimeout=5", "root@"+m.address, command).CombinedOutput()
+		"-o", "ConnectTimeout=5", "root@"+m.Address, command).CombinedOutput()
 	return string(out), err
 }
 
-func (m *machine) run(command string) string {
+// Run is Try for a command that must succeed.
+func (m *Machine) Run(command string) string {
 	m.t.Helper()
-	out, err := m.try(command)
+	out, err := m.Try(command)
 	if err != nil {
-		m.t.Fatalf("%s: %s: %v\n%s", m.name, command, err, out)
+		m.t.Fatalf("%s: %s: %v\n%s", m.Name, command, err, out)
 	}
 	return out
 }
 
-// eventually runs a command until it succeeds.
-func (m *machine) eventually(command string) string {
+// Eventually runs a command until it succeeds.
+func (m *Machine) Eventually(command string) string {
 	m.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
-		out, err := m.try(command)
-		if err == nil {
-			return out
-		}
-		if time.Now().After(deadline) {
-			console, _ := os.ReadFile(filepath.Join(m.dir, "console"))
-			m.t.Fatalf("%s: %s: %v\n%s\n%s", m.name, command, err, out, console)
-		}
-	}
-}
-
-// containers returns the picket's containers with their process ids.
-func (m *machine) containers() string {
-	m.t.Helper()
-	return m.run("ctr --namespace picket tasks list | sort")
-}
-
-func must(t *testing.T, command ...string) string {
-	t.Helper()
-	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	var out string
+	err := Poll(time.Minute, func() (err error) {
+		out, err = m.Try(command)
+		return err
+	})
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
+		console, _ := os.ReadFile(filepath.Join(m.Dir, "console"))
+		m.t.Fatalf("%s: %s: %v\n%s\n%s", m.Name, command, err, out, console)
 	}
-	return string(out)
+	return out
+}
+
+// Containers returns the picket's containers with their process ids.
+func (m *Machine) Containers() string {
+	m.t.Helper()
+	return m.Run("ctr --namespace picket tasks list | sort")
 }
 
 // removeCgroups removes what the machines left.
@@ -199,7 +197,7 @@ func removeCgroups(t *testing.T) {
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/systemd", "/sys/fs/cgroup/unified"} {
 		dir := filepath.Join(root, cgroupsOf)
 		if _, err := os.Stat(dir); err == nil {
-			must(t, "find", dir, "-depth", "-type", "d", "-exec", "rmdir", "{}", ";")
+			Exec(t, "find", dir, "-depth", "-type", "d", "-exec", "rmdir", "{}", ";")
 		}
 	}
 }

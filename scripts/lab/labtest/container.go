@@ -1,6 +1,4 @@
-//go:build packages
-
-package packaging
+package labtest
 
 import (
 	"bytes"
@@ -21,27 +19,22 @@ import (
 // bootWithin is how long systemd may take to start in the container; it takes a second or two.
 const bootWithin = time.Minute
 
-// container is a host with systemd: see container.sh.
-type container struct {
+// Container is a host with systemd: see container.sh.
+type Container struct {
 	supervisor int    // sees the container's processes
 	leader     string // the container's init, as the supervisor sees it
 }
 
-// boot starts a container that ends with the test. files are at /files there.
-func boot(t *testing.T, files string) container {
-	t.Helper()
-	return bootWith(t, files, disk{})
-}
-
-// disk describes how a container differs from this machine.
-type disk struct {
-	prepare string   // a shell script that runs in the container's root directory before the boot
-	wants   []string // units that start at the boot
+// Disk describes how a container differs from this machine.
+type Disk struct {
+	Prepare string   // a shell script that runs in the container's root directory before the boot
+	Wants   []string // units that start at the boot
 }
 
 var booted atomic.Int32
 
-func bootWith(t *testing.T, files string, d disk) container {
+// BootContainer starts a container that ends with the test. The directory files is /files there.
+func BootContainer(t *testing.T, files string, d Disk) Container {
 	t.Helper()
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil {
 		t.Fatal("systemd-nspawn is missing: apt-get install systemd-container")
@@ -50,15 +43,17 @@ func bootWith(t *testing.T, files string, d disk) container {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer notified.Close() // if later notifications filled its queue, they would block systemd-nspawn, and then the container's init
+	// If later notifications filled its queue, they would block systemd-nspawn, and then the container's init.
+	defer func() { _ = notified.Close() }()
 	var console bytes.Buffer
 	name := fmt.Sprintf("picket-package-%d-%d", os.Getpid(), booted.Add(1))
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "container.sh", name, files)
+	script := filepath.Join(moduleRoot(t), "scripts/lab/labtest/container.sh")
+	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", script, name, files)
 	wants := ""
-	for _, unit := range d.wants {
+	for _, unit := range d.Wants {
 		wants += " systemd.wants=" + unit
 	}
-	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notified.LocalAddr().String(), "PREPARE="+d.prepare, "WANTS="+wants)
+	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notified.LocalAddr().String(), "PREPARE="+d.Prepare, "WANTS="+wants)
 	cmd.Stdout, cmd.Stderr = &console, &console
 	ended, err := runtimetest.Launch(cmd, "")
 	if err != nil {
@@ -68,10 +63,10 @@ func bootWith(t *testing.T, files string, d disk) container {
 		<-ended
 		_ = notified.Close() // nobody will notify
 	}()
-	c := container{}
+	c := Container{}
 	t.Cleanup(func() {
 		if c.leader != "" {
-			_ = c.command(context.Background(), "systemctl", "poweroff").Run() // the container ends meanwhile
+			_ = c.Command(context.Background(), "systemctl", "poweroff").Run() // the container ends meanwhile
 		} else {
 			_ = cmd.Process.Kill()
 		}
@@ -92,15 +87,15 @@ func bootWith(t *testing.T, files string, d disk) container {
 			}
 			if line == "READY=1" {
 				// systemd-nspawn mounts the hierarchies of cgroup v1 read-only.
-				c.run(t, "for top in $(awk '$3 == \"cgroup\" {print $2}' /proc/mounts); do mount -o remount,bind,rw $top; done")
+				c.Run(t, "for top in $(awk '$3 == \"cgroup\" {print $2}' /proc/mounts); do mount -o remount,bind,rw $top; done")
 				return c
 			}
 		}
 	}
 }
 
-// command makes a command that runs in the container.
-func (c container) command(ctx context.Context, args ...string) *exec.Cmd {
+// Command makes a command that runs in the container.
+func (c Container) Command(ctx context.Context, args ...string) *exec.Cmd {
 	inside := []string{
 		"--target", fmt.Sprint(c.supervisor), "--mount", "--pid", "nsenter", "--target", c.leader, "--all",
 		"env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive",
@@ -108,26 +103,37 @@ func (c container) command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "nsenter", append(inside, args...)...)
 }
 
-// run runs a shell command in the container and returns what it prints.
-func (c container) run(t *testing.T, script string) string {
+// Run runs a shell command in the container and returns what it prints.
+func (c Container) Run(t *testing.T, script string) string {
 	t.Helper()
 	began := time.Now()
-	cmd := c.command(t.Context(), "sh", "-ec", script)
+	cmd := c.Command(t.Context(), "sh", "-ec", script)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	t.Logf("%4.1f s  %s\n%s%s", time.Since(began).Seconds(), script, out, stderr.Bytes())
 	if err != nil {
-		journal, _ := c.command(t.Context(), "journalctl", "--no-pager", "--lines=60").CombinedOutput()
+		journal, _ := c.Command(t.Context(), "journalctl", "--no-pager", "--lines=60").CombinedOutput()
 		t.Fatalf("%s: %v\n%s", script, err, journal)
 	}
 	return strings.TrimSpace(string(out))
 }
 
-// nothing fails the test if a shell command in the container prints anything. The command may fail.
-func (c container) nothing(t *testing.T, script string) {
+// Nothing fails the test if a shell command in the container prints anything. The command may fail.
+func (c Container) Nothing(t *testing.T, script string) {
 	t.Helper()
-	if out, _ := c.command(t.Context(), "sh", "-c", script).Output(); len(out) > 0 {
+	if out, _ := c.Command(t.Context(), "sh", "-c", script).Output(); len(out) > 0 {
 		t.Errorf("%s:\n%s", script, out)
 	}
+}
+
+// Until repeats a shell command in the container until it succeeds.
+func (c Container) Until(t *testing.T, script string) {
+	t.Helper()
+	c.Run(t, "for attempt in $(seq 240); do if "+script+"; then exit; fi; sleep 0.5; done; picket status; exit 1")
+}
+
+// NetworkNamespace returns the path of the container's network namespace.
+func (c Container) NetworkNamespace() string {
+	return fmt.Sprintf("/proc/%d/root/proc/%s/ns/net", c.supervisor, c.leader)
 }
