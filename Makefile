@@ -1,4 +1,5 @@
 # make run: a fleet of three hosts on this machine, with the examples, until make fleet-down. make fleet N=5: a fleet of five.
+# make check: lint and the quick tests, before every commit.
 # make test: the tests of every package, real containerd included. All of them install what is missing; `go test ./...` installs nothing.
 .DEFAULT_GOAL := build
 SHELL := /bin/bash
@@ -11,7 +12,14 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-.PHONY: test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
+# make lint includes vet. TIMINGS names a file to which the duration of each test is appended.
+GOTEST = $(if $(TIMINGS),go run ./scripts/timedtest '$(TIMINGS)',go test) -vet=off
+# go test starts packages in this order. The slowest come first, so that none of them runs alone at the end.
+PACKAGES = ./agent ./runtime ./cluster ./internal/dashboard ./...
+# Tests on real hosts often wait, so one more of them than there are processors runs at a time.
+AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
+
+.PHONY: check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -25,6 +33,15 @@ test-deps: deps
 	@scripts/test-packages.sh
 	@scripts/axe
 
+# The further programs that single targets need, with their Debian packages. ci-deps installs all of them.
+RACE_DEPS = gcc=build-essential
+CONFORMANCE_DEPS = bash-static=bash-static
+PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent  $(if $(PICKET_SOAK),dnf=dnf)
+ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
+ci-deps:
+	@scripts/install-deps.sh npm=npm $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
+	@$(MAKE) --no-print-directory test-deps
+
 run: deps build
 	@go run ./scripts/run
 
@@ -36,18 +53,24 @@ fleet: deps build
 fleet-down stop:
 	@go run ./scripts/run fleet-down
 
-# test adds to `go test ./...` the tests that need root, containerd or a browser, and with -run the large simulations (package longtest).
+check: lint
+	$(GOTEST) $(PACKAGES)
+
+# test adds to `go test ./...` the tests that need root, containerd or a browser, and the large simulations (package longtest).
 test: test-deps
-	go test -tags realhost -timeout 25m -run . -skip '$(FLEETS)' ./...
+	PICKET_LONG=1 $(GOTEST) -tags realhost -p $(AT_ONCE) -timeout 25m -skip '$(FLEETS)' $(PACKAGES)
 
 # fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates. Then it
 # tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
+# Only the packages that have such tests are linked. The parallel tests of test/e2e run last, after the other packages with many fleets.
 FLEETS = ^TestReal
+FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes \
+	$(sort $(dir $(shell grep -rl --include='*_test.go' --exclude-dir='.?*' '$(FLEETS:^%=^func %)' .)))
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	go test -tags realhost -count 1 -timeout 35m -run '$(FLEETS)' ./...
+	PICKET_LONG=1 $(GOTEST) -tags realhost -count 1 -parallel $(AT_ONCE) -timeout 35m -run '$(FLEETS)' $(FLEET_PACKAGES)
 	containerd=$$(scripts/containerd) && \
-		PICKET_CONTAINERD=$$containerd go test -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
+		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
 
 # node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
@@ -56,14 +79,14 @@ SHARED_ROOT = -exec 'unshare --mount --propagation shared'
 # prometheus-test runs node-exporter and Prometheus against the API for pods, on a door and a plain host. It needs micromamba.
 prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
-		go test -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
+		$(GOTEST) -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
 
 # daemons-test also runs Flannel, kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes.
 daemons-test: test-deps
 	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && flannel=$$(scripts/flannel) && \
 		coredns=$$(scripts/coredns) && PICKET_COREDNS=$$coredns \
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy PICKET_FLANNEL=$$flannel \
-		go test -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
+		$(GOTEST) -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
 
 # candidate is the pod of daemons-test that elects a leader with client-go.
 .PHONY: candidate
@@ -77,34 +100,37 @@ candidate:
 .PHONY: conformance conformance-sample
 conformance-sample: CONFORMANCEFLAGS += -sample
 conformance conformance-sample: deps build
-	@scripts/install-deps.sh bash-static=bash-static
+	@scripts/install-deps.sh $(CONFORMANCE_DEPS)
 	@go build -ldflags '-s -w' -o .scratch/bin/ ./scripts/conformance ./scripts/kubectl
 	suite=$$(scripts/conformance/suite/build) && .scratch/bin/conformance -suite "$$suite" -kubectl .scratch/bin/kubectl $(CONFORMANCEFLAGS)
 
-# upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history.
+# upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history. Its fleets
+# mostly wait, so four run at a time.
 upgrade-test: deps
-	go test -tags upgrade -count 1 -timeout 20m -v ./test/upgrade
+	$(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: build test-deps
-	@scripts/install-deps.sh ansible-playbook=ansible-core ansible-lint=ansible-lint systemd-nspawn=systemd-container
+	@scripts/install-deps.sh $(ANSIBLE_DEPS)
 	@[[ $(VERSION) != *dirty && -e dist/picket_$(VERSION:v%=%)_linux_$$(go env GOARCH).tar.gz ]] || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
-	go test -tags ansible -count 1 -timeout 20m -v ./test/ansible
+	$(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
 # ansible-newest-test runs the tests that need no machines with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
 ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
-		go test -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./test/ansible
+		$(GOTEST) -tags ansible -count 1 -timeout 20m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables)' ./test/ansible
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
-# cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags, such as -run.
+# cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags; with -run, they
+# can also select a large simulation.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 race:
-	@scripts/install-deps.sh gcc=build-essential
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -gcflags='crypto/internal/fips140/...=-race=false' -short -cpu 1 -timeout 40m $(RACEFLAGS) ./...
+	@scripts/install-deps.sh $(RACE_DEPS)
+	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
+		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -cpu 1 -timeout 40m $(RACEFLAGS) $(PACKAGES)
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64
@@ -117,10 +143,9 @@ packages:
 package-test: ARCHS = $(shell go env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
-	@command -v systemd-nspawn >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd-container; }
-	@scripts/install-deps.sh gpg=gpg gpg-agent=gpg-agent $(if $(PICKET_SOAK),dnf=dnf)
+	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
-	go test -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
+	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
 
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
@@ -152,7 +177,7 @@ reference:
 
 # bench prints what the bars of the issues are measured by; nothing fails because of time.
 bench: deps build
-	go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
+	PICKET_LONG=1 go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
 
 # scale measures a fleet of 100 real hosts, which takes half an hour. SCALEFLAGS=-help lists the options.
 scale: deps build
@@ -166,7 +191,7 @@ compare: build
 
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps
-	PICKET_SOAK=1 go test -tags realhost -run . -shuffle=on -count 1 -timeout 8h ./...
+	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...
 
 clean:
 	rm -rf bin dist .scratch

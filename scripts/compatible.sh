@@ -6,17 +6,19 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir -p .scratch
+# The format of an API file depends on the versions of Go and apidiff.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool; } | sha256sum | cut -c 1-16)
+mkdir -p "$cache"
 scripts/tool apidiff -m -w "$work/now" .
 failed=0
 mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' test/upgrade/releases.txt)
 for release in "${releases[@]}"; do
-	api=$root/.scratch/api-$release
+	api=$cache/$(git rev-parse --verify "$release^{commit}")
 	if [ ! -e "$api" ]; then
 		mkdir "$work/$release"
 		git archive "$release" | tar -x -C "$work/$release"
-		(cd "$work/$release" && "$root/scripts/tool" apidiff -m -w "$api.new" .)
-		mv "$api.new" "$api"
+		(cd "$work/$release" && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
+		mv "$api.$$" "$api"
 	fi
 	changes=$(scripts/tool apidiff -m -incompatible "$api" "$work/now" 2> >(grep -v "^Ignoring internal" >&2))
 	# The newest known level is meant to rise.
