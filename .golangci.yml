@@ -23,13 +23,14 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,prune,rbac,release,revisionmeta,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
           files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/overrides$
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/podreason$
@@ -83,6 +84,7 @@ linters:
           allow:
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/decodelimit$
             - github.com/picketd/picket/internal/droppedfields$
             - github.com/picketd/picket/agent/manifest$
@@ -97,6 +99,7 @@ linters:
           deny: *picket
           allow:
             - github.com/picketd/picket/agent/manifest$
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/runtime$
@@ -110,6 +113,7 @@ linters:
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/decodelimit$
             - github.com/picketd/picket/internal/droppedfields$
             - github.com/picketd/picket/internal/rbac$
@@ -140,6 +144,7 @@ linters:
             - github.com/picketd/picket/agent/
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/condition$
             - github.com/picketd/picket/internal/dashboard$

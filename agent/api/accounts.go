@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/internal/rbac"
 )
 
@@ -27,13 +28,9 @@ type serviceAccount struct {
 	pod *corev1.Pod
 }
 
-func accountOf(spec *corev1.PodSpec) string {
-	return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")
-}
-
 // podIdentity returns the identity of a pod's token.
 func podIdentity(pod *corev1.Pod) identity {
-	account := &serviceAccount{namespace: pod.Namespace, name: accountOf(&pod.Spec), pod: pod}
+	account := &serviceAccount{namespace: pod.Namespace, name: podspec.Account(&pod.Spec), pod: pod}
 	user := rbac.ServiceAccount(account.namespace, account.name)
 	return identity{name: user.Name, groups: user.Groups, account: account}
 }
@@ -104,8 +101,7 @@ func (a *accountAuthorizer) reach(account *serviceAccount) rbac.Reach {
 		return ok && a.remoteHost(pod) != ""
 	}}
 	for _, spec := range a.podSpecs(account) {
-		spec.ImagePullSecrets = nil
-		for _, ref := range manifest.PodRefs(account.namespace, &spec) {
+		for _, ref := range podspec.Configs(account.namespace, &spec) {
 			if ref.Kind == manifest.KindSecret {
 				reach.Secrets = append(reach.Secrets, ref.Name)
 			} else {
@@ -126,7 +122,7 @@ func (a *accountAuthorizer) podSpecs(account *serviceAccount) (specs []corev1.Po
 		workload, _ := manifest.Workload(obj)
 		template := &workload.Spec.Template
 		for part := range overrides.Parts(template) {
-			if cmp.Or(part.ServiceAccountName, part.DeprecatedServiceAccount, accountOf(&template.Spec)) == account.name {
+			if cmp.Or(part.ServiceAccountName, part.DeprecatedServiceAccount, podspec.Account(&template.Spec)) == account.name {
 				specs = append(specs, template.Spec, *part)
 			}
 		}

@@ -9,6 +9,8 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // maxAuditedText bounds each text that the audit line of a Job takes from its template.
@@ -23,7 +25,7 @@ func jobAttrs(created Object) []any {
 	}
 	spec := &j.Spec.Template.Spec
 	var images, commands []string
-	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+	for _, c := range podspec.Containers(spec) {
 		words := slices.Concat(c.Command, c.Args)
 		for i, word := range words {
 			words[i] = quoteWord(strings.ReplaceAll(word, "$$", "$")) // as the process receives it

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
@@ -77,7 +78,7 @@ func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digest
 			if i < len(history)-1 && len(running[n])+len(lacking[n]) == 0 {
 				continue
 			}
-			for _, ref := range imageReferences(cmp.Or(overrides.Spec(template, n), &corev1.PodSpec{})) {
+			for _, ref := range podspec.ImageReferences(cmp.Or(overrides.Spec(template, n), &corev1.PodSpec{})) {
 				_, digest, _ := strings.Cut(ref, "@")
 				list = append(list, FleetImage{
 					Reference: ref, Digest: cmp.Or(digest, digests[hash][ref]), DaemonSets: []string{ds.Namespace + "/" + ds.Name},
@@ -102,20 +103,6 @@ func hostsByOverride(revision string, statuses []Status) (running, lacking map[i
 		}
 	}
 	return running, lacking
-}
-
-// imageReferences returns the sorted, unique image references of a pod.
-func imageReferences(spec *corev1.PodSpec) (list []string) {
-	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
-		list = append(list, c.Image)
-	}
-	for _, v := range spec.Volumes {
-		if v.Image != nil {
-			list = append(list, v.Image.Reference)
-		}
-	}
-	slices.Sort(list)
-	return slices.Compact(list)
 }
 
 // MergeImages joins the entries of equal images, and sorts them.

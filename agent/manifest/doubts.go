@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // Doubts returns warnings about fields that are valid and honoured but probably a mistake, such as duplicate variables, fractional bytes
@@ -68,7 +70,7 @@ func (d *linter) checkTemplate(ds *appsv1.DaemonSet) {
 
 // checkAppArmor warns about AppArmor annotations that no field replaces.
 func (d *linter) checkAppArmor(annotations map[string]string, pod *corev1.PodSpec, path *field.Path) {
-	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
+	for _, c := range podspec.Containers(pod) {
 		key := corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix + c.Name
 		if annotations[key] != "" && (c.SecurityContext == nil || c.SecurityContext.AppArmorProfile == nil) {
 			d.warn(path.Key(key), `deprecated since v1.30; use the "appArmorProfile" field instead`)

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // This file decides for every field of a DaemonSet whether picket honours it. TestEveryFieldHasAVerdict fails if a field is missing here.
@@ -259,7 +261,7 @@ func (t ruleTable) addHandlerRules(path string) {
 
 func isUnknownPortName(f fieldValue) bool {
 	port := f.value.(intstr.IntOrString)
-	return port.Type == intstr.String && !slices.ContainsFunc(slices.Concat(f.pod.InitContainers, f.pod.Containers), func(c corev1.Container) bool {
+	return port.Type == intstr.String && !slices.ContainsFunc(podspec.Containers(f.pod), func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.Name == port.StrVal })
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	resourcehelper "k8s.io/component-helpers/resource"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 func validateContainers(spec *corev1.PodSpec, volumes map[string]*corev1.Volume, path *field.Path) field.ErrorList {
@@ -190,7 +192,7 @@ func validatePodResources(spec *corev1.PodSpec, path *field.Path) field.ErrorLis
 				"must be greater than or equal to aggregate container requests of "+sum.String()))
 		}
 	}
-	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+	for _, c := range podspec.Containers(spec) {
 		for _, name := range sortedKeys(c.Resources.Limits) {
 			limit := c.Resources.Limits[name]
 			if most, ok := spec.Resources.Limits[name]; ok && limit.Cmp(most) > 0 {

@@ -6,10 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 func hostPathType(s *corev1.HostPathVolumeSource) corev1.HostPathType {
@@ -64,7 +65,7 @@ func checkHostPathAhead(s *corev1.HostPathVolumeSource, writable []string) error
 
 // WritableHostPaths returns the paths of the hostPath volumes that a pod's containers can write to.
 func WritableHostPaths(pod *corev1.Pod) (paths []string) {
-	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+	for _, c := range podspec.Containers(&pod.Spec) {
 		for _, vm := range c.VolumeMounts {
 			if volume := (volumes{resolver{pod: pod}}).byName(vm.Name); volume != nil && volume.HostPath != nil && !vm.ReadOnly {
 				paths = append(paths, volume.HostPath.Path)

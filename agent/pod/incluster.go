@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -50,7 +51,7 @@ func NeedsToken(pod *corev1.Pod, api API) bool {
 	projectsToken := func(v corev1.Volume) bool {
 		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
 	}
-	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || cmp.Or(pod.Spec.ServiceAccountName, "default") != "default"
+	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || podspec.Account(&pod.Spec) != podspec.DefaultAccount
 	return asks && resolver{pod: pod, api: api}.automountsToken() || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
 }
 
@@ -92,7 +93,7 @@ func (r resolver) automountsToken() bool {
 		return false
 	}
 	automount := r.pod.Spec.AutomountServiceAccountToken
-	if account, ok := r.api.ServiceAccount(r.pod.Namespace, cmp.Or(r.pod.Spec.ServiceAccountName, "default")); ok {
+	if account, ok := r.api.ServiceAccount(r.pod.Namespace, podspec.Account(&r.pod.Spec)); ok {
 		automount = cmp.Or(automount, account.AutomountServiceAccountToken)
 	}
 	return ptr.Deref(automount, true)

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // The containers of a Job's pod start at most once, except for sidecars and ephemeral containers. Each has a permit, an empty file that is
@@ -34,7 +35,7 @@ func startedOnce(p *corev1.Pod) (names []string) {
 	if !IsOfJob(p) {
 		return nil
 	}
-	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+	for _, c := range podspec.Containers(&p.Spec) {
 		if initRole(&c) != roleSidecar {
 			names = append(names, c.Name)
 		}

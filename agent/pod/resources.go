@@ -11,6 +11,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/kubectl/pkg/util/qos"
 
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -68,7 +69,7 @@ var limitedBy = map[string]string{"cpu": "cpu", "memory": "memory", "hugetlb": c
 // missingLimitEvents returns events about limits that do not apply because the host's cgroups lack the controller.
 func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 	for _, controller := range missing {
-		for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		for _, c := range podspec.Containers(&pod.Spec) {
 			for name := range limitsOf(pod, &c) {
 				if strings.HasPrefix(string(name), limitedBy[controller]) {
 					list = append(list, kubeEvent{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
@@ -97,7 +98,7 @@ func podResources(pod *corev1.Pod) *runtime.Resources {
 // isLimited reports whether every container of the pod has a limit for the resource.
 func isLimited(pod *corev1.Pod, name corev1.ResourceName) bool {
 	isUnlimited := func(c corev1.Container) bool { return isZero(limitsOf(pod, &c), name) }
-	return !slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), isUnlimited)
+	return !slices.ContainsFunc(podspec.Containers(&pod.Spec), isUnlimited)
 }
 
 // cgroupValues converts a CPU request and limits to cgroup values.

@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -29,7 +30,7 @@ func mountsLate(pod *corev1.Pod, container string, vm corev1.VolumeMount) bool {
 	case volume.HostPath != nil:
 		return true
 	}
-	for _, earlier := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+	for _, earlier := range podspec.Containers(&pod.Spec) {
 		if earlier.Name == container {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // picketd sets these annotations on the Node of a host that has runtime.cniConf.
@@ -58,7 +59,7 @@ func Find(obj any) *Installer {
 }
 
 func isWritable(pod *corev1.PodSpec, volume string) bool {
-	return slices.ContainsFunc(slices.Concat(pod.InitContainers, pod.Containers), func(c corev1.Container) bool {
+	return slices.ContainsFunc(podspec.Containers(pod), func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == volume && !m.ReadOnly })
 	})
 }

@@ -12,6 +12,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 type revision struct {
@@ -118,7 +120,7 @@ func imagesOf(r appsv1.ControllerRevision) []string {
 	if json.Unmarshal(r.Data.Raw, &ds) != nil { // a newer release may store something else
 		return images
 	}
-	for _, c := range slices.Concat(ds.Spec.Template.Spec.InitContainers, ds.Spec.Template.Spec.Containers) {
+	for _, c := range podspec.Containers(&ds.Spec.Template.Spec) {
 		images = append(images, c.Image)
 	}
 	return images

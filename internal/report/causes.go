@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // This file recognizes two common mistakes whose fix is known: a wrong image name, and a missing ConfigMap or Secret.
@@ -28,7 +29,7 @@ func createCommand(namespace, message string) string {
 // setImageCommand returns the command that replaces an image that the registry does not have; "" if no lookup had that result.
 func setImageCommand(ds *appsv1.DaemonSet) string {
 	messages, spec := "; "+ConditionOf(ds, daemonset.ConditionImages).Message, &ds.Spec.Template.Spec
-	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+	for _, c := range podspec.Containers(spec) {
 		if strings.Contains(messages, "; "+c.Image+daemonset.ImageNotFound) {
 			return "picket set image ds/" + ds.Name + " " + c.Name + "=IMAGE" + NamespaceFlag(ds.Namespace) + "  # or correct the manifest and apply it"
 		}

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -21,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -55,7 +55,7 @@ func (g Grants) anyPod(node, namespace string, names func(annotations map[string
 // vouchers do not cover the account.
 func (g Grants) RunsAccount(node, namespace, account string) bool {
 	uses := func(_ map[string]string, spec *corev1.PodSpec) bool {
-		return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default") == account
+		return podspec.Account(spec) == account
 	}
 	return g.anyDaemon(node, namespace, uses) || g.anyJob(node, namespace, uses)
 }
@@ -162,20 +162,6 @@ func (g Grants) templateOf(ds *appsv1.DaemonSet, revision string) *corev1.PodTem
 	return nil
 }
 
-// AddImages adds the image references of a pod to a set.
-func AddImages(to map[string]bool, pod *corev1.PodSpec) {
-	for _, list := range [][]corev1.Container{pod.InitContainers, pod.Containers} {
-		for _, c := range list {
-			to[c.Image] = true
-		}
-	}
-	for _, v := range pod.Volumes {
-		if v.Image != nil {
-			to[v.Image.Reference] = true
-		}
-	}
-}
-
 // MayPull reports whether a host may fetch content from one of the repositories, which requires that one of its pods uses the repository.
 // Registries also grant permissions per repository.
 func (g Grants) MayPull(node string, repositories []string) bool {
@@ -186,12 +172,7 @@ func (g Grants) MayPull(node string, repositories []string) bool {
 
 // UsesRepository reports whether a pod has an image from one of the repositories.
 func UsesRepository(spec *corev1.PodSpec, repositories []string) bool {
-	used := map[string]bool{}
-	AddImages(used, spec)
-	for ref := range used {
-		if slices.Contains(repositories, runtime.ImageRepository(ref)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(podspec.Images(spec), func(i podspec.Image) bool {
+		return slices.Contains(repositories, runtime.ImageRepository(i.Reference))
+	})
 }

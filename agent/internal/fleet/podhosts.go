@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -20,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 const (
@@ -69,17 +69,15 @@ func (h PodHosts) RecentWrites(pod *corev1.Pod) (versions []string) {
 // usedBy returns a function that reports whether a pod uses the object with a key.
 func usedBy(pod *corev1.Pod) func(key string) bool {
 	spec := &pod.Spec
-	refs := append(manifest.PodRefs(pod.Namespace, spec),
-		manifest.Ref{Kind: manifest.KindNamespace, Name: pod.Namespace},
-		manifest.Ref{Kind: manifest.KindNode, Name: spec.NodeName},
-		manifest.Ref{Kind: manifest.KindRuntimeClass, Name: ptr.Deref(spec.RuntimeClassName, "")},
-		manifest.Ref{Kind: manifest.KindServiceAccount, Namespace: pod.Namespace, Name: cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")},
+	refs := append(podspec.Objects(pod.Namespace, spec),
+		podspec.Ref{Kind: manifest.KindNamespace, Name: pod.Namespace},
+		podspec.Ref{Kind: manifest.KindNode, Name: spec.NodeName},
 	)
 	links := ptr.Deref(spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
 	return func(key string) bool {
 		ref, _ := objects.RefOf(key)
 		linked := ref.Kind == manifest.KindService && ref.Namespace == pod.Namespace || ref.Kind == manifest.KindServiceCIDR
-		return objects.IsUserKey(key) && (links && linked || slices.Contains(refs, ref))
+		return objects.IsUserKey(key) && (links && linked || slices.Contains(refs, podspec.Ref(ref)))
 	}
 }
 

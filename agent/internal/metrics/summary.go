@@ -16,6 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // sampleInterval separates the two samples of a CPU rate, if there is no recent sample.
@@ -170,7 +171,7 @@ func cpuStats(at metav1.Time, total time.Duration, rate corev1.ResourceList) *st
 
 // memoryLimit returns a container's limit in bytes, or 0 if it has none.
 func memoryLimit(p *corev1.Pod, container string) int64 {
-	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+	for _, c := range podspec.Containers(&p.Spec) {
 		if c.Name == container {
 			return c.Resources.Limits.Memory().Value()
 		}

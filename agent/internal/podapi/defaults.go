@@ -12,13 +12,11 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/podspec"
 )
 
-const (
-	defaultAccount = "default"
-	// RootCAConfigMap is the CA bundle of the pod API. Each host provides its own, and none is stored.
-	RootCAConfigMap = "kube-root-ca.crt"
-)
+// RootCAConfigMap is the CA bundle of the pod API. Each host provides its own, and none is stored.
+const RootCAConfigMap = "kube-root-ca.crt"
 
 // Defaults publishes the ServiceAccount and the ConfigMap that every namespace has. They are in the cache only, and never stored. Its
 // methods run in the agent's loop. The zero value publishes nothing.
@@ -36,7 +34,7 @@ func (d Defaults) Publish(namespace string) {
 	cache, accounts := d.Issuer.cache, objects.Resources[manifest.KindServiceAccount]
 	ns, exists := cache.Get(objects.Resources[manifest.KindNamespace], "", namespace)
 	if !exists {
-		cache.Delete(accounts, namespace, defaultAccount)
+		cache.Delete(accounts, namespace, podspec.DefaultAccount)
 		cache.Delete(objects.ResourceConfigMaps, namespace, RootCAConfigMap)
 		return
 	}
@@ -45,8 +43,8 @@ func (d Defaults) Publish(namespace string) {
 		uid := daemonset.UID(kind, namespace, name, d.Store.Birth(objects.Key(manifest.Ref{Kind: kind, Namespace: namespace, Name: name})))
 		return metav1.ObjectMeta{Namespace: namespace, Name: name, UID: uid, CreationTimestamp: ns.GetCreationTimestamp()}
 	}
-	if _, exists := cache.Get(accounts, namespace, defaultAccount); !exists {
-		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(manifest.KindServiceAccount, defaultAccount)})
+	if _, exists := cache.Get(accounts, namespace, podspec.DefaultAccount); !exists {
+		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(manifest.KindServiceAccount, podspec.DefaultAccount)})
 	}
 	if ca, err := d.Issuer.CACertificate(); err == nil { // else PublishAll follows when the keys are loaded
 		cache.Set(objects.ResourceConfigMaps, &corev1.ConfigMap{

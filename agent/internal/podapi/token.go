@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // apiAudience is the issuer of all tokens, and the audience of those for the API. It is Kubernetes' usual value.
@@ -40,7 +41,7 @@ func (i *Issuer) Token(p *corev1.Pod, audience string) (string, error) {
 	if k == nil {
 		return "", errNoKeys
 	}
-	account := cmp.Or(p.Spec.ServiceAccountName, defaultAccount)
+	account := podspec.Account(&p.Spec)
 	return jwt.NewWithClaims(jwt.SigningMethodHS256, claims{
 		RegisteredClaims: jwt.RegisteredClaims{
 			Issuer: apiAudience, Subject: "system:serviceaccount:" + p.Namespace + ":" + account, Audience: jwt.ClaimStrings{cmp.Or(audience, apiAudience)},

@@ -1,7 +1,6 @@
 package pruner
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/rbac"
 )
@@ -123,15 +123,10 @@ func usedByTemplate(namespace string, template *corev1.PodTemplateSpec) (refs []
 	return refs
 }
 
-// usedByPod returns the ConfigMaps, the Secrets, the ServiceAccount and the RuntimeClass of a pod.
+// usedByPod returns the objects that a pod refers to.
 func usedByPod(namespace string, spec *corev1.PodSpec) (refs []prune.Ref) {
-	for _, ref := range manifest.PodRefs(namespace, spec) {
+	for _, ref := range podspec.Objects(namespace, spec) {
 		refs = append(refs, prune.Ref(ref))
-	}
-	account := cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, "default")
-	refs = append(refs, prune.Ref{Kind: manifest.KindServiceAccount, Namespace: namespace, Name: account})
-	if spec.RuntimeClassName != nil {
-		refs = append(refs, prune.Ref{Kind: manifest.KindRuntimeClass, Name: *spec.RuntimeClassName})
 	}
 	return refs
 }

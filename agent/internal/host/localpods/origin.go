@@ -3,7 +3,6 @@ package localpods
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // This file compares what pods took from the Node when they were created (daemonset.Origin) with the present Node, and publishes it.
@@ -76,7 +76,7 @@ func lacksOnlyTopology(p *corev1.Pod, next daemonset.Origin) bool {
 	if daemonset.OriginOf(p) != (daemonset.Origin{Override: next.Override}) || p.Annotations[daemonset.AnnotationNotOnNode] != "" {
 		return false
 	}
-	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+	for _, c := range podspec.Containers(&p.Spec) {
 		for _, e := range c.Env {
 			if from := e.ValueFrom; from != nil && from.FieldRef != nil && strings.Contains(from.FieldRef.FieldPath, "'topology.kubernetes.io/") {
 				return false

@@ -8,9 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // ErrNotAdopted prevents a collection before the agent knows which containers run.
@@ -26,7 +26,7 @@ func (m *Manager) PinnedImages() ([]string, error) {
 	pinned := map[string]bool{}
 	for _, h := range m.localPods.Pods.ByUID {
 		if !h.Retired {
-			fleet.AddImages(pinned, &h.Pod.Spec)
+			pinImages(pinned, &h.Pod.Spec, nil)
 		}
 	}
 	for _, i := range m.Digests.Get(objects.Imports).Revisions {
@@ -60,9 +60,7 @@ func (m *Manager) PinnedImages() ([]string, error) {
 
 // pinImages adds the images of a pod to a set, also with their digests.
 func pinImages(pinned map[string]bool, spec *corev1.PodSpec, digests map[string]string) {
-	own := map[string]bool{}
-	fleet.AddImages(own, spec)
-	for ref := range own {
+	for _, ref := range podspec.ImageReferences(spec) {
 		if pinned[ref] = true; objects.IsDigest(digests[ref]) {
 			pinned[ref+"@"+digests[ref]] = true
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // InTemplate returns the tags of a template and its overrides with their pull policies. It omits policy Never, with which a host uses its
@@ -40,24 +41,21 @@ func readTags(template *corev1.PodTemplateSpec) specs.Tags {
 		if set.MayChangeImages(override) {
 			spec = cmp.Or(overrides.Spec(template, override), &corev1.PodSpec{})
 		}
-		add := func(ref string, policy corev1.PullPolicy) {
-			if ref == "" || hasDigest(ref) || policy == corev1.PullNever {
-				return
+		for _, i := range podspec.Images(spec) {
+			if !isPinnable(i) {
+				continue
 			}
+			ref := i.Reference
 			if tags.Overrides[ref] = append(tags.Overrides[ref], override); tags.Policies[ref] != corev1.PullAlways {
-				tags.Policies[ref] = policy
-			}
-		}
-		for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
-			add(c.Image, c.ImagePullPolicy)
-		}
-		for _, v := range spec.Volumes {
-			if v.Image != nil {
-				add(v.Image.Reference, v.Image.PullPolicy)
+				tags.Policies[ref] = i.PullPolicy
 			}
 		}
 	}
 	return tags
+}
+
+func isPinnable(i podspec.Image) bool {
+	return i.Reference != "" && !hasDigest(i.Reference) && i.PullPolicy != corev1.PullNever
 }
 
 // repositoryUsers returns a function that reports whether an override of a template has an image from a repository, or nil if none has.

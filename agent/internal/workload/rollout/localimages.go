@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -59,16 +60,8 @@ func localImages(ctx context.Context, containerd core.ContainerRuntime, p *corev
 }
 
 // taggedImages returns the images of a pod's containers and volumes, except those that are named by a digest.
-func taggedImages(p *corev1.Pod) (images []corev1.ImageVolumeSource) {
+func taggedImages(p *corev1.Pod) []podspec.Image {
 	p = p.DeepCopy()
 	manifest.DefaultPod(p)
-	for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
-		images = append(images, corev1.ImageVolumeSource{Reference: c.Image, PullPolicy: c.ImagePullPolicy})
-	}
-	for _, v := range p.Spec.Volumes {
-		if v.Image != nil {
-			images = append(images, *v.Image)
-		}
-	}
-	return slices.DeleteFunc(images, func(i corev1.ImageVolumeSource) bool { return i.Reference == "" || strings.Contains(i.Reference, "@") })
+	return slices.DeleteFunc(podspec.Images(&p.Spec), func(i podspec.Image) bool { return i.Reference == "" || strings.Contains(i.Reference, "@") })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -136,7 +137,7 @@ func readsChangedField(created, next *corev1.Pod) bool {
 		return values
 	}
 	before, after := fields(created), fields(next)
-	for _, c := range slices.Concat(next.Spec.InitContainers, next.Spec.Containers) {
+	for _, c := range podspec.Containers(&next.Spec) {
 		for _, e := range c.Env {
 			if from := e.ValueFrom; from != nil && from.FieldRef != nil && before[from.FieldRef.FieldPath] != after[from.FieldRef.FieldPath] {
 				return true
