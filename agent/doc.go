@@ -27,7 +27,7 @@
 //
 //	backend.Write                  calls loop.routeWrite in the loop; filesync.Consumer.Apply does the same for a file
 //	core.Env.Commit                Store.PutAll signs the object and saves it; loop.Apply publishes it
-//	rollout.Manager.PlanDue        daemonset.Plan decides; the planner's memory is saved before any action
+//	rollout.Manager.RunDue         daemonset.Plan decides; the planner's memory is saved before any action
 //	localpods.Manager.CreatePod    pods.Set.Create saves the pod's record and starts its pod.Worker
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
 //

@@ -177,6 +177,7 @@ func (l *loop) run(ctx context.Context) {
 	defer close(l.Stopped)
 	runtimeEvents := l.Runtime.Subscribe(ctx)
 	l.hosts.ReportContainerd(false) // until containerd has answered
+	round := l.newRound(ctx)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -206,7 +207,7 @@ func (l *loop) run(ctx context.Context) {
 			l.hosts.GossipChanged()
 		case <-timer.C:
 		}
-		timer.Reset(l.runRound(ctx))
+		timer.Reset(round.Run(ctx))
 		l.lastRound.Store(int64(l.Now().Sub(l.StartedAt)))
 	}
 }
@@ -240,43 +241,6 @@ func (l *loop) setConnected(ctx context.Context, up bool) {
 		l.Log.Info("the connection to containerd changed", "connected", up, "version", l.Node.Report.Info.ContainerRuntimeVersion)
 	}
 	l.hosts.ReportContainerd(up)
-}
-
-// runRound plans every DaemonSet and Job that has changed or is due, and executes the decisions. It returns how long the loop may sleep.
-func (l *loop) runRound(ctx context.Context) time.Duration {
-	l.leases.BeginRound()
-	now := l.Now()
-	l.localPods.EnsureAdopted(ctx)
-	sleep := min(core.Tick, l.localPods.EnforceDeadlines(now))
-	l.hosts.PublishChanges()
-	l.localPods.ReportPods()
-	l.registry.RefreshTerminating()
-	l.archive.SaveOwner()
-	l.Events.Expire()
-	l.localPods.Pods.RetrySaves(now)
-	l.secrets.SyncSecrets()
-	l.localPods.ReleaseWaitingPods(now)
-	l.signer.WatchIdentity(now)
-	for _, t := range []core.Task{ // a task that another task schedules runs in the next round
-		l.hosts.ReportTask(), l.signer.ResignOwnTask(), l.signer.OrphansTask(), l.hosts.MembersTask(),
-		l.archive.ArchiveTask(), l.levels.LevelTask(), l.conflicts.PruneTask(), l.secrets.DropTask(), l.ownNode.ExpiryTask(),
-		l.compactor.CompactTask(), l.services.CheckTask(), l.jobs.ForgetTask(), l.registry.ConfigsTask(),
-	} {
-		if !t.Due.IsZero() && !now.Before(t.Due) {
-			t.Run()
-		}
-	}
-	if due := l.hosts.MembersTask().Due; !due.IsZero() {
-		sleep = min(sleep, max(due.Sub(now), 0))
-	}
-	l.localPods.AssignFreedPorts() // the planner must know if a port that a warm pod needs is in use
-	sleep = min(sleep, l.podRanges.RunDue(now))
-	sleep = min(sleep, l.conflicts.MergeDue(now), l.rollout.PlanDue(ctx, now), l.jobs.RunDue(ctx, now))
-	sleep = min(sleep, l.reboot.RunDue(now), l.progress.AggregateStale(now)) // a changed mark makes the statuses stale
-	if l.localPods.AssignFreedPorts() || l.hosts.HasUnpublished() {
-		return 0
-	}
-	return sleep
 }
 
 // PlacementChanged implements hosts.Listener.

@@ -3,12 +3,10 @@ package core
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/netip"
-	goruntime "runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -137,19 +135,13 @@ func (e *Env) ReportFailure(reason string, err error) {
 	e.Events.Record(e.Node.Reference(), corev1.EventTypeWarning, reason, err.Error())
 }
 
-// Do runs f in the loop, waits for it and returns its error. If ctx is done first, f may still run. A panic in f is returned as an error,
-// so that one bad request or manifest cannot crash the agent, or crash-loop it.
+// Do runs f in the loop, waits for it and returns its error. If ctx is done first, f may still run. A panic in f is returned as an error.
 func (e *Env) Do(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	call := func() {
-		defer func() {
-			if r := recover(); r != nil {
-				stack := make([]byte, 8<<10)
-				e.Log.Error("panic", "panic", r, "stack", string(stack[:goruntime.Stack(stack, false)]))
-				done <- fmt.Errorf("internal error in picketd (this is a bug): %v", r)
-			}
-		}()
-		done <- f()
+		if err := e.Recover(func() { done <- f() }); err != nil {
+			done <- err
+		}
 	}
 	select {
 	case e.Requests <- call:
@@ -172,12 +164,6 @@ func Signal(bell chan struct{}) {
 	case bell <- struct{}{}:
 	default:
 	}
-}
-
-// Task is work that a manager has scheduled for a later round.
-type Task struct {
-	Due time.Time // zero is never
-	Run func()
 }
 
 // Inform reports a normal event of this host in the log and as an event of its Node.

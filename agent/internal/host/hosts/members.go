@@ -135,7 +135,7 @@ func (m *Manager) MemberNames() []string {
 
 // MembersTask is the next reading of the list of members.
 func (m *Manager) MembersTask() core.Task {
-	return core.Task{Due: m.nextMemberRefresh, Run: m.RefreshMembers}
+	return core.Task{Due: &m.nextMemberRefresh, Run: m.RefreshMembers, Punctual: true}
 }
 
 // GossipChanged schedules a reading of the list of members.

@@ -146,7 +146,7 @@ func (m *Manager) UpdateRemoved() {
 }
 
 // ReportTask is the next comparison of this host's Report with the stored one.
-func (m *Manager) ReportTask() core.Task { return core.Task{Due: m.nextReport, Run: m.SaveReport} }
+func (m *Manager) ReportTask() core.Task { return core.Task{Due: &m.nextReport, Run: m.SaveReport} }
 
 // BeginShutdown records that the host is shutting down, and reports it to the other hosts.
 func (m *Manager) BeginShutdown() {

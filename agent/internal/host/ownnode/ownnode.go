@@ -111,7 +111,7 @@ func (m *Manager) presentOwners() map[nodes.Owner]bool {
 }
 
 // ExpiryTask is the next check for fields whose owner is gone.
-func (m *Manager) ExpiryTask() core.Task { return core.Task{Due: m.nextExpiry, Run: m.expire} }
+func (m *Manager) ExpiryTask() core.Task { return core.Task{Due: &m.nextExpiry, Run: m.expire} }
 
 func (m *Manager) expire() {
 	now, before := m.Now(), m.Node.Report.Daemons

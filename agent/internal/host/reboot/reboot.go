@@ -179,7 +179,7 @@ func (m *Manager) setRequested(job types.UID) error {
 }
 
 // RunDue updates the marks, and passes a request to systemd when it is due. It returns how long the loop may sleep.
-func (m *Manager) RunDue(now time.Time) time.Duration {
+func (m *Manager) RunDue(_ context.Context, now time.Time) time.Duration {
 	if m.machine != nil && !m.published && fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		m.published = true
 		m.hosts.SaveReport()

@@ -171,4 +171,4 @@ func (m *Manager) SyncSecrets() {
 }
 
 // DropTask is the next removal of contents that this host does not need.
-func (m *Manager) DropTask() core.Task { return core.Task{Due: m.nextDrop, Run: m.dropUnneeded} }
+func (m *Manager) DropTask() core.Task { return core.Task{Due: &m.nextDrop, Run: m.dropUnneeded} }

@@ -6,6 +6,7 @@ package podranges
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"net/netip"
 	"slices"
@@ -87,7 +88,7 @@ func (m *Manager) passAfter(delay time.Duration) {
 }
 
 // RunDue does the work that is due, and returns how long the loop may sleep.
-func (m *Manager) RunDue(now time.Time) time.Duration {
+func (m *Manager) RunDue(_ context.Context, now time.Time) time.Duration {
 	if !m.inUse {
 		return core.Tick
 	}

@@ -73,7 +73,7 @@ func (m *Manager) Changed() {
 }
 
 // CheckTask is the next check for conflicts and for the Service proxy.
-func (m *Manager) CheckTask() core.Task { return core.Task{Due: m.nextCheck, Run: m.check} }
+func (m *Manager) CheckTask() core.Task { return core.Task{Due: &m.nextCheck, Run: m.check} }
 
 func (m *Manager) check() {
 	now := m.Now()

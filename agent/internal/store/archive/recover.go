@@ -233,5 +233,5 @@ func newerRevocations(old, current *cluster.Store) (writes []cluster.Write) {
 
 // ArchiveTask is the next check of the archived states.
 func (m *Manager) ArchiveTask() core.Task {
-	return core.Task{Due: m.nextArchiveCheck, Run: m.RecoverArchived}
+	return core.Task{Due: &m.nextArchiveCheck, Run: m.RecoverArchived}
 }

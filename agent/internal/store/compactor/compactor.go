@@ -57,7 +57,7 @@ func (m *Manager) CheckSoon() {
 }
 
 // CompactTask is the next check of the number of tombstones.
-func (m *Manager) CompactTask() core.Task { return core.Task{Due: m.nextCheck, Run: m.compact} }
+func (m *Manager) CompactTask() core.Task { return core.Task{Due: &m.nextCheck, Run: m.compact} }
 
 func (m *Manager) compact() {
 	m.nextCheck = time.Time{}

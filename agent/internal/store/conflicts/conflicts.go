@@ -273,7 +273,7 @@ func (m *Manager) allCaughtUp(now time.Time) bool {
 }
 
 // PruneTask is the next deletion of replaced versions.
-func (m *Manager) PruneTask() core.Task { return core.Task{Due: m.nextPrune, Run: m.pruneReplaced} }
+func (m *Manager) PruneTask() core.Task { return core.Task{Due: &m.nextPrune, Run: m.pruneReplaced} }
 
 // LoadConflicts reads the lost writes and their reports when the agent starts.
 func (m *Manager) LoadConflicts() {

@@ -140,7 +140,7 @@ func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 }
 
 // LevelTask is the next check whether the fleet level can rise.
-func (m *Manager) LevelTask() core.Task { return core.Task{Due: m.nextLevelCheck, Run: m.checkLevel} }
+func (m *Manager) LevelTask() core.Task { return core.Task{Due: &m.nextLevelCheck, Run: m.checkLevel} }
 
 // adoptLabels returns the writes that preserve the restricted labels of hosts when the fleet is raised. Afterwards, restricted labels in a
 // host's configuration are ignored.

@@ -115,7 +115,7 @@ func (m *Manager) CheckConfigsSoon() {
 
 // ConfigsTask adds the revisions and snapshots that are missing after a merge or an upgrade.
 func (m *Manager) ConfigsTask() core.Task {
-	return core.Task{Due: m.nextConfigCheck, Run: m.checkConfigs}
+	return core.Task{Due: &m.nextConfigCheck, Run: m.checkConfigs}
 }
 
 func (m *Manager) checkConfigs() {

@@ -127,11 +127,13 @@ func (m *Manager) ResignSoon() {
 func (m *Manager) ResignAfter(d time.Duration) { m.nextOrphanCheck = m.Now().Add(d) }
 
 // ResignOwnTask is the re-signing of this host's own objects.
-func (m *Manager) ResignOwnTask() core.Task { return core.Task{Due: m.nextOwnResign, Run: m.resignOwn} }
+func (m *Manager) ResignOwnTask() core.Task {
+	return core.Task{Due: &m.nextOwnResign, Run: m.resignOwn}
+}
 
 // OrphansTask is the next check for objects whose signature is refused.
 func (m *Manager) OrphansTask() core.Task {
-	return core.Task{Due: m.nextOrphanCheck, Run: m.resignOrphans}
+	return core.Task{Due: &m.nextOrphanCheck, Run: m.resignOrphans}
 }
 
 // resignOrphans re-signs objects that other hosts no longer accept: the door that signed them was deleted, or its certificate was

@@ -88,5 +88,5 @@ func (r *run) remove(now time.Time) {
 
 // ForgetTask is the next deletion of the finishes and stages of deleted Jobs. The periodic one would let the state file grow in a burst.
 func (m *Manager) ForgetTask() core.Task {
-	return core.Task{Due: m.nextForget, Run: func() { m.nextForget = time.Time{}; m.hosts.ForgetObsolete() }}
+	return core.Task{Due: &m.nextForget, Run: func() { m.nextForget = time.Time{}; m.hosts.ForgetObsolete() }}
 }

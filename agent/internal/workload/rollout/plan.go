@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 )
 
-// PlanDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.
-func (m *Manager) PlanDue(ctx context.Context, now time.Time) (sleep time.Duration) {
+// RunDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.
+func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duration) {
 	sleep = core.Tick
 	for name, d := range m.specs.Entries {
 		if m.Now().Sub(now) > core.MaxRound {

@@ -1,0 +1,28 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/core"
+)
+
+// Scheduled tasks wait for the next tick, so that they add no wake-ups to an idle agent.
+func TestIdleLoopWakesOncePerTick(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.after(time.Second) // the ticks and the tasks are due at different times from now on
+		h.apply(webOf("busybox:1", ""))
+		h.after(time.Minute)
+		const idle, sample = 10 * time.Minute, 50 * time.Millisecond
+		rounds, last := 0, h.loop.lastRound.Load()
+		for range idle / sample {
+			h.after(sample)
+			if at := h.loop.lastRound.Load(); at != last {
+				rounds, last = rounds+1, at
+			}
+		}
+		if want := int(idle / core.Tick); rounds != want {
+			t.Errorf("%d rounds in %s, want %d", rounds, idle, want)
+		}
+	})
+}
