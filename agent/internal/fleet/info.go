@@ -3,7 +3,6 @@ package fleet
 import (
 	"sync"
 
-	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
 
@@ -34,12 +33,8 @@ func (d *Describer) doorNames() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if version := d.Fleet.Roster.Version(); version != d.version || d.doors == nil {
-		d.version, d.doors = version, []string{}
-		for _, s := range d.Fleet.Roster.All() {
-			if len(d.doors) < fleetinfo.MaxDoors && s.State < cluster.RosterLeft && d.Fleet.IsDoor(s.Node) {
-				d.doors = append(d.doors, s.Node)
-			}
-		}
+		doors := d.Fleet.Doors().InFleet()
+		d.version, d.doors = version, doors[:min(len(doors), fleetinfo.MaxDoors)].Names()
 	}
 	return d.doors
 }

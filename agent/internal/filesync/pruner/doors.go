@@ -37,12 +37,9 @@ func (p *Pruner) listDoors(enabled bool) (doors []prune.Door, announced bool) {
 	if !enabled {
 		return doors, false
 	}
-	for _, s := range p.Fleet.Roster.All() {
-		if s.Node == p.Node.Name || s.State >= cluster.RosterLeft || !p.Fleet.IsDoor(s.Node) {
-			continue
-		}
+	for _, s := range p.Fleet.Doors().Except(p.Node.Name) {
 		door := prune.Door{Name: s.Node}
-		if !p.Hosts.Members[s.Node].Alive {
+		if !s.Alive {
 			door.Error = "it is unreachable"
 		}
 		if n := p.Hosts.Nodes[s.Node]; n != nil && n.Report.HasDropped {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 )
@@ -28,6 +29,7 @@ type Manager struct {
 	Status            nodes.Status           // the status that this host reports about itself
 	shortages         nodes.Shortages        // when memory, disk and PIDs were last low
 	Members           map[string]Member
+	Doors             fleet.Doors                     // read with Members, and when a host becomes a door or a plain host
 	PendingChanges    map[string]*pendingChange       // of other hosts, see PublishChanges
 	EverAlive         map[string]bool                 // hosts that were seen alive since the agent started
 	Roster            map[string]daemonset.Entry      // shared with the planner: replaced by a new map, never modified

@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
@@ -49,6 +50,7 @@ func (m *Manager) RefreshMembers() {
 		m.specs.InvalidateViews(entries[m.Node.Name] != m.Roster[m.Node.Name])
 	}
 	snapshot := m.Fleet.Members()
+	m.Doors = m.Fleet.DoorsAmong(snapshot)
 	m.Members = make(map[string]Member, len(snapshot.Members))
 	for _, member := range snapshot.Members {
 		m.Members[member.Node] = Member{State: member.State, Listed: member.Listed, Alive: member.Alive, Since: member.Since}
@@ -167,9 +169,9 @@ func (m *Manager) ReadRoster() bool {
 
 // OtherDoorSince returns since when another host has been a door and alive; zero if there is none.
 func (m *Manager) OtherDoorSince() (since time.Time) {
-	for name, n := range m.Nodes {
-		member := m.Members[name]
-		if n == m.Node || !n.Door || !member.Alive {
+	for _, member := range m.OtherReachableDoors() {
+		n := m.Nodes[member.Node]
+		if n == nil || !n.Door { // it is not published yet
 			continue
 		}
 		at := n.DoorSince
@@ -183,13 +185,5 @@ func (m *Manager) OtherDoorSince() (since time.Time) {
 	return since
 }
 
-// LiveDoors returns the number of reachable doors. This host always counts as a door.
-func (m *Manager) LiveDoors() int {
-	count := 1
-	for name, n := range m.Nodes {
-		if n.Door && n != m.Node && m.Members[name].Alive {
-			count++
-		}
-	}
-	return count
-}
+// OtherReachableDoors returns the doors that are alive, except this host.
+func (m *Manager) OtherReachableDoors() fleet.Doors { return m.Doors.Reachable().Except(m.Node.Name) }

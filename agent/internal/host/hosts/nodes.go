@@ -45,6 +45,9 @@ func (m *Manager) PublishNode(n *nodes.Node) {
 	if door := m.Fleet.IsDoor(n.Name); door != n.Door {
 		n.Door, n.DoorSince = door, m.Now()
 	}
+	if n.Door != m.Doors.Has(n.Name) { // gossip does not report a change of the trusted authorities
+		m.Doors = m.Fleet.Doors()
+	}
 	if c, twice := m.nameConflicts[n.Name]; twice {
 		n.Conflict = &c
 	}

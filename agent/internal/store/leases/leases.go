@@ -4,7 +4,6 @@ package leases
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -90,10 +89,11 @@ func (m *Manager) forgetLeases(until time.Time) {
 
 // ElectKeeper determines the keeper. The loop calls it when the members have changed.
 func (m *Manager) ElectKeeper() {
-	all := m.doors()
-	reachable := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
-		return name != m.Node.Name && !m.hosts.Members[name].Alive || name == m.Node.Name && m.RemovedReason != ""
-	})
+	all := m.hosts.Doors.Names() // reaped doors count, or an isolated door would become a majority by waiting
+	reachable := m.hosts.Doors.Reachable().Names()
+	if m.RemovedReason != "" {
+		reachable = m.hosts.OtherReachableDoors().Names()
+	}
 	e := &election{doors: all, reachable: reachable, since: m.Now()}
 	if isMajority(reachable, all) {
 		e.host = reachable[0]
@@ -107,20 +107,6 @@ func (m *Manager) ElectKeeper() {
 		m.forgetLeases(e.since)
 	}
 	m.Keeper.current.Store(e)
-}
-
-// doors returns the sorted names of the fleet's doors. Reaped doors count, or an isolated door would become a majority by waiting.
-func (m *Manager) doors() (names []string) {
-	for name := range m.hosts.Members {
-		if name != m.Node.Name && m.hosts.InFleet(name) && m.Fleet.IsDoor(name) {
-			names = append(names, name)
-		}
-	}
-	if m.Fleet.SelfIsDoor() {
-		names = append(names, m.Node.Name)
-	}
-	slices.Sort(names)
-	return names
 }
 
 // WriteLease executes a write of a Lease. The API sends such writes only to the keeper, after Access.Confirm.

@@ -103,7 +103,7 @@ func (m *Manager) keysToResign() []string {
 		return nil // this host's signature is no better
 	}
 	keys := m.Store.Orphans()
-	if end := m.Now().Add(ResignBefore); m.Fleet.IsProtected() && by.Expires > end.Unix() && rand.N(m.hosts.LiveDoors()) == 0 {
+	if end := m.Now().Add(ResignBefore); m.Fleet.IsProtected() && by.Expires > end.Unix() && rand.N(1+len(m.hosts.OtherReachableDoors())) == 0 {
 		keys = append(keys, m.Store.EndingBefore(end)...)
 	}
 	slices.Sort(keys)

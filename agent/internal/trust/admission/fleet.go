@@ -28,10 +28,8 @@ type door struct {
 
 // listDoors returns the doors, sorted by name. It runs in the loop.
 func (m *Manager) listDoors() (doors []door) {
-	for _, member := range m.env.Fleet.Members().Members {
-		if member.Listed && member.State <= cluster.RosterReaped && m.env.Fleet.IsDoor(member.Node) {
-			doors = append(doors, door{Member: member, renews: m.hosts.LatestEntry(member.Node).Report.Certificates.Renews})
-		}
+	for _, member := range m.env.Fleet.Doors().InFleet() {
+		doors = append(doors, door{Member: *member, renews: m.hosts.LatestEntry(member.Node).Report.Certificates.Renews})
 	}
 	return doors
 }

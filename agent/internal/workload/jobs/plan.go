@@ -85,9 +85,9 @@ func (r *run) view() job.View {
 		DaemonSet: r.Object, Waves: r.Waves, Revision: specs.CurrentRevision(r.Revisions), Common: r.Common,
 	}
 	v.Others, _ = m.progress.PeersOf(r.Entry)
-	for _, name := range m.hosts.RosterNames {
-		if n := m.hosts.Nodes[name]; n != nil && n.Door && !m.hosts.Roster[name].Out {
-			v.Doors = append(v.Doors, name)
+	for _, door := range m.hosts.Doors {
+		if e, listed := m.hosts.Roster[door.Node]; listed && !e.Out { // the planner's roster may be older than the doors
+			v.Doors = append(v.Doors, door.Node)
 		}
 	}
 	return v

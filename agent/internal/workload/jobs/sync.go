@@ -100,15 +100,14 @@ func (s *syncState) recordFirstSync() {
 // currentLevel returns which Jobs this host may start, and whether it is a door that reaches none of the other hosts.
 func (s *syncState) currentLevel() (level syncLevel, isolated bool) {
 	m := s.m
-	others, reachable, door := false, false, m.Fleet.SelfIsDoor()
+	others, reachable := false, false
 	for name, e := range m.hosts.Roster {
 		if member, listed := m.hosts.Members[name]; name != m.Node.Name && (!e.Out || !listed || m.hosts.InFleet(name)) {
 			others, reachable = true, reachable || member.Alive
-			door = door || member.Alive && m.hosts.NodeEntry(name).Door
 		}
 	}
 	switch {
-	case !door:
+	case !m.Fleet.SelfIsDoor() && len(m.hosts.OtherReachableDoors()) == 0:
 		return noJobs, false
 	case !others && len(m.Fleet.Roster.All()) <= len(m.hosts.Roster): // the loop may not have read of new hosts yet
 		return allJobs, false
