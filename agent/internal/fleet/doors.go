@@ -3,6 +3,7 @@ package fleet
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/picketd/picket/cluster"
 )
@@ -82,4 +83,30 @@ func (d Doors) Names() []string {
 		names[i] = m.Node
 	}
 	return names
+}
+
+// Rank returns how many reachable doors act before self on work that any door can do. The preferred door is first, and the others follow
+// by name; "" prefers no door. Hosts may disagree on who is reachable, so the work must be safe if two doors do it.
+func (d Doors) Rank(self, preferred string) (before int) {
+	if self == preferred {
+		return 0
+	}
+	for _, m := range d {
+		if m.Alive && (m.Node == preferred || m.Node < self) {
+			before++
+		}
+	}
+	return before
+}
+
+// HeadStart is how long the other doors leave urgent work to the preferred door.
+const HeadStart = 300 * time.Millisecond
+
+// Delay returns how long self waits with urgent work, for which the doors do not take turns by Rank: HeadStart if the preferred door is
+// another door and is reachable, and otherwise 0.
+func (d Doors) Delay(self, preferred string) time.Duration {
+	if i, found := d.search(preferred); found && d[i].Alive && preferred != self {
+		return HeadStart
+	}
+	return 0
 }

@@ -3,6 +3,7 @@ package fleet
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/picketd/picket/cluster"
 )
@@ -43,6 +44,30 @@ func TestWhichDoorsAreListed(t *testing.T) {
 	} {
 		if got := strings.Join(c.doors.Names(), " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.what, got, c.want)
+		}
+	}
+}
+
+func TestWhichDoorActs(t *testing.T) {
+	for _, c := range []struct {
+		self, preferred string
+		rank            int
+		delay           time.Duration
+	}{
+		{"a", "", 0, 0},
+		{"b", "", 1, 0},
+		{"z", "", 2, 0},
+		{"z", "z", 0, 0},
+		{"a", "z", 1, HeadStart},
+		{"b", "z", 2, HeadStart},
+		{"b", "a", 1, HeadStart},
+		{"b", "down", 1, 0},
+		{"a", "plain", 0, 0},
+		{"a", "deleted", 0, 0},
+	} {
+		doors := doorsSeenBy(c.self)
+		if rank, delay := doors.Rank(c.self, c.preferred), doors.Delay(c.self, c.preferred); rank != c.rank || delay != c.delay {
+			t.Errorf("%s, if %q is preferred: rank %d, delay %s; want %d, %s", c.self, c.preferred, rank, delay, c.rank, c.delay)
 		}
 	}
 }

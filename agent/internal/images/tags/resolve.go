@@ -199,16 +199,7 @@ func (r tagResolver) doorsBefore() (count int) {
 	}) {
 		count = 2
 	}
-	writer := m.specs.OriginOf(r.d)
-	if writer == m.Node.Name {
-		return count
-	}
-	for name, n := range m.hosts.Nodes {
-		if n.Door && m.hosts.Members[name].Alive && (name == writer || name < m.Node.Name) {
-			count++
-		}
-	}
-	return count
+	return count + m.hosts.Doors.Rank(m.Node.Name, m.specs.OriginOf(r.d))
 }
 
 // startLookups runs the lookups outside the loop, and stores their results.

@@ -100,12 +100,7 @@ func (m *Manager) firstRangeDelay(name string) time.Duration {
 // dueHosts returns the hosts for which this door should act now, and schedules a pass for the others. While another door is assigning
 // ranges, only the first door acts.
 func (m *Manager) dueHosts(needs map[string]need, now time.Time) (due []string) {
-	var patience time.Duration
-	for name, n := range m.hosts.Nodes {
-		if name < m.Node.Name && n.Door && m.hosts.InFleet(name) && isReachable(m.hosts, name) {
-			patience += turn
-		}
-	}
+	patience := turn * time.Duration(m.hosts.Doors.Rank(m.Node.Name, ""))
 	before := m.needSince
 	m.needSince = make(map[string]time.Time, len(needs))
 	for _, name := range slices.Sorted(maps.Keys(needs)) {

@@ -72,8 +72,8 @@ func (m *Manager) compact() {
 	if len(tombstones) <= m.Limits.Tombstones {
 		return
 	}
-	if !m.isFirstDoor() && len(tombstones) <= 2*m.Limits.Tombstones { // the other doors act only if the first door does not
-		return
+	if m.hosts.Doors.Members().Rank(m.Node.Name, "") > 0 && len(tombstones) <= 2*m.Limits.Tombstones {
+		return // the other doors act only if the first door does not
 	}
 	slices.SortStableFunc(tombstones, func(a, b cluster.Object) int { return a.Time.Compare(b.Time) })
 	oldest := tombstones[:min(len(tombstones)-m.Limits.Tombstones/2, maxBatch)]
@@ -98,14 +98,4 @@ func (m *Manager) compact() {
 func isCompactable(o cluster.Object) bool {
 	return o.Deleted && !o.Withheld && objects.IsUserKey(o.Key) && !strings.HasPrefix(o.Key, manifest.KindNode+"/") &&
 		!objects.HistoryOf(o).HasFileContent()
-}
-
-// isFirstDoor reports whether this is the first reachable door by name.
-func (m *Manager) isFirstDoor() bool {
-	for name, member := range m.hosts.Members {
-		if name < m.Node.Name && member.Alive && member.Listed && member.State == cluster.RosterMember && m.Fleet.IsDoor(name) {
-			return false
-		}
-	}
-	return true
 }

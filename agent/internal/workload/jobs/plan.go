@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -20,9 +21,6 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
 )
-
-// writeAfter is how long other doors leave the finish and the deletion of a Job to the door where it was written.
-const writeAfter = 300 * time.Millisecond
 
 // plan runs the planner for the Job, and executes its decision.
 func (r *run) plan(ctx context.Context, now time.Time) {
@@ -201,7 +199,7 @@ func (r *run) executeAction(action daemonset.Action, now time.Time) {
 	m.Events.Record(r.Reference(), action.EventType(), action.Reason, message)
 }
 
-// conclude writes the finish of the Job, or deletes the Job after its TTL.
+// conclude writes the finish of the Job, or deletes the Job after its TTL. The door where the Job was written acts first.
 func (r *run) conclude(decision job.Decision, now time.Time) {
 	m := r.m
 	if decision.Finish == nil && !decision.Delete || m.CheckWritable(core.AnyKey) != nil {
@@ -211,14 +209,14 @@ func (r *run) conclude(decision job.Decision, now time.Time) {
 	if r.writeDue.IsZero() {
 		r.writeDue = now
 	}
-	if writer, at := m.specs.OriginOf(r.Entry), r.writeDue.Add(writeAfter); writer != m.Node.Name && m.hosts.Members[writer].Alive && now.Before(at) {
+	if at := r.writeDue.Add(m.hosts.Doors.Delay(m.Node.Name, m.specs.OriginOf(r.Entry))); now.Before(at) {
 		r.WakeUpBy(at)
 		return
 	}
 	r.writeDue = time.Time{}
 	switch err := r.writeConclusion(decision.Finish); {
 	case errors.Is(err, cluster.ErrUnseen):
-		r.WakeUpBy(now.Add(writeAfter)) // the loop is about to read another door's write
+		r.WakeUpBy(now.Add(fleet.HeadStart)) // the loop is about to read another door's write
 	case err != nil:
 		m.ReportFailure("JobNotFinished", fmt.Errorf("cannot save the end of %s: %w", objects.WorkloadRef(r.name), err))
 		r.WakeUpBy(now.Add(core.Tick))

@@ -19,9 +19,6 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// stageAfter is how long other doors leave the next stage to the door where the DaemonSet was written.
-const stageAfter = 300 * time.Millisecond
-
 // AdvanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
 // because it receives the statuses first.
 func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage uint, now time.Time) {
@@ -35,11 +32,7 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	if d.StageDoneSince.IsZero() {
 		d.StageDoneSince = now
 	}
-	at := d.StageDoneSince.Add(stageAfter)
-	if writer := m.specs.OriginOf(d); writer == m.Node.Name || !m.hosts.Members[writer].Alive {
-		at = now
-	}
-	switch {
+	switch at := d.StageDoneSince.Add(m.hosts.Doors.Delay(m.Node.Name, m.specs.OriginOf(d))); {
 	case now.Before(at):
 		d.WakeUpBy(at)
 		return
