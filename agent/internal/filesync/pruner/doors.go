@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -77,31 +77,13 @@ func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (
 	if door == p.Node.Name {
 		return p.takeInventory(ctx, rescan), nil
 	}
-	transport, err := p.Fleet.Transport(door)
-	if err != nil {
-		return nil, err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprintf("https://%s%s?%s=%t", door, pathInventory, prune.ParamRescan, rescan), nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := transport.RoundTrip(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, int64(decodelimit.Collection.Bytes)+1))
+	inventory, path := &prune.Inventory{}, fmt.Sprintf("%s?%s=%t", pathInventory, prune.ParamRescan, rescan)
+	err := p.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodPost, Path: path, Into: inventory, MaxBytes: decodelimit.Collection.Bytes})
 	switch {
+	case fleet.HasStatus(err, http.StatusBadRequest): // how earlier releases refuse an unknown route
+		return nil, errOutdated
 	case err != nil:
 		return nil, err
-	case response.StatusCode == http.StatusBadRequest: // how earlier releases refuse an unknown route
-		return nil, errOutdated
-	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("it responded with %s: %.200s", response.Status, body)
-	}
-	inventory := &prune.Inventory{}
-	if err := decodelimit.Collection.Unmarshal(body, inventory); err != nil {
-		return nil, fmt.Errorf("cannot decode its response: %w", err)
 	}
 	return inventory, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"time"
 
@@ -64,34 +63,10 @@ func (a *Access) ask(ctx context.Context, door string) (since time.Time, ok bool
 	if !fleetlevel.Level7.EnabledAt(a.env.Fleet.Level()) {
 		return time.Time{}, a.env.Fleet.Ping(door)
 	}
-	b, err := a.fetchBallot(ctx, door)
+	var b ballot
+	err := a.env.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodGet, Path: PathVote, Into: &b, MaxBytes: maxBallot})
 	if err != nil {
 		a.env.Log.Debug("cannot ask a door which host stores the Leases", "host", door, "error", err)
 	}
 	return time.Now().Add(-b.For), err == nil && b.Keeper == a.quorum.self
-}
-
-func (a *Access) fetchBallot(ctx context.Context, door string) (b ballot, err error) {
-	transport, err := a.env.Fleet.Transport(door)
-	if err != nil {
-		return b, err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+door+PathVote, nil)
-	if err != nil {
-		return b, err
-	}
-	response, err := transport.RoundTrip(request)
-	if err != nil {
-		return b, err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxBallot))
-	switch {
-	case err != nil:
-		return b, err
-	case response.StatusCode != http.StatusOK:
-		return b, errors.New(response.Status)
-	}
-	err = json.Unmarshal(body, &b)
-	return b, err
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
@@ -106,30 +106,11 @@ func (m *Manager) reserve(ctx context.Context, c claim, doors []door) error {
 func (m *Manager) claimOn(ctx context.Context, door string, c claim) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	transport, err := m.env.Fleet.Transport(door)
-	if err != nil {
-		return err
-	}
-	body, err := json.Marshal(c)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+door+PathClaim, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	res, err := transport.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	switch res.StatusCode {
-	case http.StatusNoContent:
-		return nil
-	case http.StatusConflict:
+	err := m.env.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodPost, Path: PathClaim, Body: c})
+	if fleet.HasStatus(err, http.StatusConflict) {
 		return errClaimed
 	}
-	return fmt.Errorf("the door responded with %s", res.Status)
+	return err
 }
 
 // ServeClaim serves PathClaim to other doors.
