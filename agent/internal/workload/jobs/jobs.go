@@ -4,7 +4,6 @@ package jobs
 import (
 	"context"
 	"fmt"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -205,7 +204,7 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 			return 0 // events and requests come first
 		}
 		if r.IsDue(now) {
-			r.planSafely(ctx, now)
+			m.rollout.PlanSafely(r.name, r.Entry, now, func() { r.plan(ctx, now) })
 		}
 	}
 	sleep = min(sleep, m.publishStale(now))
@@ -218,16 +217,4 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 		}
 	}
 	return sleep
-}
-
-// planSafely plans a Job and recovers from a panic, so that one bad Job cannot crash-loop the agent.
-func (r *run) planSafely(ctx context.Context, now time.Time) {
-	defer func() {
-		if p := recover(); p != nil {
-			r.m.ReportFailure("Panic", fmt.Errorf("cannot run %s because of an internal error in picketd (this is a bug): %v", objects.WorkloadRef(r.name), p))
-			r.m.Log.Error("panic", "stack", string(debug.Stack()))
-			r.WakeUpBy(now.Add(time.Minute))
-		}
-	}()
-	r.plan(ctx, now)
 }

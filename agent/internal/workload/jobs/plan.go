@@ -129,7 +129,7 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 	r.updateNeeds()
 	r.sendStatus(decision, now)
 	for _, action := range decision.Actions {
-		r.executeAction(action, now)
+		r.executeAction(ctx, action, now)
 	}
 	if decision.Release {
 		r.releasePods()
@@ -175,28 +175,16 @@ func (r *run) sendStatus(decision job.Decision, now time.Time) {
 	}
 }
 
-// executeAction creates or deletes a pod. It logs the reason, and records it as an event of the Job.
-func (r *run) executeAction(action daemonset.Action, now time.Time) {
-	m, message, failed := r.m, action.Message, "FailedDelete"
-	var err error
-	if action.Kind == daemonset.Create {
-		var pod string
-		pod, err = m.localPods.CreatePod(r.Entry, action, now)
-		if message, failed = "Created pod: "+pod+" ("+message+")", "FailedCreate"; err != nil {
-			r.createError = err.Error()
-		}
-		r.MarkDirty() // the status lacks the pod, or the error
-	} else {
-		err = m.localPods.Pods.Stop(types.UID(action.UID), nil, message, now)
-	}
-	if err != nil {
-		m.Log.Error("cannot execute a pod action", "job", objects.WorkloadRef(r.name), "reason", action.Reason, "error", err)
-		m.Events.Record(r.Reference(), corev1.EventTypeWarning, failed, err.Error())
-		r.WakeUpBy(now.Add(core.Tick))
+// executeAction creates or deletes a pod.
+func (r *run) executeAction(ctx context.Context, action daemonset.Action, now time.Time) {
+	err := r.m.rollout.ExecuteAction(ctx, r.name, r.Entry, action, false, now)
+	if action.Kind != daemonset.Create {
 		return
 	}
-	m.Log.Info(message, "reason", action.Reason, "job", objects.WorkloadRef(r.name))
-	m.Events.Record(r.Reference(), action.EventType(), action.Reason, message)
+	if err != nil {
+		r.createError = err.Error()
+	}
+	r.MarkDirty() // the status lacks the pod, or the error
 }
 
 // conclude writes the finish of the Job, or deletes the Job after its TTL. The door where the Job was written acts first.

@@ -3,8 +3,8 @@ package rollout
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"reflect"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 )
@@ -33,7 +34,7 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 		m.progress.RefreshClasses(d)
 		if d.IsDue(now) {
 			began := m.Now()
-			m.planSafely(ctx, name, d, now)
+			m.PlanSafely(name, d, now, func() { m.planDaemonSet(ctx, name, d, now) })
 			m.ObservePlan(m.Now().Sub(began))
 		}
 		if at := d.WakeUp(); !at.IsZero() {
@@ -43,16 +44,12 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 	return sleep
 }
 
-// planSafely plans a DaemonSet and recovers from a panic, so that one bad DaemonSet cannot crash-loop the agent.
-func (m *Manager) planSafely(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
-	defer func() {
-		if r := recover(); r != nil {
-			m.ReportFailure("Panic", fmt.Errorf("cannot reconcile DaemonSet %s because of an internal error in picketd (this is a bug): %v", name, r))
-			m.Log.Error("panic", "stack", string(debug.Stack()))
-			d.WakeUpBy(now.Add(time.Minute))
-		}
-	}()
-	m.planDaemonSet(ctx, name, d, now)
+// PlanSafely calls plan for a DaemonSet or a Job, and recovers from a panic, so that the other workloads are still planned.
+func (m *Manager) PlanSafely(name types.NamespacedName, d *specs.Entry, now time.Time, plan func()) {
+	if err := m.Recover(plan); err != nil {
+		m.ReportFailure("Panic", fmt.Errorf("cannot reconcile %s because of an %w", objects.WorkloadRef(name), err))
+		d.WakeUpBy(now.Add(time.Minute))
+	}
 }
 
 // planDaemonSet runs the planner (daemonset.Plan) for one DaemonSet, and executes its decision.
@@ -283,12 +280,16 @@ func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, pl
 	}
 }
 
-// ExecuteAction executes one action. It logs the reason, and records it as an event of the DaemonSet, or of the Node if the DaemonSet was
-// deleted. begins is true if the action begins the host's turn in an update.
+// ExecuteAction executes one action. It logs the reason, and records it as an event of the DaemonSet or the Job, or of the Node if the
+// DaemonSet was deleted. begins is true if the action begins the host's turn in an update.
 func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, d *specs.Entry, action daemonset.Action, begins bool, now time.Time) error {
 	about := m.Node.Reference()
 	if d.Object != nil {
-		about = events.ReferenceTo("apps/v1", "DaemonSet", d.Object)
+		about = d.Reference()
+	}
+	workload := slog.Any("daemonset", name)
+	if d.Job != nil {
+		workload = slog.Any("job", objects.WorkloadRef(name))
 	}
 	message, failed := action.Message, "FailedCreate" // Kubernetes' own reasons
 	var err error
@@ -310,12 +311,12 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		}
 	}
 	if err != nil {
-		m.Log.Error("cannot execute a pod action", "daemonset", name, "reason", action.Reason, "error", err)
+		m.Log.Error("cannot execute a pod action", workload, "reason", action.Reason, "error", err)
 		m.Events.Record(about, corev1.EventTypeWarning, failed, err.Error())
 		d.WakeUpBy(now.Add(core.Tick))
 		return err
 	}
-	m.Log.Info(message, "reason", action.Reason, "daemonset", name)
+	m.Log.Info(message, "reason", action.Reason, workload)
 	if action.Reason != daemonset.ReasonPrepare {
 		m.Events.Record(about, action.EventType(), action.Reason, message)
 	}
