@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -118,6 +118,7 @@ linters:
             - github.com/picketd/picket/internal/droppedfields$
             - github.com/picketd/picket/internal/rbac$
             - github.com/picketd/picket/internal/restored$
+            - github.com/picketd/picket/internal/route$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/fleetinfo$
@@ -151,6 +152,7 @@ linters:
             - github.com/picketd/picket/internal/decodelimit$
             - github.com/picketd/picket/internal/rbac$
             - github.com/picketd/picket/internal/restored$
+            - github.com/picketd/picket/internal/route$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/freebind$

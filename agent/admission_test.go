@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/route"
 )
 
 // tokenFleet is a fleet whose doors admit hosts.
@@ -410,7 +411,7 @@ func TestRequestsWithoutATokenAreLimited(t *testing.T) {
 		codes := map[int]int{}
 		for i := range 60 {
 			body := []string{"", "{}", `{"token":"` + token.ID() + `"}`, strings.Repeat(" ", 5000)}[i%4]
-			res, err := client.Post("https://"+token.Doors[0]+join.Path, "application/json", strings.NewReader(body))
+			res, err := client.Post("https://"+token.Doors[0]+route.Join, "application/json", strings.NewReader(body))
 			f.must(err)
 			res.Body.Close()
 			codes[res.StatusCode]++

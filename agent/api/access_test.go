@@ -304,7 +304,7 @@ func (levels) FleetLevel(context.Context) (fleetlevel.Status, error) { return fl
 
 func (levels) RaiseFleetLevel(context.Context, string) (string, error) { return "raised", nil }
 
-// What `kubectl auth can-i` says of a path is what the path itself answers, and the list names all that somebody may do on one.
+// What `kubectl auth can-i` says of a path is what the path itself answers. TestOwnRoutesWithEveryRole also checks the list.
 func TestAccessReviewOfPaths(t *testing.T) {
 	f := startFleet(t)
 	const reviews = "/apis/authorization.k8s.io/v1/self"
@@ -324,10 +324,6 @@ func TestAccessReviewOfPaths(t *testing.T) {
 			if r := c.do("POST", reviews+"subjectaccessreviews", "application/json", body); r.code != 201 || strings.Contains(r.body, `"allowed":true`) != allowed {
 				t.Errorf("%s %s by the %s: %d, and the review says %s", tt.method, tt.path, user.name, a.code, r.body)
 			}
-		}
-		list := c.do("POST", reviews+"subjectrulesreviews", "application/json", `{"spec":{"namespace":"default"}}`)
-		if !strings.Contains(list.body, "/apis/picket.io/v1/*") || strings.Contains(list.body, `["post"],"nonResourceURLs":["/picket.io/v1/leave","/picket.io/v1/admit/*","/picket.io/v1/raise","/apis/picket.io/v1/namespaces/*/jobs/*/promote"]`) != (user.name == "admin") {
-			t.Errorf("the list of the %s: %s", user.name, list.body)
 		}
 	}
 }

@@ -201,12 +201,7 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	}
 	defer release()
 	if c.resource == nil {
-		handler := discoveryHandler(c.URL.Path)
-		if handler == nil {
-			return response.ErrNoSuchPath()
-		}
-		handler(w, c.Request)
-		return nil
+		return serveDiscovery(w, c)
 	}
 	if err := c.checkVerb(); err != nil && !c.isPodWrite() { // only pods write nodes/status
 		return err

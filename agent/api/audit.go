@@ -58,13 +58,14 @@ func (s *Server) auditRefusal(c *call, err error) {
 	(&auditEntry{log: s.audit, call: c}).logOnce(err)
 }
 
-// isWrite reports whether the request asks for a change, or for a backup, which contains every Secret.
+// isWrite reports whether the request asks for a change, or for a route with the data of Secrets, such as a backup.
 func (c *call) isWrite() bool {
-	return !c.isReview() && !c.user.anonymous && (!slices.Contains(readVerbs, c.verb) || c.URL.Path == pathBackup)
+	return !c.isReview() && !c.user.anonymous && (!slices.Contains(readVerbs, c.verb) || c.isSecretPath())
 }
 
-func (c *call) isReview() bool { return c.resource != nil && c.resource.Table == nil }
-func (c *call) isSecret() bool { return c.resource != nil && c.resource.Kind == "Secret" }
+func (c *call) isReview() bool     { return c.resource != nil && c.resource.Table == nil }
+func (c *call) isSecret() bool     { return c.resource != nil && c.resource.Kind == "Secret" }
+func (c *call) isSecretPath() bool { return c.resource == nil && isSecretRoute(c.URL.Path) }
 
 // skipsAudit reports whether a request needs no audit line: a dry run, a permitted read of Secrets without their data, or a permitted write
 // of a Lease or Event, which clients send every few seconds.
@@ -123,7 +124,7 @@ func (r *auditEntry) logOnce(err error, more ...any) {
 	if err != nil {
 		status := response.StatusOf(err)
 		r.code = int(status.Code)
-		if c.isSecret() || c.URL.Path == pathBackup {
+		if c.isSecret() || c.isSecretPath() {
 			status.Message = string(status.Reason) // the message may contain the values
 		}
 		attrs = append(attrs, "error", status.Message)

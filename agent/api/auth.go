@@ -172,7 +172,8 @@ func requiredRole(verb string, r *resource, sub *subresource) role {
 
 var errNoCertificate = errors.New("a client certificate of this fleet is required")
 
-// authorize refuses callers whose role is too low, with the error text of Kubernetes RBAC.
+// authorize refuses callers whose role is too low, with the error text of Kubernetes RBAC. For a path without a resource it only
+// requires some role; dispatchPath applies the rule of the route.
 func (c *call) authorize() error {
 	if c.user.anonymous {
 		return apierrors.NewUnauthorized("Unauthorized: " + errNoCertificate.Error())
@@ -188,11 +189,6 @@ func (c *call) authorize() error {
 		return response.Errorf(http.StatusForbidden, "Forbidden", "forbidden: User %q cannot %s path %q", c.user.name, c.verb, c.URL.Path)
 	}
 	return c.errForbidden(c.user.missingRole(need))
-}
-
-// errForbiddenPath returns the 403 for a non-resource path that needs a higher role.
-func (c *call) errForbiddenPath(need role) error {
-	return c.errRefused(c.user.missingRole(need))
 }
 
 // missingRole explains that the caller's role is too low and where that role comes from.

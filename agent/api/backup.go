@@ -25,16 +25,8 @@ type Backups interface {
 	Restore(ctx context.Context, objects []backup.Object, o backup.Options) ([]backup.Result, error)
 }
 
-// pathBackup downloads a backup (GET) or restores objects (POST). Backups contain Secret data, so both need an admin and are audited.
-const pathBackup = "/picket.io/v1/backup"
-
+// serveBackup downloads a backup (GET) or restores objects (POST).
 func (s *Server) serveBackup(w http.ResponseWriter, c *call) error {
-	if c.Method != http.MethodGet && c.Method != http.MethodPost {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet+", "+http.MethodPost)
-	}
-	if c.user.role < admin {
-		return c.errForbiddenPath(admin)
-	}
 	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err

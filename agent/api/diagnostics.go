@@ -35,13 +35,10 @@ type AgentLog interface {
 	Err() error
 }
 
-const (
-	// pathNodes is followed by NAME/PART, where PART is a key of diagnosticParts. These paths need an admin: the log includes the audit log.
-	pathNodes = "/picket.io/v1/nodes/"
-	// maxCPUProfile bounds a CPU profile, in seconds.
-	maxCPUProfile = 60
-)
+// maxCPUProfile bounds a CPU profile, in seconds.
+const maxCPUProfile = 60
 
+// diagnosticParts has the handler of each {part} of route.NodePart.
 var diagnosticParts = map[string]func(nodeDiagnostics, http.ResponseWriter, *call) error{
 	"log":        nodeDiagnostics.serveLog,
 	"config":     nodeDiagnostics.serveConfig,
@@ -51,33 +48,24 @@ var diagnosticParts = map[string]func(nodeDiagnostics, http.ResponseWriter, *cal
 	"goroutines": serveProfile("goroutine", 1), // 2 would print the arguments of functions
 }
 
-// nodeDiagnostics serves the paths below pathNodes, for this host or by forwarding.
+// nodeDiagnostics serves route.NodePart, for this host or by forwarding.
 type nodeDiagnostics struct {
 	*hostClient
-	local        *Diagnostics // nil disables the paths
-	slots        requestSlots
-	certificates *certificateChecker
+	local *Diagnostics // nil disables the paths
 }
 
-func (d nodeDiagnostics) serve(w http.ResponseWriter, c *call) error {
-	if c.user.role < admin {
-		return c.errForbiddenPath(admin)
-	}
-	node, part, _ := strings.Cut(strings.TrimPrefix(c.URL.Path, pathNodes), "/")
-	answer := diagnosticParts[part]
+func (s *Server) serveNodePart(w http.ResponseWriter, c *call) error {
+	d, node, answer := s.nodes, c.PathValue("node"), diagnosticParts[c.PathValue("part")]
 	if answer == nil || d.local == nil {
 		return response.ErrNoSuchPath()
 	}
-	if c.Method != http.MethodGet {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
-	release, err := acquireSlot(d.slots.longRunning, c)
+	release, err := acquireSlot(s.slots.longRunning, c)
 	if err != nil {
 		return err
 	}
 	defer release()
 	setDeadlines(w, time.Time{}, time.Time{})
-	defer d.certificates.cancelOnRevocation(c)()
+	defer s.certificates.cancelOnRevocation(c)()
 	if node == d.node {
 		return answer(d, w, c)
 	}

@@ -17,6 +17,16 @@ import (
 // mediaDiscovery is compared as a string by clients: any other spelling makes them fall back to legacy discovery.
 const mediaDiscovery = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
+// serveDiscovery serves a discovery or OpenAPI path, and returns the 404 for other paths.
+func serveDiscovery(w http.ResponseWriter, c *call) error {
+	handler := discoveryHandler(c.URL.Path)
+	if handler == nil {
+		return response.ErrNoSuchPath()
+	}
+	handler(w, c.Request)
+	return nil
+}
+
 // discoveryHandler returns the handler of a discovery or OpenAPI path, or nil for other paths.
 //
 //	/   /api   /api/v1   /apis   /apis/apps   /apis/apps/v1   /openapi/v2   /openapi/v3   /openapi/v3/apis/apps/v1

@@ -14,4 +14,5 @@
 // logs and streams. hostClient forwards requests to other hosts; fleetEvents, fleetUsage and fleetImages use it to query all hosts.
 //
 // The table resources lists what is served, and defines routes, roles, selectors and printed columns: start there to add a resource.
+// The table ownRoutes does the same for picket's own paths.
 package api

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -20,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/route"
 )
 
 // Fleet gives access to the other hosts.
@@ -47,15 +47,11 @@ const (
 	headerNeeds = headerPrefix + "Needs"
 )
 
-// Paths that are not part of the Kubernetes API.
-const (
-	pathPeers = "/picket/v1/" // for other hosts' agents
-	pathLeave = "/picket.io/v1/leave"
-	pathAdmit = "/picket.io/v1/admit/" // followed by the name of a node
-)
+// pathPeers is the prefix of the paths for other hosts' agents.
+const pathPeers = "/picket/v1/"
 
 // PathReturn is served by Options.Return.
-const PathReturn = "/picket.io/v1/return"
+const PathReturn = route.Return
 
 // isForwarded reports whether a request has the headers of a forwarded user.
 func isForwarded(h http.Header) bool {
@@ -147,56 +143,31 @@ type action struct {
 	run func(ctx context.Context, author string) (string, error)
 	// dryRunMessage describes what run would do; "" if dry runs are not supported.
 	dryRunMessage string
-	// role is the lowest role that may run the action; the zero value means admin.
-	role role
 	// details, if set, is called after run succeeds. It may add headers, and returns the details of the Status or nil.
 	details func(ctx context.Context) *metav1.StatusDetails
 }
 
-// verbPost is the verb of actions. For non-resource paths, RBAC uses the HTTP method as the verb.
-const verbPost = "post"
-
-func isAction(path string) bool {
-	node, admits := strings.CutPrefix(path, pathAdmit)
-	return path == pathLeave || path == pathRaise || admits && node != "" && !strings.Contains(node, "/")
+func (s *Server) leaveFleet(w http.ResponseWriter, c *call) error {
+	return s.runAction(w, c, &action{
+		run: func(ctx context.Context, _ string) (string, error) {
+			return s.node + " has left the fleet", s.fleet.Leave(ctx)
+		},
+		dryRunMessage: s.node + " would leave the fleet: its pods would stop and picketd would exit. To rejoin afterward, start picketd",
+	})
 }
 
-// actionForPath returns the action served at a path, or nil.
-func (s *Server) actionForPath(c *call) *action {
-	path := c.URL.Path
-	if s.fleet == nil || !isAction(path) {
-		return nil
-	}
-	switch {
-	case path == pathLeave:
-		return &action{
-			run: func(ctx context.Context, _ string) (string, error) {
-				return s.node + " has left the fleet", s.fleet.Leave(ctx)
-			},
-			dryRunMessage: s.node + " would leave the fleet: its pods would stop and picketd would exit. To rejoin afterward, start picketd",
-		}
-	case path == pathRaise && s.levels == nil:
-		return nil
-	case path == pathRaise:
-		return &action{run: s.levels.RaiseFleetLevel}
-	}
-	node := strings.TrimPrefix(path, pathAdmit)
-	return &action{run: func(ctx context.Context, _ string) (string, error) {
+func (s *Server) admitHost(w http.ResponseWriter, c *call) error {
+	node := c.PathValue("node")
+	return s.runAction(w, c, &action{run: func(ctx context.Context, _ string) (string, error) {
 		if err := s.hosts.checkDoor(c, corev1.Resource("nodes"), node); err != nil {
 			return "", err
 		}
 		return node + " is admitted", s.fleet.Admit(ctx, node)
-	}}
+	}})
 }
 
 // runAction runs an action. It has no deadline, since stopping a host's pods may take long.
 func (s *Server) runAction(w http.ResponseWriter, c *call, a *action) error {
-	if c.Method != http.MethodPost {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodPost)
-	}
-	if need := cmp.Or(a.role, admin); c.user.role < need {
-		return c.errForbiddenPath(need)
-	}
 	_, err := c.createOptions()
 	if err != nil {
 		return err
@@ -228,16 +199,11 @@ type Levels interface {
 	RaiseFleetLevel(ctx context.Context, author string) (string, error)
 }
 
-const (
-	// pathLevel serves a fleetlevel.Status, which is not an API object.
-	pathLevel = "/apis/" + whyVersion + "/fleetlevel"
-	pathRaise = "/picket.io/v1/raise"
-)
+func (s *Server) raiseFleetLevel(w http.ResponseWriter, c *call) error {
+	return s.runAction(w, c, &action{run: s.levels.RaiseFleetLevel})
+}
 
 func (s *Server) serveFleetLevel(w http.ResponseWriter, c *call) error {
-	if c.Method != http.MethodGet {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
 	status, err := s.levels.FleetLevel(c.Context())
 	if err != nil {
 		return err
@@ -280,11 +246,8 @@ func (describe describer) doorAdvice(user identity, isUnreachable func(node stri
 	}
 }
 
-func (describe describer) serve(w http.ResponseWriter, c *call) error {
-	if c.Method != http.MethodGet {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
-	response.JSON(w, http.StatusOK, describe())
+func (s *Server) serveFleetInfo(w http.ResponseWriter, _ *call) error {
+	response.JSON(w, http.StatusOK, s.describe())
 	return nil
 }
 

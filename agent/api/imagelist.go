@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/route"
 )
 
 // maxAtRiskQueries bounds the hosts queried for images at risk, because users may poll the fleet's status every few seconds.
@@ -23,20 +24,20 @@ const maxAtRiskQueries = 20
 
 // listImages lists the images that DaemonSets run and that hosts have prepared, or only the images at risk. Running images are known from
 // the statuses; prepared images are queried from the hosts.
-func (f *fleetImages) listImages(w http.ResponseWriter, c *call) error {
-	release, err := f.slots.acquire(w, c)
+func (s *Server) listImages(w http.ResponseWriter, c *call) error {
+	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
 	defer release()
 	var images []daemonset.FleetImage
 	switch {
-	case c.URL.Path == pathReady:
-		images, err = f.fetchReadyImages(c, f.node, false)
+	case c.URL.Path == route.ImagesReady:
+		images, err = s.images.fetchReadyImages(c, s.node, false)
 	case c.URL.Query().Has("atRisk"):
-		images, err = f.listImagesAtRisk(c)
+		images, err = s.images.listImagesAtRisk(c)
 	default:
-		images, err = f.listAllImages(w, c)
+		images, err = s.images.listAllImages(w, c)
 	}
 	if err == nil {
 		response.JSON(w, http.StatusOK, images)
@@ -140,7 +141,7 @@ func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []
 		query.Set("received", "true")
 	}
 	if host != f.node {
-		answer, err := f.do(c, host, hostRequest{method: http.MethodGet, path: pathReady, query: query, timeout: remoteReadTimeout, closeAfter: once})
+		answer, err := f.do(c, host, hostRequest{method: http.MethodGet, path: route.ImagesReady, query: query, timeout: remoteReadTimeout, closeAfter: once})
 		if err == nil {
 			err = json.Unmarshal(answer, &list)
 		}

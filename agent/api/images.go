@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/stream"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/route"
 )
 
 // Images gives access to the images of this host and to the known state of images on other hosts.
@@ -42,14 +43,6 @@ type Images interface {
 }
 
 const (
-	// pathImages lists the fleet's images (GET) or imports an archive on this host (POST). The query parameter "atRisk" selects the images
-	// at risk, and "received" adds download statistics.
-	pathImages = "/picket.io/v1/images"
-	// pathPull pulls an image on the hosts that match a label selector (POST).
-	pathPull = pathImages + "/pull"
-	// pathReady lists the images prepared on this host (GET), for other hosts. It also supports "received".
-	pathReady = pathImages + "/ready"
-
 	// maxArchiveBytes bounds an archive. The free disk space is usually the tighter limit.
 	maxArchiveBytes = 1 << 40
 	// maxParallelPulls bounds the hosts that pull an image at once. Later hosts have more peers to pull from.
@@ -64,35 +57,29 @@ const (
 type fleetImages struct {
 	*hostClient
 	local Images
-	slots requestSlots
 }
 
-func isImagesPath(path string) bool { return path == pathImages || path == pathPull }
+// imageTransfer returns the handler of an import or a pull. These have no deadline and no dry run.
+func imageTransfer(serve func(*fleetImages, http.ResponseWriter, *call) error) func(*Server, http.ResponseWriter, *call) error {
+	return func(s *Server, w http.ResponseWriter, c *call) error {
+		if _, err := c.createOptions(); err != nil {
+			return err
+		}
+		if c.dryRun {
+			return apierrors.NewBadRequest("dryRun is not supported for this request")
+		}
+		release, err := acquireSlot(s.slots.longRunning, c)
+		if err != nil {
+			return err
+		}
+		defer release()
+		setDeadlines(w, time.Time{}, time.Time{})
+		return serve(&s.images, w, c)
+	}
+}
 
-func (f *fleetImages) serve(w http.ResponseWriter, c *call) error {
-	switch {
-	case c.Method == http.MethodGet && c.URL.Path != pathPull:
-		return f.listImages(w, c)
-	case c.Method != http.MethodPost || c.URL.Path == pathReady:
-		return response.ErrMethodNotAllowed(w, c.Request, map[string]string{pathImages: "GET, POST", pathPull: http.MethodPost, pathReady: http.MethodGet}[c.URL.Path])
-	case c.user.role < admin:
-		return c.errForbiddenPath(admin)
-	}
-	if _, err := c.createOptions(); err != nil {
-		return err
-	}
-	if c.dryRun {
-		return apierrors.NewBadRequest("dryRun is not supported for this request")
-	}
-	release, err := acquireSlot(f.slots.longRunning, c)
-	if err != nil {
-		return err
-	}
-	defer release()
-	setDeadlines(w, time.Time{}, time.Time{})
-	if c.URL.Path == pathPull {
-		return f.servePull(w, c)
-	}
+// serveImport imports an archive on this host.
+func (f *fleetImages) serveImport(w http.ResponseWriter, c *call) error {
 	size := max(c.ContentLength, 0)
 	if text := c.URL.Query().Get("size"); text != "" { // client-go sends a file without its length
 		n, err := strconv.ParseInt(text, 10, 64)
@@ -191,7 +178,7 @@ func (f *fleetImages) pullOnHost(c *call, node, ref, digest string) PulledImage 
 	} else {
 		var answer []byte
 		answer, err = f.do(c, node, hostRequest{
-			method: http.MethodPost, path: pathPull, query: url.Values{"image": {ref}, "digest": {digest}}, timeout: pullTimeout,
+			method: http.MethodPost, path: route.ImagesPull, query: url.Values{"image": {ref}, "digest": {digest}}, timeout: pullTimeout,
 		})
 		if err == nil {
 			err = json.Unmarshal(answer, &done)

@@ -16,16 +16,18 @@ type Joins interface {
 	JoinInfo(ctx context.Context) (any, error)
 }
 
-const (
-	pathJoin     = "/picket.io/v1/join"
-	pathJoinInfo = "/picket.io/v1/join-info"
-)
+func (s *Server) serveJoin(w http.ResponseWriter, c *call) error {
+	s.joins.ServeJoin(w, c.Request, s.audit)
+	return nil
+}
 
-func serveJoinInfo(w http.ResponseWriter, c *call, joins Joins) error {
-	if c.Method != http.MethodGet {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
-	info, err := joins.JoinInfo(c.Context())
+func (s *Server) serveReturn(w http.ResponseWriter, c *call) error {
+	s.returns(w, c.Request)
+	return nil
+}
+
+func (s *Server) serveJoinInfo(w http.ResponseWriter, c *call) error {
+	info, err := s.joins.JoinInfo(c.Context())
 	if err == nil {
 		response.JSON(w, http.StatusOK, info)
 	}

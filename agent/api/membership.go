@@ -19,26 +19,25 @@ type Joiner interface {
 	Enter(ctx context.Context, r join.MembershipRequest) (join.Membership, error)
 }
 
-// serveMembership serves picket init and picket join. They replace the authority that a caller's certificate depends on, so only the unix
-// socket serves them.
-func serveMembership(w http.ResponseWriter, c *call, joiner Joiner) error {
-	if !c.user.socket {
-		return c.errRefused("picket init and picket join must run on the host itself and use its unix socket")
+const joinOnHost = "picket init and picket join must run on the host itself and use its unix socket"
+
+func (s *Server) serveMembership(w http.ResponseWriter, c *call) error {
+	m, err := s.joiner.Membership(c.Context())
+	return sendMembership(w, m, err)
+}
+
+// enterFleet serves picket init and picket join.
+func (s *Server) enterFleet(w http.ResponseWriter, c *call) error {
+	request, err := c.membershipRequest(w)
+	if err != nil {
+		return err
 	}
-	var m join.Membership
-	var err error
-	switch c.Method {
-	case http.MethodGet:
-		m, err = joiner.Membership(c.Context())
-	case http.MethodPost:
-		var request join.MembershipRequest
-		if request, err = c.membershipRequest(w); err != nil {
-			return err
-		}
-		m, err = joiner.Enter(c.Context(), request)
-	default:
-		return response.ErrMethodNotAllowed(w, c.Request, "GET, POST")
-	}
+	m, err := s.joiner.Enter(c.Context(), request)
+	return sendMembership(w, m, err)
+}
+
+// sendMembership responds with the result of a Joiner.
+func sendMembership(w http.ResponseWriter, m join.Membership, err error) error {
 	if err != nil {
 		return response.Errorf(http.StatusConflict, metav1.StatusReasonConflict, "%v", err)
 	}

@@ -21,7 +21,7 @@ func TestMembershipIsServedOnTheSocketOnly(t *testing.T) {
 	f := startFleet(t, func(o *api.Options) { o.Joiner = joiner{} })
 	for _, c := range callers(t, f, "host-01") {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			if a := c.do(method, join.PathMembership); (a.code == http.StatusOK) != (c.name == "the socket") {
+			if a := c.do(method, "/picket.io/v1/membership"); (a.code == http.StatusOK) != (c.name == "the socket") {
 				t.Errorf("%s by %s: %d %s", method, c.name, a.code, a.body)
 			}
 		}

@@ -3,24 +3,21 @@ package api
 import (
 	"net/http"
 	"net/http/pprof"
-	"strings"
-)
 
-// pathProfiles serves pprof. It exposes the agent's memory and costs CPU time, so only the unix socket serves it. Admins get three profiles
-// below pathNodes.
-const pathProfiles = "/debug/pprof/"
+	"github.com/picketd/picket/internal/route"
+)
 
 var profiles = func() *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.HandleFunc(pathProfiles, pprof.Index)
-	mux.HandleFunc(pathProfiles+"cmdline", pprof.Cmdline)
-	mux.HandleFunc(pathProfiles+"profile", pprof.Profile)
-	mux.HandleFunc(pathProfiles+"symbol", pprof.Symbol)
-	mux.HandleFunc(pathProfiles+"trace", pprof.Trace)
+	mux.HandleFunc(route.Profile.Path(""), pprof.Index)
+	mux.HandleFunc(route.Profile.Path("cmdline"), pprof.Cmdline)
+	mux.HandleFunc(route.Profile.Path("profile"), pprof.Profile)
+	mux.HandleFunc(route.Profile.Path("symbol"), pprof.Symbol)
+	mux.HandleFunc(route.Profile.Path("trace"), pprof.Trace)
 	return mux
 }()
 
-// isProfileRequest reports whether a request is for a profile and came through the unix socket.
-func (c *call) isProfileRequest() bool {
-	return c.user.socket && strings.HasPrefix(c.URL.Path, pathProfiles)
+func (s *Server) servePprof(w http.ResponseWriter, c *call) error {
+	profiles.ServeHTTP(w, c.Request)
+	return nil
 }

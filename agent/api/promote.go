@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -37,13 +38,21 @@ func NewOtherGeneration(resource schema.GroupResource, name string, is, wanted i
 	return err
 }
 
-// promoteAction returns the action of pathPromotion or pathJobPromotion. The query has the options: ?all=true&generation=7.
-func (s *Server) promoteAction(c *call, name types.NamespacedName, isJob bool) *action {
-	need, resource := operator, appsv1.Resource("daemonsets")
-	if isJob { // it runs a command on more hosts, or reboots them
-		need, resource = admin, batchv1.Resource("jobs")
+func (s *Server) promoteDaemonSet(w http.ResponseWriter, c *call) error {
+	return s.runAction(w, c, s.promoteAction(c, false))
+}
+
+func (s *Server) promoteJob(w http.ResponseWriter, c *call) error {
+	return s.runAction(w, c, s.promoteAction(c, true))
+}
+
+// promoteAction returns the promotion that a request asks for. The query has the options: ?all=true&generation=7.
+func (s *Server) promoteAction(c *call, isJob bool) *action {
+	name, resource := c.workloadName(), appsv1.Resource("daemonsets")
+	if isJob {
+		resource = batchv1.Resource("jobs")
 	}
-	return &action{role: need, run: func(ctx context.Context, author string) (string, error) {
+	return &action{run: func(ctx context.Context, author string) (string, error) {
 		if err := s.hosts.checkDoor(c, resource, name.Name); err != nil {
 			return "", err
 		}

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/route"
 )
 
 // serveReview serves the self-subject reviews of `kubectl auth whoami` and `kubectl auth can-i`, and the reviews of other callers that
@@ -52,7 +52,8 @@ func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 // reviewAccess evaluates a SelfSubjectAccessReview.
 func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec) (bool, string) {
 	if path := spec.NonResourceAttributes; path != nil {
-		return u.reviewPathAccess(path.Path, path.Verb)
+		reason := u.pathRefusal(path.Path, path.Verb)
+		return reason == "", reason
 	}
 	a := spec.ResourceAttributes
 	if a == nil {
@@ -74,22 +75,21 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 	return true, ""
 }
 
-// reviewPathAccess evaluates a non-resource path. Every role may read, and operators may promote. Backups, diagnostics and other writes need an admin.
-func (u identity) reviewPathAccess(path, verb string) (bool, string) {
-	need := viewer
-	if _, part := parseRolloutPath(path); part == partPromote && verb == verbPost {
-		need = operator
-	} else if _, part := parseJobPath(path); part == partPromote && verb == verbPost {
-		need = admin
-	} else if verb != verbGet || path == pathBackup || strings.HasPrefix(path, pathNodes) {
-		if need = admin; verb != verbGet && (verb != verbPost || !isAction(path) && path != pathBackup && !isImagesPath(path) && !strings.HasPrefix(path, pathRevocations+"/")) {
-			return false, fmt.Sprintf("%s is not supported on %s", verb, path)
-		}
+// pathRefusal returns why the user may not use a non-resource path, or "". Its verbs are the HTTP methods. Every role may read the paths
+// that are not picket's own: discovery, and those that a proxy such as kube-rbac-proxy asks about.
+func (u identity) pathRefusal(path, verb string) string {
+	routes := ownRoutes.at(path)
+	switch r := routes.forMethod(strings.ToUpper(verb)); {
+	case r != nil:
+		return r.refusal(u)
+	case strings.HasPrefix(path, pathPeers):
+		return path + " is only for the agents of other hosts"
+	case verb != verbGet || len(routes) > 0 || strings.HasPrefix(path, "/"+route.APIVersion+"/"):
+		return fmt.Sprintf("%s is not supported on %s", verb, path)
+	case u.role < viewer:
+		return u.missingRole(viewer)
 	}
-	if u.role < need {
-		return false, u.missingRole(need)
-	}
-	return true, ""
+	return ""
 }
 
 // requiredRoleFor returns the role that a resource needs, or why no role has access.
@@ -138,19 +138,13 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 	}
 	if u.role >= viewer {
 		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: []string{
-			"/api", "/api/*", "/apis", "/apis/*", "/apis/" + whyVersion + "/*", "/openapi/*", "/healthz", "/livez", "/readyz", "/version", pathRevocations, pathImages, pathReady, prune.Path,
+			"/api", "/api/*", "/apis", "/apis/*", "/openapi/*", "/healthz", "/livez", "/readyz", "/version",
 		}})
 	}
-	if u.role >= operator {
-		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathPromotion}})
-	}
-	if u.role >= admin {
-		status.NonResourceRules = append(
-			status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathLeave, pathAdmit + "*", pathRaise, pathJobPromotion}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbGet, verbPost}, NonResourceURLs: []string{pathBackup}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: []string{pathNodes + "*"}},
-			authorizationv1.NonResourceRule{Verbs: []string{verbPost}, NonResourceURLs: []string{pathRevocations + "/*", pathImages, pathPull, prune.Path}},
-		)
+	for _, r := range ownRoutes.filter(func(r ownRoute) bool { return r.refusal(u) == "" }) {
+		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{
+			Verbs: []string{strings.ToLower(r.method)}, NonResourceURLs: []string{r.pattern.Wildcard()},
+		})
 	}
 	return status
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/route"
 )
 
 // Revocation revokes one certificate of a user, or all certificates issued to the user so far.
@@ -32,39 +33,42 @@ type Revocations interface {
 	Revocations() ([]Revocation, error)
 }
 
-// revocationList is the response to GET /picket.io/v1/revocations.
+// revocationList is the response to a GET of route.Revocations.
 type revocationList struct {
 	metav1.TypeMeta `json:",inline"`
 	Items           []Revocation `json:"items"`
 }
 
-// pathRevocations lists the revocations. A POST to user/NAME or serial/HEX below it revokes; the path puts the target in the audit log.
-const pathRevocations = "/picket.io/v1/revocations"
-
-func isRevocationPath(path string) bool {
-	return path == pathRevocations || strings.HasPrefix(path, pathRevocations+"/")
-}
-
-// serveRevocations lists the revocations (GET), or adds one (POST).
-func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
-	method := http.MethodPost
-	if c.URL.Path == pathRevocations {
-		method = http.MethodGet
-	}
-	switch {
-	case c.Method != method:
-		return response.ErrMethodNotAllowed(w, c.Request, method)
-	case method == http.MethodGet:
-		items, err := s.revocations.Revocations()
-		if err != nil {
-			return err
-		}
-		response.JSON(w, http.StatusOK, revocationList{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "RevocationList"}, Items: items})
-		return nil
-	}
-	r, err := parseRevocation(c)
+func (s *Server) listRevocations(w http.ResponseWriter, _ *call) error {
+	items, err := s.revocations.Revocations()
 	if err != nil {
 		return err
+	}
+	response.JSON(w, http.StatusOK, revocationList{TypeMeta: metav1.TypeMeta{APIVersion: route.APIVersion, Kind: "RevocationList"}, Items: items})
+	return nil
+}
+
+func (s *Server) revokeUser(w http.ResponseWriter, c *call) error {
+	return s.revoke(w, c, Revocation{User: c.PathValue("name")})
+}
+
+var serialNumber = regexp.MustCompile(`^[1-9a-f][0-9a-f]{0,39}$`)
+
+// revokeSerial revokes one certificate. The query parameter "user" gives its owner.
+func (s *Server) revokeSerial(w http.ResponseWriter, c *call) error {
+	r := Revocation{User: c.URL.Query().Get("user"), Serial: c.PathValue("hex")}
+	if !serialNumber.MatchString(r.Serial) {
+		return apierrors.NewBadRequest("serial: must be 1 to 40 lowercase hexadecimal digits without leading zeros")
+	}
+	return s.revoke(w, c, r)
+}
+
+// maxUserName is the longest name that a certificate can have.
+const maxUserName = 64
+
+func (s *Server) revoke(w http.ResponseWriter, c *call, r Revocation) error {
+	if len(r.User) > maxUserName || r.Serial == "" && r.User == "" || strings.ContainsFunc(r.User, func(c rune) bool { return c < ' ' || c == 0x7f }) {
+		return apierrors.NewBadRequest("user: must be 1 to 64 characters without control characters")
 	}
 	return s.runAction(w, c, &action{run: func(ctx context.Context, author string) (string, error) {
 		if r.Author = author; author == SocketUser {
@@ -79,31 +83,6 @@ func (s *Server) serveRevocations(w http.ResponseWriter, c *call) error {
 		addCauseWarnings(w, causes)
 		return &metav1.StatusDetails{Group: "picket.io", Kind: "revocations", Name: cmp.Or(r.Serial, r.User), Causes: causes}
 	}})
-}
-
-var serialNumber = regexp.MustCompile(`^[1-9a-f][0-9a-f]{0,39}$`)
-
-// maxUserName is the longest name that a certificate can have.
-const maxUserName = 64
-
-// parseRevocation parses the request path. For a serial number, the query parameter "user" gives the certificate's owner.
-func parseRevocation(c *call) (r Revocation, err error) {
-	kind, value, _ := strings.Cut(strings.TrimPrefix(c.URL.Path, pathRevocations+"/"), "/")
-	switch kind {
-	case "user":
-		r.User = value
-	case "serial":
-		r.User, r.Serial = c.URL.Query().Get("user"), value
-		if !serialNumber.MatchString(value) {
-			return r, apierrors.NewBadRequest("serial: must be 1 to 40 lowercase hexadecimal digits without leading zeros")
-		}
-	default:
-		return r, response.ErrNoSuchPath()
-	}
-	if len(r.User) > maxUserName || r.Serial == "" && r.User == "" || strings.ContainsFunc(r.User, func(c rune) bool { return c < ' ' || c == 0x7f }) {
-		return r, apierrors.NewBadRequest("user: must be 1 to 64 characters without control characters")
-	}
-	return r, nil
 }
 
 // Confirmations asks the other hosts whether they reject a certificate that this host has just revoked. Its methods block for a few

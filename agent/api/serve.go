@@ -19,9 +19,6 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/prune"
 )
 
 const (
@@ -51,12 +48,10 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		handler(w, r)
 		return
 	}
-	if r.URL.Path == PathReturn && s.returns != nil {
-		s.returns(w, r)
-		return
-	}
-	if r.URL.Path == pathJoin && s.joins != nil { // not a publicHandler, because pods get those too
-		s.joins.ServeJoin(w, r, s.audit)
+	if own := s.ownAuthRoute(r.URL.Path); own != nil { // not a publicHandler, because pods get those too
+		if err := own.serve(s, w, &call{Request: r}); err != nil {
+			response.Error(w, err)
+		}
 		return
 	}
 	if err := s.serveAuthenticated(w, r); err != nil {
@@ -155,52 +150,6 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		defer s.certificates.cancelOnRevocation(c)()
 	}
 	return s.serveResource(w, c)
-}
-
-// dispatchPath authorizes and routes a request that is not for a resource.
-func (s *Server) dispatchPath(w http.ResponseWriter, c *call) error {
-	if err := c.authorize(); err != nil {
-		return err
-	}
-	path := c.URL.Path
-	if a := s.actionForPath(c); a != nil {
-		return s.runAction(w, c, a)
-	}
-	if name, part := parseJobPath(path); part != "" {
-		return s.serveJobPath(w, c, name, part)
-	}
-	switch name, part := parseRolloutPath(path); {
-	case part == partWhy:
-		return s.serveWhy(w, c, name)
-	case part == partPromote && s.promoter != nil:
-		return s.runAction(w, c, s.promoteAction(c, name, false))
-	case path == fleetinfo.Path && s.describe != nil:
-		return s.describe.serve(w, c)
-	case path == pathLevel && s.levels != nil:
-		return s.serveFleetLevel(w, c)
-	case isRevocationPath(path) && s.revocations != nil:
-		return s.serveRevocations(w, c)
-	case path == pathJoinInfo && s.joins != nil:
-		return serveJoinInfo(w, c, s.joins)
-	case path == prune.Path && s.prune.pruner != nil:
-		return s.prune.serve(w, c)
-	case path == pathBackup && s.backups != nil:
-		return s.serveBackup(w, c)
-	case (isImagesPath(path) || path == pathReady) && s.images.local != nil:
-		return s.images.serve(w, c)
-	case path == join.PathMembership && s.joiner != nil:
-		return serveMembership(w, c, s.joiner)
-	case strings.HasPrefix(path, pathNodes):
-		return s.nodes.serve(w, c)
-	case c.isProfileRequest():
-		profiles.ServeHTTP(w, c.Request)
-		return nil
-	}
-	if handler := discoveryHandler(path); handler != nil {
-		handler(w, c.Request)
-		return nil
-	}
-	return response.ErrNoSuchPath()
 }
 
 // checkNodeExists returns AlreadyExists if the request creates an existing Node. Nodes cannot be created, but some clients try to create an

@@ -127,6 +127,7 @@ type Server struct {
 	joiner    Joiner
 	backups   Backups
 	joins     Joins
+	pruner    Pruner
 	node      string
 
 	returns      http.HandlerFunc // Options.Return
@@ -150,7 +151,6 @@ type Server struct {
 	usage      fleetUsage
 	writer     objectWriter
 	containers containerHandler
-	prune      pruneHandler
 	nodes      nodeDiagnostics
 	podLeases  *podLeases
 
@@ -180,14 +180,13 @@ func New(o Options) (*Server, error) {
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
-		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images, slots: slots},
+		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
-		prune: pruneHandler{pruner: o.Pruner, slots: slots},
-		slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return,
+		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return,
 	}
-	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics, slots: slots, certificates: &s.certificates}
+	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics}
 	s.podLeases = newPodLeases(s)
 	s.writer.pods = &podCreator{hostClient: h, pending: map[objectKey]pendingPod{}}
 	s.http = &http.Server{

@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"net/http"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -12,77 +11,41 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/route"
 )
 
-// whyVersion is the apiVersion of a daemonset.Why. A Why is not a stored object, so discovery does not list it.
-const whyVersion = "picket.io/v1"
-
-// The last segments of the paths below a DaemonSet or a Job.
-const (
-	partWhy     = "why"
-	partPromote = "promote"
-
-	pathPromotion    = "/apis/" + whyVersion + "/namespaces/*/daemonsets/*/" + partPromote
-	pathJobPromotion = "/apis/" + whyVersion + "/namespaces/*/jobs/*/" + partPromote
-)
-
-// parseRolloutPath parses /apis/picket.io/v1/namespaces/NAMESPACE/daemonsets/NAME/PART. part is "" for other paths.
-func parseRolloutPath(path string) (name types.NamespacedName, part string) {
-	return parseWorkloadPath(path, "daemonsets")
-}
-
-// parseJobPath is parseRolloutPath for a Job.
-func parseJobPath(path string) (name types.NamespacedName, part string) {
-	return parseWorkloadPath(path, "jobs")
-}
-
-func parseWorkloadPath(path, resource string) (name types.NamespacedName, part string) {
-	rest, ok := strings.CutPrefix(path, "/apis/"+whyVersion+"/namespaces/")
-	parts := strings.Split(rest, "/")
-	if !ok || len(parts) != 4 || parts[0] == "" || parts[1] != resource || parts[2] == "" || parts[3] != partWhy && parts[3] != partPromote {
-		return name, ""
-	}
-	return types.NamespacedName{Namespace: parts[0], Name: parts[2]}, parts[3]
+// workloadName returns the DaemonSet or Job in the path of one of ownRoutes.
+func (c *call) workloadName() types.NamespacedName {
+	return types.NamespacedName{Namespace: c.PathValue("namespace"), Name: c.PathValue("name")}
 }
 
 // serveWhy explains the state of a DaemonSet's rollout.
-func (s *Server) serveWhy(w http.ResponseWriter, c *call, name types.NamespacedName) error {
-	if c.Method != http.MethodGet {
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
+func (s *Server) serveWhy(w http.ResponseWriter, c *call) error {
 	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
 	defer release()
-	why, err := s.backend.Why(c.Context(), name)
+	why, err := s.backend.Why(c.Context(), c.workloadName())
 	if err != nil {
 		return err
 	}
 	if c.URL.Query().Get("omit") == "well" {
 		why.OmitWell()
 	}
-	why.TypeMeta = metav1.TypeMeta{APIVersion: whyVersion, Kind: "Why"}
+	why.TypeMeta = metav1.TypeMeta{APIVersion: route.APIVersion, Kind: "Why"}
 	response.JSON(w, http.StatusOK, why)
 	return nil
 }
 
-// serveJobPath promotes a Job, or reports its state on each of its hosts.
-func (s *Server) serveJobPath(w http.ResponseWriter, c *call, name types.NamespacedName, part string) error {
-	switch {
-	case part == partPromote && s.promoter != nil:
-		return s.runAction(w, c, s.promoteAction(c, name, true))
-	case part != partWhy || s.jobReport == nil:
-		return response.ErrNoSuchPath()
-	case c.Method != http.MethodGet:
-		return response.ErrMethodNotAllowed(w, c.Request, http.MethodGet)
-	}
+// serveJobReport reports the state of a Job on each of its hosts.
+func (s *Server) serveJobReport(w http.ResponseWriter, c *call) error {
 	release, err := s.slots.acquire(w, c)
 	if err != nil {
 		return err
 	}
 	defer release()
-	report, err := s.jobReport(c.Context(), name)
+	report, err := s.jobReport(c.Context(), c.workloadName())
 	if err != nil {
 		return err
 	}

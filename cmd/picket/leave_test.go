@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/route"
 )
 
 // leaveAndLinger is a picketd that is slow to exit after it has left. It creates the file socket.closed before it stops to listen, and
@@ -26,7 +27,7 @@ func leaveAndLinger(t *testing.T, socket string, code int) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		message, status := "host-01 leaves", "Success"
-		if r.URL.Path == "/picket.io/v1/leave" && !r.URL.Query().Has("dryRun") {
+		if r.URL.Path == route.Leave && !r.URL.Query().Has("dryRun") {
 			defer close(left)
 			if message = "host-01 has left the fleet"; code != http.StatusOK {
 				status = "Failure"

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/route"
 )
 
 // actionRequest is the body that a page posts. Without Sure it requests a confirmation. Exactly repeats that field of the confirmation: the
@@ -120,7 +121,7 @@ func planCordon(on bool) func(context.Context, user, string, string) (plan, erro
 // afterwards.
 func planPromote(ctx context.Context, u user, namespace, name string) (plan, error) {
 	why := &daemonset.Why{}
-	if err := u.api.get(ctx, whyPath(namespace, name), nil, why); err != nil {
+	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, why); err != nil {
 		return plan{}, err
 	}
 	begun := []string{daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
@@ -133,7 +134,7 @@ func planPromote(ctx context.Context, u user, namespace, name string) (plan, err
 		exactly += " Warning: " + warning + ". Promote anyway?"
 	}
 	return plan{exactly: exactly, request: request{
-		method: http.MethodPost, path: strings.TrimSuffix(whyPath(namespace, name), "why") + "promote",
+		method: http.MethodPost, path: route.DaemonSetPromote.Path(namespace, name),
 		query: url.Values{"generation": {strconv.FormatInt(why.Generation, 10)}},
 	}}, nil
 }

@@ -23,8 +23,6 @@ const (
 	pathNodes      = "/api/v1/nodes"
 	pathDaemonSets = "/apis/apps/v1/daemonsets"
 	pathJobs       = "/apis/batch/v1/jobs"
-	pathLevel      = "/apis/picket.io/v1/fleetlevel"
-	pathImages     = "/picket.io/v1/images"
 )
 
 // API is a client of an agent's API, with the permissions of one user.
@@ -144,10 +142,6 @@ func (a API) watch(ctx context.Context, path, version string, each func(watchEve
 			each(e)
 		}
 	}
-}
-
-func whyPath(namespace, name string) string {
-	return "/apis/picket.io/v1/namespaces/" + namespace + "/daemonsets/" + name + "/why"
 }
 
 func podPath(namespace, name string) string {

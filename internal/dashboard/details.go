@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/route"
 )
 
 // user handles the requests of one dashboard user, with that user's permissions.
@@ -162,7 +163,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
 		return nil, err
 	}
-	if err := u.api.get(ctx, whyPath(namespace, name), nil, page.Why); err != nil {
+	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, page.Why); err != nil {
 		return nil, err
 	}
 	report.DiagnoseHosts(podReader(u), page.Why)
@@ -184,7 +185,7 @@ func (u user) findPod(r *http.Request) (any, error) {
 		return nil, err
 	}
 	why, found := &daemonset.Why{}, map[string]string{"pod": ""}
-	err = u.api.get(r.Context(), whyPath(namespace, name), nil, why)
+	err = u.api.get(r.Context(), route.DaemonSetWhy.Path(namespace, name), nil, why)
 	for _, h := range why.Hosts {
 		if h.Host == r.URL.Query().Get("host") {
 			found["pod"] = h.Pod

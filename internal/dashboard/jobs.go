@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/route"
 )
 
 func (w *watcher) replaceJobs(jobs []batchv1.Job) {
@@ -54,7 +55,7 @@ func (u user) getJob(r *http.Request) (any, error) {
 		return nil, err
 	}
 	ctx, page := r.Context(), jobPage{Report: &job.Report{}}
-	if err := u.api.get(ctx, "/apis/picket.io/v1/namespaces/"+namespace+"/jobs/"+name+"/why", nil, page.Report); err != nil {
+	if err := u.api.get(ctx, route.JobWhy.Path(namespace, name), nil, page.Report); err != nil {
 		return nil, err
 	}
 	if len(page.Report.Hosts) > report.ManyHosts {

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/route"
 )
 
 // notesInterval is the time between requests for the inputs of notes, which cannot be watched.
@@ -63,12 +64,12 @@ func notesOf(status *report.Status) []note {
 func (w *watcher) pollNotes(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, notesInterval) {
 		prunable := &prune.Result{}
-		if w.api.get(ctx, prune.Path, nil, prunable) != nil {
+		if w.api.get(ctx, route.Prune, nil, prunable) != nil {
 			prunable = nil
 		}
 		w.do(ctx, func() { w.prunable = prunable })
 		var images []daemonset.FleetImage
-		if w.mayHaveImagesAtRisk(ctx) && w.api.get(ctx, pathImages, url.Values{"atRisk": {"true"}}, &images) != nil {
+		if w.mayHaveImagesAtRisk(ctx) && w.api.get(ctx, route.Images, url.Values{"atRisk": {"true"}}, &images) != nil {
 			images = nil
 		}
 		w.do(ctx, func() { w.imagesAtRisk = images })

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/route"
 )
 
 const (
@@ -319,7 +320,7 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name string) {
 	began := time.Now()
 	why := &daemonset.Why{}
-	err := w.api.get(ctx, whyPath(namespace, name), url.Values{"omit": {"well"}}, why)
+	err := w.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), url.Values{"omit": {"well"}}, why)
 	took := time.Since(began)
 	w.do(ctx, func() {
 		w.inFlight--
@@ -401,7 +402,7 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 func (w *watcher) fetchFleetName(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
 		var info fleetinfo.Info
-		if err := w.api.get(ctx, fleetinfo.Path, nil, &info); err == nil {
+		if err := w.api.get(ctx, route.Fleet, nil, &info); err == nil {
 			w.do(ctx, func() { w.fleet = info.Name })
 			return
 		} else if hasCode(err, http.StatusNotFound) {
@@ -414,7 +415,7 @@ func (w *watcher) fetchFleetName(ctx context.Context) {
 func (w *watcher) pollLevel(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, resyncInterval) {
 		level := &fleetlevel.Status{}
-		switch err := w.api.get(ctx, pathLevel, nil, level); {
+		switch err := w.api.get(ctx, route.FleetLevel, nil, level); {
 		case hasCode(err, http.StatusNotFound): // the first release has no levels
 			return
 		case err != nil:

@@ -1,13 +1,10 @@
 // Package fleetinfo defines what agents report to clients about a fleet: its name, the addresses of its doors, and the reboots of hosts.
 package fleetinfo
 
-// Path is the API path of Info. Earlier releases respond with 404.
-const Path = "/apis/picket.io/v1/fleet"
-
 // MaxDoors limits Info.Doors, because every host of a large fleet may be a door.
 const MaxDoors = 16
 
-// Info describes a fleet as one of its hosts knows it.
+// Info describes a fleet as one of its hosts knows it. route.Fleet serves it; earlier releases respond with 404.
 type Info struct {
 	Name string `json:"name"`
 	// Host is the name of the responding host.

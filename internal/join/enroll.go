@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/route"
 )
 
 const (
@@ -137,7 +138,7 @@ func (e enrollment) post(ctx context.Context, door string) (code int, body []byt
 	if body, err = json.Marshal(Request{Token: e.token.ID(), Proof: e.token.proof(), CSR: e.csr, Time: e.Now()}); err != nil {
 		return 0, nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+door+Path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+door+route.Join, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -1,9 +1,5 @@
 package join
 
-// PathMembership is the route of picket init and picket join. An agent serves it on its unix socket only. GET returns a Membership; POST
-// takes a MembershipRequest, and returns a Membership too.
-const PathMembership = "/picket.io/v1/membership"
-
 // MembershipRequest asks an agent to enter a fleet. Exactly one field is set.
 type MembershipRequest struct {
 	Token   string   `json:"token,omitempty"`

@@ -8,15 +8,8 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-const (
-	// Path accepts a Request by POST, without a client certificate. It answers with a Response or an Error.
-	Path = "/picket.io/v1/join"
-	// PathInfo returns an Info to users.
-	PathInfo = "/picket.io/v1/join-info"
-
-	// MaxClockSkew is how far the clock of a joining host may differ from the door's.
-	MaxClockSkew = 5 * time.Minute
-)
+// MaxClockSkew is how far the clock of a joining host may differ from the door's.
+const MaxClockSkew = 5 * time.Minute
 
 // Info is what a new token must contain, as a door reports it.
 type Info struct {
@@ -29,7 +22,7 @@ type Info struct {
 	PlainProblem string `json:"plainProblem,omitempty"`
 }
 
-// Request asks a door for a certificate.
+// Request asks a door for a certificate, by a POST to route.Join. The door answers with a Response or an Error.
 type Request struct {
 	Token string `json:"token"` // its ID
 	Proof []byte `json:"proof"`

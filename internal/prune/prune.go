@@ -12,16 +12,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Path is the API path of pruning. GET returns the Result of a dry run, and POST prunes.
-const Path = "/picket.io/v1/prune"
-
-// Query parameters of Path. They are switched on by the value "true".
+// Query parameters of route.Prune. They are switched on by the value "true".
 const (
 	ParamAllowEmpty = "allowEmpty"
 	ParamRescan     = "rescan"
 )
 
-// Request holds the options of one request to Path.
+// Request holds the options of one request to route.Prune.
 type Request struct {
 	DryRun bool
 	// AllowEmpty accepts a door whose manifests are all gone.

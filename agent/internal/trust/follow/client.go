@@ -14,8 +14,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/internal/route"
 )
 
 const (
@@ -59,7 +59,7 @@ func askReturn(ctx context.Context, f *fleet.Connection, address string) (update
 		return update{}, errors.New("this host's key is not an ed25519 key")
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}
-	return post(ctx, f, address, api.PathReturn, config, func(state *tls.ConnectionState) (any, error) {
+	return post(ctx, f, address, route.Return, config, func(state *tls.ConnectionState) (any, error) {
 		challenge, err := returnChallenge(state, id.Node())
 		return returnRequest{Node: id.Node(), Signature: ed25519.Sign(key, challenge)}, err
 	})

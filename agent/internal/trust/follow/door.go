@@ -19,12 +19,12 @@ import (
 	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/route"
 )
 
 // PathKeys is where a host asks a door over mutual TLS.
@@ -145,7 +145,7 @@ func (d *Door) ServeReturn(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		d.send(w, r, node, update{Changes: u.Changes, Certificate: u.Certificate})
 	case d.refusals.Allow():
-		d.audit.Info("audit", "verb", "post", "path", api.PathReturn, "host", fmt.Sprintf("%.64s", node), "from", r.RemoteAddr, "code", http.StatusForbidden, "error", err.Error())
+		d.audit.Info("audit", "verb", "post", "path", route.Return, "host", fmt.Sprintf("%.64s", node), "from", r.RemoteAddr, "code", http.StatusForbidden, "error", err.Error())
 		http.Error(w, err.Error(), http.StatusForbidden)
 	default:
 		http.Error(w, "too many rejected requests; try again later", http.StatusTooManyRequests)

@@ -17,9 +17,6 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 )
 
-// pathNodes is followed by a host's name and what is requested of its agent, such as "log".
-const pathNodes = "/picket.io/v1/nodes"
-
 // AddNodeLogs makes logs show an agent's log for the argument node/NAME.
 func AddNodeLogs(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 	cmd := MustFind(root, "logs")

@@ -59,8 +59,8 @@ func PrintTable(out io.Writer, rows ...string) error {
 // OrNone returns "<none>" for an empty cell.
 func OrNone(cell string) string { return cmp.Or(cell, "<none>") }
 
-// PrintStatusMessage prints the message of the agent's response.
-func PrintStatusMessage(r rest.Result, out io.Writer) error {
+// printStatusMessage prints the message of the agent's response.
+func printStatusMessage(r rest.Result, out io.Writer) error {
 	var status metav1.Status
 	if err := r.Into(&status); err != nil {
 		return err

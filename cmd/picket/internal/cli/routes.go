@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -17,13 +18,15 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/route"
 )
 
-const PathBackup = "/picket.io/v1/backup"
+// This file has the requests for picket's own routes.
 
 // FetchBackup returns all stored objects, including Secrets.
 func FetchBackup(ctx context.Context, f cmdutil.Factory) (file backup.File, err error) {
@@ -31,51 +34,57 @@ func FetchBackup(ctx context.Context, f cmdutil.Factory) (file backup.File, err 
 	if err != nil {
 		return file, err
 	}
-	err = DecodeResponse(client.Get().AbsPath(PathBackup).Do(ctx), &file)
+	err = decodeResponse(client.Get().AbsPath(route.Backup).Do(ctx), &file)
 	return file, err
 }
 
-// DecodeResponse decodes a response that is not an API object.
-func DecodeResponse(r rest.Result, into any) error {
-	if err := r.Error(); err != nil { // Raw would drop the server's message
-		return ExplainNotFound(err)
-	}
-	answer, err := r.Raw()
-	if err == nil {
-		err = json.Unmarshal(answer, into)
-	}
+// Restore writes objects of a backup in one transaction. The agent sets o.Author.
+func Restore(ctx context.Context, client *rest.RESTClient, objects []backup.Object, o backup.Options) (results []backup.Result, err error) {
+	body, err := json.Marshal(objects)
 	if err != nil {
-		return fmt.Errorf("cannot read the response of the host: %w", err)
+		return nil, err
 	}
-	return nil
-}
-
-// ExplainNotFound explains the 404 of an agent that is too old to serve the request.
-func ExplainNotFound(err error) error {
-	if apierrors.IsNotFound(err) {
-		return errors.New("picketd on this host is too old for this command: upgrade it, or connect to a host with a newer release")
+	request := client.Post().AbsPath(route.Backup).SetHeader("Content-Type", "application/json").Body(body)
+	if o.Replace {
+		request.Param("replace", "true")
 	}
-	return err
+	if o.IgnoreQuota {
+		request.Param("ignoreQuota", "true")
+	}
+	if o.DryRun {
+		request.Param("dryRun", metav1.DryRunAll)
+	}
+	err = decodeResponse(request.Do(ctx), &results)
+	return results, err
 }
 
 // FetchFleetInfo returns an empty result after an error: earlier releases lack the path, and the caller's other requests report the rest.
 func FetchFleetInfo(ctx context.Context, f cmdutil.Factory) (info fleetinfo.Info) {
 	client, err := f.RESTClient()
-	if err != nil || DecodeResponse(client.Get().AbsPath(fleetinfo.Path).Do(ctx), &info) != nil {
+	if err == nil {
+		info, err = RequestFleetInfo(ctx, client)
+	}
+	if err != nil {
 		return fleetinfo.Info{}
 	}
 	return info
 }
 
-// ErrOlderAgent is returned if an agent does not serve pathNodes.
+// RequestFleetInfo returns the name and the doors of the fleet.
+func RequestFleetInfo(ctx context.Context, client rest.Interface) (info fleetinfo.Info, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Fleet).Do(ctx), &info)
+	return info, err
+}
+
+// ErrOlderAgent is returned if an agent does not serve route.NodePart.
 var ErrOlderAgent = errors.New("picketd is too old")
 
-// OpenNodePart requests a part of pathNodes from a host's agent.
+// OpenNodePart requests a part, such as "log", from a host's agent.
 func OpenNodePart(ctx context.Context, request *rest.Request, node, part string) (io.ReadCloser, error) {
 	if problems := rest.IsValidPathSegmentName(node); len(problems) > 0 {
 		return nil, fmt.Errorf("%q is not a valid host name: it %s", node, problems[0])
 	}
-	body, err := request.AbsPath(pathNodes, node, part).Stream(ctx)
+	body, err := request.AbsPath(route.NodePart.Path(node, part)).Stream(ctx)
 	if status, ok := errors.AsType[*apierrors.StatusError](err); ok && apierrors.IsNotFound(err) {
 		if details := status.ErrStatus.Details; details == nil || details.Kind != "nodes" {
 			return nil, fmt.Errorf("%w on %s or on the door that forwards the request (see picket get nodes): upgrade it, or run journalctl -u picketd on %[2]s", ErrOlderAgent, node)
@@ -94,13 +103,10 @@ func RequestPrune(ctx context.Context, f cmdutil.Factory, r prune.Request) (*pru
 	if r.DryRun {
 		request = client.Get()
 	}
-	response := request.AbsPath(prune.Path).
+	response := request.AbsPath(route.Prune).
 		Param(prune.ParamAllowEmpty, strconv.FormatBool(r.AllowEmpty)).Param(prune.ParamRescan, strconv.FormatBool(r.Rescan)).Do(ctx)
-	if err := response.Error(); err != nil {
-		return nil, err
-	}
 	result := &prune.Result{}
-	return result, DecodeResponse(response, result)
+	return result, decodeResponse(response, result)
 }
 
 // FetchLevel returns the fleet level; nil if the agent is of the first release, which has no levels.
@@ -109,7 +115,7 @@ func FetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, err
 	if err != nil {
 		return nil, err
 	}
-	answer, err := client.Get().AbsPath("/apis/picket.io/v1/fleetlevel").DoRaw(ctx)
+	answer, err := client.Get().AbsPath(route.FleetLevel).DoRaw(ctx)
 	if apierrors.IsNotFound(err) {
 		return nil, nil
 	}
@@ -122,7 +128,7 @@ func FetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, err
 
 // GetJoinInfo returns what a new join token must contain.
 func GetJoinInfo(ctx context.Context, client *rest.RESTClient) (info join.Info, err error) {
-	err = DecodeResponse(client.Get().AbsPath(join.PathInfo).Do(ctx), &info)
+	err = decodeResponse(client.Get().AbsPath(route.JoinInfo).Do(ctx), &info)
 	return info, err
 }
 
@@ -133,7 +139,7 @@ func RequestWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 	if err != nil {
 		return nil, err
 	}
-	request := client.Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "daemonsets", name.Name, "why")
+	request := client.Get().AbsPath(route.DaemonSetWhy.Path(name.Namespace, name.Name))
 	if omitWell {
 		request.Param("omit", "well")
 	}
@@ -163,11 +169,160 @@ func DecodeWhy(answer []byte, err error) (*daemonset.Why, error) {
 
 // FetchJobReport returns the state of a Job on each of its hosts.
 func FetchJobReport(ctx context.Context, client kubernetes.Interface, name types.NamespacedName) (*job.Report, error) {
-	result := client.CoreV1().RESTClient().Get().AbsPath("/apis/picket.io/v1/namespaces", name.Namespace, "jobs", name.Name, "why").
+	result := client.CoreV1().RESTClient().Get().AbsPath(route.JobWhy.Path(name.Namespace, name.Name)).
 		SetHeader("Accept", "application/json").Do(ctx)
 	if err := result.Error(); err != nil { // NotFound usually refers to the Job, not to the agent's release
 		return nil, err
 	}
 	r := &job.Report{}
-	return r, DecodeResponse(result, r)
+	return r, decodeResponse(result, r)
+}
+
+// Promote ends the open wave, or all waves but the last, and returns the agent's message. kind is TypeDaemonSet or TypeJob. A generation
+// other than 0 is a precondition.
+func Promote(ctx context.Context, client rest.Interface, kind string, name types.NamespacedName, all bool, generation int64) (string, error) {
+	pattern := route.DaemonSetPromote
+	if kind == TypeJob {
+		pattern = route.JobPromote
+	}
+	request := client.Post().AbsPath(pattern.Path(name.Namespace, name.Name))
+	if all {
+		request.Param("all", "true")
+	}
+	if generation != 0 {
+		request.Param("generation", strconv.FormatInt(generation, 10))
+	}
+	result := request.Do(ctx)
+	if err := result.Error(); err != nil { // NotFound usually refers to the object, not to the agent's release
+		return "", err
+	}
+	var status metav1.Status
+	err := decodeResponse(result, &status)
+	return status.Message, err
+}
+
+// Leave removes the connected host from the fleet, and prints the agent's message.
+func Leave(ctx context.Context, client rest.Interface, dryRun bool, out io.Writer) error {
+	request := client.Post().AbsPath(route.Leave)
+	if dryRun {
+		request.Param("dryRun", metav1.DryRunAll)
+	}
+	return printStatusMessage(request.Do(ctx), out)
+}
+
+// Admit lets a deleted host rejoin, and prints the agent's message.
+func Admit(ctx context.Context, client rest.Interface, node string, out io.Writer) error {
+	return printStatusMessage(client.Post().AbsPath(route.Admit.Path(node)).Do(ctx), out)
+}
+
+// RaiseLevel raises the fleet level, and prints the agent's message.
+func RaiseLevel(ctx context.Context, client rest.Interface, out io.Writer) error {
+	return printStatusMessage(client.Post().AbsPath(route.Raise).Do(ctx), out)
+}
+
+// refusal is an error with which the agent has answered. The host is unchanged.
+type refusal struct{ error }
+
+// IsRefusal reports whether an error of FetchMembership or EnterFleet is the response of the agent.
+func IsRefusal(err error) bool { return errors.As(err, new(refusal)) }
+
+func decodeMembership(r rest.Result) (m join.Membership, err error) {
+	if status := apierrors.APIStatus(nil); errors.As(r.Error(), &status) && !apierrors.IsTimeout(r.Error()) {
+		return m, refusal{ExplainNotFound(r.Error())}
+	}
+	err = decodeResponse(r, &m)
+	return m, err
+}
+
+// FetchMembership returns whether the local host belongs to a fleet. It does not retry.
+func FetchMembership(ctx context.Context, client rest.Interface) (join.Membership, error) {
+	return decodeMembership(client.Get().AbsPath(route.Membership).MaxRetries(0).Do(ctx))
+}
+
+// EnterFleet makes the local host create or join a fleet.
+func EnterFleet(ctx context.Context, client rest.Interface, r join.MembershipRequest) (join.Membership, error) {
+	body, err := json.Marshal(r)
+	if err != nil {
+		return join.Membership{}, err
+	}
+	return decodeMembership(client.Post().AbsPath(route.Membership).SetHeader("Content-Type", "application/json").Body(body).Do(ctx))
+}
+
+// Revocations lists the revoked certificates of users.
+type Revocations struct {
+	metav1.TypeMeta `json:",inline"`
+	Items           []pki.Revocation `json:"items"`
+}
+
+// FetchRevocations returns all revocations.
+func FetchRevocations(ctx context.Context, client rest.Interface) (list Revocations, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Revocations).Do(ctx), &list)
+	return list, err
+}
+
+// Revoke revokes the certificate r.Serial or, without a serial number, all certificates of r.User.
+func Revoke(ctx context.Context, client rest.Interface, r pki.Revocation) (status metav1.Status, err error) {
+	request := client.Post()
+	if r.Serial == "" {
+		request.AbsPath(route.RevokeUser.Path(r.User))
+	} else {
+		request.AbsPath(route.RevokeSerial.Path(r.Serial)).Param("user", r.User)
+	}
+	err = request.Do(ctx).Into(&status)
+	return status, err
+}
+
+// RequestImages returns the list of daemonset.FleetImage unchanged, so that fields that a newer agent adds can be printed too. received
+// adds download statistics.
+func RequestImages(ctx context.Context, client rest.Interface, received bool) (answer json.RawMessage, err error) {
+	request := client.Get().AbsPath(route.Images)
+	if received {
+		request.Param("received", "true")
+	}
+	err = decodeResponse(request.Do(ctx), &answer)
+	return answer, err
+}
+
+// FetchImagesAtRisk returns the images that only one host has and no registry provides.
+func FetchImagesAtRisk(ctx context.Context, client rest.Interface) (list []daemonset.FleetImage, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Images).Param("atRisk", "true").Do(ctx), &list)
+	return list, err
+}
+
+// ImportImages uploads an archive, and prints the agent's message. size is its length in bytes, or 0 if unknown.
+func ImportImages(ctx context.Context, client rest.Interface, archive io.Reader, size int64, out io.Writer) error {
+	request := client.Post().AbsPath(route.Images).SetHeader("Content-Type", "application/x-tar")
+	if size > 0 {
+		request.Param("size", strconv.FormatInt(size, 10))
+	}
+	return ExplainNotFound(printStatusMessage(request.Body(archive).Do(ctx), out))
+}
+
+// PullImage pulls an image on the hosts that match a label selector. The stream has one line of JSON for each host.
+func PullImage(ctx context.Context, client rest.Interface, image, hosts string) (io.ReadCloser, error) {
+	lines, err := client.Post().AbsPath(route.ImagesPull).Param("image", image).Param("hosts", hosts).Stream(ctx)
+	return lines, ExplainNotFound(err)
+}
+
+// decodeResponse decodes a response that is not an API object.
+func decodeResponse(r rest.Result, into any) error {
+	if err := r.Error(); err != nil { // Raw would drop the server's message
+		return ExplainNotFound(err)
+	}
+	answer, err := r.Raw()
+	if err == nil {
+		err = json.Unmarshal(answer, into)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the response of the host: %w", err)
+	}
+	return nil
+}
+
+// ExplainNotFound explains the 404 of an agent that is too old to serve the request.
+func ExplainNotFound(err error) error {
+	if apierrors.IsNotFound(err) {
+		return errors.New("picketd on this host is too old for this command: upgrade it, or connect to a host with a newer release")
+	}
+	return err
 }

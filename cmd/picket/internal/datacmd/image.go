@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,11 +19,6 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-)
-
-const (
-	PathImages = "/picket.io/v1/images"
-	pathPull   = PathImages + "/pull"
 )
 
 // NewImageCommand returns the commands for images, which Kubernetes leaves to each host.
@@ -77,7 +71,7 @@ func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			}
 			for _, path := range args {
 				if err := importImages(cmd.Context(), client, path, streams); err != nil {
-					return fmt.Errorf("%s: %w", path, cli.ExplainNotFound(err))
+					return fmt.Errorf("%s: %w", path, err)
 				}
 			}
 			return nil
@@ -86,7 +80,7 @@ func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 }
 
 func importImages(ctx context.Context, client *rest.RESTClient, path string, streams genericiooptions.IOStreams) error {
-	request := client.Post().AbsPath(PathImages).SetHeader("Content-Type", "application/x-tar")
+	var size int64
 	var archive io.Reader = streams.In
 	if path != "-" {
 		f, err := os.Open(path)
@@ -100,11 +94,11 @@ func importImages(ctx context.Context, client *rest.RESTClient, path string, str
 		case info.IsDir():
 			return errors.New("is a directory: pass the archive files instead")
 		case info.Mode().IsRegular():
-			request.Param("size", strconv.FormatInt(info.Size(), 10))
+			size = info.Size()
 		}
 		archive = f
 	}
-	return cli.PrintStatusMessage(request.Body(archive).Do(ctx), streams.Out)
+	return cli.ImportImages(ctx, client, archive, size, streams.Out)
 }
 
 func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
@@ -130,12 +124,9 @@ func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			picket image list -o jsonpath='{range .items[?(@.reference=="app:1.5")].received[*]}{.host} {.fromHosts} {.fromRegistries}{"\n"}{end}'`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: cli.WithRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
-			request, wide := client.Get().AbsPath(PathImages), *output.OutputFormat == "wide"
-			if output.OutputFlagSpecified() {
-				request.Param("received", "true")
-			}
-			var answer json.RawMessage
-			if err := cli.DecodeResponse(request.Do(ctx), &answer); err != nil {
+			wide := *output.OutputFormat == "wide"
+			answer, err := cli.RequestImages(ctx, client, output.OutputFlagSpecified())
+			if err != nil {
 				return err
 			}
 			if output.OutputFlagSpecified() && !wide {
@@ -227,9 +218,9 @@ func newImagePull(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 }
 
 func pullImage(ctx context.Context, client *rest.RESTClient, image, hosts string, out io.Writer) error {
-	answer, err := client.Post().AbsPath(pathPull).Param("image", image).Param("hosts", hosts).Stream(ctx)
+	answer, err := cli.PullImage(ctx, client, image, hosts)
 	if err != nil {
-		return cli.ExplainNotFound(err)
+		return err
 	}
 	defer answer.Close()
 	failed, all := 0, 0

@@ -52,7 +52,7 @@ func NewPruneCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			}
 			result, err := cli.RequestPrune(cmd.Context(), f, request)
 			if err != nil {
-				return cli.ExplainNotFound(err)
+				return err
 			}
 			err = cli.PrintResult(output, result, streams.Out, func(out io.Writer) error { printPruneResult(result, out); return nil })
 			if err == nil && len(result.Blockers) > 0 {

@@ -2,7 +2,6 @@ package datacmd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -14,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
-	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
@@ -108,7 +106,7 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 		c.printResults(refused)
 	}
 	for _, part := range splitBatches(objects) {
-		results, err := c.sendBatch(ctx, client, part)
+		results, err := cli.Restore(ctx, client, part, backup.Options{Replace: c.replace, IgnoreQuota: c.ignoreQuota, DryRun: c.dryRun})
 		if err != nil {
 			return err
 		}
@@ -176,25 +174,6 @@ func splitBatches(objects []backup.Object) [][]backup.Object {
 		all[len(all)-1] = append(all[len(all)-1], o)
 	}
 	return all
-}
-
-func (c *restoreCommand) sendBatch(ctx context.Context, client *rest.RESTClient, objects []backup.Object) (results []backup.Result, err error) {
-	body, err := json.Marshal(objects)
-	if err != nil {
-		return nil, err
-	}
-	request := client.Post().AbsPath(cli.PathBackup).SetHeader("Content-Type", "application/json").Body(body)
-	if c.replace {
-		request.Param("replace", "true")
-	}
-	if c.ignoreQuota {
-		request.Param("ignoreQuota", "true")
-	}
-	if c.dryRun {
-		request.Param("dryRun", metav1.DryRunAll)
-	}
-	err = cli.DecodeResponse(request.Do(ctx), &results)
-	return results, err
 }
 
 func (c *restoreCommand) printResults(results []backup.Result) {

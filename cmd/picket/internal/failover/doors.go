@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/route"
 )
 
 // learnTimeout limits the delay of a command by the request for the list of doors.
@@ -119,7 +120,7 @@ func (c doorCache) update(doors []fleetinfo.Door) error {
 func fetchDoors(ctx context.Context, l link) ([]fleetinfo.Door, error) {
 	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
-	response, err := l.get(ctx, fleetinfo.Path)
+	response, err := l.get(ctx, route.Fleet)
 	if err != nil {
 		return nil, err
 	}

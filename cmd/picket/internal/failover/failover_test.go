@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/route"
 )
 
 // testDoor is an HTTPS server on connections in memory. It answers with its name.
@@ -56,7 +57,7 @@ func (d *testDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	case d.silent.Load():
 		<-r.Context().Done()
-	case r.URL.Path == fleetinfo.Path:
+	case r.URL.Path == route.Fleet:
 		json.NewEncoder(w).Encode(fleetinfo.Info{Doors: []fleetinfo.Door{{Name: "localhost", Address: "c:1"}}})
 	case r.URL.Path == "/watch":
 		http.NewResponseController(w).Flush()

@@ -195,8 +195,8 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 
 // makePlan fails if the fleet would not accept the Job, so that the user is not asked in vain.
 func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPlan, error) {
-	var info fleetinfo.Info // releases without it reject Jobs with advice that does not apply here
-	if err := cli.DecodeResponse(c.client.Discovery().RESTClient().Get().AbsPath(fleetinfo.Path).Do(ctx), &info); err != nil {
+	info, err := cli.RequestFleetInfo(ctx, c.client.Discovery().RESTClient()) // releases without it reject Jobs with advice that does not apply here
+	if err != nil {
 		return nil, err
 	}
 	if other, err := c.latestJob(ctx); err != nil {

@@ -8,20 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/api/validation"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-)
-
-// Paths of the host operations that picket adds to the Kubernetes API.
-const (
-	pathLeave = "/picket.io/v1/leave"
-	pathAdmit = "/picket.io/v1/admit"
-	pathRaise = "/picket.io/v1/raise"
 )
 
 // NewLeaveCommand returns `picket leave`.
@@ -58,10 +50,10 @@ func NewLeaveCommand(f cmdutil.Factory, conn *cli.Connection, streams genericioo
 
 // leaveFleet prints the result of a dry run, then removes the host from the fleet and waits for picketd to exit.
 func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Writer) error {
-	if err := cli.PrintStatusMessage(client.Post().AbsPath(pathLeave).Param("dryRun", metav1.DryRunAll).Do(ctx), out); err != nil {
+	if err := cli.Leave(ctx, client, true, out); err != nil {
 		return err
 	}
-	err := cli.PrintStatusMessage(client.Post().AbsPath(pathLeave).Do(ctx), out)
+	err := cli.Leave(ctx, client, false, out)
 	if err != nil && !strings.Contains(err.Error(), " has left the fleet") { // it also leaves if pods remain
 		return err
 	}
@@ -87,7 +79,7 @@ func NewAdmitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			picket admit host-02`),
 		Args: exactlyOneNode, ValidArgsFunction: cobra.NoFileCompletions, // deleted hosts are in no list
 		RunE: cli.WithRESTClient(f, func(ctx context.Context, client *rest.RESTClient, args []string) error {
-			return cli.PrintStatusMessage(client.Post().AbsPath(pathAdmit, args[0]).Do(ctx), streams.Out)
+			return cli.Admit(ctx, client, args[0], streams.Out)
 		}),
 	}
 }
@@ -113,7 +105,7 @@ func NewFinishUpgradeCommand(f cmdutil.Factory, streams genericiooptions.IOStrea
 			picket finish-upgrade`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: cli.WithRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
-			return cli.PrintStatusMessage(client.Post().AbsPath(pathRaise).Do(ctx), streams.Out)
+			return cli.RaiseLevel(ctx, client, streams.Out)
 		}),
 	}
 }

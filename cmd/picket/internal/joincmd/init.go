@@ -112,7 +112,7 @@ func (c *initCommand) checkFlags() (err error) {
 }
 
 func (c *initCommand) run(ctx context.Context) (*initResult, error) {
-	m, err := c.agent.membership(ctx)
+	m, err := cli.FetchMembership(ctx, c.agent.client)
 	if err != nil {
 		return nil, err
 	}
@@ -169,10 +169,10 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 	}
 	founder, err := c.issueFiles(m, time.Now())
 	if err == nil {
-		if _, err = c.agent.enter(ctx, join.MembershipRequest{Founder: founder}); err == nil {
+		if _, err = cli.EnterFleet(ctx, c.agent.client, join.MembershipRequest{Founder: founder}); err == nil {
 			return nil
 		}
-		if !isRefusal(err) || !c.isStandalone(ctx) {
+		if !cli.IsRefusal(err) || !c.isStandalone(ctx) {
 			return fmt.Errorf("%w\nKeep %s, and run the command again to see whether the fleet was created", err, c.dir)
 		}
 	}
@@ -187,7 +187,7 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 
 // isStandalone reports whether picketd confirms that it is in no fleet. An error in its answer to another request does not prove that.
 func (c *initCommand) isStandalone(ctx context.Context) bool {
-	m, err := c.agent.membership(ctx)
+	m, err := cli.FetchMembership(ctx, c.agent.client)
 	return err == nil && m.Fleet == ""
 }
 

@@ -3,7 +3,6 @@ package joincmd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
@@ -110,8 +108,8 @@ func readJoinToken(args []string, file string, stdin io.Reader) (string, error) 
 }
 
 func joinFleet(ctx context.Context, agent localAgent, token string, output *genericclioptions.PrintFlags, out io.Writer) error {
-	m, err := agent.enter(ctx, join.MembershipRequest{Token: token})
-	if isRefusal(err) {
+	m, err := cli.EnterFleet(ctx, agent.client, join.MembershipRequest{Token: token})
+	if cli.IsRefusal(err) {
 		return fmt.Errorf("%w\nThis host is unchanged", err)
 	} else if err != nil {
 		return fmt.Errorf("%w\nRun the command again when picketd responds", err)
@@ -164,37 +162,12 @@ func (a *localAgent) connect(f cmdutil.Factory, output *genericclioptions.PrintF
 	return err
 }
 
-// refusal is an error with which the agent has answered. The host is unchanged.
-type refusal struct{ error }
-
-func isRefusal(err error) bool { return errors.As(err, new(refusal)) }
-
-func decodeMembership(r rest.Result) (m join.Membership, err error) {
-	if status := apierrors.APIStatus(nil); errors.As(r.Error(), &status) && !apierrors.IsTimeout(r.Error()) {
-		return m, refusal{cli.ExplainNotFound(r.Error())}
-	}
-	err = cli.DecodeResponse(r, &m)
-	return m, err
-}
-
-func (a *localAgent) membership(ctx context.Context) (join.Membership, error) {
-	return decodeMembership(a.client.Get().AbsPath(join.PathMembership).MaxRetries(0).Do(ctx))
-}
-
-func (a *localAgent) enter(ctx context.Context, r join.MembershipRequest) (join.Membership, error) {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return join.Membership{}, err
-	}
-	return decodeMembership(a.client.Post().AbsPath(join.PathMembership).SetHeader("Content-Type", "application/json").Body(body).Do(ctx))
-}
-
 // awaitReady waits until the host is Ready in its fleet. After the timeout it returns the last reason.
 func (a *localAgent) awaitReady(ctx context.Context) error {
 	began, printed := time.Now(), ""
 	for {
 		attempt, cancel := context.WithTimeout(ctx, cli.PingTimeout)
-		m, err := a.membership(attempt)
+		m, err := cli.FetchMembership(attempt, a.client)
 		cancel()
 		switch {
 		case err != nil: // picketd restarts

@@ -3,10 +3,8 @@ package kubectlcmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,7 +26,7 @@ import (
 // promotion holds the arguments of picket rollout promote.
 type promotion struct {
 	factory     cmdutil.Factory
-	kind, group string // kind is typeDaemonSet or typeJob
+	kind, group string // kind is cli.TypeDaemonSet or cli.TypeJob
 	name        types.NamespacedName
 	all, yes    bool
 	generation  int64
@@ -163,15 +161,7 @@ func (p *promotion) promoteWave(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	request := client.Post().AbsPath("/apis/picket.io/v1/namespaces", p.name.Namespace, p.kind+"s", p.name.Name, "promote")
-	if p.all {
-		request = request.Param("all", "true")
-	}
-	if p.generation != 0 {
-		request = request.Param("generation", strconv.FormatInt(p.generation, 10))
-	}
-	result := request.Do(ctx)
-	err = result.Error()
+	message, err := cli.Promote(ctx, client, p.kind, p.name, p.all, p.generation)
 	if apierrors.IsConflict(err) {
 		_, reason, _ := strings.Cut(err.Error(), fmt.Sprintf("%q: ", p.name.Name))
 		other := apierrors.HasStatusCause(err, metav1.CauseTypeFieldValueInvalid) // it has another generation
@@ -183,12 +173,7 @@ func (p *promotion) promoteWave(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	answer, _ := result.Raw() // its error was checked above
-	var status metav1.Status
-	if err := json.Unmarshal(answer, &status); err != nil {
-		return "", fmt.Errorf("cannot read the response of the host: %w", err)
-	}
-	return "promoted: " + status.Message, nil
+	return "promoted: " + message, nil
 }
 
 // inLastWave reports whether all waves but the last are done.

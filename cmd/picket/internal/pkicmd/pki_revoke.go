@@ -24,8 +24,6 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 )
 
-const pathRevocations = "/picket.io/v1/revocations"
-
 func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	var serial, file string
 	output := genericclioptions.NewPrintFlags("")
@@ -61,7 +59,7 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			picket pki revoke`),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			path, query, err := parseRevocation(args, serial, file)
+			target, err := parseRevocation(args, serial, file)
 			if err != nil {
 				return cmdutil.UsageErrorf(cmd, "%s", err)
 			}
@@ -69,15 +67,15 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			switch {
 			case err != nil:
 				return err
-			case len(path) == 0:
-				var list revocations
-				if err := cli.DecodeResponse(client.Get().AbsPath(pathRevocations).Do(cmd.Context()), &list); err != nil {
+			case target == nil:
+				list, err := cli.FetchRevocations(cmd.Context(), client)
+				if err != nil {
 					return err
 				}
-				return cli.PrintResult(output, list, streams.Out, list.print)
+				return cli.PrintResult(output, list, streams.Out, func(out io.Writer) error { return printRevocations(list, out) })
 			}
-			var status metav1.Status
-			if err := client.Post().AbsPath(append([]string{pathRevocations}, path...)...).Param("user", query).Do(cmd.Context()).Into(&status); err != nil {
+			status, err := cli.Revoke(cmd.Context(), client, *target)
+			if err != nil {
 				return err
 			}
 			return printRevoked(status, streams)
@@ -111,9 +109,8 @@ func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) erro
 	return nil
 }
 
-// parseRevocation returns the request path below pathRevocations, and the certificate's user if a file names one. The path is empty if
-// there is nothing to revoke.
-func parseRevocation(args []string, serial, file string) (path []string, user string, err error) {
+// parseRevocation returns what to revoke, or nil. A serial number comes with the certificate's user if a file names one.
+func parseRevocation(args []string, serial, file string) (*pki.Revocation, error) {
 	given := len(args)
 	for _, flag := range []string{serial, file} {
 		if flag != "" {
@@ -122,26 +119,27 @@ func parseRevocation(args []string, serial, file string) (path []string, user st
 	}
 	switch {
 	case given == 0:
-		return nil, "", nil
+		return nil, nil
 	case given > 1:
-		return nil, "", errors.New("pass only one of NAME, --serial and --file")
+		return nil, errors.New("pass only one of NAME, --serial and --file")
 	case len(args) == 1:
-		return []string{"user", args[0]}, "", checkUser(args[0])
+		return &pki.Revocation{User: args[0]}, checkUser(args[0])
 	case file != "":
 		cert, err := readCertificate(file)
 		if err != nil {
-			return nil, "", fmt.Errorf("--file: %w", err)
+			return nil, fmt.Errorf("--file: %w", err)
 		}
-		if user = cert.Subject.CommonName; slices.Contains(cert.Subject.Organization, pki.GroupHosts) {
-			return nil, "", fmt.Errorf("--file: %s contains the certificate of a host. To revoke it, run: picket delete node %s", file, user)
+		user := cert.Subject.CommonName
+		if slices.Contains(cert.Subject.Organization, pki.GroupHosts) {
+			return nil, fmt.Errorf("--file: %s contains the certificate of a host. To revoke it, run: picket delete node %s", file, user)
 		}
-		return []string{"serial", pki.Serial(cert)}, user, nil
+		return &pki.Revocation{User: user, Serial: pki.Serial(cert)}, nil
 	}
 	number := strings.TrimLeft(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(serial, "serial="), ":", "")), "0")
 	if number == "" || strings.Trim(number, "0123456789abcdef") != "" {
-		return nil, "", fmt.Errorf("--serial: %s is not a hexadecimal number", QuoteTruncated(serial))
+		return nil, fmt.Errorf("--serial: %s is not a hexadecimal number", QuoteTruncated(serial))
 	}
-	return []string{"serial", number}, "", nil
+	return &pki.Revocation{Serial: number}, nil
 }
 
 // readCertificate reads a certificate, or the one of a kubeconfig's current user.
@@ -171,13 +169,7 @@ func readCertificate(file string) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// revocations is the agent's answer to GET pathRevocations.
-type revocations struct {
-	metav1.TypeMeta `json:",inline"`
-	Items           []pki.Revocation `json:"items"`
-}
-
-func (r revocations) print(out io.Writer) error {
+func printRevocations(r cli.Revocations, out io.Writer) error {
 	if len(r.Items) == 0 {
 		_, err := fmt.Fprintln(out, "No certificate is revoked.")
 		return err

@@ -34,7 +34,7 @@ func TestRevokeForBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
+	if _, err := parseRevocation(nil, "", imported); err == nil || !strings.Contains(err.Error(), "--serial") {
 		t.Errorf("by its file: %v", err)
 	}
 	issued, err := pki.ReadIssued(fleet)

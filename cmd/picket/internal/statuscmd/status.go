@@ -21,7 +21,6 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/cmd/picket/internal/datacmd"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/report"
 )
@@ -94,7 +93,10 @@ func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 		return nil
 	}
 	client, err := f.RESTClient()
-	if err != nil || cli.DecodeResponse(client.Get().AbsPath(datacmd.PathImages).Param("atRisk", "true").Do(ctx), &list) != nil {
+	if err == nil {
+		list, err = cli.FetchImagesAtRisk(ctx, client)
+	}
+	if err != nil {
 		return nil
 	}
 	return list
