@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,finding,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
@@ -70,6 +70,7 @@ linters:
           allow:
             - github.com/picketd/picket/cluster/
             - github.com/picketd/picket/internal/file$
+            - github.com/picketd/picket/internal/finding$
             - github.com/picketd/picket/internal/freebind$
         cluster-internal: # they know nothing of hosts, objects or certificates
           list-mode: lax
@@ -155,6 +156,7 @@ linters:
             - github.com/picketd/picket/internal/route$
             - github.com/picketd/picket/internal/fleetinfo$
             - github.com/picketd/picket/internal/file$
+            - github.com/picketd/picket/internal/finding$
             - github.com/picketd/picket/internal/freebind$
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/job$

@@ -212,7 +212,7 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	}
 	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
 	why.Generation = d.ShownGeneration
-	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why)
+	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
 }
 

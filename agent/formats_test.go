@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // What hosts tell each other through package cluster stays as the first release writes and reads it. What is added is left out where there
@@ -53,6 +54,11 @@ func TestFormatsBetweenHosts(t *testing.T) {
 		`"complaints":{"Wrong":{"reason":"Because","message":"it is","since":"2027-01-15T08:00:00Z"}},"metricsPort":9747}`
 	if got, err := json.Marshal(host); err != nil || string(got) != text {
 		t.Errorf("%v: a host says of itself\n%s", err, got)
+	}
+	findings := []finding.Finding{{Message: "m", Host: "h", Cause: finding.PortBlocked, Namespace: "n", DaemonSet: "d", Pod: "p"}, {Cause: finding.LargePacketsLost}}
+	if got, err := json.Marshal(nodes.Problem{Findings: findings}); err != nil || string(got) != `{"reason":"","message":"","since":null,"findings":[`+
+		`{"message":"m","host":"h","cause":"PortBlocked","namespace":"n","daemonSet":"d","pod":"p"},{"message":"","cause":"LargePacketsLost"}]}` {
+		t.Errorf("%v: a problem with findings is %s", err, got)
 	}
 	var heard nodes.Report
 	if err := json.Unmarshal([]byte(text[:len(text)-1]+`,"later":{"more":1}}`), &heard); err != nil || heard.Problems["Wrong"].Reason != "Because" {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 const healthInterval = 10 * time.Second
@@ -48,7 +49,7 @@ func (a *Agent) healthTask() periodicTask {
 			}
 		}
 		l, failing := a.loop, errors.Join(a.failures.Err(), checkKubelet())
-		refusals := a.refusals.Message(func() []*corev1.Pod { return core.OwnPods(l.Env) })
+		refusals := a.refusals.Findings(func() []*corev1.Pod { return core.OwnPods(l.Env) })
 		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
@@ -67,7 +68,7 @@ func (a *Agent) healthTask() periodicTask {
 				}
 				l.hosts.SetProblem(r.condition, r.reason, message)
 			}
-			l.hosts.SetProblem(condition.PodRequestsRefused, "RefusedRepeatedly", refusals)
+			l.hosts.SetProblem(condition.PodRequestsRefused, "RefusedRepeatedly", finding.Message(refusals...), refusals...)
 			return nil
 		})
 		return nil

@@ -29,6 +29,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/longtest"
 )
 
@@ -95,7 +96,7 @@ func (h *fleetHost) podClient() *kubernetes.Clientset {
 
 // failingRequests returns what picket status reports about the requests of the host's pods.
 func (h *fleetHost) failingRequests() string {
-	return h.podRequests.Message(func() []*corev1.Pod { return core.OwnPods(h.loop.Env) })
+	return finding.Message(h.podRequests.Findings(func() []*corev1.Pod { return core.OwnPods(h.loop.Env) })...)
 }
 
 // electPods makes the pods of hosts candidates. It returns when the first of them leads.

@@ -5,17 +5,21 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 )
@@ -27,11 +31,33 @@ func (h *fleetHost) hostProblems() string {
 		list = append(list, *n)
 	}
 	status := report.Build(report.Input{Nodes: list})
+	h.checkFindings(list, status)
 	var text strings.Builder
 	for _, p := range status.Problems {
 		fmt.Fprintf(&text, "\n%s %s: %s", strings.Join(p.Hosts, ","), p.Reason, p.Message)
 	}
 	return text.String()
+}
+
+// checkFindings checks that the findings alone give the report, and so do the messages alone, which clients of earlier releases parse.
+func (h *fleetHost) checkFindings(list []corev1.Node, want *report.Status) {
+	sent := fleetlevel.Level8.EnabledAt(h.loop.Fleet.Level())
+	var onlyFindings, onlyMessages []corev1.Node
+	for _, n := range list {
+		reworded, plain := n.DeepCopy(), n.DeepCopy()
+		for i, c := range n.Status.Conditions {
+			if sent && (c.Type == condition.PeerUnreachable.Type || c.Type == condition.PeerCannotJoin.Type) {
+				reworded.Status.Conditions[i].Message = "reworded"
+			}
+		}
+		delete(plain.Annotations, finding.Annotation)
+		onlyFindings, onlyMessages = append(onlyFindings, *reworded), append(onlyMessages, *plain)
+	}
+	for source, list := range map[string][]corev1.Node{"findings": onlyFindings, "messages": onlyMessages} {
+		if got := report.Build(report.Input{Nodes: list}); !reflect.DeepEqual(got.Problems, want.Problems) {
+			h.t.Fatalf("the %s alone give %+v, want %+v", source, got.Problems, want.Problems)
+		}
+	}
 }
 
 // reportsAfterAMinute checks that each host reports all of its texts a minute from now, and still does later. A host without texts

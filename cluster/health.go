@@ -16,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/picketd/picket/cluster/internal/streak"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // Every host reports its own failed attempts. A host that cannot send its report appears in the report of the host that checks it. Each
@@ -37,6 +38,15 @@ type Health struct {
 	JoinFailing string // another host tries to join and cannot
 	Unreachable string // hosts that are alive do not answer on one of their ports
 	Outdated    string // other hosts have objects that this host does not get or does not accept
+
+	joinFailing, unreachable finding.Finding
+}
+
+func init() {
+	finding.OfPeers = func(health any) (joinFailing, unreachable finding.Finding) {
+		h := health.(Health)
+		return h.joinFailing, h.unreachable
+	}
 }
 
 // Health returns the current problems. Membership.Changes signals when they have changed.
@@ -96,10 +106,11 @@ func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, ope
 		return Health{}, false
 	}
 	var opened [4]bool
-	h.Unreachable, opened[0] = o.links.reviewLinks(ctx)
+	h.unreachable, opened[0] = o.links.reviewLinks(ctx)
 	h.NotJoined, opened[1] = o.joins.reviewOwn(ctx)
-	h.JoinFailing, opened[2] = o.joins.reviewOthers()
+	h.joinFailing, opened[2] = o.joins.reviewOthers()
 	h.Outdated, opened[3] = o.objects.describeFailures(o.links.isFailing)
+	h.Unreachable, h.JoinFailing = finding.Message(h.unreachable), finding.Message(h.joinFailing)
 	return h, slices.Contains(opened[:], true)
 }
 

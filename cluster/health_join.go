@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/streak"
+	"github.com/picketd/picket/internal/finding"
 )
 
 const (
@@ -120,11 +121,12 @@ func (c *joinChecker) recordPeerFailure(node string, cause []byte) {
 }
 
 // reviewOthers describes the first other host that fails to join.
-func (c *joinChecker) reviewOthers() (message string, open bool) {
+func (c *joinChecker) reviewOthers() (_ finding.Finding, open bool) {
 	m := c.r.config.Membership
 	notified := c.notified.Prune(func(s streak.Streak) bool { return time.Since(s.Last) > notificationTTL || c.r.isLive(s.Key) })
 	if lasting := streak.Lasting(notified, confirmAfter); len(lasting) > 0 {
-		return fmt.Sprintf("%s: %[1]s%s cannot join the fleet: %s", lasting[0].Key, andMore(lasting, "hosts"), lasting[0].Cause), true
+		message := fmt.Sprintf("%s%s cannot join the fleet: %s", lasting[0].Key, andMore(lasting, "hosts"), lasting[0].Cause)
+		return finding.Finding{Host: lasting[0].Key, Message: message}, true
 	}
 	// All hosts see an unlisted host, so only the one with the lowest name reports it. Without a gossip key anybody could pose as it.
 	var unlisted []hostState
@@ -133,11 +135,12 @@ func (c *joinChecker) reviewOthers() (message string, open bool) {
 	}
 	for _, f := range unlisted {
 		if _, listed := m.roster.Standing(f.node); !listed && time.Since(f.since) >= unlistedGracePeriod {
-			return fmt.Sprintf("%s: the host at %s sends gossip, but its certificate is rejected; issue the certificates of both hosts from the same CA "+
-				"(picket pki host), and check their clocks", sanitizeLine(f.node), f.addr), true
+			message := fmt.Sprintf("the host at %s sends gossip, but its certificate is rejected; issue the certificates of both hosts from the same CA "+
+				"(picket pki host), and check their clocks", f.addr)
+			return finding.Finding{Host: sanitizeLine(f.node), Message: message}, true
 		}
 	}
-	return "", len(notified)+len(unlisted) > 0
+	return finding.Finding{}, len(notified)+len(unlisted) > 0
 }
 
 // hasLowestName reports whether no host that is alive has a lower name. Any such host would be this host's parent in the overlay.

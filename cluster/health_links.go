@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/streak"
+	"github.com/picketd/picket/internal/finding"
 )
 
 const (
@@ -59,7 +60,7 @@ type linkChecker struct {
 }
 
 // reviewLinks checks the hosts that are due, and describes the paths that keep failing.
-func (c *linkChecker) reviewLinks(ctx context.Context) (message string, open bool) {
+func (c *linkChecker) reviewLinks(ctx context.Context) (f finding.Finding, open bool) {
 	nodes, failures := c.failingHosts()
 	now := time.Now()
 	if now.Before(c.nextRecheck) && len(nodes) > 0 {
@@ -87,10 +88,10 @@ func (c *linkChecker) reviewLinks(ctx context.Context) (message string, open boo
 	}
 	c.checkAll(ctx, nodes, failures > 1 || len(c.r.scheduler.neighbours()) == 1)
 	nodes, _ = c.failingHosts()
-	if message = c.describeFailures(); message != "" {
+	if f = c.describeFailures(); f.Message != "" {
 		c.nextRecheck = time.Now().Add(linkRecheckInterval)
 	}
-	return message, len(nodes) > 0
+	return f, len(nodes) > 0
 }
 
 func appendUnique(nodes []string, node string) []string {
@@ -204,8 +205,8 @@ func checkStreams(m *Membership, node string) error {
 	return memberlist.AddLabelHeaderToStream(conn, m.config.Fleet)
 }
 
-// describeFailures returns a message about the first host of each path that keeps failing.
-func (c *linkChecker) describeFailures() string {
+// describeFailures describes the first host of each path that keeps failing.
+func (c *linkChecker) describeFailures() (f finding.Finding) {
 	var parts []string
 	var lasting [linkCount][]streak.Streak
 	for link := range lasting {
@@ -218,33 +219,39 @@ func (c *linkChecker) describeFailures() string {
 		if len(streaks) == 0 {
 			continue
 		}
-		suspect, text := streaks[0].Key, c.explainFailure(link, streaks[0])
+		suspect := streaks[0].Key
+		cause, text := c.explainFailure(link, streaks[0])
 		if c.passed[link] == 0 && len(c.failures[link].All()) > 1 {
 			suspect, text = c.r.config.Node, text+" (checks of other hosts also fail)"
 		}
 		if len(parts) == 0 {
-			text = suspect + ": " + text
+			f.Host = suspect
+		}
+		if f.Cause != finding.PortBlocked { // a blocked port must be opened first
+			f.Cause = cause
 		}
 		parts = append(parts, text)
 	}
-	return strings.Join(parts, ". ")
+	f.Message = strings.Join(parts, ". ")
+	return f
 }
 
-func (c *linkChecker) explainFailure(link int, s streak.Streak) string {
+func (c *linkChecker) explainFailure(link int, s streak.Streak) (finding.Cause, string) {
 	m := c.r.config.Membership
 	gossip := m.members.addressOf(s.Key)
 	api, _ := m.API(s.Key)
 	switch {
 	case link == linkPackets:
-		return fmt.Sprintf("cannot reach %s at %s over UDP: %s; open UDP port %d", s.Key, gossip, s.Cause, gossip.Port())
+		return finding.PortBlocked, fmt.Sprintf("cannot reach %s at %s over UDP: %s; open UDP port %d", s.Key, gossip, s.Cause, gossip.Port())
 	case link == linkStreams:
-		return fmt.Sprintf("cannot reach %s at %s over TCP: %s; open TCP port %d", s.Key, gossip, s.Cause, gossip.Port())
+		return finding.PortBlocked, fmt.Sprintf("cannot reach %s at %s over TCP: %s; open TCP port %d", s.Key, gossip, s.Cause, gossip.Port())
 	case link == linkConnect:
-		return fmt.Sprintf("cannot reach %s at %s: %s; open TCP port %s", s.Key, api, s.Cause, portOf(api))
+		return finding.PortBlocked, fmt.Sprintf("cannot reach %s at %s: %s; open TCP port %s", s.Key, api, s.Cause, portOf(api))
 	case s.Cause == causeTimeout:
-		return fmt.Sprintf("%s at %s accepts connections, but requests time out: large packets are lost, or a host is overloaded; check the MTU", s.Key, api)
+		return finding.LargePacketsLost,
+			fmt.Sprintf("%s at %s accepts connections, but requests time out: large packets are lost, or a host is overloaded; check the MTU", s.Key, api)
 	}
-	return fmt.Sprintf("requests to %s at %s fail: %s; check the certificates and clocks of both hosts", s.Key, api, s.Cause)
+	return "", fmt.Sprintf("requests to %s at %s fail: %s; check the certificates and clocks of both hosts", s.Key, api, s.Cause)
 }
 
 func portOf(address string) string {

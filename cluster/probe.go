@@ -75,7 +75,8 @@ func (r *Replication) CheckLinks(ctx context.Context, node string) error {
 	for link := range linkCount {
 		checks.Go(func() {
 			if err := c.checkLink(ctx, node, link); err != nil {
-				errs[link] = errors.New(c.explainFailure(link, streak.Streak{Key: node, Cause: causeOf(err)}))
+				_, text := c.explainFailure(link, streak.Streak{Key: node, Cause: causeOf(err)})
+				errs[link] = errors.New(text)
 			}
 		})
 	}

@@ -21,6 +21,8 @@ type Row struct {
 	Command string
 	// Message replaces a kubelet's message in the health report. The Node keeps that message for tools that expect it.
 	Message string
+	// List means that each line of the message is a problem of its own, which several hosts may report.
+	List bool
 	// DuringReboot means that a host can have the condition because it stops or starts, so that it is no problem during a planned reboot.
 	DuringReboot bool
 }

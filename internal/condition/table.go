@@ -86,7 +86,7 @@ var (
 	PodNetworkRefused  = define(Row{Type: "PodNetworkRefused", Title: "Pod network refused"})
 	PodRangeProblem    = define(Row{Type: "PodRangeProblem", Title: "Pod range problem"})
 	PodRangeUnusable   = define(Row{Type: "PodRangeUnusable", Title: "Pod range unusable"})
-	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", DuringReboot: true})
+	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", List: true, DuringReboot: true})
 	PodsUnstable       = define(Row{Type: daemonset.NodePodsUnstable, Title: "Pods unstable", DuringReboot: true})
 	RestartNeeded      = define(Row{
 		Type: "RestartNeeded", Title: "Restart needed",
@@ -114,7 +114,7 @@ var (
 	})
 	UnmanagedContainers = define(Row{Type: "UnmanagedContainers", Title: "Unmanaged containers"})
 	WriteOverwritten    = define(Row{
-		Type: "WriteOverwritten", Title: "Write overwritten",
+		Type: "WriteOverwritten", Title: "Write overwritten", List: true,
 		Command: "picket get events -A --field-selector reason=Overwritten",
 	})
 )

@@ -6,3 +6,7 @@ const RestartingAll = "RestartingAllContainers"
 
 // Lost is the kubelet's reason of a container that has ended with an unknown exit code, for example in a power failure.
 const Lost = "Unknown"
+
+// UnstablePrefix begins the message of an unstable pod's condition. A pod condition has no field for a container, so clients of all releases
+// find the container by this prefix.
+func UnstablePrefix(container string) string { return "container " + container + " " }

@@ -1,36 +1,31 @@
 package report
 
 import (
-	"regexp"
 	"slices"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/podspec"
 )
 
 // This file recognizes two common mistakes whose fix is known: a wrong image name, and a missing ConfigMap or Secret.
 
-// missingObject matches the kubelet's text for a missing ConfigMap or Secret, in a container's environment or in a volume.
-var missingObject = regexp.MustCompile(`(?:CreateContainerConfigError|MountVolume\.SetUp).*: (configmap|secret) "([a-z0-9.-]+)" not found$`)
-
-// createCommand returns the command that creates the object that a pod's message reports as missing; "" for other messages.
-func createCommand(namespace, message string) string {
-	m := missingObject.FindStringSubmatch(message)
-	if m == nil {
-		return ""
+// wrongImages returns the wrong image names of a daemon set. why may be nil.
+func wrongImages(ds *appsv1.DaemonSet, why *daemonset.Why) finding.Images {
+	if why != nil {
+		if found, ok := finding.Decode[finding.Images](why.Annotations); ok {
+			return found
+		}
 	}
-	kind := strings.Replace(m[1], "secret", "secret generic", 1)
-	return "picket create " + kind + " " + m[2] + NamespaceFlag(namespace) + " --from-literal=KEY=VALUE  # or apply its manifest"
+	return legacyImages(ds, why)
 }
 
 // setImageCommand returns the command that replaces an image that the registry does not have; "" if no lookup had that result.
-func setImageCommand(ds *appsv1.DaemonSet) string {
-	messages, spec := "; "+ConditionOf(ds, daemonset.ConditionImages).Message, &ds.Spec.Template.Spec
-	for _, c := range podspec.Containers(spec) {
-		if strings.Contains(messages, "; "+c.Image+daemonset.ImageNotFound) {
+func setImageCommand(ds *appsv1.DaemonSet, images finding.Images) string {
+	for _, c := range podspec.Containers(&ds.Spec.Template.Spec) {
+		if slices.Contains(images.NotFound, c.Image) {
 			return "picket set image ds/" + ds.Name + " " + c.Name + "=IMAGE" + NamespaceFlag(ds.Namespace) + "  # or correct the manifest and apply it"
 		}
 	}
@@ -39,7 +34,8 @@ func setImageCommand(ds *appsv1.DaemonSet) string {
 
 // markConsequences marks the problems of a daemon set that follow from a wrong image name or a missing object.
 func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Problem) {
-	wrongImage := setImageCommand(ds) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == daemonset.ImagesRefused })
+	images := wrongImages(ds, why)
+	wrongImage := setImageCommand(ds, images) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == daemonset.ImagesRefused })
 	missing := slices.ContainsFunc(problems, func(p Problem) bool { return missingObject.MatchString(p.Message) })
 	// The wrong name is in the current revision, so it does not explain why a host cannot pull an older revision's image.
 	oldImageFails := why != nil && slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
@@ -55,7 +51,7 @@ func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Probl
 		case daemonset.CodeImagePullBackOff.String():
 			p.Consequence = wrongImage && !oldImageFails
 		case daemonset.CodeAside.String(), daemonset.CodeSurgeFails.String():
-			p.Consequence = wrongImage && strings.Contains(p.Message, "ImagePull")
+			p.Consequence = wrongImage && slices.Contains(images.PullFails, p.Hosts[0])
 		}
 	}
 }

@@ -1,15 +1,12 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 )
@@ -35,14 +32,10 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 				if d.Bad {
 					s.add(daemonProblem(n.Name, d.Daemon, c))
 				}
-			case c.Status == corev1.ConditionTrue && c.Type == daemonset.NodePodsUnstable:
-				s.add(unstablePods(n.Name, c))
-			case c.Status == corev1.ConditionTrue && row == condition.PodRequestsRefused:
-				s.addRefusedRequests(n.Name, c)
 			case c.Status == corev1.ConditionTrue:
 				pressure = pressure || strings.HasSuffix(string(c.Type), "Pressure")
-				for _, message := range conditionMessages(c) {
-					s.addCondition(n.Name, c, message)
+				for _, f := range findingsOf(n, c, row) {
+					s.addFinding(n.Name, c, row, f)
 				}
 			}
 		}
@@ -51,14 +44,6 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		}
 		s.addAvailability(n, ready)
 	}
-}
-
-// conditionMessages returns the message of a condition, or each of the lost writes that it lists: several hosts may report the same one.
-func conditionMessages(c corev1.NodeCondition) []string {
-	if c.Type == condition.WriteOverwritten.Type {
-		return strings.Split(c.Message, "\n")
-	}
-	return []string{c.Message}
 }
 
 func (s *Status) addReady(host string, ready corev1.NodeCondition) {
@@ -89,62 +74,9 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 	s.add(p)
 }
 
-// addCondition adds the problem of a Node condition. The message of a Peer... condition begins with the name of the suspected host. The
-// problem is listed once under that host, although all its neighbours may report it.
-func (s *Status) addCondition(host string, c corev1.NodeCondition, message string) {
-	row, _ := condition.Lookup(c.Type)
-	if c.Reason != "" {
-		message = cmp.Or(row.Message, message)
-	}
-	suspect, rest, found := strings.Cut(message, ": ")
-	if found && strings.HasPrefix(string(c.Type), "Peer") && len(validation.IsDNS1123Subdomain(suspect)) == 0 {
-		listed := func(p Problem) bool { return p.Reason == string(c.Type) && slices.Contains(p.Hosts, suspect) }
-		if s.isRebooting(suspect) || slices.ContainsFunc(s.Problems, listed) {
-			return
-		}
-		if message = rest; suspect != host {
-			message = "reported by " + host + ": " + rest
-		}
-		host = suspect
-	}
-	s.add(Problem{
-		Hosts: []string{host}, Reason: string(c.Type), Message: message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c, host), groupByMessage: true,
-	})
-}
-
 // HasNotJoined reports whether the status comes from a host that should be in a fleet and has not reached any other host.
 func (s *Status) HasNotJoined() bool {
 	return s.Hosts.Total == 1 && slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Reason == string(condition.NotJoined.Type) })
-}
-
-// unstablePods returns the problem that a host reports with the condition daemonset.NodePodsUnstable.
-func unstablePods(host string, c corev1.NodeCondition) Problem {
-	p := Problem{Hosts: []string{host}, Reason: string(c.Type), Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: conditionCommand(c, host)}
-	if pod, ok := daemonset.UnstablePodIn(c.Message); ok {
-		p.Namespace, p.Pod, p.Command = pod.Namespace, pod.Name, "picket describe pod "+pod.Name+NamespaceFlag(pod.Namespace)
-	}
-	return p
-}
-
-// conditionCommand returns the command that repairs a condition of a host, or shows its details.
-func conditionCommand(c corev1.NodeCondition, host string) string {
-	row, _ := condition.Lookup(c.Type)
-	if row == condition.PeerUnreachable {
-		row.Command = cmp.Or(connectionCommand(c.Message), row.Command)
-	}
-	return row.CommandFor(host)
-}
-
-// connectionCommand returns the command for the cause of a failed connection check, which only the message has. The package depends on
-// iptables, but a host may lack nft and ip.
-func connectionCommand(message string) string {
-	switch {
-	case strings.Contains(message, "; open "):
-		return "nft list ruleset 2>/dev/null; iptables-save  # on HOST, then on the other host; look for a rule or policy that blocks the port"
-	case strings.Contains(message, "MTU"):
-		return "grep . /sys/class/net/*/mtu  # on HOST, then on the other host; no MTU may exceed that of the network between them"
-	}
-	return ""
 }
 
 // addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in

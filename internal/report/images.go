@@ -52,7 +52,7 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 		// A host that reboots on purpose keeps its images. why is newer than ds, so that host may be back by now.
 		keepsImages := why != nil && (why.Rollout.State == daemonset.RolloutRebooting || why.Rollout.State == daemonset.RolloutComplete)
 		if !isComplete(ds) && (!keepsImages || c.Reason == daemonset.ImagesFallback) {
-			command = cmp.Or(setImageCommand(ds), command)
+			command = cmp.Or(setImageCommand(ds, wrongImages(ds, why)), command)
 			s.add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}
 	}

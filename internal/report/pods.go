@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podreason"
 )
 
 // Pods reads pods and their logs through the API, with the rights of the user who gets the report. Logs reach a report only this way:
@@ -81,7 +82,8 @@ func isCrashing(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 		return true
 	}
 	unstable := daemonset.Instability(pod)
-	return unstable != nil && last != nil && strings.HasPrefix(unstable.Message, "container "+c.Name+" ") && !last.FinishedAt.Before(&unstable.LastTransitionTime)
+	return unstable != nil && last != nil && strings.HasPrefix(unstable.Message, podreason.UnstablePrefix(c.Name)) &&
+		!last.FinishedAt.Before(&unstable.LastTransitionTime)
 }
 
 // crashText returns the state of a pod and the exit of its container c: "pod p is in CrashLoopBackOff: container c exited with code 1
@@ -121,8 +123,7 @@ func restartDetails(c corev1.ContainerStatus, exit *corev1.ContainerStateTermina
 	if c.State.Waiting == nil {
 		return details
 	}
-	text, _, _ := strings.Cut(strings.TrimPrefix(c.State.Waiting.Message, daemonset.BackOffPrefix), " ")
-	if delay, err := time.ParseDuration(text); err == nil {
+	if delay, ok := backOffDelay(c.State.Waiting); ok {
 		left := max(time.Second, min(delay, exit.FinishedAt.Add(delay).Sub(now))) // the clock of the pod's host may differ
 		details = append(details, next+duration.HumanDuration(left))
 	}

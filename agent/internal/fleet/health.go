@@ -2,17 +2,19 @@ package fleet
 
 import (
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // ReportHealth calls set for each condition about this host's connections to the fleet, with an empty message if it does not apply.
-func (f *Connection) ReportHealth(set func(row condition.Row, reason, message string)) {
+func (f *Connection) ReportHealth(set func(row condition.Row, reason, message string, findings ...finding.Finding)) {
 	if f.Replication == nil {
 		return
 	}
 	h := f.Replication.Health()
+	joinFailing, unreachable := finding.OfPeers(h)
 	set(condition.NotJoined, "JoinFailed", h.NotJoined)
-	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing)
-	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable)
+	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing, joinFailing)
+	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable, unreachable)
 	set(condition.ObjectsOutdated, "ReplicationFailed", h.Outdated)
 }
 

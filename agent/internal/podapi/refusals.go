@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/finding"
 )
 
 const (
@@ -34,10 +35,10 @@ const (
 
 // Refusals finds the pods whose requests keep being refused or throttled. It is safe for concurrent use. The zero value is ready for use.
 type Refusals struct {
-	mu      sync.Mutex
-	byPod   map[types.UID]map[string]*refusal // then by action
-	message string
-	changed time.Time // of message
+	mu       sync.Mutex
+	byPod    map[types.UID]map[string]*refusal // then by action
+	findings []finding.Finding
+	changed  time.Time // of findings
 }
 
 // refusal holds the failed attempts of one pod at one action.
@@ -91,27 +92,27 @@ func (s *Refusals) Observe(request api.PodRequest) {
 	r.fix, r.granted, r.longestPause, r.last = request.Fix, request.Granted, max(r.longestPause, now.Sub(r.last)), now
 }
 
-// Message returns the message of condition.PodRequestsRefused; "" if nothing persists. It has a line for each DaemonSet or bare pod, which
-// is the same on all hosts with the same problem. Package report parses the lines. Call Message regularly: it also frees memory.
-func (s *Refusals) Message(ownPods func() []*corev1.Pod) string {
+// Findings returns the findings of the condition PodRequestsRefused; none if nothing persists. Each DaemonSet or bare pod has one finding,
+// which is the same on all hosts with the same problem. Call Findings regularly: it also frees memory.
+func (s *Refusals) Findings(ownPods func() []*corev1.Pod) []finding.Finding {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, lines := time.Now(), []string(nil)
+	now, found := time.Now(), []finding.Finding(nil)
 	if len(s.byPod) > 0 {
-		lines = s.sweep(ownPods(), now)
+		found = s.sweep(ownPods(), now)
 	}
-	slices.Sort(lines)
-	if lines = slices.Compact(lines); len(lines) > maxLines {
-		lines = append(lines[:maxLines], "the API requests of more pods also keep failing")
+	slices.SortFunc(found, func(a, b finding.Finding) int { return strings.Compare(finding.Message(a), finding.Message(b)) })
+	if found = slices.Compact(found); len(found) > maxLines {
+		found = append(found[:maxLines], finding.Finding{Message: "the API requests of more pods also keep failing"})
 	}
-	if message := strings.Join(lines, "\n"); message != s.message && (message == "" || now.Sub(s.changed) >= messageInterval) {
-		s.message, s.changed = message, now
+	if !slices.Equal(found, s.findings) && (len(found) == 0 || now.Sub(s.changed) >= messageInterval) {
+		s.findings, s.changed = found, now
 	}
-	return s.message
+	return s.findings
 }
 
-// sweep forgets what is over, and returns a line for each pod with refusals that persist.
-func (s *Refusals) sweep(own []*corev1.Pod, now time.Time) (lines []string) {
+// sweep forgets what is over, and returns a finding for each pod with refusals that persist.
+func (s *Refusals) sweep(own []*corev1.Pod, now time.Time) (found []finding.Finding) {
 	kept := map[types.UID]map[string]*refusal{}
 	for _, p := range own {
 		actions := s.byPod[p.UID]
@@ -132,16 +133,16 @@ func (s *Refusals) sweep(own []*corev1.Pod, now time.Time) (lines []string) {
 			texts = append(texts[:maxLineActions], "and more")
 		}
 		if len(texts) > 0 {
-			lines = append(lines, workloadOf(p)+": its API requests keep failing: "+strings.Join(texts, "; "))
+			found = append(found, findingFor(p, "its API requests keep failing: "+strings.Join(texts, "; ")))
 		}
 	}
 	s.byPod = kept
-	return lines
+	return found
 }
 
-func workloadOf(p *corev1.Pod) string {
+func findingFor(p *corev1.Pod, message string) finding.Finding {
 	if owner := metav1.GetControllerOfNoCopy(p); owner != nil && owner.Kind == "DaemonSet" {
-		return "DaemonSet " + p.Namespace + "/" + owner.Name
+		return finding.Finding{Namespace: p.Namespace, DaemonSet: owner.Name, Message: message}
 	}
-	return "Pod " + p.Namespace + "/" + p.Name
+	return finding.Finding{Namespace: p.Namespace, Pod: p.Name, Message: "Pod " + p.Namespace + "/" + p.Name + ": " + message}
 }

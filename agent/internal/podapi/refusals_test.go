@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/simtest"
 )
 
@@ -45,7 +46,7 @@ func TestRefusalsThatPersistAreReported(t *testing.T) {
 					if c.gone > 0 && now >= c.gone {
 						own = nil
 					}
-					if now%10 == 0 && shown != (s.Message(func() []*corev1.Pod { return own }) != "") {
+					if now%10 == 0 && shown != (finding.Message(s.Findings(func() []*corev1.Pod { return own })...) != "") {
 						shown, changes = !shown, append(changes, now)
 					}
 					time.Sleep(time.Second)
@@ -74,7 +75,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 					s.Observe(api.PodRequest{Pod: p, Result: api.PodRefused, Action: fmt.Sprint("get ", i), Fix: fmt.Sprint("fix ", round)})
 				}
 			}
-			messages = append(messages, s.Message(func() []*corev1.Pod { return own }))
+			messages = append(messages, finding.Message(s.Findings(func() []*corev1.Pod { return own })...))
 			time.Sleep(10 * time.Second)
 		}
 		last := messages[len(messages)-1]

@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // reportAfter delays the correction of this host's Report: two hosts with the same name would otherwise overwrite it constantly.
@@ -80,17 +82,21 @@ func (m *Manager) ApplyReport(name string) {
 	m.PendingChangeOf(name).Reported = true
 }
 
-// SetProblem publishes a condition of this host to all hosts. An empty message removes the condition.
-func (m *Manager) SetProblem(row condition.Row, reason, message string) {
+// SetProblem publishes a condition of this host to all hosts. An empty message removes the condition. Findings are needed only if the
+// health report must know more than the type of the condition.
+func (m *Manager) SetProblem(row condition.Row, reason, message string, findings ...finding.Finding) {
+	if message == "" || len(findings) > 0 && !fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+		findings = nil
+	}
 	all := m.Node.Report.Problems
 	c := all[row.Type]
-	if c.Message == message {
+	if c.Message == message && slices.Equal(c.Findings, findings) {
 		return
 	}
 	if c.Message == "" {
 		c.Since = metav1.NewTime(m.Now())
 	}
-	c.Reason, c.Message = reason, message
+	c.Reason, c.Message, c.Findings = reason, message, findings
 	all[row.Type] = c
 	if message == "" {
 		delete(all, row.Type)

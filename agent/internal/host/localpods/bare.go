@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/overrides"
 )
 
@@ -135,7 +136,11 @@ func (m *Manager) StopBarePods(namespace string) {
 
 // ReportPods publishes changes of pods.Set.ExtraPods and of copied values, and the unstable pods that no DaemonSet's status reports.
 func (m *Manager) ReportPods() {
-	m.hosts.SetProblem(condition.PodsUnstable, "RepeatedFailures", daemonset.UnstablePodsMessage(m.Pods.UnstableOnNode()))
+	var f finding.Finding
+	if unstable := m.Pods.UnstableOnNode(); len(unstable) > 0 {
+		f = finding.Finding{Namespace: unstable[0].Namespace, Pod: unstable[0].Name, Message: daemonset.UnstablePodsMessage(unstable)}
+	}
+	m.hosts.SetProblem(condition.PodsUnstable, "RepeatedFailures", f.Message, f)
 	if m.UpdateCopied() || !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
 		m.hosts.SaveReport()
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // ConditionImages shows users the digests of a revision's tags. It is not stored.
@@ -55,11 +56,14 @@ func (s revisionImages) describeTag(ref string) (reason, message string) {
 		return daemonset.ImagesLocal, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
 	case f.Unreachable:
 		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
-	case strings.HasSuffix(f.Message, ": not found"): // containerd's text for status 404
+	case isNotFound(f):
 		return daemonset.ImagesRefused, ref + daemonset.ImageNotFound + ": correct the image name or tag, push the image, or add a login if it is private"
 	}
 	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
 }
+
+// isNotFound reports whether a failure has containerd's text for status 404.
+func isNotFound(f objects.LookupFailure) bool { return strings.HasSuffix(f.Message, ": not found") }
 
 // Condition returns ConditionImages without its time. Its reason is "" if the revision has no tags, or if no lookup has ended.
 func (s revisionImages) Condition() appsv1.DaemonSetCondition {
@@ -99,7 +103,8 @@ func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time)
 const waitsForRegistry = "the pods run a fallback image; they count as updated when the registry confirms that image"
 
 // Explain adds the images to the result of `picket why`.
-func (s revisionImages) Explain(why *daemonset.Why) {
+func (s revisionImages) Explain(why *daemonset.Why, statuses []daemonset.Status) {
+	s.addFindings(why, statuses)
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
 		image := daemonset.WhyImage{Reference: ref}
 		if objects.IsDigest(s.digests[ref]) {
@@ -122,4 +127,24 @@ func (m *Manager) AddCondition(ds *appsv1.DaemonSet, revision string) {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	stored, _ := m.Store.Get(objects.ImagesKey(name))
 	ImagesOfRevision(m.Digests.Get(name), revision).addTo(&ds.Status, stored.Time)
+}
+
+// addFindings adds finding.Annotation if a registry does not have an image.
+func (s revisionImages) addFindings(why *daemonset.Why, statuses []daemonset.Status) {
+	var found finding.Images
+	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
+		if reason, _ := s.describeTag(ref); reason == daemonset.ImagesRefused && isNotFound(s.failures[ref]) {
+			found.NotFound = append(found.NotFound, ref)
+		}
+	}
+	if len(found.NotFound) == 0 {
+		return
+	}
+	for _, host := range statuses {
+		keepsOldPod := host.Code == daemonset.CodeAside || host.Code == daemonset.CodeSurgeFails
+		if keepsOldPod && (host.Detail == daemonset.CodeErrImagePull.String() || host.Detail == daemonset.CodeImagePullBackOff.String()) {
+			found.PullFails = append(found.PullFails, host.Node)
+		}
+	}
+	metav1.SetMetaDataAnnotation(&why.ObjectMeta, finding.Annotation, finding.Encode(found))
 }

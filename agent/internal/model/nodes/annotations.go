@@ -5,11 +5,13 @@ import (
 	"strconv"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/cnisetup"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
 
@@ -40,6 +42,7 @@ func (n *Node) ownAnnotations() map[string]string {
 		pki.AnnotationDoor:        strconv.FormatBool(n.Door),
 
 		daemonset.AnnotationConditionReporters: n.conditionReporters(),
+		finding.Annotation:                     n.findings(),
 
 		cnisetup.AnnotationConf: cni.Conf,
 		cnisetup.AnnotationBin:  strings.Join(cni.Bin, ":"),
@@ -48,6 +51,23 @@ func (n *Node) ownAnnotations() map[string]string {
 		fleetinfo.AnnotationCanReboot:      string(n.Report.Reboot.Support),
 		fleetinfo.AnnotationRebootRequired: string(n.Report.Reboot.Need),
 	}
+}
+
+// findings returns the value of finding.Annotation. Like their conditions, findings are omitted while the host is unreachable.
+func (n *Node) findings() string {
+	if len(n.Report.Problems) == 0 || n.Ready().Status == corev1.ConditionUnknown {
+		return ""
+	}
+	all := map[string][]finding.Finding{}
+	for kind, p := range n.Report.Problems {
+		if len(p.Findings) > 0 {
+			all[string(kind)] = p.Findings
+		}
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return finding.Encode(all)
 }
 
 func (n *Node) allAnnotations() map[string]string {

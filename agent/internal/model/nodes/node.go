@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
 
@@ -132,6 +133,8 @@ type Problem struct {
 	Reason  string      `json:"reason"`
 	Message string      `json:"message"`
 	Since   metav1.Time `json:"since"`
+	// Findings are written from fleet level 8 on.
+	Findings []finding.Finding `json:"findings,omitempty"`
 }
 
 // ProblemCondition returns a condition that exists only while something is wrong.

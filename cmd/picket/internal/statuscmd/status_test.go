@@ -91,7 +91,7 @@ NAMESPACE   DAEMONSET   DESIRED   UP-TO-DATE   AVAILABLE   ROLLOUT
 default     hello       5         5            5           Complete
 
 Problems and suggested commands:
-host-02: it runs short
+host-02: the disk that holds dataDir or containerd's data is low on space or inodes (DiskPressure)
     df -h; df -i  # on host-02
 host-03: containerd does not answer
     systemctl status containerd  # on host-03; then start or restart containerd
