@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +125,38 @@ func TestBlockedPathsAreReported(t *testing.T) {
 			})
 		})
 	}
+}
+
+// hostProblems compares the findings with the messages.
+func TestHostsSendFindingsFromLevel8(t *testing.T) {
+	withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
+		door := f.hosts[0]
+		expect := func(text string, findings bool) {
+			t.Helper()
+			f.within(2*time.Minute, "the door reports "+text, func() bool { return strings.Contains(door.hostProblems(), text) })
+			annotated := func(n *corev1.Node) bool { return n.Annotations[finding.Annotation] != "" }
+			if got := slices.ContainsFunc(core.ListCached[*corev1.Node](door.loop.Env, nodes.Resource), annotated); got != findings {
+				t.Fatalf("%s: Nodes have findings: %t, want %t", text, got, findings)
+			}
+			f.net.Heal()
+			f.within(2*time.Minute, "the problem is over", func() bool { return door.hostProblems() == "" })
+		}
+		blockUDP := func(p clustertest.Traffic) bool { return !p.Stream && p.To == "host-04" }
+		f.net.Drop(blockUDP)
+		expect("open UDP port", false)
+
+		f.raise()
+		f.net.Drop(blockUDP)
+		expect("open UDP port", true)
+		f.net.Drop(func(p clustertest.Traffic) bool { return p.Size > 1400 && p.To == "host-04" })
+		expect("requests time out", true)
+
+		h := f.prepare("new", false)
+		f.hosts = append(f.hosts, h)
+		f.net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
+		h.boot()
+		expect("new cannot join", true)
+	})
 }
 
 // writeGossipKey gives a host that is down a gossip key.
