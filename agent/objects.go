@@ -5,22 +5,13 @@ import (
 	"math/rand/v2"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	nodev1 "k8s.io/api/node/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/host/configs"
-	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -137,33 +128,10 @@ func (l *loop) applyUserObject(ref manifest.Ref, o cluster.Object) error {
 	if ref.Namespace != "" {
 		l.specs.EnsureNamespace(ref.Namespace)
 	}
-	switch object := object.(type) {
-	case *appsv1.DaemonSet:
-		l.applyDaemonSet(object, b)
-	case *batchv1.Job:
-		return l.jobs.Apply(o, object, b)
-	case *corev1.Node:
-		n := l.hosts.NodeEntry(object.Name)
-		n.Written = object
-		l.hosts.PublishNode(n)
-	case *corev1.Namespace:
-		object.Status.Phase = corev1.NamespaceActive
-		l.Cache.Set(objects.Resources[ref.Kind], object)
-		l.Defaults.Publish(object.Name)
-	case *corev1.Service, *networkingv1.ServiceCIDR:
-		l.Cache.Set(objects.Resources[ref.Kind], object)
-		l.services.Changed()
-	case *clustercidr.ClusterCIDR:
-		l.Cache.Set(clustercidr.Resource, object)
-		l.podRanges.RangesChanged()
-	case *nodev1.RuntimeClass:
-		l.Cache.Set(objects.Resources[ref.Kind], object)
-		l.localPods.Pods.ByUID.RuntimeClassChanged(ref.Name)
-	default:
-		l.Cache.Set(objects.Resources[ref.Kind], object.(api.Object))
-		l.applyConfigChange(ref.Namespace)
+	if h, ok := kindHandlers[manifest.RefOf(object).Kind]; ok {
+		return h.apply(l, userObject{ref, object, b, o})
 	}
-	return nil
+	return l.applyConfig(userObject{ref, object, b, o})
 }
 
 // BeforePut sets the level of a new fleet.
@@ -190,33 +158,6 @@ func (l *loop) applyConfigChange(namespace string) {
 	}
 }
 
-func (l *loop) applyDaemonSet(object *appsv1.DaemonSet, b objects.Body) {
-	d := l.specs.EntryOf(types.NamespacedName{Namespace: object.Namespace, Name: object.Name})
-	for _, old := range d.Revisions {
-		if !specs.HasRevision(b.Revisions, old.Name) {
-			l.Cache.Delete(objects.ResourceRevisions, old.Namespace, old.Name)
-		}
-	}
-	hadSnapshots := len(configs.Current(d.Revisions)) > 0
-	d.AwaitRest(b, l.Now())
-	d.SetObject(object, b.Revisions, int64(b.Since), l.Now())
-	l.secrets.InvalidateNeeds()
-	if err := l.tags.ApplyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
-		l.Warn("UnreadableObject", err)
-	}
-	l.specs.PublishRevisions(d)
-	l.registry.CheckConfigsSoon()
-	if hadSnapshots && !daemonset.RestartsOnConfig(object) {
-		l.localPods.Pods.ByUID.ObjectsChanged(object.Namespace)
-	}
-	l.localPods.Pods.UpdateOwner(object)
-	l.specs.PublishDaemonSet(d)
-	l.progress.OtherPods.SetDaemonSet(object, b.Revisions)
-	for _, w := range manifest.Warnings(object) {
-		l.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", object), corev1.EventTypeWarning, "FieldNotHonoured", w.Field+": "+w.Text)
-	}
-}
-
 // applyDeletion removes a deleted object from the cache. The loop keeps a DaemonSet until its pods are gone.
 func (l *loop) applyDeletion(ref manifest.Ref) {
 	if ref.Kind == manifest.KindNamespace && l.registry.KeepUsedNamespace(ref.Name) {
@@ -225,29 +166,8 @@ func (l *loop) applyDeletion(ref manifest.Ref) {
 	if ref.Kind != manifest.KindNode { // a Node exists as long as its host
 		l.registry.PublishTerminating(ref)
 	}
-	switch ref.Kind {
-	case manifest.KindDaemonSet:
-		name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-		d := l.specs.EntryOf(name)
-		for _, r := range d.Revisions {
-			l.Cache.Delete(objects.ResourceRevisions, r.Namespace, r.Name)
-		}
-		l.secrets.InvalidateNeeds()
-		l.progress.WavePositions.Set(name, daemonset.Position{})
-		l.tags.Digests.Set(name, objects.Images{})
-		d.SetDeleted() // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
-	case manifest.KindJob:
-		l.jobs.ApplyDeletion(ref)
-	case manifest.KindNode:
-		n := l.hosts.NodeEntry(ref.Name)
-		n.Written = nil
-		l.hosts.PublishNode(n)
-	case manifest.KindConfigMap, manifest.KindSecret:
-		l.applyConfigChange(ref.Namespace)
-	case manifest.KindService, manifest.KindServiceCIDR:
-		l.services.Changed()
-	case manifest.KindNamespace:
-		l.localPods.StopBarePods(ref.Name)
+	if remove := kindHandlers[ref.Kind].remove; remove != nil {
+		remove(l, ref)
 	}
 }
 

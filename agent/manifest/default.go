@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,32 +19,10 @@ import (
 // not to templates (requests from limits, host ports) are set by DefaultPod: in a template they would not follow when the limit
 // changes.
 func Default(obj Object) {
-	switch o := obj.(type) {
-	case *appsv1.DaemonSet:
-		defaultDaemonSet(o)
-	case *batchv1.Job:
-		defaultJob(o)
-	case *corev1.Pod:
-		poddefaults.Set(&o.Spec)
-	case *corev1.Secret:
-		defaultSecret(o)
-	case *corev1.Node:
-		clearUnstoredNodeFields(o)
-	case *corev1.Service:
-		defaultService(o)
-	case *networkingv1.ServiceCIDR:
-		o.Status.Conditions = []metav1.Condition{{
-			Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Reason: "Stored", LastTransitionTime: metav1.Unix(0, 0),
-		}}
-	case *corev1.Namespace:
-		if o.Name != "" {
-			if o.Labels == nil {
-				o.Labels = map[string]string{}
-			}
-			o.Labels[corev1.LabelMetadataName] = o.Name
-		}
-	default:
-		defaultInert(obj)
+	if pod, ok := obj.(*corev1.Pod); ok {
+		poddefaults.Set(&pod.Spec)
+	} else if k, stored := findKind(obj); stored {
+		k.funcs.setDefaults(obj)
 	}
 }
 
@@ -67,6 +44,18 @@ func setIfZero[T comparable](field *T, value T) {
 func setIfNil[T any](field **T, value T) {
 	if *field == nil {
 		*field = ptr.To(value)
+	}
+}
+
+func defaultServiceCIDR(c *networkingv1.ServiceCIDR) {
+	c.Status.Conditions = []metav1.Condition{{
+		Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Reason: "Stored", LastTransitionTime: metav1.Unix(0, 0),
+	}}
+}
+
+func defaultNamespace(ns *corev1.Namespace) {
+	if ns.Name != "" {
+		metav1.SetMetaDataLabel(&ns.ObjectMeta, corev1.LabelMetadataName, ns.Name)
 	}
 }
 

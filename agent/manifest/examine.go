@@ -7,44 +7,31 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	nodev1 "k8s.io/api/node/v1"
-	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
 // Warnings lists the fields that are set but not honoured. obj may be as its author wrote it, or defaulted.
 func Warnings(obj Object) []Warning {
-	var warnings []Warning
 	switch o := obj.(type) {
-	case *appsv1.DaemonSet:
-		_, warnings = checkSupport(o)
-		return warnings
-	case *batchv1.Job:
-		return jobWarnings(o)
 	case *corev1.Pod:
-		_, warnings = checkPodSupport(o)
+		_, warnings := checkPodSupport(o)
 		return warnings
-	case *nodev1.RuntimeClass:
-		warnings = runtimeClassWarnings(o)
-	case *corev1.Service:
-		warnings = serviceWarnings(o)
-	case *corev1.ServiceAccount:
-		warnings = accountWarnings(o)
-	case *rbacv1.RoleBinding:
-		warnings = subjectWarnings(o, o.Subjects)
-	case *rbacv1.ClusterRoleBinding:
-		warnings = subjectWarnings(o, o.Subjects)
-	case *corev1.Event, *coordinationv1.Lease, *corev1.Node: // programs write the first two every few seconds; a Node stores no owners
+	case *corev1.Event, *coordinationv1.Lease: // programs write them every few seconds
 		return nil
-	default:
-		if k := kindOf(obj); k.inert {
-			warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " has no effect in picket: " + hints[k.name]}}
-		}
 	}
-	return append(warnings, metadataWarnings(obj)...)
+	var warnings []Warning
+	k := kindOf(obj)
+	if k.inert {
+		warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " has no effect in picket: " + hints[k.name]}}
+	}
+	return append(warnings, k.funcs.warningsOf(obj)...)
+}
+
+func daemonSetWarnings(ds *appsv1.DaemonSet) []Warning {
+	_, warnings := checkSupport(ds)
+	return warnings
 }
 
 // checkSupport checks every field that is set against the rules in support.go.

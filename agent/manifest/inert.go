@@ -9,22 +9,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// defaultInert sets the defaults of RBAC objects, and of kinds that have no effect. The status of those is fixed: it has what clients such as Helm wait for.
-func defaultInert(obj Object) {
-	switch o := obj.(type) {
-	case *policyv1.PodDisruptionBudget:
-		o.Status = policyv1.PodDisruptionBudgetStatus{Conditions: []metav1.Condition{{ // Argo CD waits for a condition
-			Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionTrue, Reason: "NotEnforced", LastTransitionTime: metav1.Unix(0, 0),
-		}}}
-	case *rbacv1.RoleBinding:
-		defaultBinding(&o.RoleRef, o.Subjects)
-	case *rbacv1.ClusterRoleBinding:
-		defaultBinding(&o.RoleRef, o.Subjects)
-	case *networkingv1.NetworkPolicy:
-		defaultNetworkPolicy(&o.Spec)
-	case *schedulingv1.PriorityClass:
-		setIfNil(&o.PreemptionPolicy, corev1.PreemptLowerPriority)
-	}
+// defaultBudget sets a fixed status, which has what clients such as Helm wait for.
+func defaultBudget(b *policyv1.PodDisruptionBudget) {
+	b.Status = policyv1.PodDisruptionBudgetStatus{Conditions: []metav1.Condition{{ // Argo CD waits for a condition
+		Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionTrue, Reason: "NotEnforced", LastTransitionTime: metav1.Unix(0, 0),
+	}}}
+}
+
+func defaultPriorityClass(c *schedulingv1.PriorityClass) {
+	setIfNil(&c.PreemptionPolicy, corev1.PreemptLowerPriority)
 }
 
 func defaultBinding(role *rbacv1.RoleRef, subjects []rbacv1.Subject) {
@@ -36,7 +29,8 @@ func defaultBinding(role *rbacv1.RoleRef, subjects []rbacv1.Subject) {
 	}
 }
 
-func defaultNetworkPolicy(spec *networkingv1.NetworkPolicySpec) {
+func defaultNetworkPolicy(policy *networkingv1.NetworkPolicy) {
+	spec := &policy.Spec
 	if len(spec.PolicyTypes) == 0 {
 		spec.PolicyTypes = []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}
 		if len(spec.Egress) > 0 {

@@ -30,27 +30,73 @@ type kind struct {
 	// inert kinds have no effect. They are stored because published manifests contain them, and kubectl applies, diffs and deletes a
 	// manifest as a whole. Decode skips them.
 	inert bool
+	funcs objectFuncs
 }
 
-var kinds = []kind{
-	{KindDaemonSet, appsv1.SchemeGroupVersion, true, &appsv1.DaemonSet{}, false},
-	{KindJob, batchv1.SchemeGroupVersion, true, &batchv1.Job{}, false},
-	{KindConfigMap, corev1.SchemeGroupVersion, true, &corev1.ConfigMap{}, false},
-	{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false},
-	{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false},
-	{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false},
-	{clustercidr.Kind, clustercidr.GroupVersion, false, &clustercidr.ClusterCIDR{}, false},
-	{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false},
-	{KindService, corev1.SchemeGroupVersion, true, &corev1.Service{}, false},
-	{KindServiceCIDR, networkingv1.SchemeGroupVersion, false, &networkingv1.ServiceCIDR{}, false},
-	{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false},
-	{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, false},
-	{"RoleBinding", rbacv1.SchemeGroupVersion, true, &rbacv1.RoleBinding{}, false},
-	{"ClusterRole", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRole{}, false},
-	{"ClusterRoleBinding", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRoleBinding{}, false},
-	{"PodDisruptionBudget", policyv1.SchemeGroupVersion, true, &policyv1.PodDisruptionBudget{}, true},
-	{"NetworkPolicy", networkingv1.SchemeGroupVersion, true, &networkingv1.NetworkPolicy{}, true},
-	{"PriorityClass", schedulingv1.SchemeGroupVersion, false, &schedulingv1.PriorityClass{}, true},
+// kinds lists the stored kinds. init fills it, because the functions in its rows read it.
+var kinds []kind
+
+func init() {
+	kinds = []kind{
+		{KindDaemonSet, appsv1.SchemeGroupVersion, true, &appsv1.DaemonSet{}, false, kindFuncs[*appsv1.DaemonSet]{
+			defaults: defaultDaemonSet, validate: validateDaemonSetWrite, warnings: daemonSetWarnings, ownMetadataWarnings: true,
+		}},
+		{KindJob, batchv1.SchemeGroupVersion, true, &batchv1.Job{}, false, kindFuncs[*batchv1.Job]{
+			defaults: defaultJob, validate: validateJob, warnings: jobWarnings, ownMetadataWarnings: true,
+		}},
+		{KindConfigMap, corev1.SchemeGroupVersion, true, &corev1.ConfigMap{}, false, kindFuncs[*corev1.ConfigMap]{
+			validate: withUpdate(validateConfigMap, validateConfigMapUpdate),
+		}},
+		{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false, kindFuncs[*corev1.Secret]{
+			defaults: defaultSecret, validate: withUpdate(validateSecret, validateSecretUpdate),
+		}},
+		{KindNamespace, corev1.SchemeGroupVersion, false, &corev1.Namespace{}, false, kindFuncs[*corev1.Namespace]{
+			defaults: defaultNamespace,
+		}},
+		{KindNode, corev1.SchemeGroupVersion, false, &corev1.Node{}, false, kindFuncs[*corev1.Node]{
+			defaults: clearUnstoredNodeFields, validate: validateNode, ownMetadataWarnings: true, // it stores no owners
+		}},
+		{clustercidr.Kind, clustercidr.GroupVersion, false, &clustercidr.ClusterCIDR{}, false, kindFuncs[*clustercidr.ClusterCIDR]{
+			validate: validateClusterCIDR,
+		}},
+		{KindRuntimeClass, nodev1.SchemeGroupVersion, false, &nodev1.RuntimeClass{}, false, kindFuncs[*nodev1.RuntimeClass]{
+			validate: validateRuntimeClass, warnings: runtimeClassWarnings,
+		}},
+		{KindService, corev1.SchemeGroupVersion, true, &corev1.Service{}, false, kindFuncs[*corev1.Service]{
+			defaults: defaultService, validate: ifChanged(validateService), warnings: serviceWarnings,
+		}},
+		{KindServiceCIDR, networkingv1.SchemeGroupVersion, false, &networkingv1.ServiceCIDR{}, false, kindFuncs[*networkingv1.ServiceCIDR]{
+			defaults: defaultServiceCIDR, validate: validateServiceCIDR,
+		}},
+		{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false, kindFuncs[*corev1.ServiceAccount]{
+			warnings: accountWarnings,
+		}},
+		{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, false, kindFuncs[*rbacv1.Role]{
+			validate: ifChanged(validateRole),
+		}},
+		{"RoleBinding", rbacv1.SchemeGroupVersion, true, &rbacv1.RoleBinding{}, false, kindFuncs[*rbacv1.RoleBinding]{
+			defaults: func(b *rbacv1.RoleBinding) { defaultBinding(&b.RoleRef, b.Subjects) },
+			validate: ifChanged(validateRoleBinding),
+			warnings: func(b *rbacv1.RoleBinding) []Warning { return subjectWarnings(b, b.Subjects) },
+		}},
+		{"ClusterRole", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRole{}, false, kindFuncs[*rbacv1.ClusterRole]{
+			validate: ifChanged(validateClusterRole),
+		}},
+		{"ClusterRoleBinding", rbacv1.SchemeGroupVersion, false, &rbacv1.ClusterRoleBinding{}, false, kindFuncs[*rbacv1.ClusterRoleBinding]{
+			defaults: func(b *rbacv1.ClusterRoleBinding) { defaultBinding(&b.RoleRef, b.Subjects) },
+			validate: ifChanged(validateClusterRoleBinding),
+			warnings: func(b *rbacv1.ClusterRoleBinding) []Warning { return subjectWarnings(b, b.Subjects) },
+		}},
+		{"PodDisruptionBudget", policyv1.SchemeGroupVersion, true, &policyv1.PodDisruptionBudget{}, true, kindFuncs[*policyv1.PodDisruptionBudget]{
+			defaults: defaultBudget, validate: ifChanged(validateBudget),
+		}},
+		{"NetworkPolicy", networkingv1.SchemeGroupVersion, true, &networkingv1.NetworkPolicy{}, true, kindFuncs[*networkingv1.NetworkPolicy]{
+			defaults: defaultNetworkPolicy, validate: ifChanged(validateNetworkPolicy),
+		}},
+		{"PriorityClass", schedulingv1.SchemeGroupVersion, false, &schedulingv1.PriorityClass{}, true, kindFuncs[*schedulingv1.PriorityClass]{
+			defaults: defaultPriorityClass, validate: ifChanged(validatePriorityClass),
+		}},
+	}
 }
 
 // Resources returns the API resource of every kind, by the kind's name.
@@ -72,13 +118,21 @@ func kindNamed(name string) (kind, bool) {
 	return kind{}, false
 }
 
-func kindOf(obj Object) kind {
+func findKind(obj Object) (kind, bool) {
 	for _, k := range kinds {
 		if reflect.TypeOf(k.empty) == reflect.TypeOf(obj) {
-			return k
+			return k, true
 		}
 	}
-	panic(fmt.Sprintf("manifest: %T is not a kind that picket keeps", obj))
+	return kind{}, false
+}
+
+func kindOf(obj Object) kind {
+	k, ok := findKind(obj)
+	if !ok {
+		panic(fmt.Sprintf("manifest: %T is not a kind that picket keeps", obj))
+	}
+	return k
 }
 
 // lookupKind finds the kind of a document. known is false for documents that are skipped: inert kinds, and those of other APIs. An

@@ -4,11 +4,8 @@ import (
 	"fmt"
 
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	nodev1 "k8s.io/api/node/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -19,8 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-
-	"github.com/picketd/picket/agent/clustercidr"
 )
 
 // Validate checks a defaulted object with Kubernetes' rules, paths and texts. It also refuses fields that picket can neither honour
@@ -42,47 +37,17 @@ func Validate(obj, old Object) field.ErrorList {
 		errs = append(errs, apivalidation.ValidateImmutableField(obj.GetName(), old.GetName(), metadata.Child("name"))...)
 		errs = append(errs, apivalidation.ValidateImmutableField(obj.GetNamespace(), old.GetNamespace(), metadata.Child("namespace"))...)
 	}
-	return append(errs, validateKind(obj, old)...)
+	return append(errs, k.funcs.errorsOf(obj, old)...)
 }
 
-// validateKind applies the rules that are specific to the kind of an object.
-func validateKind(obj, old Object) (errs field.ErrorList) {
-	switch o := obj.(type) {
-	case *appsv1.DaemonSet:
-		if was, ok := old.(*appsv1.DaemonSet); ok && was != nil {
-			errs = append(errs, apivalidation.ValidateImmutableField(o.Spec.Selector, was.Spec.Selector, field.NewPath("spec", "selector"))...)
-		}
-		errs = append(errs, validateAnnotations(o, field.NewPath("metadata", "annotations"))...)
-		errs = append(errs, validateWithSupport(o)...)
-		errs = append(errs, ValidateOverrides(o)...)
-	case *batchv1.Job:
-		was, _ := old.(*batchv1.Job)
-		errs = append(errs, validateJob(o, was)...)
-	case *corev1.ConfigMap:
-		errs = append(errs, validateConfigMap(o)...)
-		if was, ok := old.(*corev1.ConfigMap); ok && was != nil {
-			errs = append(errs, validateConfigMapUpdate(o, was)...)
-		}
-	case *corev1.Secret:
-		errs = append(errs, validateSecret(o)...)
-		if was, ok := old.(*corev1.Secret); ok && was != nil {
-			errs = append(errs, validateSecretUpdate(o, was)...)
-		}
-	case *clustercidr.ClusterCIDR:
-		was, _ := old.(*clustercidr.ClusterCIDR)
-		errs = append(errs, validateClusterCIDR(o, was)...)
-	case *nodev1.RuntimeClass:
-		was, _ := old.(*nodev1.RuntimeClass)
-		errs = append(errs, validateRuntimeClass(o, was)...)
-	case *networkingv1.ServiceCIDR:
-		was, _ := old.(*networkingv1.ServiceCIDR)
-		errs = append(errs, validateServiceCIDR(o, was)...)
-	case *corev1.Node:
-		errs = append(errs, validateNode(o)...)
-	default:
-		errs = append(errs, validateInert(obj, old)...)
+// validateDaemonSetWrite validates a DaemonSet with its annotations and overrides. old is nil on create.
+func validateDaemonSetWrite(ds, old *appsv1.DaemonSet) (errs field.ErrorList) {
+	if old != nil {
+		errs = append(errs, apivalidation.ValidateImmutableField(ds.Spec.Selector, old.Spec.Selector, field.NewPath("spec", "selector"))...)
 	}
-	return errs
+	errs = append(errs, validateAnnotations(ds, field.NewPath("metadata", "annotations"))...)
+	errs = append(errs, validateWithSupport(ds)...)
+	return append(errs, ValidateOverrides(ds)...)
 }
 
 // firstErrors returns the message of an error that may aggregate thousands of others.

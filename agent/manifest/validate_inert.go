@@ -17,41 +17,28 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// validateInert validates Services, RBAC objects and the kinds that have no effect, so that mistakes are reported as in Kubernetes. Earlier
-// releases stored them unvalidated, so an update that changes only metadata is always accepted.
-func validateInert(obj, old Object) field.ErrorList {
-	if old != nil && equalIgnoringMetadata(obj, old) {
-		return nil
+// This file validates RBAC objects and the kinds that have no effect, so that mistakes are reported as in Kubernetes.
+
+func validateRole(r, _ *rbacv1.Role) field.ErrorList { return validateRules(r.Rules, true) }
+
+func validateRoleBinding(b, old *rbacv1.RoleBinding) field.ErrorList {
+	errs := validateBinding(b.RoleRef, b.Subjects, "Role", "ClusterRole")
+	if old != nil {
+		errs = append(errs, validateSameRole(b.RoleRef, old.RoleRef)...)
 	}
-	spec := field.NewPath("spec")
-	switch o := obj.(type) {
-	case *corev1.Service:
-		return validateService(o, old == nil)
-	case *policyv1.PodDisruptionBudget:
-		return validateBudget(&o.Spec, spec)
-	case *networkingv1.NetworkPolicy:
-		return validateNetworkPolicy(&o.Spec, spec)
-	case *schedulingv1.PriorityClass:
-		was, _ := old.(*schedulingv1.PriorityClass)
-		return validatePriorityClass(o, was)
-	case *rbacv1.Role:
-		return validateRules(o.Rules, true)
-	case *rbacv1.ClusterRole:
-		return validateRules(o.Rules, false)
-	case *rbacv1.RoleBinding:
-		errs := validateBinding(o.RoleRef, o.Subjects, "Role", "ClusterRole")
-		if was, ok := old.(*rbacv1.RoleBinding); ok {
-			errs = append(errs, validateSameRole(o.RoleRef, was.RoleRef)...)
-		}
-		return errs
-	case *rbacv1.ClusterRoleBinding:
-		errs := validateBinding(o.RoleRef, o.Subjects, "ClusterRole")
-		if was, ok := old.(*rbacv1.ClusterRoleBinding); ok {
-			errs = append(errs, validateSameRole(o.RoleRef, was.RoleRef)...)
-		}
-		return errs
+	return errs
+}
+
+func validateClusterRole(r, _ *rbacv1.ClusterRole) field.ErrorList {
+	return validateRules(r.Rules, false)
+}
+
+func validateClusterRoleBinding(b, old *rbacv1.ClusterRoleBinding) field.ErrorList {
+	errs := validateBinding(b.RoleRef, b.Subjects, "ClusterRole")
+	if old != nil {
+		errs = append(errs, validateSameRole(b.RoleRef, old.RoleRef)...)
 	}
-	return nil
+	return errs
 }
 
 func equalIgnoringMetadata(a, b Object) bool {
@@ -65,7 +52,8 @@ func equalIgnoringMetadata(a, b Object) bool {
 	return reflect.DeepEqual(is, was)
 }
 
-func validateBudget(spec *policyv1.PodDisruptionBudgetSpec, path *field.Path) field.ErrorList {
+func validateBudget(budget, _ *policyv1.PodDisruptionBudget) field.ErrorList {
+	spec, path := &budget.Spec, field.NewPath("spec")
 	errs := metavalidation.ValidateLabelSelector(spec.Selector, metavalidation.LabelSelectorValidationOptions{}, path.Child("selector"))
 	if spec.MinAvailable != nil && spec.MaxUnavailable != nil {
 		errs = append(errs, field.Invalid(path, "minAvailable, maxUnavailable", "minAvailable and maxUnavailable cannot be both set"))
@@ -75,7 +63,8 @@ func validateBudget(spec *policyv1.PodDisruptionBudgetSpec, path *field.Path) fi
 	return append(errs, oneOfIfSet(spec.UnhealthyPodEvictionPolicy, path.Child("unhealthyPodEvictionPolicy"), policyv1.AlwaysAllow, policyv1.IfHealthyBudget)...)
 }
 
-func validateNetworkPolicy(spec *networkingv1.NetworkPolicySpec, path *field.Path) field.ErrorList {
+func validateNetworkPolicy(policy, _ *networkingv1.NetworkPolicy) field.ErrorList {
+	spec, path := &policy.Spec, field.NewPath("spec")
 	errs := metavalidation.ValidateLabelSelector(&spec.PodSelector, metavalidation.LabelSelectorValidationOptions{}, path.Child("podSelector"))
 	for i, policy := range spec.PolicyTypes {
 		errs = append(errs, oneOf(policy, path.Child("policyTypes").Index(i), networkingv1.PolicyTypeEgress, networkingv1.PolicyTypeIngress)...)

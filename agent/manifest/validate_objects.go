@@ -115,7 +115,7 @@ func validateSecretUpdate(s, old *corev1.Secret) field.ErrorList {
 	return errs
 }
 
-func validateNode(node *corev1.Node) field.ErrorList {
+func validateNode(node, _ *corev1.Node) field.ErrorList {
 	var errs field.ErrorList
 	seen := map[[2]string]bool{}
 	for i, taint := range node.Spec.Taints {

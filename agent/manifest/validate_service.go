@@ -17,7 +17,8 @@ import (
 const maxAffinitySeconds = 86400
 
 // validateService checks what does not depend on the fleet's ranges and other Services.
-func validateService(s *corev1.Service, isNew bool) field.ErrorList {
+func validateService(s, old *corev1.Service) field.ErrorList {
+	isNew := old == nil
 	spec, path := &s.Spec, field.NewPath("spec")
 	errs := metavalidation.ValidateLabels(spec.Selector, path.Child("selector"))
 	if isNew && len(validation.IsDNS1123Subdomain(s.Name)) == 0 { // Validate reports other names

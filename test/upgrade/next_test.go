@@ -32,15 +32,11 @@ var nextChanges = []struct{ file, before, after string }{
 
 func New(`},
 	{"agent/manifest/support.go", "\tt.addServiceAccountRules()\n", "\tt.addServiceAccountRules()\n\tt.honour(podPath, \"later\")\n"},
-	{"agent/manifest/kinds.go", "var kinds = []kind{\n", "var kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true},\n"},
-	{
-		"agent/api/scheme.go", "scheme.AddKnownTypes(corev1.SchemeGroupVersion,\n",
-		"scheme.AddKnownTypes(corev1.SchemeGroupVersion, &corev1.ResourceQuota{}, &corev1.ResourceQuotaList{},\n",
-	},
+	{"agent/manifest/kinds.go", "kinds = []kind{\n", "kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true, kindFuncs[*corev1.ResourceQuota]{}},\n"},
 	{"agent/api/resources.go", "var resources = []*resource{\n", `var resources = []*resource{
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "resourcequotas", Singular: "resourcequota", Kind: "ResourceQuota", Namespaced: true,
-		Verbs: allVerbs, Table: &table.Plain,
+		Object: &corev1.ResourceQuota{}, List: &corev1.ResourceQuotaList{}, Verbs: allVerbs, Table: &table.Plain,
 	},
 `},
 }

@@ -23,15 +23,11 @@ import (
 // ErrUpgradePending is the reason why a fleet below level 7 accepts no ranges: hosts of earlier releases would ignore them.
 var ErrUpgradePending = errors.New("pod ranges need a newer release on all hosts: upgrade them, then run: picket finish-upgrade")
 
-// CheckClusterCIDR returns an error if an object is a new ClusterCIDR that the fleet cannot use. A dry run does not check the fleet level,
-// which a new fleet sets with its first write.
-func CheckClusterCIDR(h *hosts.Manager, object manifest.Object, dryRun bool) error {
+// CheckClusterCIDR returns an error if an object is a new ClusterCIDR that the fleet cannot use.
+func CheckClusterCIDR(h *hosts.Manager, object manifest.Object) error {
 	c, ok := object.(*clustercidr.ClusterCIDR)
 	if !ok {
 		return nil
-	}
-	if !dryRun && !fleetlevel.Level7.EnabledAt(h.Fleet.Level()) {
-		return apierrors.NewForbidden(clustercidr.Resource, c.Name, ErrUpgradePending)
 	}
 	if _, exists := h.Cache.Get(clustercidr.Resource, "", c.Name); exists { // its spec is immutable
 		return nil

@@ -136,7 +136,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 	if errs := manifest.Validate(object, object); len(errs) > 0 { // the rules for new objects may have become stricter since
 		return w, "", decodelimit.Errors(errs).ToAggregate()
 	}
-	if err := cmp.Or(o.Verify(), podranges.CheckClusterCIDR(m.hosts, object, false)); err != nil { // an earlier picket has not verified it
+	if err := cmp.Or(o.Verify(), podranges.CheckClusterCIDR(m.hosts, object)); err != nil { // an earlier picket has not verified it
 		return w, "", err
 	}
 	previous, known := m.Store.Get(o.Key)

@@ -8,6 +8,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -15,15 +16,15 @@ import (
 )
 
 // checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
-// from a ServiceCIDR, and hosts would not run a Job, would apply the pod's restart policy to all containers, or would run a template
-// without its overrides.
+// from a ServiceCIDR or ClusterCIDR, and hosts would not run a Job, would apply the pod's restart policy to all containers, or would
+// run a template without its overrides.
 func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return nil
 	}
 	var subject string
 	switch ds, ok := object.(*appsv1.DaemonSet); {
-	case ref.Kind == manifest.KindServiceCIDR:
+	case ref.Kind == manifest.KindServiceCIDR, ref.Kind == clustercidr.Kind:
 	case ref.Kind == manifest.KindJob:
 		subject = "Jobs cannot be created, because "
 	case !ok:

@@ -48,7 +48,7 @@ func (m *Manager) WriteObject(w api.Write) error {
 		return err
 	}
 	if w.DryRun {
-		if err := podranges.CheckClusterCIDR(m.hosts, object, true); err != nil {
+		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
 			return err
 		}
 		if err := cmp.Or(m.checkLevel(manifest.RefOf(object), object), checkJob(m.Env, object)); err != nil {
@@ -115,7 +115,7 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 		return err
 	}
 	for _, object := range list {
-		if err := podranges.CheckClusterCIDR(m.hosts, object, false); err != nil {
+		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
 			return err
 		}
 	}
