@@ -43,7 +43,8 @@ const (
 	headerGroup  = headerPrefix + "Group" // a group that grants a role; may be repeated
 	// headerVersion is the door's resourceVersion of the object. The door's clients know only this version.
 	headerVersion = headerPrefix + "Version"
-	// headerNeeds has one of PodHosts.RecentWrites, which the host must have before it creates a pod. It may be repeated.
+	// headerNeeds has one of PodHosts.RecentWrites, which the host must have before it creates a pod or a debug container. It
+	// may be repeated.
 	headerNeeds = headerPrefix + "Needs"
 )
 

@@ -77,6 +77,9 @@ func hasSameContent(a, b Object) bool {
 
 // updateOrPatch handles an update or a patch. It forwards changes of remote pods, and of objects with fields from a newer release.
 func (o *objectWriter) updateOrPatch(w http.ResponseWriter, c *call) error {
+	if err := o.pods.awaitWrites(c); err != nil {
+		return err
+	}
 	known, _ := o.cache.Get(c.resource.GroupResource(), c.namespace, c.name) // server-side apply may create it
 	if node := o.remoteHost(known); node != "" {
 		return o.updateRemote(w, c, node, known)

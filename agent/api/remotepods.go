@@ -117,9 +117,11 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 	if err != nil {
 		return err
 	}
-	pod, err := h.writeRemote(c, node, known, hostRequest{
-		method: c.Method, path: c.URL.Path, body: encodedBody(body), contentType: media, version: known.GetResourceVersion(), warnTo: w,
-	})
+	q := hostRequest{method: c.Method, path: c.URL.Path, body: encodedBody(body), contentType: media, version: known.GetResourceVersion(), warnTo: w}
+	if err := h.prepareDebug(c, &q, known.(*corev1.Pod), body); err != nil {
+		return err
+	}
+	pod, err := h.writeRemote(c, node, known, q)
 	if err != nil {
 		return err
 	}

@@ -93,8 +93,8 @@ type Options struct {
 	// Newer returns details of an object with fields that this version does not know, and nil for all other objects. A nil
 	// function means that there are no such objects.
 	Newer func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error)
-	// Vouch marks a bare pod before it is sent to another host, so that the host may read the Secrets that the pod refers to. It may be
-	// nil.
+	// Vouch annotates a bare pod before it is sent to another host, so that the host may read the pod's Secrets and images. If the pod has
+	// ephemeral containers, it vouches only for them. It may be nil.
 	Vouch func(node string, pod *corev1.Pod) error
 	// PodHosts describes the replication between the hosts of pods. If it is nil, requests do not wait for replication.
 	PodHosts PodHosts

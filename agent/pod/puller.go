@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,12 +18,21 @@ import (
 // tagLookupTimeout is how long a new pod waits for a door to resolve its tags. It exceeds the door's own registry timeout.
 const tagLookupTimeout = 40 * time.Second
 
+// usesLocalCopy follows the cause in runtime.Image.Warning.
+const usesLocalCopy = "; the image that is present"
+
 // TagLookups is an optional interface of Tags that reports why the fleet has no digest for a tag.
 type TagLookups interface {
 	// Throttled returns an error while the registry is rate limiting requests.
 	Throttled(pod *corev1.Pod, ref string) error
 	// AllowsLocalCopy reports whether a pod with policy Always may start from this host's copy while the registry is unreachable.
 	AllowsLocalCopy(pod *corev1.Pod, ref string) bool
+}
+
+// importedTags is an optional interface of Tags.
+type importedTags interface {
+	// Imported returns the digest of the image that a user has imported for the fleet under a reference, or "".
+	Imported(pod *corev1.Pod, ref string) string
 }
 
 // imagePuller makes the images of one pod present. It is safe for concurrent use.
@@ -53,7 +63,7 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 		cancel()
 	}
 	if digest == "" {
-		i, err := p.ensureByPolicy(ctx, r)
+		i, err := p.ensureUnpinned(ctx, r)
 		if digest, _ = p.cfg.Tags.Digest(p.latest(), r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
 			return i, err
 		}
@@ -70,6 +80,47 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 func (p *imagePuller) localCopy(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	r.Policy = runtime.PullNever
 	return p.cfg.Runtime.EnsureImage(ctx, r)
+}
+
+// ensureUnpinned is ensureByPolicy for a tag that a user may have imported. The import counts as present on every host: policy
+// IfNotPresent prefers it, and policy Always uses it when the registry fails.
+func (p *imagePuller) ensureUnpinned(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+	imported := r
+	if tags, ok := p.cfg.Tags.(importedTags); ok {
+		imported.Digest = tags.Imported(p.latest(), r.Ref)
+	}
+	if imported.Digest == "" {
+		return p.ensureByPolicy(ctx, r)
+	}
+	if r.Policy == runtime.PullAlways {
+		return p.pullOrUseImport(ctx, r, imported)
+	}
+	i, failed := p.cfg.Runtime.EnsureImage(ctx, imported)
+	if failed == nil || IsOfJob(p.pod) { // all hosts of a Job run the same image
+		return i, failed
+	}
+	i, err := p.ensureByPolicy(ctx, r)
+	if err == nil && i.Digest != imported.Digest {
+		i.Warning = fmt.Sprintf("cannot get the imported image, so %s is used instead: %v", i.ID, failed)
+	}
+	return i, err
+}
+
+func (p *imagePuller) pullOrUseImport(ctx context.Context, r, imported runtime.ImageRequest) (runtime.Image, error) {
+	pulled, err := p.ensureByPolicy(ctx, r)
+	if err == nil && pulled.Warning == "" {
+		return pulled, nil
+	}
+	i, failed := p.cfg.Runtime.EnsureImage(ctx, imported)
+	if failed != nil {
+		return pulled, err
+	}
+	cause, _, _ := strings.Cut(pulled.Warning, usesLocalCopy)
+	if err != nil {
+		cause = err.Error()
+	}
+	i.Warning = cause + "; the imported image is used instead"
+	return i, nil
 }
 
 // ensureByPolicy ensures the image of a reference for which the fleet has no digest. A pod that replaces a running pod never falls back to
@@ -91,7 +142,7 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 	case i.Warning == "":
 		p.reportDigest(r.Ref, i)
 	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref)):
-		cause, _, _ := strings.Cut(i.Warning, "; the image that is present")
+		cause, _, _ := strings.Cut(i.Warning, usesLocalCopy)
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
 	case IsOfJob(p.pod): // the other hosts must run the copy that this host tries
 		p.reportDigest(r.Ref, i)
@@ -107,6 +158,13 @@ func (p *imagePuller) reportDigest(ref string, i runtime.Image) {
 }
 
 func (p *imagePuller) ensureImage(ctx context.Context, a action) (runtime.Image, error) {
+	if a.prefetch && p.awaitsLogin() {
+		select {
+		case <-p.expedited:
+		case <-ctx.Done():
+			return runtime.Image{}, ctx.Err()
+		}
+	}
 	if a.prefetch && p.cfg.Prefetch != nil {
 		select {
 		case p.cfg.Prefetch <- struct{}{}:
@@ -122,5 +180,13 @@ func (p *imagePuller) ensureImage(ctx context.Context, a action) (runtime.Image,
 	})
 }
 
-// expeditePulls lets image pulls start without waiting for Config.Prefetch.
+// awaitsLogin reports whether a bare pod lacks an image pull Secret. A plain host gets that Secret only after it has published the pod.
+func (p *imagePuller) awaitsLogin() bool {
+	return metav1.GetControllerOfNoCopy(p.pod) == nil && slices.ContainsFunc(p.pod.Spec.ImagePullSecrets, func(ref corev1.LocalObjectReference) bool {
+		_, exists := p.cfg.Objects.Secret(p.pod.Namespace, ref.Name)
+		return !exists
+	})
+}
+
+// expeditePulls lets image pulls start without waiting for Config.Prefetch or a login.
 func (p *imagePuller) expeditePulls() { p.expediteOnce.Do(func() { close(p.expedited) }) }

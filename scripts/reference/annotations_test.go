@@ -12,7 +12,7 @@ import (
 
 const annotationsPage = "docs/reference/annotations.md"
 
-var ownName = regexp.MustCompile(`^picket\.io/[\w.-]+$`)
+var ownName = regexp.MustCompile(`^(picket\.io/[\w.-]+|\w+\.picket\.io/)$`) // a key, or a prefix of keys
 
 func TestEveryAnnotationHasAnEntry(t *testing.T) {
 	inSource := map[string]bool{}

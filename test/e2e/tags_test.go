@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -103,7 +104,7 @@ spec:
 // Images come to a fleet that has no registry: from an archive, and ahead of the change that needs them.
 func TestRealImageCommands(t *testing.T) {
 	t.Parallel()
-	f := newRealFleet(t, 3, 0, lab.Options{})
+	f := newRealFleet(t, 3, 1, lab.Options{NoDoor: func(i int) bool { return i == 3 }})
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	digest := f.pushVersion("tool:1", "1")
 	if out := f.Run(one, "", "image", "pull", "tool:1", "--hosts=kubernetes.io/hostname!="+two.Name); strings.Count(out, " pulled "+digest+"\n") != 2 || strings.Contains(out, two.Name) {
@@ -146,4 +147,40 @@ func TestRealImageCommands(t *testing.T) {
 	if n := f.metric(one, "picket_image_source_bytes"); n == 0 {
 		t.Error("no metric says where images are from")
 	}
+	f.expectImportsOnPlainHost(one, f.Hosts[3])
+}
+
+// expectImportsOnPlainHost starts a plain host, and runs each kind of command there with an image that only the door has.
+func (f *realFleet) expectImportsOnPlainHost(door, plain *lab.Host) {
+	f.Must(plain.Start(f.T.Context()))
+	f.Until("web runs on the plain host", func() bool {
+		return f.Run(door, "", "get", "ds/web", "-o", "jsonpath={.status.numberReady}") == "4"
+	})
+	dir := f.T.TempDir()
+	imported := func(ref string) (flag string) {
+		image, err := runtimetest.Image{Files: map[string]runtimetest.File{"/version": {Content: []byte(ref)}}}.Build()
+		f.Must(err)
+		archive := filepath.Join(dir, ref+".tar")
+		f.Must(runtimetest.WriteArchive(archive, ref, image))
+		f.Run(door, "", "image", "import", archive)
+		return "--image=" + ref
+	}
+	expectLog := func(pod, container, want string) {
+		f.Until(container+" prints "+want, func() bool {
+			out, _ := f.Try(door, "", "logs", pod, "-c", container)
+			return strings.Contains(out, want)
+		})
+	}
+	if out := f.Run(door, "", "each", plain.Name, "--timeout=1m", imported("job:latest"), "--", "cat", "/version"); !strings.Contains(out, "job:latest") {
+		f.T.Error(out)
+	}
+	f.Run(door, "", "run", "bare", imported("bare:1"), "--restart=Never", `--overrides={"spec": {"nodeName": "`+plain.Name+`"}}`, "--command", "--", "cat", "/version")
+	expectLog("bare", "bare", "bare:1")
+
+	custom := filepath.Join(dir, "custom.json")
+	f.Must(os.WriteFile(custom, []byte(`{"envFrom": [{"secretRef": {"name": "login"}}]}`), 0o600))
+	f.Run(door, "", "create", "secret", "generic", "login", "--from-literal=PASSWORD=sesame")
+	web := f.Run(door, "", "get", "pods", "-l", "app=web", "--field-selector=spec.nodeName="+plain.Name, "-o", "jsonpath={.items[0].metadata.name}")
+	f.Run(door, "", "debug", web, "-c", "look", imported("debug:latest"), "--custom="+custom, "--", "sh", "-c", "echo $(cat /version) $PASSWORD")
+	expectLog(web, "look", "debug:latest sesame")
 }

@@ -26,7 +26,7 @@ import (
 
 // Grants decides which ConfigMaps, Secrets and images another host may have: those referenced by the DaemonSets that are placed on the
 // host, in the current template with the host's override or in the pod that the host still runs, by its unfinished Jobs, and by the
-// bare pods that a door has vouched for. Safe for concurrent use.
+// bare pods and debug containers that a door has vouched for. Safe for concurrent use.
 type Grants struct {
 	Cache *api.Cache
 	Fleet *Connection
@@ -39,16 +39,31 @@ func (g Grants) MayRead(node, key string) bool {
 		return g.mayReadSnapshot(node, s)
 	}
 	ref, err := objects.RefOf(key)
-	return err == nil && g.anyPod(node, ref.Namespace, func(_ map[string]string, spec *corev1.PodSpec) bool {
+	return err == nil && g.anyPod(node, ref.Namespace, g.Fleet.hasContentVoucher, func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)
 	})
 }
 
 // anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.
-func (g Grants) anyPod(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
-	return g.anyDaemon(node, namespace, names) || g.anyJob(node, namespace, names) || slices.ContainsFunc(g.barePods(node), func(p *corev1.Pod) bool {
-		return (namespace == metav1.NamespaceAll || p.Namespace == namespace) && names(p.Annotations, &p.Spec) && g.Fleet.isVouched(node, p)
-	})
+// vouched checks the voucher of a bare pod. A door needs no vouchers, because it could sign them.
+func (g Grants) anyPod(
+	node, namespace string, vouched func(node string, p *corev1.Pod) bool, names func(annotations map[string]string, spec *corev1.PodSpec) bool,
+) bool {
+	if g.anyDaemon(node, namespace, names) || g.anyJob(node, namespace, names) {
+		return true
+	}
+	for _, p := range g.reportedPods(node) {
+		inNamespace := namespace == metav1.NamespaceAll || p.Namespace == namespace
+		if pods.IsBare(p) && inNamespace && names(p.Annotations, &p.Spec) && (g.Fleet.IsDoor(node) || vouched(node, p)) {
+			return true
+		}
+		for _, c := range p.Spec.EphemeralContainers {
+			if names(p.Annotations, podspec.Debug(c)) && (g.Fleet.IsDoor(node) || g.Fleet.HasDebugVoucher(node, namespace, p, c)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // RunsAccount reports whether a DaemonSet or Job with a service account is placed on a host. Bare pods do not count, because their
@@ -138,14 +153,14 @@ func reservedForOthers(t *corev1.PodTemplateSpec, nodeLabels map[string]string, 
 	return reserved
 }
 
-// barePods returns the bare pods in a host's report.
-func (g Grants) barePods(node string) []*corev1.Pod {
+// reportedPods returns the pods.Set.ExtraPods in a host's report.
+func (g Grants) reportedPods(node string) []*corev1.Pod {
 	var report nodes.Report
 	o, ok := g.Fleet.Store.Get(nodes.Key(node))
 	if !ok || o.Deleted || decodelimit.Collection.Unmarshal(o.Body, &report) != nil {
 		return nil
 	}
-	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return !pods.IsBare(p) })
+	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return p == nil })
 }
 
 // templateOf returns the template of a revision; nil if it is not in the DaemonSet's history.
@@ -165,7 +180,7 @@ func (g Grants) templateOf(ds *appsv1.DaemonSet, revision string) *corev1.PodTem
 // MayPull reports whether a host may fetch content from one of the repositories, which requires that one of its pods uses the repository.
 // Registries also grant permissions per repository.
 func (g Grants) MayPull(node string, repositories []string) bool {
-	return g.anyPod(node, metav1.NamespaceAll, func(annotations map[string]string, spec *corev1.PodSpec) bool {
+	return g.anyPod(node, metav1.NamespaceAll, g.Fleet.hasImageVoucher, func(annotations map[string]string, spec *corev1.PodSpec) bool {
 		return !manifest.OnlyFromRegistry(annotations) && UsesRepository(spec, repositories)
 	})
 }

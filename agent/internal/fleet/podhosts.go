@@ -69,15 +69,16 @@ func (h PodHosts) RecentWrites(pod *corev1.Pod) (versions []string) {
 // usedBy returns a function that reports whether a pod uses the object with a key.
 func usedBy(pod *corev1.Pod) func(key string) bool {
 	spec := &pod.Spec
-	refs := append(podspec.Objects(pod.Namespace, spec),
+	refs := append(slices.Concat(podspec.Objects(pod.Namespace, spec), podspec.Configs(pod.Namespace, podspec.Debug(spec.EphemeralContainers...))),
 		podspec.Ref{Kind: manifest.KindNamespace, Name: pod.Namespace},
 		podspec.Ref{Kind: manifest.KindNode, Name: spec.NodeName},
 	)
+	imports := objects.ImagesKey(objects.Imports)
 	links := ptr.Deref(spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
 	return func(key string) bool {
 		ref, _ := objects.RefOf(key)
 		linked := ref.Kind == manifest.KindService && ref.Namespace == pod.Namespace || ref.Kind == manifest.KindServiceCIDR
-		return objects.IsUserKey(key) && (links && linked || slices.Contains(refs, podspec.Ref(ref)))
+		return key == imports || objects.IsUserKey(key) && (links && linked || slices.Contains(refs, podspec.Ref(ref)))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
@@ -25,6 +26,7 @@ import (
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/finding"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // This file serves kubectl debug: it manages bare pods, which belong to no DaemonSet, and ephemeral containers.
@@ -46,6 +48,7 @@ func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) 
 	if err != nil || w.DryRun {
 		return w.Object, err
 	}
+	m.ReportPods() // before the worker asks other hosts for an image
 	now, ok := m.Cache.Get(pods.Resource, w.Namespace, w.Name)
 	if !ok {
 		return nil, apierrors.NewInternalError(fmt.Errorf("pod %s was created but cannot be read back", w.Name))
@@ -81,31 +84,63 @@ func (m *Manager) createBare(w api.Write) error {
 	return nil
 }
 
-// contentsTimeout is how long a bare pod on a plain host waits for its ConfigMaps and Secrets. Afterwards they count as missing.
+// contentsTimeout is how long a bare pod or debug container waits for its ConfigMaps and Secrets. Afterwards they count as missing.
 const contentsTimeout = 10 * time.Second
 
 // contentsDeadline returns the ContentsDeadline of a new pod. The doors send contents only for a pod that its host has published, and a
 // container that started earlier would lack its optional variables.
 func (m *Manager) contentsDeadline(p *corev1.Pod, now time.Time) time.Time {
-	if !pods.IsBare(p) || !m.lacksContents(p) {
+	if !pods.IsBare(p) || len(m.missingContents(p.Namespace, &p.Spec)) == 0 {
 		return time.Time{}
 	}
 	return now.Add(contentsTimeout)
 }
 
-// lacksContents reports whether a pod refers to a ConfigMap or Secret that exists, but whose content this host does not have.
-func (m *Manager) lacksContents(p *corev1.Pod) bool {
-	return slices.ContainsFunc(manifest.PodRefs(p.Namespace, &p.Spec), func(ref manifest.Ref) bool {
+// missingContents returns the ConfigMaps and Secrets of a pod that exist, but whose contents this host does not have.
+func (m *Manager) missingContents(namespace string, spec *corev1.PodSpec) []manifest.Ref {
+	return slices.DeleteFunc(manifest.PodRefs(namespace, spec), func(ref manifest.Ref) bool {
 		o, stored := m.Store.Get(objects.Key(ref))
 		_, cached := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
-		return stored && !o.Deleted && !cached
+		return !stored || o.Deleted || cached
 	})
 }
 
-// ReleaseWaitingPods starts the bare pods whose ConfigMaps and Secrets have arrived, or whose ContentsDeadline has passed.
+// addDebugContainers starts the debug containers that the pod did not have before, as soon as their ConfigMaps and Secrets are here.
+func (m *Manager) addDebugContainers(h *pods.Pod, before *corev1.Pod) {
+	if h.DebugDeadlines == nil {
+		h.DebugDeadlines = map[string]time.Time{}
+	}
+	for _, c := range h.Pod.Spec.EphemeralContainers {
+		if !slices.ContainsFunc(before.Spec.EphemeralContainers, func(old corev1.EphemeralContainer) bool { return old.Name == c.Name }) {
+			h.DebugDeadlines[c.Name] = m.Now().Add(contentsTimeout)
+		}
+	}
+	m.releaseDebugContainers(h, m.Now())
+}
+
+func (m *Manager) releaseDebugContainers(h *pods.Pod, now time.Time) {
+	for _, c := range h.Pod.Spec.EphemeralContainers {
+		deadline, waits := h.DebugDeadlines[c.Name]
+		if !waits || h.Worker == nil {
+			continue
+		}
+		if missing := m.missingContents(h.Pod.Namespace, podspec.Debug(c)); len(missing) > 0 {
+			if now.Before(deadline) {
+				continue
+			}
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
+				"%s has not received %s for the container %s: run picket debug through a door, after any upgrade is finished", m.Node.Name, missing[0], c.Name))
+		}
+		delete(h.DebugDeadlines, c.Name)
+		h.Worker.Join(*c.DeepCopy())
+	}
+}
+
+// ReleaseWaitingPods starts the bare pods and debug containers whose ConfigMaps and Secrets have arrived, or whose deadline has passed.
 func (m *Manager) ReleaseWaitingPods(now time.Time) {
 	for _, h := range m.Pods.ByUID {
-		if h.ContentsDeadline.IsZero() || now.Before(h.ContentsDeadline) && m.lacksContents(h.Pod) {
+		m.releaseDebugContainers(h, now)
+		if h.ContentsDeadline.IsZero() || now.Before(h.ContentsDeadline) && len(m.missingContents(h.Pod.Namespace, &h.Pod.Spec)) > 0 {
 			continue
 		}
 		if h.ContentsDeadline = (time.Time{}); h.PortWait.Taken == "" && h.Worker != nil {

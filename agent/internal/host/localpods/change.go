@@ -63,9 +63,7 @@ func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
 	if labelled {
 		h.Worker.Label(h.Pod.Labels, h.Pod.Annotations)
 	}
-	for _, c := range h.Pod.Spec.EphemeralContainers {
-		h.Worker.Join(*c.DeepCopy()) // Join ignores known containers
-	}
+	m.addDebugContainers(h, before.Pod)
 	h.Worker.Observe(h.Pod.Generation)
 	return nil
 }

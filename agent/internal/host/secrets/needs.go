@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing
@@ -57,6 +58,13 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 		}
 		for _, key := range configs.SnapshotKeys(pods.Owner(h.Pod), &h.Pod.Spec, objects.PodContents(m.Cache, h.Pod)) {
 			found[key] = fleet.NeedCurrent
+		}
+		for _, c := range h.Pod.Spec.EphemeralContainers {
+			if m.Fleet.HasDebugVoucher(m.Node.Name, h.Pod.Namespace, h.Pod, c) {
+				for _, ref := range manifest.PodRefs(h.Pod.Namespace, podspec.Debug(c)) {
+					found[objects.Key(ref)] = fleet.NeedCurrent
+				}
+			}
 		}
 		for _, ref := range manifest.PodRefs(h.Pod.Namespace, &h.Pod.Spec) {
 			key := objects.Key(ref)

@@ -86,11 +86,8 @@ const maxTrackers = 3
 // Begin implements runtime.ImagePeers. It returns nil, so that the registry is used, if other hosts would deny this host the image, for
 // example when a user pulls it before any DaemonSet needs it.
 func (x *Exchange) Begin(ctx context.Context, repository, digest string) runtime.ImageExchange {
-	if !x.config.May(x.config.Node, []string{repository}) {
-		return nil
-	}
-	hosts := x.config.Hosts(ctx, repository)
-	if len(hosts.Others) == 0 {
+	hosts := x.config.Hosts(ctx, repository) // first, because it waits for the loop, which may be publishing the pod
+	if len(hosts.Others) == 0 || !x.config.May(x.config.Node, []string{repository}) {
 		return nil
 	}
 	list := rendezvousOrder(digest, append(hosts.Others, x.config.Node))

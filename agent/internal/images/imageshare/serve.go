@@ -59,6 +59,22 @@ func (x *Exchange) serveReport(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(a) // the client retries if the response is lost
 }
 
+// awaitGrant is Config.May, repeated for less than a second: the request for a new pod's image can arrive before the pod does.
+func (x *Exchange) awaitGrant(ctx context.Context, node string, repositories []string) bool {
+	const firstPause, lastPause = 50 * time.Millisecond, 400 * time.Millisecond
+	for pause := firstPause; !x.config.May(node, repositories); pause *= 2 {
+		if pause > lastPause {
+			return false
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
 func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 	from, err := x.config.Caller(r)
 	if err != nil {
@@ -81,7 +97,7 @@ func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer b.Close()
-	if !x.config.May(from, b.Repositories) {
+	if !x.awaitGrant(r.Context(), from, b.Repositories) {
 		x.config.Log.Info("rejected a request for an image blob that no pod on the requesting host may use", "host", from, "digest", digest, "repositories", strings.Join(b.Repositories, " "))
 		http.Error(w, fmt.Sprintf("no pod on %s uses an image with %s", from, digest), http.StatusForbidden)
 		return

@@ -1,10 +1,10 @@
 package tags
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -81,15 +82,8 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 
 // lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
-	imported := ""
-	if pod.IsOfJob(p) {
-		policy, tagged := InTemplate(&corev1.PodTemplateSpec{Spec: p.Spec})[ref]
-		if imported = importedDigest(i.Get(objects.Imports), ref, policy); !tagged || !i.pinsJobs() {
-			return imported, true, nil
-		}
-	}
 	revision := revisionOf(p)
-	if metav1.GetControllerOf(p) == nil || revision == "" || hasDigest(ref) {
+	if !isInTemplate(p, ref) || revision == "" || pod.IsOfJob(p) && !i.pinsJobs() {
 		return "", true, nil
 	}
 	i.mu.Lock()
@@ -101,7 +95,22 @@ func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bo
 	if digest, known = digests[ref]; digest == objects.DigestPending {
 		digest, known = "", false
 	}
-	return cmp.Or(digest, imported), known, i.changed
+	return digest, known, i.changed
+}
+
+// isInTemplate reports whether a pod has a tag from its DaemonSet or Job. Doors do not look up the tags of bare pods and debug containers.
+func isInTemplate(p *corev1.Pod, ref string) bool {
+	return metav1.GetControllerOfNoCopy(p) != nil &&
+		slices.ContainsFunc(podspec.Images(&p.Spec), func(i podspec.Image) bool { return i.Reference == ref && isPinnable(i) })
+}
+
+// Imported returns the digest of the image that a user has imported under a tag, for a pod whose Digest is "". A DaemonSet's own tags
+// have none: imports reach them as the digests of a revision.
+func (i *digestCache) Imported(p *corev1.Pod, ref string) string {
+	if hasDigest(ref) || pods.IsDaemon(p) && isInTemplate(p, ref) {
+		return ""
+	}
+	return i.Get(objects.Imports).Latest(runtime.NormalImage(ref))
 }
 
 // Await implements pod.Tags.
@@ -145,7 +154,7 @@ func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
 func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
 	images := i.Get(pods.Owner(p))
 	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
-	return metav1.GetControllerOf(p) == nil || pod.IsOfJob(p) || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
+	return !isInTemplate(p, ref) || pod.IsOfJob(p) || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
 }
 
 // PrefetchLocal resolves the tags of a DaemonSet in this host's containerd, so that the loop need not wait for that when it writes the

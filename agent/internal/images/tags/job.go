@@ -18,7 +18,7 @@ import (
 )
 
 // The tags of a Job are pinned like those of a revision, under the Job's uid. A Job cannot be restarted with another image, so the first
-// digest of a tag is final, even if it is a door's local copy that the registry has not confirmed.
+// digest of a tag is final, even if it is an import or a door's local copy that the registry has not confirmed.
 
 func (i *digestCache) pinsJobs() bool { return fleetlevel.Level8.EnabledAt(i.manager.Fleet.Level()) }
 
@@ -56,8 +56,12 @@ func (r tagResolver) storeJobResults(lookups []tagLookup) {
 			continue
 		}
 		q, effect := &lookups[n], "each host follows its pull policy, and hosts may run different images"
+		source := "this door's copy"
+		if imported := r.readHistory().imports.Latest(runtime.NormalImage(t.ref)); q.err != nil && imported != "" {
+			q.digest, source = imported, "the imported image"
+		}
 		if q.digest != "" {
-			images, effect = images.With(t.revision, map[string]string{t.ref: q.digest}), "all hosts run this door's copy, "+q.digest
+			images, effect = images.With(t.revision, map[string]string{t.ref: q.digest}), "all hosts run "+source+", "+q.digest
 		} else {
 			images = r.withFailure(images, imageHistory{}, t, q)
 		}

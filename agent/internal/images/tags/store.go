@@ -49,6 +49,9 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	}
 	before := m.Digests.Get(name)
 	m.Digests.Set(name, images)
+	if name == objects.Imports {
+		m.localPods.Pods.ByUID.ImagesImported()
+	}
 	d, ok := m.specs.Entries[name]
 	if !ok || d.Object == nil {
 		return nil

@@ -81,6 +81,15 @@ func (x Index) ImagesChanged(name types.NamespacedName) {
 	}
 }
 
+// ImagesImported is ImagesChanged for the pods that use imports directly. The pods of a DaemonSet wait for the digests of their revision.
+func (x Index) ImagesImported() {
+	for _, h := range x {
+		if h.Worker != nil && (!IsDaemon(h.Pod) || len(h.Pod.Spec.EphemeralContainers) > 0) {
+			h.Worker.ImagesChanged()
+		}
+	}
+}
+
 // IsBetweenPods reports whether all pods of a DaemonSet have exited, or it has none.
 func (x Index) IsBetweenPods(name types.NamespacedName) bool {
 	return !slices.ContainsFunc(x.Of(name), func(h *Pod) bool { return !h.isReplaceable() })

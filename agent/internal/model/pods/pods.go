@@ -61,6 +61,8 @@ type Pod struct {
 	Compared Comparison
 	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
 	ContentsDeadline time.Time
+	// DebugDeadlines is ContentsDeadline for the debug containers that the worker has not got yet, by name.
+	DebugDeadlines map[string]time.Time
 	// Held is since when the adopted pod of a Job starts no container, because the Job may have ended meanwhile; zero if it may start them.
 	Held        time.Time
 	exited      bool // its last process has exited and its host ports are free, but its clean-up may still run

@@ -1,0 +1,215 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
+)
+
+// In these manifests, NAME is unique to a case, so that no case gets an object or image through another one. The references in variables
+// are optional: a container that starts too early lacks them.
+const (
+	usingContainer = `{name: NAME, image: "NAME:TAG", envFrom: [{secretRef: {name: NAME-all, optional: true}}, {configMapRef: {name: NAME-all, optional: true}}],
+  env: [{name: A, valueFrom: {secretKeyRef: {name: NAME-key, key: secret, optional: true}}},
+    {name: B, valueFrom: {configMapKeyRef: {name: NAME-key, key: config, optional: true}}}],
+  volumeMounts: [{name: s, mountPath: /s}, {name: c, mountPath: /c}, {name: p, mountPath: /p}, {name: i, mountPath: /i}]}`
+	usingFields = `serviceAccountName: NAME, runtimeClassName: NAME, imagePullSecrets: [{name: NAME-pull}],
+  volumes: [{name: s, secret: {secretName: NAME-volume}}, {name: c, configMap: {name: NAME-volume}}, {name: i, image: {reference: "NAME-volume:TAG"}},
+    {name: p, projected: {sources: [{secret: {name: NAME-projected}}, {configMap: {name: NAME-projected}}]}}]`
+	usingPlace = `hostNetwork: true, nodeSelector: {kubernetes.io/hostname: HOST}, `
+	usingSpec  = usingFields + `, containers: [` + usingContainer + `]`
+	idleSpec   = usingFields + `, containers: [{name: idle, image: "busybox:1"}]`
+)
+
+func usingDaemonSet(annotations, spec string) string {
+	return `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: NAME, annotations: {picket.io/restart-on-config: "true"}}, spec: {selector: {matchLabels: {app: NAME}},
+  template: {metadata: {labels: {app: NAME}, annotations: {` + annotations + `}}, spec: {` + usingPlace + spec + `}}}}`
+}
+
+func usingJob(spec string) string {
+	return `{apiVersion: batch/v1, kind: Job, metadata: {name: NAME, annotations: {picket.io/run-on: EveryHost}},
+  spec: {template: {metadata: {labels: {app: NAME}}, spec: {restartPolicy: Never, ` + usingPlace + spec + `}}}}`
+}
+
+func usingPod(spec string) string {
+	return `{apiVersion: v1, kind: Pod, metadata: {name: NAME, labels: {app: NAME}}, spec: {` + usingPlace + spec + `}}`
+}
+
+func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("Secret volumes need root")
+	}
+	override := `picket.io/overrides: '[{nodes: kubernetes.io/hostname=HOST, spec: {` + usingSpec + `}}]'`
+	for _, c := range []struct {
+		name, manifest string
+		debug          bool
+	}{
+		{"DaemonSet", usingDaemonSet("", usingSpec), false},
+		{"override", usingDaemonSet(override, `containers: [{name: NAME, image: "busybox:TAG"}]`), false},
+		{"init container", usingDaemonSet("", idleSpec+`, initContainers: [`+usingContainer+`]`), false},
+		{"Job", usingJob(usingSpec), false},
+		{"bare pod", usingPod(usingSpec), false},
+		{"debug container of a DaemonSet", usingDaemonSet("", idleSpec), true},
+		{"debug container of a Job", usingJob(idleSpec), true},
+		{"debug container of a bare pod", usingPod(idleSpec), true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withGuardedFleet(t, 2, func(t *testing.T, f *testFleet) {
+				plain, registry := f.add("plain", false), &runtimetest.Tags{}
+				for _, h := range f.hosts {
+					h.fake.UseTags(registry)
+					t.Cleanup(func() { f.must(pod.RemoveTree(filepath.Join(h.cfg.DataDir, "pods"))) })
+				}
+				f.within(time.Minute, "all are ready", f.allReady)
+				for _, h := range []*fleetHost{f.hosts[1], plain} {
+					for _, tag := range []string{"1", "latest"} { // with the pull policies IfNotPresent and Always
+						u := usingCase{f: f, door: f.hosts[0], host: h, name: h.cfg.Node.Name + "-" + tag, tag: tag}
+						u.provide(registry)
+						u.start(c.manifest, c.debug)
+						if lacks := u.lacks(); len(lacks) > 0 {
+							t.Errorf("%s lacks %q; events: %q", u.name, lacks, h.eventsOf("Failed"))
+						}
+						if h != plain && plain.hasSecret(u.name+"-key") {
+							t.Errorf("the plain host has a Secret of %s", u.name)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// usingCase runs usingContainer on a host, through a door.
+type usingCase struct {
+	f          *testFleet
+	door, host *fleetHost
+	name, tag  string
+}
+
+func (u usingCase) fill(text string) string {
+	return strings.NewReplacer("NAME", u.name, "TAG", u.tag, "HOST", u.host.cfg.Node.Name).Replace(text)
+}
+
+func (u usingCase) images() []string { return []string{u.fill("NAME:TAG"), u.fill("NAME-volume:TAG")} }
+
+// provide creates the objects, and imports the images. The registry lacks their tags; for their digests it stands for the other hosts.
+func (u usingCase) provide(registry *runtimetest.Tags) {
+	for _, use := range []string{"all", "key", "volume", "projected"} {
+		u.door.apply(u.fill(`{apiVersion: v1, kind: Secret, metadata: {name: NAME-` + use + `}, stringData: {secret: x}}`))
+		u.door.apply(u.fill(`{apiVersion: v1, kind: ConfigMap, metadata: {name: NAME-` + use + `}, data: {config: x}}`))
+	}
+	u.door.apply(u.fill(`{apiVersion: v1, kind: Secret, metadata: {name: NAME-pull}, type: kubernetes.io/dockerconfigjson,
+  stringData: {.dockerconfigjson: '{"auths": {"docker.io": {"username": "a", "password": "b"}}}'}}`))
+	u.door.apply(u.fill(`{apiVersion: v1, kind: ServiceAccount, metadata: {name: NAME}}`))
+	u.door.apply(u.fill(`{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: NAME}, handler: NAME}`))
+	for _, ref := range u.images() {
+		registry.Remove(runtimetest.Digest(ref, ""))
+		u.door.imports(ref, "imported")
+	}
+}
+
+func (u usingCase) start(manifest string, debug bool) {
+	const startTime = 5 * time.Second // less than the back-off after a failure
+	f, client := u.f, u.f.podClient(u.door)
+	if strings.Contains(manifest, "kind: Pod,") {
+		var p corev1.Pod
+		f.must(yaml.UnmarshalStrict([]byte(u.fill(manifest)), &p))
+		f.mustCreatePod(client, &p)
+	} else {
+		u.door.after(time.Second) // only the requests for pods wait for replication
+		u.door.apply(u.fill(manifest))
+	}
+	if u.door.after(startTime); !debug {
+		return
+	}
+	list, err := client.List(f.t.Context(), metav1.ListOptions{LabelSelector: "app=" + u.name})
+	if err != nil || len(list.Items) != 1 {
+		f.t.Fatal(list, err)
+	}
+	patch, err := yaml.YAMLToJSON([]byte(u.fill(`{spec: {ephemeralContainers: [` + usingContainer + `]}}`)))
+	f.must(err)
+	_, err = client.Patch(f.t.Context(), list.Items[0].Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "ephemeralcontainers")
+	f.must(err)
+	u.door.after(startTime)
+}
+
+// lacks returns what the container has not got.
+func (u usingCase) lacks() (list []string) {
+	expect := func(what string, ok bool) {
+		if !ok {
+			list = append(list, what)
+		}
+	}
+	grants := fleet.Grants{Cache: u.door.loop.Cache, Fleet: u.door.loop.Fleet}
+	for _, ref := range u.images() {
+		expect("access to "+ref, grants.MayPull(u.host.cfg.Node.Name, []string{runtime.ImageRepository(ref)}))
+		expect("the import and login of "+ref, slices.ContainsFunc(u.host.fake.Asked(), func(r runtime.ImageRequest) bool {
+			return r.Digest == runtimetest.Digest(ref, "imported") && len(r.Credentials) == 1
+		}))
+	}
+	expect("its Secret", u.host.hasSecret(u.name+"-key"))
+	var config runtime.ContainerConfig
+	for _, c := range u.host.running() {
+		if found := u.host.fake.Config(c.ID); found.Name == u.name {
+			config = found
+		}
+	}
+	if config.ID == "" {
+		return append(list, "a running container")
+	}
+	expect("its RuntimeClass", config.RuntimeHandler == u.name)
+	for _, variable := range []string{"secret=x", "config=x", "A=x", "B=x"} {
+		expect(variable, slices.Contains(config.Env, variable))
+	}
+	for _, file := range []string{"/s/secret", "/c/config", "/p/secret", "/p/config"} {
+		expect(file, slices.ContainsFunc(config.Mounts, func(m runtime.Mount) bool {
+			content, _ := os.ReadFile(filepath.Join(m.Source, filepath.Base(file)))
+			return m.Destination == filepath.Dir(file) && string(content) == "x"
+		}))
+	}
+	return list
+}
+
+func TestDebugContainerWithoutAVoucher(t *testing.T) {
+	withGuardedFleet(t, 1, func(t *testing.T, f *testFleet) {
+		door, plain := f.hosts[0], f.add("plain", false)
+		f.within(time.Minute, "all are ready", f.allReady)
+		door.apply(loginOf)
+		for _, c := range []struct {
+			name    string
+			through *fleetHost
+			kind    types.PatchType
+			dryRun  []string
+		}{
+			{"dry-run", door, types.StrategicMergePatchType, []string{metav1.DryRunAll}},
+			{"whole-list", door, types.MergePatchType, nil},
+			{"no-door", plain, types.StrategicMergePatchType, nil},
+		} {
+			p := unplacedPod(c.name)
+			p.Spec.NodeName = "plain"
+			f.mustCreatePod(f.podClient(door), p)
+			patch := []byte(`{"spec": {"ephemeralContainers": [{"name": "debug", "image": "busybox:1", "envFrom": [{"secretRef": {"name": "login"}}]}]}}`)
+			p, err := f.podClient(c.through).Patch(t.Context(), c.name, c.kind, patch, metav1.PatchOptions{DryRun: c.dryRun}, "ephemeralcontainers")
+			f.must(err)
+			if plain.after(15 * time.Second); p.Annotations["voucher.picket.io/debug"] != "" || plain.hasSecret("login") {
+				t.Errorf("%s: the host has a voucher or the Secret", c.name)
+			}
+		}
+		if events := plain.eventsOf("ContentNotReceived"); len(events) != 2 {
+			t.Errorf("got the events %q, want one for each container", events)
+		}
+	})
+}
