@@ -36,7 +36,7 @@ test-deps: deps
 # The further programs that single targets need, with their Debian packages. ci-deps installs all of them.
 RACE_DEPS = gcc=build-essential
 CONFORMANCE_DEPS = bash-static=bash-static
-PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent  $(if $(PICKET_SOAK),dnf=dnf)
+PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c $(if $(PICKET_SOAK),dnf=dnf)
 ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
 ci-deps:
 	@scripts/install-deps.sh npm=npm $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
