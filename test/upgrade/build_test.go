@@ -23,8 +23,6 @@ type build struct {
 // has reports whether the build supports the features of a level.
 func (b build) has(features fleetlevel.Features) bool { return features.EnabledAt(b.level) }
 
-const root = "../.."
-
 // releases returns those of releases.txt, without their programs.
 func releases(t *testing.T) []build {
 	t.Helper()

@@ -15,33 +15,7 @@ import (
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// The next release is this source with one more of everything that a release may bring: a field in Kubernetes' PodSpec, a default in the
-// pod template, a field in what hosts say of a DaemonSet, and a kind of object.
-var nextChanges = []struct{ file, before, after string }{
-	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
-	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
-	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
-	{"agent/internal/workload/rollout/plan.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
-	{"agent/internal/workload/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
-	{"agent/internal/workload/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
-	if m.Fleet.Level() > 0 {
-		return append(status, 0, 1) // 0: the pod is stable
-	}
-	return status
-}
-
-func New(`},
-	{"agent/manifest/support.go", "\tt.addServiceAccountRules()\n", "\tt.addServiceAccountRules()\n\tt.honour(podPath, \"later\")\n"},
-	{"agent/manifest/kinds.go", "kinds = []kind{\n", "kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true, kindFuncs[*corev1.ResourceQuota]{}},\n"},
-	{"agent/api/resources.go", "var resources = []*resource{\n", `var resources = []*resource{
-	{
-		GroupVersion: corev1.SchemeGroupVersion, Name: "resourcequotas", Singular: "resourcequota", Kind: "ResourceQuota", Namespaced: true,
-		Object: &corev1.ResourceQuota{}, List: &corev1.ResourceQuotaList{}, Verbs: allVerbs, Table: &table.Plain,
-	},
-`},
-}
-
-// nextRelease builds it in a copy of this source, of which the module k8s.io/api is a part.
+// nextRelease builds the release of nextChanges in a copy of this source, of which the module k8s.io/api is a part.
 func nextRelease(t *testing.T, this build) build {
 	t.Helper()
 	b, tree := build{name: "the next release", dir: scratch(t, "next"), level: this.level + 1}, scratch(t, "next-source")
@@ -53,27 +27,15 @@ func nextRelease(t *testing.T, this build) build {
 	labtest.Output(t, root, "cp", "-r", "--no-preserve=mode", module, filepath.Join(tree, "api"))
 	labtest.Output(t, tree, "go", "mod", "edit", "-replace", "k8s.io/api=./api")
 	for _, c := range nextChanges {
-		change(t, filepath.Join(tree, c.file), c.before, c.after)
+		path := filepath.Join(tree, c.file)
+		if err := os.WriteFile(path, changed(t, path, c.before, c.after), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 	changeTypes(t, filepath.Join(tree, "agent/api/openapi"))
 	labtest.Compile(t, tree, b.dir, "./cmd/picketd", "VERSION=next", "COMMIT=next")
 	labtest.Output(t, this.dir, "cp", "picket", "picket-logger", b.dir)
 	return b
-}
-
-// change replaces a text that is in a file once.
-func change(t *testing.T, path, before, after string) {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := strings.Count(string(text), before); n != 1 {
-		t.Fatalf("%s has %q %d times, not once: bring nextChanges up to date", path, before, n)
-	}
-	if err := os.WriteFile(path, []byte(strings.Replace(string(text), before, after, 1)), 0o644); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // changeTypes adds the new field and kind to the OpenAPI documents, as go generate would.

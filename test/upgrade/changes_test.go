@@ -1,0 +1,58 @@
+package upgrade
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const root = "../.."
+
+// The next release is this source with one more of everything that a release may bring: a field in Kubernetes' PodSpec, a default in the
+// pod template, a field in what hosts say of a DaemonSet, and a kind of object.
+var nextChanges = []struct{ file, before, after string }{
+	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
+	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
+	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
+	{"agent/internal/workload/rollout/plan.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
+	{"agent/internal/workload/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
+	{"agent/internal/workload/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
+	if m.Fleet.Level() > 0 {
+		return append(status, 0, 1) // 0: the pod is stable
+	}
+	return status
+}
+
+func New(`},
+	{"agent/manifest/support.go", "\tt.addServiceAccountRules()\n", "\tt.addServiceAccountRules()\n\tt.honour(podPath, \"later\")\n"},
+	{"agent/manifest/kinds.go", "kinds = []kind{\n", "kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true, kindFuncs[*corev1.ResourceQuota]{}},\n"},
+	{"agent/api/resources.go", "var resources = []*resource{\n", `var resources = []*resource{
+	{
+		GroupVersion: corev1.SchemeGroupVersion, Name: "resourcequotas", Singular: "resourcequota", Kind: "ResourceQuota", Namespaced: true,
+		Object: &corev1.ResourceQuota{}, List: &corev1.ResourceQuotaList{}, Verbs: allVerbs, Table: &table.Plain,
+	},
+`},
+}
+
+// This test has no build tag, so that make check reports moved code long before make upgrade-test would.
+func TestNextChangesApply(t *testing.T) {
+	for _, c := range nextChanges {
+		if !strings.HasPrefix(c.file, "api/") { // nextRelease copies k8s.io/api there
+			changed(t, filepath.Join(root, c.file), c.before, c.after)
+		}
+	}
+}
+
+// changed returns the content of a file with a text replaced, which must occur once.
+func changed(t *testing.T, path, before, after string) []byte {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := strings.Count(string(text), before); n != 1 {
+		t.Fatalf("%s has %q %d times, not once: bring nextChanges up to date", path, before, n)
+	}
+	return []byte(strings.Replace(string(text), before, after, 1))
+}
