@@ -42,11 +42,9 @@ type Health struct {
 	joinFailing, unreachable finding.Finding
 }
 
-func init() {
-	finding.OfPeers = func(health any) (joinFailing, unreachable finding.Finding) {
-		h := health.(Health)
-		return h.joinFailing, h.unreachable
-	}
+// Findings returns the facts behind the messages JoinFailing and Unreachable.
+func (h Health) Findings() (joinFailing, unreachable finding.Finding) {
+	return h.joinFailing, h.unreachable
 }
 
 // Health returns the current problems. Membership.Changes signals when they have changed.

@@ -47,9 +47,6 @@ func Message(findings ...Finding) string {
 	return strings.Join(lines, "\n")
 }
 
-// OfPeers returns the findings in a cluster.Health. Package cluster sets it, which keeps Finding out of that package's public API.
-var OfPeers func(health any) (joinFailing, unreachable Finding)
-
 // Images describes a revision with a wrong image name.
 type Images struct {
 	// NotFound lists the references that their registries do not have.

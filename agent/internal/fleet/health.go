@@ -11,7 +11,7 @@ func (f *Connection) ReportHealth(set func(row condition.Row, reason, message st
 		return
 	}
 	h := f.Replication.Health()
-	joinFailing, unreachable := finding.OfPeers(h)
+	joinFailing, unreachable := h.Findings()
 	set(condition.NotJoined, "JoinFailed", h.NotJoined)
 	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing, joinFailing)
 	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable, unreachable)
