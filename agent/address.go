@@ -53,7 +53,7 @@ func findAddress(c ClusterConfig) address {
 	if ip := sourceTowards("192.0.2.1:9"); ip.IsValid() {
 		return address{ip.String(), fromDefaultRoute}
 	}
-	for _, ip := range localIPs() {
+	for _, ip := range realPlatform().localIPs() {
 		if ip.IsGlobalUnicast() {
 			return address{ip.String(), fromInterface}
 		}
@@ -69,7 +69,7 @@ func (c Config) joinsOtherHosts() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	_, port, _ := net.SplitHostPort(c.Cluster.Bind)
-	own := localIPs()
+	own := c.platform().localIPs()
 	isOther := func(at netip.AddrPort) bool { return !slices.Contains(own, at.Addr()) || fmt.Sprint(at.Port()) != port }
 	return slices.ContainsFunc(c.Cluster.Join, func(seed string) bool {
 		found := cluster.SeedAddresses(ctx, []string{seed})
@@ -88,8 +88,8 @@ func sourceTowards(addrPort string) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-func localIPs() (list []netip.Addr) {
-	addresses, _ := net.InterfaceAddrs()
+func (p *platform) localIPs() (list []netip.Addr) {
+	addresses, _ := p.interfaceAddrs()
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			list = append(list, prefix.Addr())
@@ -108,7 +108,7 @@ func (c Config) apiAddress() string {
 // assumed.
 func (c Config) hostIP() string {
 	ip, err := netip.ParseAddr(c.apiAddress())
-	if err != nil || c.address.from > fromInterface && !slices.Contains(localIPs(), ip) {
+	if err != nil || c.address.from > fromInterface && !slices.Contains(c.platform().localIPs(), ip) {
 		return c.address.ip
 	}
 	return ip.String()
@@ -148,7 +148,7 @@ func (c Config) joinNetwork() join.Network {
 	}
 	n.Address = c.address.ip
 	if isWildcardHost(gossipHost) && c.Cluster.Advertise == "" {
-		for _, ip := range localIPs() {
+		for _, ip := range c.platform().localIPs() {
 			if !ip.IsLinkLocalUnicast() {
 				n.Choices = append(n.Choices, ip.String())
 			}
@@ -180,9 +180,9 @@ const addressCheckInterval = 10 * time.Second
 // addressTask stops the agent if the host's address differs from the advertised address: there was no network at startup, or DHCP assigned
 // a new address. Gossip, the API and pod statuses keep the initial address, so the agent must restart. That stops no container.
 func (a *Agent) addressTask() periodicTask {
-	was := a.cfg.address
+	p, was := a.cfg.platform(), a.cfg.address
 	return periodicTask{interval: addressCheckInterval, run: func(ctx context.Context) error {
-		gone := !slices.ContainsFunc(localIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
+		gone := !slices.ContainsFunc(p.localIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
 		if !gone && was.from == fromSeed {
 			return nil
 		}
@@ -190,7 +190,7 @@ func (a *Agent) addressTask() periodicTask {
 		if a.loop.Do(ctx, func() error { c = a.cfg.Cluster; return nil }) != nil {
 			return nil //nolint:nilerr // the agent is stopping
 		}
-		now := findAddress(c)
+		now := p.findAddress(c)
 		if was.replacedBy(now, gone) {
 			return fmt.Errorf("this host's address changed from %s to %s, so picketd must restart; containers keep running", was.ip, now.ip)
 		}
@@ -233,7 +233,7 @@ func (c Config) MissingAddresses() (messages []string) {
 	for _, l := range c.listenAddresses() {
 		host, _, _ := net.SplitHostPort(l.address)
 		ip, err := netip.ParseAddr(host)
-		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !slices.Contains(localIPs(), ip.Unmap().WithZone("")) {
+		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !slices.Contains(c.platform().localIPs(), ip.Unmap().WithZone("")) {
 			messages = append(messages, fmt.Sprintf("%s is %s, but no interface of this host has that address, so it is unreachable: "+
 				"bring the interface up, or correct the key and restart picketd", l.key, l.address))
 		}

@@ -14,9 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -47,7 +45,7 @@ func fleetConfig(t *testing.T, node string) Config {
 func boots(t *testing.T, cfg Config, hostname string) *Agent {
 	t.Helper()
 	cfg.FillIn(hostname, func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (core.ContainerRuntime, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, withoutContainerd())
 	if err != nil {
 		t.Fatalf("the agent does not start: %v", err)
 	}
@@ -136,6 +134,7 @@ func TestWhenAHostHasMoved(t *testing.T) {
 func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		a := &Agent{cfg: h.cfg, loop: h.loop}
+		a.cfg.runsOn = realPlatform()
 		a.cfg.Cluster.Bind, a.cfg.Cluster.Join, a.cfg.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
 		a.cfg.address = address{"127.0.0.1", fromSeed}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

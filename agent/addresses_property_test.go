@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // An assigned is a kind of value that doors assign without a leader. All values of one kind must have the same size.
@@ -39,6 +41,7 @@ func (l assignmentLog) holdersOf(value string) (count int) {
 // Hosts join on all sides of random network partitions. After each partition has healed, all hosts show the same values, no value has
 // two holders, and a value has changed only if it had two holders.
 func TestAssignedValuesAreUniqueAfterPartitions(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	seeds, changed := uint64(3), 0
 	if os.Getenv("PICKET_SOAK") != "" {
 		seeds = 30

@@ -61,7 +61,7 @@ func (b *auditBuffer) count(parts ...string) (n int) {
 func withTokenFleet(t *testing.T, doors int, test func(t *testing.T, f *tokenFleet)) {
 	withFleet(t, 0, func(t *testing.T, fleet *testFleet) {
 		f := &tokenFleet{testFleet: fleet, dir: t.TempDir(), nat: fleet.net.Host("nat")}
-		f.withAPI, f.audit = true, slog.New(slog.NewTextHandler(&f.auditLog, nil))
+		f.audit = slog.New(slog.NewTextHandler(&f.auditLog, nil))
 		_, gossip, err := pki.InitFleet(f.dir, "picket", fleetlevel.Known, time.Now())
 		f.must(err)
 		_, _, err = pki.MakeAdmittingRenewer(f.dir, pki.RenewerValidity, false, time.Now().Add(-pki.DefaultValidity))
@@ -103,9 +103,6 @@ func (f *tokenFleet) install(name string, r *join.Result) *fleetHost {
 	h.cfg.Cluster.GossipKeys = filepath.Join(h.cfg.API.PKI, pki.FileGossipKeys)
 	f.hosts = append(f.hosts, h)
 	h.boot()
-	stop := h.renews()
-	end := h.end
-	h.end = func() { stop(); end() }
 	f.within(2*time.Minute, "all are ready", f.allReady)
 	time.Sleep(2 * time.Second)
 	return h

@@ -40,8 +40,6 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/freebind"
-	"github.com/picketd/picket/runtime"
 )
 
 // freshStateAge is the age up to which the state of a standalone host counts as a new installation.
@@ -61,7 +59,7 @@ type Agent struct {
 	images   *imageshare.Exchange
 	files    *filesync.Consumer
 	metrics  *metrics.Metrics
-	redirect *runtime.Redirect
+	redirect podapi.Redirect
 
 	directory *manifest.Directory
 	pruner    *pruner.Pruner
@@ -91,16 +89,14 @@ type Agent struct {
 
 // New creates the agent and everything it needs before it runs: directories, the state file, certificates, listeners. It starts and
 // stops no pod. After an error it closes everything that it opened.
-func New(cfg Config) (*Agent, error) {
-	return newAgent(cfg, func(c runtime.Config) (core.ContainerRuntime, error) { return runtime.New(c) })
-}
+func New(cfg Config) (*Agent, error) { return newAgent(cfg, realPlatform()) }
 
-// newAgent is New with a runtime from the caller: tests pass one that keeps its containers in memory.
-func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime, error)) (_ *Agent, err error) {
+// newAgent is New on any platform.
+func newAgent(cfg Config, p *platform) (_ *Agent, err error) {
 	if err := cfg.CheckWebConfig(); err != nil {
 		return nil, err
 	}
-	cfg.address = findAddress(cfg.Cluster)
+	cfg.runsOn, cfg.address = p, p.findAddress(cfg.Cluster)
 	a := &Agent{cfg: cfg, log: cfg.Logger.With("node", cfg.Node.Name), left: make(chan struct{})}
 	a.log = a.failures.Watch(a.log)
 	defer func() {
@@ -129,8 +125,8 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 	runtimeConfig := cfg.runtimeConfig(a.log)
 	podRanges := &bridge.Ranges{}
 	runtimeConfig.Peers, runtimeConfig.PodRanges = a.images, podRanges.Get
-	a.redirect = runtimeConfig.NewRedirect()
-	if a.runtime, err = newRuntime(runtimeConfig); err != nil {
+	a.redirect = p.newRedirect(runtimeConfig)
+	if a.runtime, err = p.newRuntime(runtimeConfig); err != nil {
 		return nil, err
 	}
 	a.cleanUps.add("containerd client", a.runtime.Close)
@@ -138,6 +134,7 @@ func newAgent(cfg Config, newRuntime func(runtime.Config) (core.ContainerRuntime
 		return nil, err
 	}
 	podRanges.Loaded(a.loop.Env)
+	a.loop.podRanges.InterfaceAddrs = p.interfaceAddrs
 	a.loop.levels.Founding.Single = a.trust.own != "" && time.Since(a.loop.State.Created).Abs() < freshStateAge
 	a.certs = &certManager{cfg: cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
 	a.joining = newJoining(a)
@@ -194,27 +191,29 @@ func (a *Agent) makeDirectories() error {
 
 // openListeners opens all listeners. New calls it, so that picketd fails at startup if a port is in use.
 func (a *Agent) openListeners() (err error) {
-	open := func(key string, listen func(address string) (net.Listener, error), address string) (l net.Listener) {
+	open := func(key, network, address string) (l net.Listener) {
 		if err != nil {
 			return nil
 		}
-		if l, err = listen(address); err != nil {
+		if l, err = a.cfg.platform().listen(context.Background(), network, address); err != nil {
 			err = fmt.Errorf("%s: %w", key, err)
 			return nil
 		}
 		a.cleanUps.add(key, func() error { return closeListener(l) })
 		return l
 	}
-	a.listeners = []net.Listener{open("api.socket", api.ListenSocket, a.cfg.API.Socket), open("api.listen", listenTCP, a.cfg.API.Listen)}
-	a.metricsListener = open("metrics.listen", listenTCP, a.cfg.Metrics.Listen)
+	a.listeners = []net.Listener{open("api.socket", "unix", a.cfg.API.Socket), open("api.listen", "tcp", a.cfg.API.Listen)}
+	a.metricsListener = open("metrics.listen", "tcp", a.cfg.Metrics.Listen)
 	if a.cfg.Dashboard.Listen != "" {
-		a.dashboardListener = open("dashboard.listen", listenTCP, a.cfg.Dashboard.Listen)
+		a.dashboardListener = open("dashboard.listen", "tcp", a.cfg.Dashboard.Listen)
 	}
 	return err
 }
 
 // joinFleet joins the fleet and creates the API server. From now on gossip announces the API's address, and other hosts may connect.
 func (a *Agent) joinFleet() (err error) {
+	p := a.cfg.platform()
+	a.fleet.Wire.Transport, a.fleet.Wire.Dial = p.newTransport(), p.dial
 	a.cleanUps.add("cluster", a.fleet.Close)
 	if err := a.fleet.Join(advertisedAPI(a.cfg, a.listeners[1].Addr())); err != nil {
 		return err
@@ -230,7 +229,7 @@ func (a *Agent) joinFleet() (err error) {
 		Diagnostics: &api.Diagnostics{Log: a.cfg.StoredLog, Config: func() any { return a.accepted.Load() }},
 		ObservePod:  func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
 		NodeName:    a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
-		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: a.peerHandler(), Door: a.fleet.SelfIsDoor,
+		Fleet: fleetAPI{Connection: a.fleet, Agent: a}, PeerHandler: p.peerHandler(a), Door: a.fleet.SelfIsDoor,
 		Describe: (&fleet.Describer{Fleet: a.fleet}).Describe,
 		Healthz:  combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
 		Joins: a.loop.admission, Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
@@ -243,12 +242,6 @@ func (a *Agent) joinFleet() (err error) {
 type fleetAPI struct {
 	*fleet.Connection
 	*Agent
-}
-
-// listenTCP accepts an address that the host does not have yet, because its pods must start anyway. listenAddressTask reports such an
-// address.
-func listenTCP(address string) (net.Listener, error) {
-	return freebind.Config().Listen(context.Background(), "tcp", address)
 }
 
 // closeListener closes a listener, which its server may have closed before.
@@ -279,7 +272,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 			a.loop.archive.RecoverArchived()
 			return nil
 		})
-		a.directory.Run(ctx)
+		a.cfg.platform().watchManifests(a.directory, ctx)
 		return nil
 	})
 	for _, j := range a.periodicTasks() {
@@ -347,13 +340,16 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 		podapi.AwaitAdoption(ctx, a.loop.localPods.AdoptionDone)
 		return a.server.ServePods(ctx, l, config, kubelet)
 	}
-	return &podapi.Endpoint{Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(kubelet), Serve: serve, Report: report}
+	return &podapi.Endpoint{
+		Issuer: l.Defaults.Issuer, Redirect: a.redirect, Port: podapi.ListenPort, Kubelet: a.kubeletAPI(kubelet),
+		Listen: a.cfg.platform().listen, Serve: serve, Report: report,
+	}
 }
 
 // kubeletAPI returns the server of the kubelet's read API.
 func (a *Agent) kubeletAPI(content http.Handler) *podapi.Kubelet {
 	return &podapi.Kubelet{
-		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: append(podapi.KubeletFiles(), kubeletState),
+		Address: ":" + strconv.Itoa(api.KubeletPort), Installed: a.cfg.platform().kubeletFiles, Listen: a.cfg.platform().listen,
 		Serve: func(ctx context.Context, l net.Listener, config *tls.Config) error {
 			podapi.AwaitAdoption(ctx, a.loop.localPods.AdoptionDone)
 			return a.server.ServeKubelet(ctx, l, config, content)

@@ -53,21 +53,15 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox:1", "priorityClassName: system-node-critical\n      volumes: [{name: cache, emptyDir: {}}]"))
-		watch := &volumeWatch{housekeeper: &housekeeper{loop: h.loop, runtime: h.fake, log: h.loop.Log}}
-		check := func() {
-			watch.check(t.Context())
-			h.after(time.Minute)
-		}
 		old := h.onlyPod()
-		check()
-		check()
+		h.after(time.Minute)
 		if h.onlyPod().UID != old.UID {
 			t.Fatal("an intact pod was replaced")
 		}
 		if err := os.Remove(filepath.Join(h.cfg.data().podsDir(), string(old.UID), "volumes/cache")); err != nil {
 			t.Fatal(err)
 		}
-		check()
+		h.after(time.Minute)
 		if p, events := h.onlyPod(), h.eventsOf("Evicted"); p.UID == old.UID || !podReady(p) || len(events) != 1 {
 			t.Errorf("pod %s (before %s), events %q", p.UID, old.UID, events)
 		}

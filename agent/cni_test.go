@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -23,12 +22,6 @@ func withCNIHost(t *testing.T, test func(t *testing.T, h *testHost)) {
 		h := newTestHost(t)
 		h.cfg.Runtime.CNIConf = t.TempDir()
 		h.boot()
-		defer h.stop()
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
-		k := &housekeeper{loop: h.loop, runtime: h.fake}
-		go func() { defer close(ended); _ = k.cniTask().repeat(ctx) }()
-		defer func() { cancel(); <-ended }()
 		test(t, h)
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -64,15 +63,14 @@ type Config struct {
 	// StoredLog has the lines that Logger has written, for picket logs node/NAME. It may be nil.
 	StoredLog api.AgentLog `yaml:"-"`
 
-	address address `yaml:"-"` // at which other hosts reach this host; set by newAgent
+	address address   `yaml:"-"` // at which other hosts reach this host; set by newAgent
+	runsOn  *platform `yaml:"-"` // set by newAgent; see Config.platform
 	// otherRelease makes the agent behave like a release that supports another fleet level; nil except in tests.
 	otherRelease *uint `yaml:"-"`
 	// configuredFleet is cluster.name as it was configured. openStateFile sets it, and puts the name that is in effect into Cluster.Name.
 	configuredFleet string `yaml:"-"`
 	// machine replaces the machine that a Job reboots; nil except in tests.
 	machine reboot.Machine `yaml:"-"`
-	// newTransport replaces the network before the host joins its fleet; nil except in tests.
-	newTransport func() memberlist.NodeAwareTransport `yaml:"-"`
 }
 
 // NodeConfig describes this host.
@@ -296,7 +294,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 	}
 	return nodes.Report{
 		Created: metav1.NewTime(created), ConfigFile: c.File, Labels: c.Node.Labels, Taints: taints,
-		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: hostinfo.Capacity(c.DataDir), Info: info,
+		Addresses: nodes.Addresses(c.apiAddress(), c.Node.Name), Capacity: c.platform().capacity(c.DataDir), Info: info,
 		Problems: map[corev1.NodeConditionType]nodes.Problem{}, MetricsPort: c.metricsPort(), Level: c.knownLevel(),
 		GossipKeys: c.gossipKeys(), Certificates: c.certificateReport(id), CNI: cni,
 	}, nil

@@ -343,7 +343,7 @@ func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 		if err := write(configMapOfSize("ship", size)); err == nil || !strings.Contains(err.Error(), "revisionHistoryLimit of DaemonSet web") {
 			t.Fatalf("the ConfigMap fits, but its snapshot does not: %v", err)
 		}
-		h.storeUnlimited(67, func(name string) manifest.Object { return configMapOfSize(name, size) })
+		h.storeUnlimited(1, func(string) manifest.Object { return configMapOfSize("old-66", size) })
 		for filled, step := 0, 1<<17; step > 0; step /= 2 {
 			if write(configMapOfSize("rest", filled+step)) == nil {
 				filled += step

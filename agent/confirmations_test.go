@@ -242,7 +242,6 @@ func TestUnconfirmedHostsAreListed(t *testing.T) {
 // A door of an older release is asked with the requests that it knows, whether it has received the change or not.
 func TestOlderDoorsConfirm(t *testing.T) {
 	withFleet(t, 4, func(t *testing.T, f *testFleet) {
-		f.withAPI = true
 		one, older := f.hosts[0], f.hosts[1]
 		one.kill()
 		one.boot()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // smallestObjects has the required fields of the kinds that need more than a name.
@@ -55,6 +56,7 @@ var serverMetadata = strings.Fields("name namespace uid resourceVersion generati
 // types. Each field is sent in a manifest file and by one of the API's verbs, which take turns. If a change is rejected, the field is sent
 // again in a new object.
 func TestNoFieldIsDroppedInSilence(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withClients(t, 1, func(t *testing.T, f *testFleet) {
 		f.raise()
 		f.hosts[0].after(time.Minute) // until the host accepts new Leases

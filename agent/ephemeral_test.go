@@ -310,10 +310,7 @@ func TestRenewedEphemeralHostIsNotForgotten(t *testing.T) {
 		}
 		f.skipTime(6 * oneDay)
 		first := spot.leaf()
-		stopDoor, stopSpot := door.renews(), spot.renews()
 		time.Sleep(renewalInterval + time.Minute)
-		stopDoor()
-		stopSpot()
 		f.skipTime(time.Until(first.NotAfter.Add(2 * oneDay)))
 		time.Sleep(2 * time.Minute)
 		f.expectFleetOf(2, time.Minute)

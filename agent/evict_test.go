@@ -27,15 +27,6 @@ func TestPodsSayNothingOfSecrets(t *testing.T) {
 	}
 }
 
-// measuring runs the measuring of pods on a host until the test ends it.
-func (h *testHost) measuring() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	a := &housekeeper{loop: h.loop, runtime: h.fake, log: slog.New(slog.DiscardHandler)}
-	done := make(chan struct{})
-	go func() { defer close(done); _ = a.storageTask().repeat(ctx) }()
-	return func() { cancel(); <-done }
-}
-
 const scratch = `volumes: [{name: scratch, emptyDir: {sizeLimit: 1Mi}}]`
 
 // fill puts 2 MiB into the pod's emptyDir.
@@ -50,7 +41,6 @@ func (h *testHost) fill(p *corev1.Pod) {
 // ever longer intervals.
 func TestEvictedForItsEmptyDir(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		defer h.measuring()()
 		h.apply(webOf("busybox:1", scratch))
 		first := h.onlyPod()
 		h.after(time.Minute)
@@ -140,7 +130,6 @@ func TestEvictedOverARestart(t *testing.T) {
 // Containers are measured with their logs and what they write beside their volumes; critical pods are told of, and left alone.
 func TestEvictedForItsContainers(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		defer h.measuring()()
 		limited := strings.Replace(webOf("busybox:1", ""), `image: "busybox:1"`, `image: "busybox:1", resources: {limits: {ephemeral-storage: 1Mi}}`, 1)
 		h.apply(limited)
 		first := h.onlyPod()

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,10 +30,6 @@ func TestLogOfAReplacedPodExpires(t *testing.T) {
 		replace("busybox:2")
 		h.stop()
 		h.boot()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		job := (&housekeeper{loop: h.loop}).logsTask()
-		go func() { _ = job.repeat(ctx) }()
 		h.after(20 * time.Second)
 		expectLogs("after the update", 1)
 		h.after(pod.LogRetention)

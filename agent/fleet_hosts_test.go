@@ -18,23 +18,20 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/podapi"
-	"github.com/picketd/picket/agent/internal/trust/audit"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// testFleet is trunks of agents, each on a containerd in memory, that meet over a network in memory, in virtual time.
+// testFleet is whole agents, each on a containerd in memory, that meet over a network in memory, in virtual time.
 type testFleet struct {
 	t         *testing.T
 	net       *clustertest.Network
 	authority *pki.Authority
 	hosts     []*fleetHost
-	audit     *slog.Logger // of hosts with the API; nil discards it
-	withAPI   bool         // hosts that start from now on serve the whole API to their users
-	// peersRefused makes the API of each host refuse replication. It needs withAPI.
+	audit     *slog.Logger // receives the audit log of the hosts that start from now on
+	// peersRefused makes the API of each host refuse replication.
 	peersRefused atomic.Bool
 }
 
@@ -45,8 +42,7 @@ type fleetHost struct {
 	machine *clustertest.Host
 	end     func() // nil when it is down
 
-	peerHandler func(*Agent) http.Handler // called at every start; nil is Agent.peerHandler
-	podRequests *podapi.Refusals          // if set, a host with the API also serves its pods
+	peerHandler func(*Agent) http.Handler // called at every start
 }
 
 func withFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
@@ -56,7 +52,7 @@ func withFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fleet := &testFleet{t: t, net: clustertest.NewNetwork(1), authority: authority}
+		fleet := &testFleet{t: t, net: clustertest.NewNetwork(1), authority: authority, audit: slog.New(slog.DiscardHandler)}
 		fleet.net.SetFaults(clustertest.Faults{Delay: time.Millisecond, Jitter: time.Millisecond})
 		defer func() {
 			for _, h := range fleet.hosts {
@@ -84,9 +80,9 @@ func (f *testFleet) add(name string, door bool) *fleetHost {
 // prepare makes a host that is not started yet.
 func (f *testFleet) prepare(name string, door bool) *fleetHost {
 	f.t.Helper()
-	h := &fleetHost{testHost: newTestHost(f.t), f: f, machine: f.net.Host(name)}
+	h := &fleetHost{testHost: newTestHost(f.t), f: f, machine: f.net.Host(name), peerHandler: (*Agent).peerHandler}
 	h.cfg.Node.Name, h.cfg.Node.Labels = name, map[string]string{"disktype": "ssd"}
-	h.cfg.Cluster.GossipKeys, h.cfg.Cluster.Bind = "", "0.0.0.0:9745"
+	h.cfg.Cluster.Bind = "0.0.0.0:9745"
 	if len(f.hosts) > 0 {
 		h.cfg.Cluster.Join = []string{f.hosts[0].machine.Addr().String() + ":9745"}
 	}
@@ -118,54 +114,22 @@ func (h *fleetHost) certify(door bool) {
 // boot starts the agent and lets it join.
 func (h *fleetHost) boot() {
 	h.t.Helper()
-	h.testHost.boot()
-	f := h.loop.Fleet
-	transport, err := h.machine.Transport(9745)
-	if err != nil {
-		h.t.Fatal(err)
+	p := h.platformOn(h.machine)
+	p.peerHandler = func(a *Agent) http.Handler {
+		next := h.peerHandler(a)
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if h.f.peersRefused.Load() {
+				http.Error(w, "refused by the test", http.StatusServiceUnavailable)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
 	}
-	f.Wire.Transport, f.Wire.Dial = transport, h.machine.Dial
-	listener, err := h.machine.Listen(9746)
-	if err == nil {
-		err = f.Join(h.machine.Addr().String() + ":9746")
-	}
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	peerHandler := h.peerHandler
-	if peerHandler == nil {
-		peerHandler = (*Agent).peerHandler
-	}
-	server := &http.Server{Handler: peerHandler(h.agent()), TLSConfig: h.trust.tlsConfig(), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)}
-	endServer := func() error {
-		_ = server.Close()
-		return listener.Close() // the server does not know it before it serves
-	}
-	if h.f.withAPI {
-		endServer = h.serveAPI(listener)
-	} else {
-		go func() { _ = server.ServeTLS(listener, "", "") }()
-	}
-	if err := h.do(func() error { return nil }); err != nil { // the loop turns, and sees the channel of changes
-		h.t.Fatal(err)
-	}
+	h.bootOn(p, h.f.audit.Handler())
 	h.end = func() {
-		_ = endServer()
-		if err := f.Close(); err != nil {
-			h.t.Error(err)
-		}
 		h.stop()
 		h.end = nil
 	}
-}
-
-// agent returns the agent around this host's loop, for what it does beside that.
-func (h *fleetHost) agent() *Agent {
-	a := &Agent{cfg: h.cfg, log: slog.New(slog.NewTextHandler(h.t.Output(), nil)), loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, runtime: h.fake}
-	a.certs = &certManager{cfg: a.cfg, log: a.log, loop: a.loop, fleet: a.fleet, trust: a.trust}
-	a.audit = audit.NewLogger(slog.New(slog.NewTextHandler(&h.log, nil)), "", "", nil, nil).Handler().(audit.Handler)
-	a.images = a.newImageShare()
-	return a
 }
 
 // kill ends the agent without a word to anybody.

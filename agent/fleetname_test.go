@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
@@ -34,13 +33,6 @@ func withProdCertificates(t *testing.T, older bool, run func(t *testing.T, f *te
 func (f *testFleet) addNamed(node, fleet string) *fleetHost {
 	h := f.prepare(node, true)
 	h.cfg.Cluster.Name = fleet
-	h.cfg.newTransport = func() memberlist.NodeAwareTransport {
-		transport, err := h.machine.Transport(9745)
-		if err != nil {
-			f.t.Fatal(err)
-		}
-		return transport
-	}
 	f.hosts = append(f.hosts, h)
 	h.boot()
 	return h
@@ -54,7 +46,6 @@ func (h *fleetHost) restartNamed(fleet string) {
 
 // nameCondition returns the message of a condition about the fleet's name.
 func (h *fleetHost) nameCondition(kind corev1.NodeConditionType) (message string) {
-	_ = h.agent().fleetNameTask().run(h.t.Context())
 	_ = h.do(func() error { message = h.loop.Node.Report.Problems[kind].Message; return nil })
 	return message
 }
@@ -163,12 +154,11 @@ func TestClusterNameThatContradictsTheCertificates(t *testing.T) {
 		f.runWeb(2)
 
 		h.restartNamed("prd")
-		_ = h.do(func() error { h.agent().reportFleetKept(); return nil })
 		if got := h.nameCondition(condition.FleetNameChanged.Type); !strings.Contains(got, "Set cluster.name to prod") {
 			t.Errorf("the condition is %q", got)
 		}
 		running, corrected := h.agent(), h.cfg
-		running.cfg.Cluster.Name, corrected.Cluster.Name = h.loop.Fleet.Settings.Name, ""
+		corrected.Cluster.Name = ""
 		if restart, err := running.Reload(corrected); err != nil || len(restart) > 0 {
 			t.Errorf("after the correction, %q need a restart: %v", restart, err)
 		}

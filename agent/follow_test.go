@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"encoding/base64"
@@ -12,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -32,7 +30,6 @@ type managedFleet struct {
 func withManagedFleet(t *testing.T, names []string, test func(t *testing.T, f *managedFleet)) {
 	withFleet(t, 0, func(t *testing.T, fleet *testFleet) {
 		f := &managedFleet{testFleet: fleet, dir: t.TempDir()}
-		f.withAPI = true
 		_, _, err := pki.Init(f.dir, "picket", time.Now())
 		f.must(err)
 		_, _, err = pki.MakeAdmittingRenewer(f.dir, pki.RenewerValidity, false, time.Now())
@@ -77,19 +74,7 @@ func (f *managedFleet) join(name string) {
 		f.must(errors.Join(err, os.WriteFile(h.pkiFile(pki.FileHost), cert, 0o600)))
 	}
 	f.hosts = append(f.hosts, h)
-	h.bootManaged()
-}
-
-// bootManaged is boot with the tasks that maintain the certificates.
-func (h *fleetHost) bootManaged() {
 	h.boot()
-	ctx, cancel := context.WithCancel(context.Background())
-	a, end := h.agent(), h.end
-	var tasks sync.WaitGroup
-	for _, task := range []periodicTask{a.followTask(), a.gossipKeysTask(), a.certs.certificateTask()} {
-		tasks.Go(func() { _ = task.repeat(ctx) })
-	}
-	h.end = func() { cancel(); tasks.Wait(); end() }
 }
 
 // deliver does what picket pki deliver does.
@@ -193,8 +178,8 @@ func TestManagedHostsFollowRotations(t *testing.T) {
 		if up := f.named("up"); !f.hasFiles(up, pki.FileCA, pki.FileGossipKeys) || f.hosts[0].nodeReady("up") != "True" {
 			t.Fatalf("a running host has not followed: %s\n%s", up.outdatedKeys(), f.report())
 		}
-		f.named("down").bootManaged()
-		f.named("door-2").bootManaged()
+		f.named("down").boot()
+		f.named("door-2").boot()
 		f.net.Heal()
 		f.settle("all have returned")
 		if _, err := f.hosts[0].loop.Fleet.Peers.Caller(old); err == nil {
@@ -202,7 +187,7 @@ func TestManagedHostsFollowRotations(t *testing.T) {
 		}
 		for _, h := range f.hosts {
 			h.kill()
-			h.bootManaged()
+			h.boot()
 		}
 		f.settle("all have restarted")
 		if now := f.containerIDs(); !slices.Equal(now, containers) {
@@ -236,7 +221,7 @@ func TestWhoCannotFollow(t *testing.T) {
 		f.rotateAuthority()
 		outdated(f.named("deleted"), "was deleted")
 		f.named("deleted").kill()
-		f.named("other-key").bootManaged()
+		f.named("other-key").boot()
 		outdated(f.named("other-key"), "no host with this name and key")
 		f.named("other-key").kill()
 
@@ -244,7 +229,7 @@ func TestWhoCannotFollow(t *testing.T) {
 			f.delivery.Changes[i].Time = f.delivery.Changes[i].Time.Add(-pki.ReturnWindow) // faster than waiting
 		}
 		f.store(f.delivery)
-		f.named("missed").bootManaged()
+		f.named("missed").boot()
 		outdated(f.named("missed"), "has not been in use for 30 days")
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
@@ -28,6 +27,14 @@ func withNewFleet(t *testing.T, level uint, run func(t *testing.T, f *testFleet)
 		time.Sleep(7 * 24 * time.Hour)
 		run(t, f)
 	})
+}
+
+// addOfLevel starts a host of a release that supports a level.
+func (f *testFleet) addOfLevel(name string, door bool, level uint) *fleetHost {
+	h := f.prepare(name, door)
+	f.hosts = append(f.hosts, h)
+	h.becomes(level)
+	return h
 }
 
 func TestFirstSecretOfANewFleetIsProtected(t *testing.T) {
@@ -59,8 +66,8 @@ func TestInitialLevel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNewFleet(t, c.mark, func(t *testing.T, f *testFleet) {
+				f.addOfLevel("host-02", false, c.otherHost) // first, because a door chooses the level when it starts
 				door := f.add("host-01", true)
-				f.add("host-02", false).becomes(c.otherHost)
 				time.Sleep(time.Minute)
 				door.apply(loginOf)
 				if level := door.levels().Level; level != c.want {
@@ -74,8 +81,7 @@ func TestInitialLevel(t *testing.T) {
 // The certificates were created by a newer picket than the hosts ran.
 func TestFleetWithObjectsKeepsItsDayToDowngrade(t *testing.T) {
 	withNewFleet(t, fleetlevel.Known, func(t *testing.T, f *testFleet) {
-		door := f.add("host-01", true)
-		door.becomes(0)
+		door := f.addOfLevel("host-01", true, 0)
 		door.apply(loginOf)
 		door.becomes(fleetlevel.Known)
 		door.apply(otherLogin)
@@ -115,13 +121,23 @@ func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
 func TestDoorsApplyTheSameSecretToANewFleet(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withNewFleet(t, fleetlevel.Known, func(t *testing.T, f *testFleet) {
-		doors := []*fleetHost{f.add("host-01", true), f.add("host-02", true), f.add("host-03", true)}
-		f.add("host-04", false)
-		f.within(time.Minute, "all are ready", f.allReady)
-		f.net.SetFaults(clustertest.Faults{Delay: 200 * time.Millisecond})
-		for _, door := range doors {
-			door.apply(loginOf)
+		for _, name := range []string{"host-01", "host-02", "host-03"} {
+			f.hosts = append(f.hosts, f.prepare(name, true))
 		}
+		doors, keys := f.hosts, map[cluster.Version]bool{}
+		f.net.Partition([]string{"host-01"}, []string{"host-02"}, []string{"host-03"})
+		for _, door := range doors {
+			door.boot()
+			door.after(cluster.SyncTimeout)
+			door.apply(loginOf)
+			key, _ := door.loop.Store.Get(objects.HashKey)
+			keys[key.Version] = true
+		}
+		if len(keys) != len(doors) {
+			t.Fatalf("the doors have chosen %d keys", len(keys))
+		}
+		f.net.Heal()
+		f.add("host-04", false)
 		time.Sleep(30 * time.Minute)
 		versions := map[cluster.Version]bool{}
 		for _, h := range f.hosts {

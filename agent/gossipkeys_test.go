@@ -40,7 +40,7 @@ func TestEveryNodeShowsItsGossipKeys(t *testing.T) {
 		if keys, err = pki.AddGossipKey(dir, time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet}
+		a := h.agent()
 		if _, err := a.Reload(h.cfg); err != nil {
 			t.Fatal(err)
 		}

@@ -1,36 +1,20 @@
 package agent
 
 import (
-	"context"
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 )
-
-// checkHealth runs the health checks of the host until the returned function is called.
-func (h *testHost) checkHealth() (a *Agent, stop func()) {
-	a = &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet, trust: h.trust, metrics: &metrics.Metrics{AuditMissing: prometheus.NewCounter(prometheus.CounterOpts{Name: "missing"})}}
-	a.cfg.Logger = slog.New(slog.DiscardHandler)
-	a.log = a.failures.Watch(a.cfg.Logger)
-	a.beginAudit()
-	ctx, cancel := context.WithCancel(h.t.Context())
-	done := make(chan struct{})
-	go func() { defer close(done); _ = a.healthTask().repeat(ctx) }()
-	return a, func() { cancel(); <-done }
-}
 
 // expectCondition waits for a condition of host-01 to contain want; for "" it waits for the condition to disappear.
 func (h *testHost) expectCondition(kind corev1.NodeConditionType, want string) {
@@ -48,8 +32,6 @@ func (h *testHost) expectCondition(kind corev1.NodeConditionType, want string) {
 
 func TestIdleHostReportsThatItCannotSave(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		_, stop := h.checkHealth()
-		defer stop()
 		h.after(time.Minute)
 		if got := len(h.node().Status.Conditions); got != 4 {
 			t.Fatalf("a healthy host has the conditions %s", conditionsText(h.node()))
@@ -66,10 +48,8 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		f.raise()
 		affected, other := f.hosts[0], f.hosts[1]
-		a, stop := affected.checkHealth()
-		defer stop()
 		mustSucceed(t, affected.loop.Fleet.DB.Close())
-		a.loop.hosts.ReportProblem(t.Context(), condition.RestartNeeded, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))
+		affected.loop.hosts.ReportProblem(t.Context(), condition.RestartNeeded, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))
 		affected.expectCondition(condition.StorageFailed.Type, "database not open")
 		other.expectCondition(condition.StorageFailed.Type, "cannot save this host's Node")
 	})
@@ -77,9 +57,6 @@ func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 
 func TestPersistentErrorIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		a, stop := h.checkHealth()
-		defer stop()
-		mustSucceed(t, h.do(func() error { h.loop.Log = a.log; return nil }))
 		h.loop.localPods.Pods.Records.Dir = os.DevNull
 		h.apply(webOf("busybox:1", ""))
 		h.expectCondition(condition.OperationFailing.Type, "default/web")
@@ -92,8 +69,8 @@ func TestAuditLogThatFailsIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.cfg.Audit.File = filepath.Join(h.dir, "audit.log")
 		mustSucceed(t, os.Mkdir(h.cfg.Audit.File, 0o700))
-		_, stop := h.checkHealth()
-		defer stop()
+		h.stop()
+		h.boot()
 		h.expectCondition(condition.AuditLogFailed.Type, "audit.log: is a directory")
 		mustSucceed(t, os.Remove(h.cfg.Audit.File))
 		h.expectCondition(condition.AuditLogFailed.Type, "")
@@ -105,8 +82,6 @@ func TestAuditLogThatFailsIsACondition(t *testing.T) {
 
 func TestUnreadableObjectIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		_, stop := h.checkHealth()
-		defer stop()
 		mustSucceed(t, h.do(func() error {
 			stored, err := h.loop.Store.PutAll([]cluster.Write{
 				{Key: "DaemonSet/default/web", Body: []byte("{")},
@@ -127,8 +102,6 @@ func TestContainersOfAnUnknownDaemonSetAreACondition(t *testing.T) {
 		h.stop()
 		mustSucceed(t, errors.Join(os.RemoveAll(h.cfg.data().podsDir()), os.Remove(filepath.Join(h.dir, "state.db"))))
 		h.boot()
-		_, stop := h.checkHealth()
-		defer stop()
 		h.expectCondition(condition.UnmanagedContainers.Type, "default/web")
 		h.apply(webOf("busybox:1", ""))
 		h.expectCondition(condition.UnmanagedContainers.Type, "")
@@ -141,8 +114,6 @@ func TestInvalidKeyFilesAreConditions(t *testing.T) {
 		h.cfg.StateKey = filepath.Join(h.dir, "missing.key")
 		h.cfg.Dashboard = DashboardConfig{Listen: ":0", Certificate: filepath.Join(h.dir, "missing.crt")}
 		h.boot()
-		_, stop := h.checkHealth()
-		defer stop()
 		h.expectCondition(condition.StateKeyInvalid.Type, "missing.key")
 		h.expectCondition(condition.DashboardCertificateInvalid.Type, "missing.crt")
 	})
@@ -157,10 +128,6 @@ func TestInvalidGossipKeysAreACondition(t *testing.T) {
 		path := filepath.Join(h.dir, pki.FileGossipKeys)
 		h.cfg.Cluster.GossipKeys = path
 		h.boot()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		go func() { _ = h.agent().gossipKeysTask().repeat(ctx) }()
-		h.quiet()
 		valid := mustRead(t, path)
 		for _, damage := range []func(){func() { mustWrite(t, path, []byte("half"), 0o600) }, func() { mustSucceed(t, os.Remove(path)) }} {
 			damage()
@@ -173,10 +140,7 @@ func TestInvalidGossipKeysAreACondition(t *testing.T) {
 
 func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
 		h.fake.SetFail("import", errors.New("web.tar: unexpected EOF"))
-		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).importTask().repeat(ctx) }()
 		h.expectCondition(condition.ImageImportFailed.Type, "web.tar")
 		h.fake.SetFail("import", nil)
 		h.expectCondition(condition.ImageImportFailed.Type, "")
@@ -185,10 +149,7 @@ func TestArchiveThatCannotBeImportedIsACondition(t *testing.T) {
 
 func TestUnusableDefaultRuntimeIsACondition(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
 		h.fake.SetFail("default runtime", errors.New("its program is missing"))
-		go func() { _ = (&housekeeper{loop: h.loop, runtime: h.fake}).defaultRuntimeTask().repeat(ctx) }()
 		h.expectCondition(condition.DefaultRuntimeUnusable.Type, "its program is missing")
 		h.fake.SetFail("default runtime", nil)
 		h.expectCondition(condition.DefaultRuntimeUnusable.Type, "")

@@ -32,6 +32,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -51,16 +53,12 @@ type histories struct {
 
 func newHistories(t *testing.T) *histories {
 	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "picket-histories")
-	if err != nil {
-		dir = t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	simtest.UseMemoryDisk(t)
 	authority, err := pki.NewAuthority("picket", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &histories{t: t, dir: dir, pki: map[string]string{}, auth: authority}
+	return &histories{t: t, dir: t.TempDir(), pki: map[string]string{}, auth: authority}
 }
 
 // edit is one changed field of an acknowledged write.
@@ -473,10 +471,11 @@ func (s *story) reported(e edit) bool {
 // PICKET_HISTORIES is how many histories there are, PICKET_HISTORY the seed of the first one.
 func TestHistories(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
-	hs, first, count := newHistories(t), numberFrom("PICKET_HISTORY", 1), numberFrom("PICKET_HISTORIES", 60)
-	if testing.Short() {
-		count = min(count, 6)
+	count := uint64(6)
+	if longtest.Enabled() && !testing.Short() {
+		count = 60
 	}
+	hs, first, count := newHistories(t), numberFrom("PICKET_HISTORY", 1), numberFrom("PICKET_HISTORIES", count)
 	edits, told, whole := 0, 0, 0
 	for seed := first; seed < first+count; seed++ {
 		s := hs.newStory(seed)

@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/bbolt"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -24,17 +26,19 @@ import (
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// testHost is an agent's trunk without listeners, on a containerd that lives in memory and outlives it. For use in a bubble of
-// testing/synctest: quiet returns when everything that was to happen has happened.
+// testHost runs a whole agent on a simulated platform, whose containerd lives in memory and outlives the agent. For use in
+// simtest.RunHosts: quiet returns when everything that was to happen has happened.
 type testHost struct {
 	t     *testing.T
 	dir   string
@@ -45,9 +49,12 @@ type testHost struct {
 	level slog.Level
 	stop  func()
 
-	trust *trust
+	started  *Agent // by the last boot
+	trust    *trust
+	supplies atomic.Pointer[hostinfo.Supplies] // what the agent measures
 
 	leastWork time.Duration // see loop
+	mayPanic  bool          // the test causes a panic on purpose
 }
 
 // withHost runs f in virtual time with an agent that has started.
@@ -68,49 +75,74 @@ func newTestHost(t *testing.T) *testHost {
 	cfg.Node.Labels = map[string]string{"disktype": "ssd"}
 	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs = filepath.Join(dir, "logs"), filepath.Join(dir, "links")
 	cfg.API.PKI, cfg.address.ip = filepath.Join(dir, "etc-pki"), "10.0.0.1"
+	cfg.Manifests, cfg.Cluster.GossipKeys = filepath.Join(dir, "manifests.d"), ""
 	cfg.FillIn("host-01", func(string) bool { return false })
-	return &testHost{t: t, dir: dir, fake: runtimetest.NewFake(), cfg: cfg, level: slog.LevelWarn, stop: func() {}}
+	h := &testHost{t: t, dir: dir, fake: runtimetest.NewFake(), cfg: cfg, level: slog.LevelWarn, stop: func() {}}
+	h.supplies.Store(&hostinfo.Supplies{})
+	t.Cleanup(func() { h.stop() })
+	return h
 }
 
-// boot starts the agent; the one before must have been stopped, or killed.
+// boot starts the agent on a network without other hosts; the one before must have been stopped, or killed.
 func (h *testHost) boot() {
 	h.t.Helper()
-	if err := os.MkdirAll(h.cfg.data().podsDir(), 0o700); err != nil {
-		h.t.Fatal(err)
-	}
-	log := slog.New(slog.NewTextHandler(io.MultiWriter(h.t.Output(), &h.log), &slog.HandlerOptions{Level: h.level}))
+	h.bootOn(h.platformOn(clustertest.NewNetwork(1).Host(h.cfg.Node.Name)), slog.DiscardHandler)
+}
+
+// bootOn runs the agent until h.stop is called.
+func (h *testHost) bootOn(p *platform, audit slog.Handler) {
+	h.t.Helper()
+	h.cfg.runsOn = p // also for tests that use the configuration without the agent
 	cfg := h.cfg
-	trust, err := newTrust(cfg, log)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	db, err := openStateFile(&cfg, trust)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	db.NoSync = true // no test cuts this machine's power
-	f, err := openFleet(cfg, log, db, trust.identity, time.Now)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	if h.loop, err = newLoop(cfg, log, db, h.fake, f); err != nil {
-		h.t.Fatal(err)
-	}
-	h.loop.LeastWork = h.leastWork
-	trust.reportTo(h.loop.Warn)
-	h.trust = trust
+	log := slog.NewTextHandler(io.MultiWriter(h.t.Output(), &h.log), &slog.HandlerOptions{Level: h.level})
+	cfg.Logger = slog.New(slog.NewMultiHandler(log, messageFilter{audit, "audit"}, messageFilter{slog.NewTextHandler(panicLog{h}, nil), "panic"}))
+	a, err := newAgent(cfg, p)
+	mustSucceed(h.t, err)
+	// No test cuts this machine's power. The transaction excludes gossip, which writes already.
+	mustSucceed(h.t, a.fleet.DB.Update(func(tx *bbolt.Tx) error { tx.DB().NoSync = true; return nil }))
+	a.loop.LeastWork = h.leastWork
+	a.loop.levels.Founding.Single = false // as after an upgrade, so that the test chooses the fleet level
+	h.started, h.loop, h.trust = a, a.loop, a.trust
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	go func() { defer close(ended); h.loop.run(ctx) }()
-	h.stop = func() {
-		cancel()
-		<-ended
-		if err := db.Close(); err != nil {
-			h.t.Error(err)
+	go func() {
+		defer close(ended)
+		if err := a.Run(ctx, func() {}); err != nil && !errors.Is(err, ErrLeft) {
+			h.t.Errorf("the agent of %s has failed: %v", cfg.Node.Name, err)
 		}
-		h.stop = func() {}
-	}
+	}()
+	h.stop = func() { cancel(); <-ended }
 	h.quiet()
+}
+
+// agent returns the agent of the last boot.
+func (h *testHost) agent() *Agent { return h.started }
+
+// messageFilter passes on only the records with one message.
+type messageFilter struct {
+	slog.Handler
+	message string
+}
+
+func (f messageFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return messageFilter{f.Handler.WithAttrs(attrs), f.message}
+}
+
+func (f messageFilter) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message != f.message {
+		return nil
+	}
+	return f.Handler.Handle(ctx, r)
+}
+
+// panicLog fails the test when the agent has recovered from a panic.
+type panicLog struct{ host *testHost }
+
+func (l panicLog) Write(line []byte) (int, error) {
+	if !l.host.mayPanic {
+		l.host.t.Errorf("%s", line)
+	}
+	return len(line), nil
 }
 
 // quiet lets everything that is due now happen.

@@ -1,30 +1,17 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime"
 )
-
-// collecting runs the collection of images on a host until the test ends it.
-func (h *testHost) collecting() (m *metrics.Metrics, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	m = metrics.New(prometheus.NewRegistry(), "test", func() metrics.Snapshot { return metrics.Snapshot{} })
-	a := &housekeeper{loop: h.loop, runtime: h.fake, metrics: m}
-	done := make(chan struct{})
-	go func() { defer close(done); _ = a.imageGCTask().repeat(ctx) }()
-	return m, func() { cancel(); <-done }
-}
 
 func collections(calls []string) (list []string) {
 	for _, c := range calls {
@@ -39,8 +26,7 @@ func collections(calls []string) (list []string) {
 // is placed here, and of the pods that are here.
 func TestImagesPinned(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		m, stop := h.collecting()
-		defer stop()
+		m := h.agent().metrics
 		for _, image := range []string{"web:1", "web:2", "web:3"} {
 			h.apply(webOf(image, ""))
 			h.after(time.Minute)
@@ -84,8 +70,6 @@ func TestImagesPinned(t *testing.T) {
 // Failures are told in the kubelet's words: once is no event, twice is one, too little freed is another.
 func TestImageGCEvents(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		_, stop := h.collecting()
-		defer stop()
 		h.fake.SetFail("collect", errors.New("cannot remove image old:1: read-only file system"))
 		h.after(imageGCInterval)
 		if got := h.eventsOf("ImageGCFailed"); got != nil {

@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -12,25 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/picketd/picket/agent/internal/filesync"
-	"github.com/picketd/picket/agent/internal/metrics"
 )
 
 // get returns what a host's metrics listener answers.
 func (h *fleetHost) get(path string) string {
 	h.t.Helper()
-	a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet, runtime: h.fake, files: filesync.NewConsumer(h.loop.fileSync)}
-	a.images = a.newImageShare()
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	metrics.New(registry, "", a.snapshot)
-	content := metrics.Content{Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: h.loop.Fleet.Members, Node: h.loop.NodeObject, Pods: annotatedPods(h.loop)}
 	answer := httptest.NewRecorder()
-	metrics.NewServer(content, slog.New(slog.DiscardHandler)).Handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
+	h.agent().metricsHandler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
 	if answer.Code != http.StatusOK {
 		h.t.Fatalf("%s of %s: %d %s", path, h.cfg.Node.Name, answer.Code, answer.Body)
 	}

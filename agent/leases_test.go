@@ -29,7 +29,6 @@ import (
 // withClients is withFleet with the API on all hosts.
 func withClients(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
 	withFleet(t, n, func(t *testing.T, fleet *testFleet) {
-		fleet.withAPI = true
 		for _, h := range fleet.hosts {
 			h.kill()
 			h.boot()

@@ -13,11 +13,9 @@ import (
 // leaveWithin calls Agent.Leave, and fails the test if the host has not left after the given time.
 func (h *fleetHost) leaveWithin(limit time.Duration) error {
 	h.t.Helper()
-	a := h.agent()
-	a.left = make(chan struct{})
 	ctx, cancel := context.WithTimeout(h.t.Context(), limit)
 	defer cancel()
-	err := a.Leave(ctx)
+	err := h.agent().Leave(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		h.t.Errorf("the host has not left after %s", limit)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // becomes starts a host's agent anew as one of a release that knows formats up to a level.
@@ -42,6 +43,7 @@ func (h *fleetHost) raiseLevel() (string, error) {
 
 // A fleet, here of one host, is raised a day after all its hosts know more; a restart in between counts, and nothing else starts anew.
 func TestAFleetIsRaisedAfterADay(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withHost(t, func(t *testing.T, h *testHost) {
 		h.apply(webOf("busybox", ""))
 		id := func() string {

@@ -224,6 +224,7 @@ func TestNamespaceTakesItsObjectsAlong(t *testing.T) {
 // A bug in one request is that request's error.
 func TestPanicIsAnError(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
+		h.mayPanic = true
 		h.apply(webOf("busybox:1", ""))
 		if err := h.do(func() error { panic("no reason") }); err == nil || !strings.Contains(err.Error(), "no reason") {
 			t.Errorf("%v", err)
@@ -425,6 +426,7 @@ func TestNewPathWithOldContent(t *testing.T) {
 // A DaemonSet over which the planner panics is that DaemonSet's trouble.
 func TestPlannerPanics(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
+		h.mayPanic = true
 		h.apply(webOf("busybox:1", ""))
 		if err := h.do(func() error {
 			d := h.loop.specs.EntryOf(types.NamespacedName{Namespace: "default", Name: "web"})

@@ -1,16 +1,13 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
@@ -58,7 +55,7 @@ func TestANameTakenTwiceIsShown(t *testing.T) {
 // A configuration that is refused is a condition of the host's Node until one is taken.
 func TestARefusedConfigurationIsShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		a := &Agent{loop: h.loop, metrics: metrics.New(prometheus.NewRegistry(), "", func() metrics.Snapshot { return metrics.Snapshot{} })}
+		a := h.agent()
 		shown := func() corev1.NodeCondition {
 			o, _ := h.loop.Cache.Get(nodes.Resource, "", "host-01")
 			return conditionOf(o.(*corev1.Node), condition.ConfigurationInvalid.Type)
@@ -83,7 +80,7 @@ func TestARefusedConfigurationIsShown(t *testing.T) {
 func TestAPendingRestartIsShown(t *testing.T) {
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		h := f.hosts[0]
-		a := &Agent{cfg: h.cfg, loop: h.loop, fleet: h.loop.Fleet}
+		a := h.agent()
 		changed, moved := h.cfg, h.cfg
 		changed.Runtime.PodCIDR = "10.99.0.0/16"
 		moved.Cluster.Name, moved.Cluster.Join = "other", []string{"192.0.2.1:9745"} // hosts of another fleet are not joined under this name
@@ -109,10 +106,6 @@ func TestAPendingRestartIsShown(t *testing.T) {
 // Rules of the host that refuse what pods send are a condition of its Node until they let it through.
 func TestRulesThatRefusePodsAreShown(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
-		a := &housekeeper{dataDir: h.cfg.DataDir, loop: h.loop, runtime: h.fake}
-		go func() { defer close(ended); _ = a.pressureTask().repeat(ctx) }()
 		for _, refused := range []string{"", "nftables: say this", ""} {
 			h.fake.SetNetworkRefused(refused)
 			h.after(pressureInterval)
@@ -120,7 +113,5 @@ func TestRulesThatRefusePodsAreShown(t *testing.T) {
 				t.Errorf("shown is %q, want %q", shown, refused)
 			}
 		}
-		cancel()
-		<-ended
 	})
 }

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -72,22 +71,8 @@ func withReporter(t *testing.T, role string, f func(t *testing.T, r *reporter)) 
 // send makes one request with the pod's token, and checks the status code and a part of the response.
 func (r *reporter) send(method, path, contentType, body string, code int, want string) string {
 	r.t.Helper()
-	issuer := r.loop.Defaults.Issuer
-	server, err := api.New(api.Options{Cache: r.loop.Cache, Backend: &backend{loop: r.loop}, NodeName: "host-02", Door: r.loop.Fleet.SelfIsDoor, PodToken: issuer.Verify})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	listener, err := r.machine.Listen(9749)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(r.t.Context())
-	ended := make(chan error)
-	go func() { ended <- server.ServePods(ctx, listener, r.trust.tlsConfig(), nil) }()
-	defer func() { cancel(); <-ended }()
-
-	token, _ := issuer.Token(r.ownPod(), "")
-	request, _ := http.NewRequest(method, "https://"+listener.Addr().String()+path, strings.NewReader(body))
+	token, _ := r.loop.Defaults.Issuer.Token(r.ownPod(), "")
+	request, _ := http.NewRequest(method, "https://"+r.machine.Addr().String()+":9749"+path, strings.NewReader(body))
 	request.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {contentType}}
 	transport := &http.Transport{DialContext: r.machine.Dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	response, err := transport.RoundTrip(request)

@@ -14,11 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/runtime"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // The dashboard knows its users by their certificates, or from the reverse proxy that has one itself.
@@ -39,7 +36,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, func(runtime.Config) (core.ContainerRuntime, error) { return runtimetest.NewFake(), nil })
+	a, err := newAgent(cfg, withoutContainerd())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/reboot"
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/metrics"
-	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/bridge"
@@ -47,7 +46,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 	tasks := []periodicTask{
 		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
-		k.pressureTask(), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
+		k.pressureTask(a.cfg.platform()), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 	}
 	if a.cfg.Runtime.CNIConf != "" {
 		tasks = append(tasks, k.cniTask())
@@ -308,13 +307,13 @@ func (k *housekeeper) logsTask() periodicTask {
 }
 
 // pressureTask measures the host's free resources, and reports the problems of its pod network.
-func (k *housekeeper) pressureTask() periodicTask {
+func (k *housekeeper) pressureTask(p *platform) periodicTask {
 	imagefs := ""
 	return periodicTask{interval: pressureInterval, atStart: true, run: func(ctx context.Context) error {
 		if dir, err := k.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir
 		}
-		r := hostinfo.Measure(k.dataDir, imagefs)
+		r := p.measure(k.dataDir, imagefs)
 		refused := nodes.Shorten(k.runtime.NetworkRefused())
 		podRange, outdated := k.runtime.PodRangeStatus(), ""
 		if len(podRange.Outdated) > 0 {

@@ -25,7 +25,6 @@ import (
 	"k8s.io/client-go/transport"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
@@ -60,10 +59,9 @@ const kubeVIPVerbs = "list, get, watch, update, create"
 // withLeasePods runs f with doors, then two plain hosts, and a pod on each host. The upgrade is not finished.
 func withLeasePods(t *testing.T, doors int, verbs string, f func(t *testing.T, f *testFleet)) {
 	withFleet(t, 0, func(t *testing.T, fleet *testFleet) {
-		fleet.withAPI = true
 		for i := range doors + 2 {
 			h := fleet.prepare(fmt.Sprintf("host-%02d", i+1), i < doors)
-			h.cfg.PodAPI.Address, h.podRequests = "10.87.0.1", &podapi.Refusals{}
+			h.cfg.PodAPI.Address = "10.87.0.1"
 			fleet.hosts = append(fleet.hosts, h)
 			h.boot()
 		}
@@ -96,7 +94,7 @@ func (h *fleetHost) podClient() *kubernetes.Clientset {
 
 // failingRequests returns what picket status reports about the requests of the host's pods.
 func (h *fleetHost) failingRequests() string {
-	return finding.Message(h.podRequests.Findings(func() []*corev1.Pod { return core.OwnPods(h.loop.Env) })...)
+	return finding.Message(h.agent().refusals.Findings(func() []*corev1.Pod { return core.OwnPods(h.loop.Env) })...)
 }
 
 // electPods makes the pods of hosts candidates. It returns when the first of them leads.
@@ -345,10 +343,11 @@ func TestKeeperChecksRelayedRequests(t *testing.T) {
 		door.kill()
 		door.boot()
 		f.within(time.Minute, "all are ready", f.allReady)
+		atStart := audit.count()
 		_, stop := f.electPods(shortTiming, f.hosts[1])
 		defer stop()
-		if time.Sleep(30 * time.Second); audit.count() > 0 {
-			t.Errorf("renewals wrote %d audit lines", audit.count())
+		if time.Sleep(30 * time.Second); audit.count() > atStart {
+			t.Errorf("renewals wrote %d audit lines", audit.count()-atStart)
 		}
 		relay, err := f.hosts[2].loop.Fleet.Transport("host-01")
 		if err != nil {
@@ -386,7 +385,7 @@ func TestKeeperChecksRelayedRequests(t *testing.T) {
 			last = send(relay, "PUT", lease, "default/default")
 			send(relay, "GET", lease, "default/unused")
 		}
-		if !strings.HasPrefix(last, "429") || audit.count() == 0 || audit.count() > 12 {
+		if !strings.HasPrefix(last, "429") || audit.count() == atStart || audit.count() > atStart+12 {
 			t.Errorf("after many requests, there are %d audit lines, and a write gets %s", audit.count(), last)
 		}
 		if err := door.changeNodeOf("host-03", func(n *corev1.Node) {

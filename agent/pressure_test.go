@@ -23,9 +23,10 @@ func conditionOf(n *corev1.Node, kind corev1.NodeConditionType) corev1.NodeCondi
 	return corev1.NodeCondition{}
 }
 
-// press has the host look at itself and see this.
+// press has the host measure r, at once and from now on.
 func (h *testHost) press(r hostinfo.Supplies) {
 	h.t.Helper()
+	h.supplies.Store(&r)
 	if err := h.do(func() error { h.loop.hosts.UpdatePressure(r); return nil }); err != nil {
 		h.t.Fatal(err)
 	}
@@ -73,9 +74,7 @@ func TestNodePressure(t *testing.T) {
 				t.Errorf("no taint %s in %v", key, n.Spec.Taints)
 			}
 		}
-		select {
-		case <-h.loop.hosts.DiskPressureBegan:
-		default:
+		if len(collections(h.fake.Take())) == 0 {
 			t.Error("no images are collected")
 		}
 		before := h.onlyPod()

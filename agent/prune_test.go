@@ -254,8 +254,11 @@ func TestPruneNeedsLevel7(t *testing.T) {
 func TestMovedFilesAreNotPruned(t *testing.T) {
 	withGitFleet(t, 2, func(t *testing.T, f *gitFleet) {
 		a, b := f.doors[0], f.doors[1]
-		a.a.cfg.ManifestsPrune = true
-		go func() { _ = a.a.pruneTask().repeat(t.Context()) }()
+		a.kill()
+		a.cfg.ManifestsPrune = true
+		a.boot()
+		f.within(time.Minute, "both doors are ready", f.allReady)
+		a.scan()
 		uid := a.daemonSet("web").UID
 
 		a.set("web.yaml", "") // a slow rollout of a renamed file
@@ -293,7 +296,6 @@ func TestAnotherDoorListsDroppedObjects(t *testing.T) {
 	withGitFleet(t, 1, func(t *testing.T, f *gitFleet) {
 		other := f.addGitHost(true)
 		f.within(time.Minute, "all are ready", f.allReady)
-		go func() { _ = other.a.pruneTask().repeat(t.Context()) }()
 		f.put("web.yaml", "")
 		other.after(2 * pruner.AutomaticQuiet)
 		other.expect(prune.Request{DryRun: true}, "settings web")
@@ -347,9 +349,6 @@ func TestRemovingALeftoverFileEndsItsCondition(t *testing.T) {
 func TestLosingTheDoorOfAMovedFilePrunesNothing(t *testing.T) {
 	withGitFleet(t, 2, func(t *testing.T, f *gitFleet) {
 		a, b := f.doors[0], f.doors[1]
-		for _, h := range f.doors {
-			go func() { _ = h.a.pruneTask().repeat(t.Context()) }()
-		}
 		f.put("old.yaml", configMapOf("old"))
 		for _, h := range f.doors { // one door after the other
 			h.set("old.yaml", "")

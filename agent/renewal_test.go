@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"crypto/x509"
 	"os"
 	"path/filepath"
@@ -61,17 +60,6 @@ func (h *fleetHost) certifyFor(validity time.Duration) {
 	}
 }
 
-// renews runs the jobs for certificates until the test ends or stop is called.
-func (h *fleetHost) renews() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	a := h.agent().certs
-	ended := make(chan struct{}, 2)
-	for _, j := range []periodicTask{a.certificateTask(), a.renewalTask()} {
-		go func() { _ = j.repeat(ctx); ended <- struct{}{} }()
-	}
-	return func() { cancel(); <-ended; <-ended }
-}
-
 func (h *fleetHost) leaf() *x509.Certificate { return h.trust.identity().Certificate.Leaf }
 
 func (h *fleetHost) certificateProblem() string {
@@ -90,10 +78,8 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 		if _, err := f.hosts[0].raiseLevel(); err != nil {
 			t.Fatal(err)
 		}
-		var stops []func()
 		files := map[string]string{}
 		for _, h := range f.hosts {
-			stops = append(stops, h.renews())
 			files[h.cfg.Node.Name] = readText(t, h.cfg.hostCert()) + readText(t, filepath.Join(h.cfg.API.PKI, pki.FileHostKey))
 		}
 		time.Sleep(short + 10*time.Minute)
@@ -111,10 +97,8 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 		}
 		// What is written with renewed certificates reaches all, also a host that boots, and one that comes later.
 		f.hosts[1].apply(webOf("busybox", ""))
-		stops[2]()
 		f.hosts[2].kill()
 		f.hosts[2].boot()
-		stops[2] = f.hosts[2].renews()
 		f.add("late", true)
 		f.within(time.Minute, "web runs everywhere", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(4, 4) }) })
 
@@ -146,9 +130,6 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 				t.Errorf("a deleted host comes back with a certificate from %s", cert.NotBefore)
 			}
 		}
-		for _, stop := range stops {
-			stop()
-		}
 	})
 }
 
@@ -163,9 +144,6 @@ func TestRenewalWaitsForTrust(t *testing.T) {
 		}
 		if _, err := f.hosts[0].raiseLevel(); err != nil {
 			t.Fatal(err)
-		}
-		for _, h := range f.hosts {
-			defer h.renews()()
 		}
 		time.Sleep(25 * time.Minute)
 		for _, h := range f.hosts {

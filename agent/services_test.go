@@ -136,7 +136,8 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 		defer func() { h.stop() }()
 		h.finishUpgrade()
 		h.apply(serviceOf("my-dns", "clusterIP: 10.96.0.10"))
-		h.apply(webOf("busybox:1", ""))
+		const noToken = "automountServiceAccountToken: false" // the token's volume would be a real mount
+		h.apply(webOf("busybox:1", noToken))
 		variables := func() []string {
 			return slices.DeleteFunc(slices.Clone(h.fake.Config(h.running()[0].ID).Env), func(v string) bool { return !strings.HasPrefix(v, "MY_DNS_") })
 		}
@@ -153,14 +154,14 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 		if h.after(25 * time.Second); h.serviceProblem(condition.ServiceProxyMissing.Type) == "" || h.running()[0].ID != before {
 			t.Error("the missing proxy is not reported, or the container has restarted")
 		}
-		h.apply(webOf("busybox:2", ""))
+		h.apply(webOf("busybox:2", noToken))
 		h.after(time.Minute)
 		want := "MY_DNS_SERVICE_HOST=10.96.0.10 MY_DNS_SERVICE_PORT=80 MY_DNS_SERVICE_PORT_HTTP=80 MY_DNS_PORT=tcp://10.96.0.10:80 " +
 			"MY_DNS_PORT_80_TCP=tcp://10.96.0.10:80 MY_DNS_PORT_80_TCP_PROTO=tcp MY_DNS_PORT_80_TCP_PORT=80 MY_DNS_PORT_80_TCP_ADDR=10.96.0.10"
 		if got := strings.Join(variables(), " "); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
-		h.apply(webOf("busybox:3", "enableServiceLinks: false"))
+		h.apply(webOf("busybox:3", noToken+"\n      enableServiceLinks: false"))
 		if h.after(time.Minute); len(variables()) > 0 {
 			t.Errorf("without links: %v", variables())
 		}

@@ -1,12 +1,15 @@
 package agent
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"maps"
+	"os"
 	"path/filepath"
 	goruntime "runtime"
 	"runtime/debug"
@@ -203,7 +206,7 @@ func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) 
 	own, err := s.authority.IssueHost(pki.Host{Node: "host-01", Door: true}, time.Now())
 	s.must(err)
 	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.cfg.API.PKI, true))
-	h.boot()
+	s.boot()
 	s.inLoop(func() {
 		_, err = h.loop.Fleet.Roster.Say("host-01", cluster.RosterMember)
 		s.must(err)
@@ -220,6 +223,30 @@ func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) 
 	}
 	h.after(time.Minute)
 	return s
+}
+
+// boot starts only the loop: the test measures it alone, and gossip would declare the generated hosts failed.
+func (s *hostShare) boot() {
+	cfg, log := s.cfg, slog.New(slog.NewTextHandler(s.testHost.t.Output(), &slog.HandlerOptions{Level: s.level}))
+	s.must(os.MkdirAll(cfg.data().podsDir(), 0o700))
+	trust, err := newTrust(cfg, log)
+	s.must(err)
+	db, err := openStateFile(&cfg, trust)
+	s.must(err)
+	db.NoSync = true
+	f, err := openFleet(cfg, log, db, trust.identity, time.Now)
+	s.must(err)
+	s.loop, err = newLoop(cfg, log, db, s.fake, f)
+	s.must(err)
+	s.loop.LeastWork = s.leastWork
+	ctx, cancel := context.WithCancel(context.Background())
+	go s.loop.run(ctx)
+	s.stop = func() {
+		cancel()
+		<-s.loop.Stopped
+		s.must(db.Close())
+	}
+	s.quiet()
 }
 
 // measureShare measures what the steps cost, or how long the loop's turns take in them. For the turns the loop has a thread of its own, and to

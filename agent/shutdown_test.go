@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +12,7 @@ import (
 
 // shutDown has the host go down; the channel is closed when its agent would end.
 func (h *testHost) shutDown() <-chan struct{} {
-	a := &Agent{loop: h.loop, runtime: h.fake, log: slog.New(slog.DiscardHandler)}
+	a := h.agent()
 	done := make(chan struct{})
 	go func() { defer close(done); a.ShutDown(context.Background()) }()
 	h.quiet()

@@ -68,9 +68,7 @@ func (n fleetNamer) hasSeedIn(fleet string) bool {
 	config := cluster.MembershipConfig{Node: n.cfg.Node.Name, Fleet: fleet, Gossip: cluster.GossipConfig{
 		Bind: c.Bind, Advertise: n.cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: c.GossipKeys,
 	}}
-	if n.cfg.newTransport != nil {
-		config.Gossip.Transport = n.cfg.newTransport()
-	}
+	config.Gossip.Transport = n.cfg.platform().newTransport()
 	answers, err := cluster.FleetAnswers(config)
 	if err != nil {
 		n.trust.warn("FleetNameUnknown", err)

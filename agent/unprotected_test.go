@@ -43,7 +43,6 @@ func TestUnprotectedSecretOfAHostThatJoins(t *testing.T) {
 
 func TestUnprotectedSecretFromABackup(t *testing.T) {
 	withFleet(t, 0, func(t *testing.T, f *testFleet) {
-		f.withAPI = true
 		h, root := f.add("host-01", true), f.caller(pki.User{Name: "root", Role: pki.Admin})
 		h.apply(loginOf)
 		file, err := (&backend{loop: h.loop}).Backup(t.Context())

@@ -2,14 +2,12 @@ package agent
 
 import (
 	"bufio"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -17,7 +15,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/host/usage"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
@@ -26,49 +23,9 @@ import (
 	"github.com/picketd/picket/internal/longtest"
 )
 
-// serveAPI serves the API as Agent.joinFleet does.
-func (h *fleetHost) serveAPI(listener net.Listener) (end func() error) {
-	h.t.Helper()
-	f := h.loop.Fleet
-	b := &backend{loop: h.loop, Meter: usage.NewMeter(h.loop.Env, h.fake), runtime: h.fake}
-	options := api.Options{
-		Cache: h.loop.Cache, Backend: b, TLSConfig: h.trust.tlsConfig(), NodeName: h.cfg.Node.Name, Fleet: fleetAPI{Connection: f}, PeerHandler: h.agent().peerHandler(),
-		Door: f.SelfIsDoor, Levels: b, Backups: b, Joins: h.loop.admission, Audit: h.f.audit, Revocations: b, Confirmations: fleet.Confirmations{Fleet: f}, Refuse: f.RefuseCaller, Keeper: h.loop.leases.Keeper.Host,
-		Leases: &h.loop.leases.Access, Return: h.agent().followDoor().ServeReturn, Vouch: f.Vouch, PodHosts: fleet.PodHosts{Fleet: f},
-	}
-	peers := options.PeerHandler
-	options.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if h.f.peersRefused.Load() {
-			http.Error(w, "refused by the test", http.StatusServiceUnavailable)
-			return
-		}
-		peers.ServeHTTP(w, r)
-	})
-	if h.podRequests != nil {
-		options.PodToken, options.ObservePod = h.loop.Defaults.Issuer.Verify, h.podRequests.Observe
-	}
-	server, err := api.New(options)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(ctx, listener) }()
-	if h.podRequests == nil {
-		return func() error { cancel(); return <-ended }
-	}
-	forPods, err := h.machine.Listen(9749)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	go func() { ended <- server.ServePods(ctx, forPods, options.TLSConfig, nil) }()
-	return func() error { cancel(); return errors.Join(<-ended, <-ended) }
-}
-
 // withGuardedFleet is withFleet with the API on all hosts, at the level that refuses withdrawn certificates.
 func withGuardedFleet(t *testing.T, n int, f func(t *testing.T, f *testFleet)) {
 	withFleet(t, n, func(t *testing.T, fleet *testFleet) {
-		fleet.withAPI = true
 		for _, h := range fleet.hosts {
 			h.kill()
 			h.boot()

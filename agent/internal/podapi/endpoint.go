@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -25,12 +24,16 @@ type Redirect interface {
 	Remove(ctx context.Context) error
 }
 
+// ListenFunc opens a listener, also at an address that the host does not have yet.
+type ListenFunc func(ctx context.Context, network, address string) (net.Listener, error)
+
 // Endpoint keeps the API reachable for the pods of this host.
 type Endpoint struct {
 	Issuer   *Issuer // nil: the API is off
 	Redirect Redirect
 	Port     uint16   // ListenPort, except in tests
 	Kubelet  *Kubelet // nil: the kubelet API is not served
+	Listen   ListenFunc
 	// Serve serves the pods until ctx is done.
 	Serve func(ctx context.Context, l net.Listener, config *tls.Config) error
 	// Report is called with the first status, and whenever the status changes.
@@ -133,7 +136,7 @@ func (e *Endpoint) sync(ctx context.Context) error {
 func (e *Endpoint) claimAddress(ctx context.Context) error {
 	err := e.Redirect.Check(e.Issuer.address)
 	if err == nil && e.listener == nil && e.served == nil {
-		if e.listener, err = freebind.Config().Listen(ctx, "tcp4", netip.AddrPortFrom(e.Issuer.address, e.Port).String()); err != nil {
+		if e.listener, err = e.Listen(ctx, "tcp4", netip.AddrPortFrom(e.Issuer.address, e.Port).String()); err != nil {
 			err = fmt.Errorf("port %d is not free (%w): stop the program that listens there", e.Port, err)
 		}
 	}

@@ -37,6 +37,7 @@ const restartGrace = 30 * time.Second
 // Kubelet serves the kubelet's read API while no other program needs its port. Endpoint runs it.
 type Kubelet struct {
 	Address string
+	Listen  ListenFunc
 	// Installed lists files that show that a kubelet is installed. The port stays free while one of them exists.
 	Installed []string
 	// Serve serves the pods until ctx is done.
@@ -74,7 +75,7 @@ func (k *Kubelet) sync(ctx context.Context, issuer *Issuer) error {
 	if k.served != nil {
 		return nil
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", k.Address)
+	l, err := k.Listen(ctx, "tcp", k.Address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		k.lastBusy = time.Now()

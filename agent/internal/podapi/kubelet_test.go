@@ -25,6 +25,7 @@ func TestKubeletPortIsLeftToOthers(t *testing.T) {
 	configs := make(chan *tls.Config, 1)
 	var reasons []string
 	k := &Kubelet{
+		Listen:  new(net.ListenConfig).Listen,
 		Address: other.Addr().String(), Installed: []string{program}, Notify: func(reason, _ string) { reasons = append(reasons, reason) },
 		Serve: func(ctx context.Context, _ net.Listener, config *tls.Config) error {
 			configs <- config

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/freebind"
 	"github.com/picketd/picket/internal/simtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -118,7 +119,7 @@ func TestDamagedKeyFileIsReportedAndKept(t *testing.T) {
 		var reports []error
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		(&Endpoint{Issuer: i, Redirect: &fakeRedirect{}, Report: func(_ context.Context, s Status) { reports = append(reports, s.Err) }}).Run(ctx)
+		(&Endpoint{Issuer: i, Listen: freebind.Config().Listen, Redirect: &fakeRedirect{}, Report: func(_ context.Context, s Status) { reports = append(reports, s.Err) }}).Run(ctx)
 		if len(reports) != 1 || !strings.Contains(reports[0].Error(), i.keyFile+" is damaged") {
 			t.Errorf("reports: %v", reports)
 		}
@@ -152,7 +153,7 @@ func (r *fakeRedirect) Ensure(context.Context, netip.AddrPort, uint16, ...uint16
 
 func TestHostWithoutNAT(t *testing.T) {
 	i, redirect, noNAT := loadedIssuer(t, t.TempDir(), DefaultAddress), &fakeRedirect{}, errors.New("no table nat")
-	e := &Endpoint{Issuer: i, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
+	e := &Endpoint{Issuer: i, Listen: freebind.Config().Listen, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
 	defer e.stop()
 	for n, step := range []struct {
 		failure          error
@@ -179,7 +180,7 @@ func TestUnsuitableHost(t *testing.T) {
 			i, redirect, p := loadedIssuer(t, t.TempDir(), c.address), &fakeRedirect{}, testPod()
 			p.Spec.ServiceAccountName = c.account
 			i.cache.Set(pods.Resource, p)
-			e := &Endpoint{Issuer: i, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
+			e := &Endpoint{Issuer: i, Listen: freebind.Config().Listen, Redirect: redirect, Serve: func(ctx context.Context, _ net.Listener, _ *tls.Config) error { <-ctx.Done(); return nil }}
 			defer e.stop()
 			if status := e.statusOf(runtime.ErrPodsCannotConnect); status.Harmless != c.harmless {
 				t.Errorf("with a firewall that refuses pods: status %+v", status)
