@@ -3,13 +3,14 @@ package labtest
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/picketd/picket/internal/simtest"
 )
 
 func TestPollReturnsTheLastResult(t *testing.T) {
 	for _, last := range []error{nil, errors.New("last")} {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, func(t *testing.T) {
 			began := time.Now()
 			err := Poll(time.Minute, func() error {
 				if time.Since(began) < time.Minute {

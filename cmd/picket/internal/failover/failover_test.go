@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/rest"
@@ -21,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // testDoor is an HTTPS server on connections in memory. It answers with its name.
@@ -87,7 +87,7 @@ func (f *testFleet) Write(p []byte) (int, error) {
 }
 
 func withFleet(t *testing.T, test func(*testing.T, *testFleet)) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // lets abandoned handshakes time out
 		authority := apitest.NewAuthority(t)
 		start := func(name string) *testDoor {

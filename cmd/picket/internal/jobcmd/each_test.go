@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // scriptedJob is a Job whose hosts depend on the time since its start. A pod's name is its host's name.
@@ -108,7 +108,7 @@ func TestEachEnds(t *testing.T) {
 		"somebody deletes the Job": {steps: [3]step{running, {err: errJobDeleted}}, within: 12 * time.Second, err: "deleted", want: "a: exit code 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtest.Run(t, func(t *testing.T) {
 				s := &scriptedJob{hosts: func(elapsed time.Duration) ([]job.Host, error) {
 					at := tt.steps[min((elapsed+10*time.Second)/(20*time.Second), 2)]
 					return at.hosts, at.err
@@ -131,7 +131,7 @@ func TestEachEnds(t *testing.T) {
 }
 
 func TestEachOutputOfALargeFleet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		hosts := []job.Host{succeededOn("a")}
 		for i := range 4999 {
 			hosts = append(hosts, succeededOn(fmt.Sprintf("h%04d", i)))

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -17,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // rebootNodes returns Nodes from descriptions such as "a door down". A Node is Ready, can reboot and requires no reboot, unless they differ.
@@ -106,7 +106,7 @@ func followSteps(ctx context.Context, steps ...any) (string, error) {
 }
 
 func TestRebootFollowsAcrossTheRebootOfItsDoor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		down := &job.Report{Hosts: []job.Host{{Node: "a", State: job.Rebooting, Message: "the host is rebooting"}, {Node: "b", State: job.Waiting}}}
 		failed := &job.Report{State: job.JobFailed, Message: "b did not return", Finished: &metav1.Time{}, Hosts: []job.Host{
 			{Node: "a", State: job.Succeeded},
@@ -152,7 +152,7 @@ func TestResultOfACompleteReboot(t *testing.T) {
 		{[]any{complete(job.NotPlaced, "")}, `Not rebooted .*no longer matches.*: a\ncomplete: false`},
 		{[]any{complete(job.Missed, "")}, `picket delete job/reboot-x\ncomplete: false`},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		simtest.Run(t, func(t *testing.T) {
 			if got, err := followSteps(t.Context(), c.steps...); err != nil || !regexp.MustCompile(c.want).MatchString(got) {
 				t.Errorf("got %v\n%s\nwant %s", err, got, c.want)
 			}
@@ -161,7 +161,7 @@ func TestResultOfACompleteReboot(t *testing.T) {
 }
 
 func TestRebootStopsFollowing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
 		running := &job.Report{State: job.JobRunning}
 		for _, c := range []struct {
 			then  any
