@@ -42,6 +42,18 @@ func (u *updater) crashAgain() Decision {
 	return u.planAfter(probationTime)
 }
 
+func TestPodOfAJoiningHostIsWatched(t *testing.T) {
+	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03")
+	u.view.Common.Level = watchLevel
+	pod := makePod(2, revB, readySince(u.now)) // ready before the statuses of the other hosts arrived
+	pod.Created = u.now
+	u.o.Pods, u.o.Warm = []Pod{pod}, nil
+	u.planAfter(time.Second)
+	if d := u.crashAgain(); !d.Status.Stuck || !d.Rollback {
+		t.Errorf("stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
+	}
+}
+
 func TestLateFailuresNeedATenth(t *testing.T) {
 	u := newWatcher(t, watchLevel, 20)
 	if d := u.crashAgain(); d.Status.Stuck || d.Rollback {
