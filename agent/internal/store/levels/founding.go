@@ -1,8 +1,10 @@
 package levels
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
@@ -54,6 +56,33 @@ func (f *founding) Ensure() error {
 		return fmt.Errorf("cannot initialize the fleet: %w", err)
 	}
 	return nil
+}
+
+// foundingStep separates the doors that would found a fleet at the same moment. maxFoundingWait limits the wait in a fleet of many doors.
+const foundingStep, maxFoundingWait = time.Second, 5 * time.Second
+
+// WaitForTurn lets the doors before this one found a new fleet. All doors read the same files at once. With different values of
+// objects.HashKey, the first pods would count as outdated. Unlike the other methods, it must be called outside the loop.
+func (f *founding) WaitForTurn(ctx context.Context) error {
+	m, rank := f.manager, 0
+	if m.Fleet.Level() > 0 {
+		return nil
+	}
+	err := m.Do(ctx, func() error {
+		if !f.done && f.initialLevel() > 0 && m.Fleet.SelfIsDoor() {
+			rank = m.Fleet.Doors().Rank(m.Node.Name, "")
+		}
+		return nil
+	})
+	if err != nil || rank == 0 {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(min(time.Duration(rank)*foundingStep, maxFoundingWait)):
+		return nil
+	}
 }
 
 // initialLevel returns the highest level at which the fleet may start; 0 if it is not known to be new.
