@@ -10,14 +10,14 @@ import (
 	"github.com/picketd/picket/internal/longtest"
 )
 
-// RunHosts is Run for simulated hosts, which write files and connect with TLS. It saves work that they do not observe: it collects garbage
-// less often, calls UseMemoryDisk, and leaves ML-KEM out of the key exchange, except in a soak. These settings apply to the whole process,
-// so the test cannot be parallel.
+// RunHosts is Run for simulated hosts, which write files and connect with TLS. It collects garbage less often, and calls UseMemoryDisk.
+// Quick tests also leave ML-KEM out of the key exchange; the other tiers keep it, because bounds on traffic depend on the size of a
+// handshake. These settings apply to the whole process, so the test cannot be parallel.
 func RunHosts(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	UseMemoryDisk(t)
-	if !longtest.Soak() {
+	if !longtest.Enabled() {
 		t.Setenv("GODEBUG", "tlsmlkem=0,"+os.Getenv("GODEBUG"))
 	}
 	Run(t, f)
