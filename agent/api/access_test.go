@@ -327,3 +327,11 @@ func TestAccessReviewOfPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestAProxyAsksAboutTheProfilesOfItsDaemon(t *testing.T) {
+	c := newClient(t, startFleet(t).Host("host-01"), "admin", apitest.Admins)
+	body := fmt.Sprintf(`{"spec":{"user":"admin","groups":[%q],"nonResourceAttributes":{"path":"/debug/pprof/heap","verb":"get"}}}`, apitest.Admins)
+	if r := c.do("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", "application/json", body); !strings.Contains(r.body, `"allowed":true`) {
+		t.Errorf("the review says %d %s", r.code, r.body)
+	}
+}

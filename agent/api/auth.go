@@ -49,6 +49,8 @@ type identity struct {
 	anonymous bool
 	// socket callers came through the unix socket.
 	socket bool
+	// ofProxy is set for the subject of a SubjectAccessReview, with which a proxy asks about the paths of its own daemon.
+	ofProxy bool
 	// host callers are agents of other hosts.
 	host bool
 	// forwardedBy is the door that forwarded the request, or the host that relayed it for a pod; "" for a direct request.

@@ -38,7 +38,9 @@ func (s *Server) serveReview(w http.ResponseWriter, c *call) error {
 			return errInvalid(c, "", field.ErrorList{field.Required(field.NewPath("spec", "user"), "set a user or at least one group")})
 		}
 		r.Status = authorizationv1.SubjectAccessReviewStatus{}
-		r.Status.Allowed, r.Status.Reason = s.accounts.reviewAccess(namedIdentity(r.Spec.User, r.Spec.Groups),
+		subject := namedIdentity(r.Spec.User, r.Spec.Groups)
+		subject.ofProxy = true
+		r.Status.Allowed, r.Status.Reason = s.accounts.reviewAccess(subject,
 			authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: r.Spec.ResourceAttributes, NonResourceAttributes: r.Spec.NonResourceAttributes})
 	case *authorizationv1.SelfSubjectAccessReview:
 		r.Status.Allowed, r.Status.Reason = s.accounts.reviewAccess(c.user, r.Spec)
@@ -78,13 +80,16 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 // pathRefusal returns why the user may not use a non-resource path, or "". Its verbs are the HTTP methods. Every role may read the paths
 // that are not picket's own: discovery, and those that a proxy such as kube-rbac-proxy asks about.
 func (u identity) pathRefusal(path, verb string) string {
-	routes := ownRoutes.at(path)
+	routes, inGroup := ownRoutes.at(path), strings.HasPrefix(path, "/"+route.APIVersion+"/")
+	if u.ofProxy && !inGroup {
+		routes = nil // daemons have a /debug/pprof too
+	}
 	switch r := routes.forMethod(strings.ToUpper(verb)); {
 	case r != nil:
 		return r.refusal(u)
 	case strings.HasPrefix(path, pathPeers):
 		return path + " is only for the agents of other hosts"
-	case verb != verbGet || len(routes) > 0 || strings.HasPrefix(path, "/"+route.APIVersion+"/"):
+	case verb != verbGet || len(routes) > 0 || inGroup:
 		return fmt.Sprintf("%s is not supported on %s", verb, path)
 	case u.role < viewer:
 		return u.missingRole(viewer)
