@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -96,7 +97,8 @@ func (p *imagePuller) ensureUnpinned(ctx context.Context, r runtime.ImageRequest
 		return p.pullOrUseImport(ctx, r, imported)
 	}
 	i, failed := p.cfg.Runtime.EnsureImage(ctx, imported)
-	if failed == nil || IsOfJob(p.pod) { // all hosts of a Job run the same image
+	// All hosts of a Job run the same image. That does not apply to a debug container.
+	if failed == nil || IsOfJob(p.pod) && slices.Contains(podspec.ImageReferences(&p.pod.Spec), r.Ref) {
 		return i, failed
 	}
 	i, err := p.ensureByPolicy(ctx, r)
