@@ -36,16 +36,20 @@ func (t Task) RunDue(_ context.Context, now time.Time) time.Duration {
 // pausedSleep is the shortest sleep while a step is paused. Another step may wait for its result, and must not make the loop spin.
 const pausedSleep = 100 * time.Millisecond
 
+// maxPanics is how often a step may panic in a row. Then the agent exits, and starts again from its saved state.
+const maxPanics = 3
+
 // Round is the work that the loop does after every event.
 type Round struct {
 	env         *Env
 	steps       []Work
 	pausedUntil []time.Time // by step
+	panics      []int       // in a row, by step
 }
 
 // NewRound returns a Round that runs steps in the given order.
 func NewRound(env *Env, steps ...Work) *Round {
-	return &Round{env: env, steps: steps, pausedUntil: make([]time.Time, len(steps))}
+	return &Round{env: env, steps: steps, pausedUntil: make([]time.Time, len(steps)), panics: make([]int, len(steps))}
 }
 
 // Run runs all steps, and returns how long the loop may sleep: at most one Tick. A step that panics is reported, and paused for one Tick.
@@ -57,6 +61,11 @@ func (r *Round) Run(ctx context.Context) time.Duration {
 		} else if err := r.env.Recover(func() { sleep = min(sleep, step.RunDue(ctx, now)) }); err != nil {
 			r.env.ReportFailure("Panic", fmt.Errorf("cannot complete a step of the main loop because of an %w", err))
 			r.pausedUntil[i] = now.Add(Tick)
+			if r.panics[i]++; r.panics[i] == maxPanics {
+				panic(err)
+			}
+		} else {
+			r.panics[i] = 0
 		}
 	}
 	return max(sleep, least)

@@ -57,4 +57,8 @@ func TestAStepThatPanicsIsPausedAndRetried(t *testing.T) {
 			t.Errorf("round %d: %d reports, sleeps %s, the next step ran %d times", i+1, reports, sleep, *other)
 		}
 	}
+	now = now.Add(Tick)
+	if env.Recover(func() { round.Run(t.Context()) }) == nil {
+		t.Error("the agent continues after the third panic in a row")
+	}
 }
