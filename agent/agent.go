@@ -265,6 +265,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		if !a.fleet.CatchUp.Wait(ctx, cluster.ContentsPresent) {
 			a.log.Warn("no other host has responded yet; continuing with the local state")
 		}
+		a.loop.levels.Founding.WaitForTurn(ctx)
 		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects
 			if err := a.loop.levels.Founding.Ensure(); err != nil {
 				a.loop.Warn("FleetNotInitialized", err) // the next write retries

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/longtest"
@@ -51,6 +53,29 @@ func TestFirstSecretOfANewFleetIsProtected(t *testing.T) {
 		}
 		if key, known := plain.loop.Store.Get(objects.HashKey); !known || !key.Withheld {
 			t.Error("the key of the Secret's version is missing, or is not withheld from the plain host")
+		}
+	})
+}
+
+func TestDoorsThatStartTogetherCreateOneHashKey(t *testing.T) {
+	withNewFleet(t, fleetlevel.Known, func(t *testing.T, f *testFleet) {
+		f.net.SetFaults(clustertest.Faults{Delay: 20 * time.Millisecond})
+		f.hosts = []*fleetHost{f.prepare("host-01", true), f.prepare("host-02", true)}
+		for i, h := range f.hosts {
+			h.cfg.Cluster.Join = []string{f.hosts[1-i].machine.Addr().String() + ":9745"}
+			h.boot()
+		}
+		keys := map[[sha256.Size]byte]bool{}
+		for range 3000 {
+			for _, h := range f.hosts {
+				if key, exists := h.loop.Store.Get(objects.HashKey); exists {
+					keys[key.Version.Hash] = true
+				}
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if len(keys) != 1 {
+			t.Errorf("the doors have had %d keys, want 1", len(keys))
 		}
 	})
 }

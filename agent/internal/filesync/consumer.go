@@ -74,9 +74,6 @@ func (f *Consumer) Keep(paths []string) {
 // Apply writes all of the file's objects or none. The record that the file was applied is saved outside the loop. If that record is lost,
 // the file is applied again, which changes nothing.
 func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
-	if err := f.manager.levels.Founding.WaitForTurn(ctx); err != nil {
-		return err
-	}
 	before, _ := f.manager.State.Applied(c.Path)
 	var older state.Contents
 	for _, object := range c.File.Objects {

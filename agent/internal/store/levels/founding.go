@@ -61,27 +61,17 @@ func (f *founding) Ensure() error {
 // foundingStep separates the doors that would found a fleet at the same moment. maxFoundingWait limits the wait in a fleet of many doors.
 const foundingStep, maxFoundingWait = time.Second, 5 * time.Second
 
-// WaitForTurn lets the doors before this one found a new fleet. All doors read the same files at once. With different values of
-// objects.HashKey, the first pods would count as outdated. Unlike the other methods, it must be called outside the loop.
-func (f *founding) WaitForTurn(ctx context.Context) error {
-	m, rank := f.manager, 0
-	if m.Fleet.Level() > 0 {
-		return nil
+// WaitForTurn lets the doors before this one found a new fleet. Doors that start together would otherwise apply their files with different
+// values of objects.HashKey, and the first pods would count as outdated. It must be called outside the loop.
+func (f *founding) WaitForTurn(ctx context.Context) {
+	m := f.manager
+	if m.Fleet.Level() > 0 || f.initialLevel() == 0 || !m.Fleet.SelfIsDoor() {
+		return
 	}
-	err := m.Do(ctx, func() error {
-		if !f.done && f.initialLevel() > 0 && m.Fleet.SelfIsDoor() {
-			rank = m.Fleet.Doors().Rank(m.Node.Name, "")
-		}
-		return nil
-	})
-	if err != nil || rank == 0 {
-		return err
-	}
+	rank := m.Fleet.Doors().Rank(m.Fleet.Settings.Node, "")
 	select {
 	case <-ctx.Done():
-		return ctx.Err()
 	case <-time.After(min(time.Duration(rank)*foundingStep, maxFoundingWait)):
-		return nil
 	}
 }
 
