@@ -283,8 +283,7 @@ func (m *modelRun) revert(step modelStep, revert func()) {
 
 func (m *modelRun) promoteIfHeld(v *modelVersion) {
 	if m.verdicts.held {
-		// Two doors that found a fleet at the same moment hash the contents of a file with different keys, which restarts its pods.
-		if m.good == nil && (m.installer != viaFile || !m.twoDoors) {
+		if m.good == nil {
 			m.failf("Reported: the installation waits for a promotion")
 		}
 		if v.released = true; v == m.good {
