@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
 	"regexp"
 	"strings"
@@ -33,11 +34,8 @@ func functionsOf(t *testing.T, dir string) map[string]bool {
 			}
 			name := f.Name.Name
 			if f.Recv != nil {
-				receiver := f.Recv.List[0].Type
-				if pointer, ok := receiver.(*ast.StarExpr); ok {
-					receiver = pointer.X
-				}
-				name = receiver.(*ast.Ident).Name + "." + name
+				receiver, _, _ := strings.Cut(types.ExprString(f.Recv.List[0].Type), "[") // without type parameters
+				name = strings.TrimPrefix(receiver, "*") + "." + name
 			}
 			functions[name] = true
 		}
