@@ -81,7 +81,7 @@ func newImageImport(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 
 func importImages(ctx context.Context, client *rest.RESTClient, path string, streams genericiooptions.IOStreams) error {
 	var size int64
-	var archive io.Reader = streams.In
+	archive := streams.In
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
