@@ -147,9 +147,11 @@ func (u identity) reviewRules() authorizationv1.SubjectRulesReviewStatus {
 		}})
 	}
 	for _, r := range ownRoutes.filter(func(r ownRoute) bool { return r.refusal(u) == "" }) {
-		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{
-			Verbs: []string{strings.ToLower(r.method)}, NonResourceURLs: []string{r.pattern.Wildcard()},
-		})
+		verbs := []string{strings.ToLower(r.method)}
+		if r.method == anyMethod { // kubectl would print a wildcard before all resources
+			verbs = []string{verbGet, "post", "put", verbPatch, verbDelete}
+		}
+		status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: verbs, NonResourceURLs: []string{r.pattern.Wildcard()}})
 	}
 	return status
 }
