@@ -263,7 +263,7 @@ linters:
             - github.com/picketd/picket/internal/typo$
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/{job,overrides}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/internal/{job,overrides,podspec,shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax

@@ -32,7 +32,9 @@ var allowedImports = map[string][]string{
 	"github.com/google/uuid":                          {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
 	"github.com/picketd/picket/internal/overrides":    nil,
 	"github.com/picketd/picket/internal/podreason":    nil,
+	"github.com/picketd/picket/internal/podspec":      nil,
 	"github.com/picketd/picket/internal/revisionmeta": nil,
+	"github.com/picketd/picket/internal/shortlist":    nil,
 
 	"k8s.io/api/apps/v1":                                      nil,
 	"k8s.io/api/core/v1":                                      nil,
