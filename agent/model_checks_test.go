@@ -124,7 +124,7 @@ func (m *modelRun) checkInvariants() {
 		}
 		m.checkUnavailable()
 	}
-	m.checkReported()
+	m.checkReported(m.stored("DaemonSet/web"))
 }
 
 // hasSoaked allows one second, because Kubernetes' timestamps have whole seconds.

@@ -44,7 +44,7 @@ func (m *modelRun) connect() {
 	h := m.door()
 	h.loop.Cache.Observe(objects.ResourceDaemonSets, func(types.NamespacedName, api.Object) { m.wake() })
 	b := h.backend()
-	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: b, NodeName: h.name, Levels: b})
+	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: modelBackend{b, m}, NodeName: h.name, Levels: b})
 	m.must(err)
 	admin := &x509.Certificate{Subject: pkix.Name{CommonName: "ana", Organization: []string{"picket:admins"}}, NotAfter: time.Now().AddDate(1, 0, 0)}
 	transport := server.Inside(&http.Request{TLS: &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{admin}}}})

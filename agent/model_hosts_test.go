@@ -281,7 +281,7 @@ func (m *modelRun) disturb(step modelStep) {
 		m.pass(time.Second)
 		m.startAgent(h)
 	case amidNewHost:
-		m.addHost(false)
+		m.addHost(m.twoDoors && m.owner != viaFile) // a new door would lack the file
 	case amidPartition:
 		defer m.net.Heal() // after a failure too, or connections never close
 		m.isolate(h)

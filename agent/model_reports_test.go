@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/report"
 )
@@ -50,9 +52,28 @@ func (m *modelRun) verdictsOf(ds *appsv1.DaemonSet) modelVerdicts {
 	return v
 }
 
+// modelBackend records what the fastest client reads after it has written a Secret: the DaemonSet before the loop's next round.
+type modelBackend struct {
+	*backend
+	run *modelRun
+}
+
+func (b modelBackend) Write(ctx context.Context, w api.Write) (written api.Object, err error) {
+	if b.run.afterSecret = nil; w.Resource != modelResource("Secret/") {
+		return b.backend.Write(ctx, w)
+	}
+	err = b.loop.Do(ctx, func() (err error) {
+		b.loop.Refresh()
+		written, err = b.loop.routeWrite(w)
+		b.run.afterSecret = b.run.stored("DaemonSet/web")
+		return err
+	})
+	return written, err
+}
+
 // checkReported checks that no client reports success unless the wanted version runs.
-func (m *modelRun) checkReported() {
-	ds, _ := m.stored("DaemonSet/web").(*appsv1.DaemonSet)
+func (m *modelRun) checkReported(read api.Object) {
+	ds, _ := read.(*appsv1.DaemonSet)
 	if ds == nil || m.door().end == nil {
 		return
 	}

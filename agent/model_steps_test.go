@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -35,6 +36,8 @@ type modelRun struct {
 	written  map[string]bool // all objects that the user has ever written
 	verdicts modelVerdicts
 	executed axisValues // in this step
+
+	afterSecret api.Object // the DaemonSet at the response to the last write, if that was for a Secret
 }
 
 // runSequence returns the values that each step has executed.
@@ -87,6 +90,10 @@ func (m *modelRun) runStep(n int) {
 	m.beginChange(client, step, m.newVersion(m.edited(good.app, n, step.failure, 1), step.failure))
 	switch {
 	case step.meanwhile == amidCorrection:
+		reachesAll := step.failure == failsLate && !m.hasWaves() && step.change != editOverride
+		if reachesAll && m.policy.has(policyRollback) && !m.failureEscapes() {
+			m.correctBadly(client, step, m.newVersion(m.edited(good.app, n, failsAtOnce, 3), failsAtOnce))
+		}
 	case step.failure != failsNever:
 		if m.awaitFailure(); step.retries && m.wanted.retired {
 			m.submit(client, m.newVersion(m.wanted.app, step.failure), step.gap)
@@ -162,12 +169,13 @@ func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion
 
 // submit writes a version. Clients begin to wait when all of it is written.
 func (m *modelRun) submit(client axisValue, v *modelVersion, gap time.Duration) {
-	m.versions, m.wanted = append(m.versions, v), nil
+	m.versions, m.wanted, m.afterSecret = append(m.versions, v), nil, nil
 	m.write(client, v.app, gap)
 	if (client == viaHelm3 || client == viaHelm4) && m.policy.has(policyConfig) {
 		m.deleteDroppedConfigMaps(v.app)
 	}
 	m.wanted = v
+	m.checkReported(m.afterSecret)
 	m.advance(0)
 }
 
@@ -184,6 +192,18 @@ func (m *modelRun) correct(client axisValue, step modelStep, v *modelVersion) {
 	m.isolate(canary)
 	m.submit(client, v, step.gap)
 	m.pass(m.deadline() + 5*time.Second)
+}
+
+// correctBadly submits another bad version when the wanted version has crashed once on every host. The rollback must skip both.
+func (m *modelRun) correctBadly(client axisValue, step modelStep, v *modelVersion) {
+	defer func(before bool) { m.recovers = before }(m.recovers)
+	m.recovers = true
+	m.await("the update ends", func() bool { return m.verdicts.allSucceed() })
+	m.markDeployed()
+	m.await("all daemons crash", func() bool { return len(m.wanted.crashes) == len(m.machines) })
+	m.pass(15 * time.Second)
+	m.submit(client, v, step.gap)
+	m.awaitFailure()
 }
 
 // awaitFailure waits for the halt or the rollback.

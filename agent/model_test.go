@@ -83,14 +83,16 @@ var pinnedSeeds = []uint64{
 	13,       // a file removes an account; a renamed container is rolled back
 	14,       // a host loses its pod during a halt
 	70,       // the ConfigMap and the template arrive separately
-	89, 1502, // a joining host is the first to fail
+	89, 1502, // a host joins during a bad change
 	112, 613, 1735, // prune meets a role in use, an adoption by Helm 3, and a late failure
 	167,       // an installation's Secret arrives after its DaemonSet
+	179,       // a client reads the status right after it has written a Secret
 	206,       // a file corrects only an object that the DaemonSet uses
 	276, 2603, // a Secret is reverted after a host joins or reboots
 	370,  // a rollback and a correction are concurrent
 	437,  // kubectl has an empty patch after a rollback
 	1337, // the canary's old pod is already down
+	1795, // the correction of a late failure is bad too
 	2284, // Helm 3 sends no patch after a rollback
 	2649, // the DaemonSet is written before a late failure
 	3397, // a Secret and the DaemonSet's metadata change together
