@@ -21,7 +21,8 @@ import (
 )
 
 // access is who may do what: the least of the roles viewer, operator and admin; or anybody, without a certificate; or who has one,
-// whatever it gives; or hosts, and nobody else. A route that is not here fails the test.
+// whatever it gives; or hosts, and nobody else. A resource or verb that is not here fails the test. The paths are a sample:
+// TestOwnRoutesWithEveryRole covers every row of ownRoutes.
 const access = `
 configmaps               get list watch                                  viewer
 configmaps               create delete deletecollection patch update     admin
