@@ -116,6 +116,7 @@ type modelSequence struct {
 	mounts   bool // the pod also has a subPath and a Secret volume
 	rereads  bool // the daemon watches its configuration file
 	recovers bool // after a late crash, the daemon runs for another minute
+	slowJoin bool // a new host gets the DaemonSet some seconds before the statuses of the other hosts
 }
 
 // modelStep is one change, with its correction if it is bad or was reverted.
@@ -152,6 +153,7 @@ func drawSequence(seed uint64) modelSequence {
 	if r.IntN(5) > 0 {
 		q.installer = q.steps[0].owner
 	}
+	q.slowJoin = r.IntN(2) == 0
 	return q
 }
 

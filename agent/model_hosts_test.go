@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -45,9 +47,11 @@ type modelProcess struct {
 	exitAt  time.Time // zero if it keeps running
 }
 
+func modelHostName(index int) string { return fmt.Sprintf("host-%02d", index+1) }
+
 func (m *modelRun) addHost(door bool) {
 	i := len(m.machines)
-	h := &modelHost{name: fmt.Sprintf("host-%02d", i+1), canary: i == m.canary, database: i != (m.canary+1)%3, brokenAt: map[string]time.Time{}}
+	h := &modelHost{name: modelHostName(i), canary: i == m.canary, database: i != (m.canary+1)%3, brokenAt: map[string]time.Time{}}
 	h.disturbed, h.away = m.wanted != nil, m.wanted != nil
 	h.gitHost = &gitHost{fleetHost: m.prepare(h.name, door)}
 	m.t.Cleanup(func() { m.must(pod.RemoveTree(h.dir)) })
@@ -58,7 +62,7 @@ func (m *modelRun) addHost(door bool) {
 	h.peerHandler = func(a *Agent) http.Handler {
 		h.a = a
 		a.prepareManifests(slog.New(slog.DiscardHandler))
-		return a.peerHandler()
+		return m.delayStatuses(h, a.peerHandler())
 	}
 	h.fake.UseTags(&m.registry)
 	h.fake.SetSend(func(runtime.Event) { m.wake() })
@@ -74,6 +78,24 @@ func (m *modelRun) addHost(door bool) {
 	})
 	m.hosts, m.machines = append(m.hosts, h.fleetHost), append(m.machines, h)
 	m.startAgent(h)
+}
+
+// statusDelay is how much later than the objects the statuses arrive in a slow join.
+const statusDelay = 2 * time.Second
+
+// delayStatuses slows down the two ways in which a joining host gets statuses: pushes to that host, and its comparison of the second set.
+func (m *modelRun) delayStatuses(h *modelHost, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if joining := m.joining.Load(); joining != nil {
+			body, _ := io.ReadAll(r.Body) // after an error, next rejects the incomplete body
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			route := path.Base(r.URL.Path)
+			if route == "push" && h.name == *joining || route == "buckets" && bytes.HasPrefix(body, []byte{1}) {
+				time.Sleep(statusDelay)
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func (m *modelRun) startAgent(h *modelHost) {
@@ -281,6 +303,10 @@ func (m *modelRun) disturb(step modelStep) {
 		m.pass(time.Second)
 		m.startAgent(h)
 	case amidNewHost:
+		if m.slowJoin {
+			m.joining.Store(new(modelHostName(len(m.machines))))
+			defer m.joining.Store(nil)
+		}
 		m.addHost(m.twoDoors && m.owner != viaFile) // a new door would lack the file
 	case amidPartition:
 		defer m.net.Heal() // after a failure too, or connections never close

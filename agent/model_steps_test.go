@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
@@ -15,7 +16,7 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// modelRun executes a sequence. Only the test's goroutine uses it, except for wake and logf.
+// modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf and joining.
 type modelRun struct {
 	*testFleet
 	modelSequence
@@ -24,6 +25,7 @@ type modelRun struct {
 	registry runtimetest.Tags
 	woken    chan struct{}
 	began    time.Time
+	joining  atomic.Pointer[string] // the name of the host, during a slow join
 
 	beforeGood *modelVersion // the good version of the previous step
 

@@ -80,10 +80,10 @@ func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
 
 // pinnedSeeds have rarer situations. Each fails without one of the mechanisms that the test protects.
 var pinnedSeeds = []uint64{
-	13,       // a file removes an account; a renamed container is rolled back
-	14,       // a host loses its pod during a halt
-	70,       // the ConfigMap and the template arrive separately
-	89, 1502, // a host joins during a bad change
+	13,      // a file removes an account; a renamed container is rolled back
+	14,      // a host loses its pod during a halt
+	70,      // the ConfigMap and the template arrive separately
+	17, 166, // a host joins during a bad change, and creates its pod before it has the statuses of the others
 	112, 613, 1735, // prune meets a role in use, an adoption by Helm 3, and a late failure
 	167,       // an installation's Secret arrives after its DaemonSet
 	179,       // a client reads the status right after it has written a Secret
