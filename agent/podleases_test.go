@@ -169,6 +169,26 @@ func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
 	})
 }
 
+// A host that is cut off notices the failure of one door after the other. Its leader must not wait for the next door before it steps down.
+func TestRequestsFailQuicklyAtTheNextKeeper(t *testing.T) {
+	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
+		f.guard()
+		plain := f.hosts[3]
+		leases := plain.podClient().CoordinationV1().Leases("default")
+		f.net.Drop(func(x clustertest.Traffic) bool { return x.Port == 9746 && (x.From == "host-04" || x.To == "host-04") })
+		_, err := leases.Get(t.Context(), "l", metav1.GetOptions{})
+		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "the door host-01")
+		f.hosts[0].kill()
+		f.within(time.Minute, "host-02 is elected", func() bool { keeper, _ := plain.loop.leases.Keeper.Host(); return keeper == "host-02" })
+		began := time.Now()
+		_, err = leases.Get(t.Context(), "l", metav1.GetOptions{})
+		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "the door host-02")
+		if took, left := time.Since(began), shortTiming.lease-shortTiming.renew-shortTiming.retry; took >= left {
+			t.Errorf("the request fails after %s, but a leader has only %s to step down", took, left)
+		}
+	})
+}
+
 // A door that has given up on the other doors is still no majority.
 func TestReapedDoorsCountForLeases(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {

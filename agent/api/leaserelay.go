@@ -17,18 +17,19 @@ import (
 )
 
 // When client-go cannot renew a Lease, it may try to release the Lease before it stops leading. If that request hung, the leader would
-// outlast its Lease. So after one request has timed out, further requests fail quickly until the keeper responds again.
+// outlast its Lease. So after one request has failed, further requests fail quickly until a keeper responds. That includes the next
+// keeper: a host that is cut off elects one door after the other, as it notices their failures.
 const (
 	// relayTimeout bounds a relayed request, or the start of a watch.
 	relayTimeout = 2 * time.Second
-	// probeWait is how long a request waits for a sign that a silent keeper responds again.
+	// probeWait is how long a request waits for a sign that the keeper responds.
 	probeWait = 250 * time.Millisecond
 )
 
 // leaseRelay sends the requests of this host's pods to the keeper. It is safe for concurrent use.
 type leaseRelay struct {
 	*hostClient
-	silent atomic.Pointer[string] // the keeper that did not respond in time; nil if there is none
+	failed atomic.Bool // a request has reached no keeper, and no probe has succeeded since
 	probes singleflight.Group
 }
 
@@ -59,9 +60,7 @@ func (l *leaseRelay) send(w http.ResponseWriter, c *call, keeper string) error {
 		body, err = io.ReadAll(io.LimitReader(res.Body, maxRemoteResponse))
 	}
 	if err != nil {
-		if ctx.Err() != nil && c.Context().Err() == nil { // a timeout, not a client that disconnected
-			l.silent.Store(&keeper)
-		}
+		l.failed.Store(true) // also if the client gave up first, at its renew deadline
 		return errKeeperUnreachable(keeper, err)
 	}
 	if res.StatusCode/100 != 2 {
@@ -93,10 +92,9 @@ func copyHeader(w http.ResponseWriter, res *http.Response) {
 	w.WriteHeader(res.StatusCode)
 }
 
-// responds returns false if the keeper was silent, and does not answer a probe within probeWait. The probe continues after that.
+// responds returns false if a request has failed, and the keeper does not answer a probe within probeWait. The probe continues after that.
 func (l *leaseRelay) responds(keeper string, transport http.RoundTripper) bool {
-	silent := l.silent.Load()
-	if silent == nil || *silent != keeper {
+	if !l.failed.Load() {
 		return true
 	}
 	probe := l.probes.DoChan(keeper, func() (any, error) {
@@ -108,7 +106,7 @@ func (l *leaseRelay) responds(keeper string, transport http.RoundTripper) bool {
 			_, _, err = q.roundTrip(transport, r)
 		}
 		if err == nil {
-			l.silent.CompareAndSwap(silent, nil)
+			l.failed.Store(false)
 		}
 		return nil, err
 	})

@@ -82,6 +82,7 @@ func (p *podLeases) serve(w http.ResponseWriter, c *call) error {
 		return p.relay.send(w, c, keeper)
 	}
 	if err := s.hosts.leases.Confirm(); err != nil {
+		p.relay.failed.Store(true)
 		return errNoKeeper(err)
 	}
 	return p.serveLocal(w, c)
