@@ -1,5 +1,7 @@
 package daemonset
 
+import "slices"
+
 // Waves add one number, the stage, to the view; the rule in turn.go is unchanged. A host whose wave is not open abstains, like a host that
 // cannot create its next pod. Clauses refer to the section on waves in docs/design/rollouts.md.
 
@@ -118,6 +120,15 @@ func (t Turn) isUntried(self Peer, waves []Wave) bool {
 		}
 	}
 	return needed && (left || !kept)
+}
+
+// isStuck reports whether the open wave is untried, and no reachable host of the wave is about to change that.
+func (t Turn) isStuck(self Peer, waves []Wave) bool {
+	wave, _ := t.View.Stage.currentWave()
+	return t.isUntried(self, waves) && !slices.ContainsFunc(t.View.sortedNames(), func(node string) bool {
+		p := t.peerOrSelf(node, self)
+		return p.Home == wave && t.View.isCounted(node) && p.Placed && !p.Failed && !p.SteppedAside && !t.hasSoaked(p)
+	})
 }
 
 // mayUpdateOutsideWave reports whether a host whose wave is closed may be in a turn that it began under another version (clause r). No

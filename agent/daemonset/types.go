@@ -193,7 +193,7 @@ type Decision struct {
 	Returned []string
 	// Stage is the next stage of an update in waves, for a door to write; 0 while the current stage is not complete.
 	Stage uint
-	// Untried: the open wave does not end by itself, because none of its hosts has run the revision for the soak time.
+	// Untried: the open wave does not end by itself, because none of its hosts has run the revision for the soak time, or is trying to.
 	Untried bool
 	// Rollback: the update has failed, and a door must write the previous revision.
 	Rollback bool

@@ -266,5 +266,5 @@ func (p *planner) advanceStage() {
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
-	p.Untried = p.rule.isUntried(self, p.view.Waves)
+	p.Untried = p.rule.isStuck(self, p.view.Waves)
 }

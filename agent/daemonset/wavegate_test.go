@@ -115,3 +115,24 @@ func TestFallback(t *testing.T) {
 		}
 	}
 }
+
+// Users are told that a wave is stuck from the last plan, which may be older than the statuses that they see.
+func TestAWaveIsNotStuckWhileItsHostTries(t *testing.T) {
+	for name, c := range map[string]struct {
+		canary func(*PeerStatus)
+		want   bool
+	}{
+		"it soaks":                  {tells(func(s *Status) { s.Code = CodeSoaking }), false},
+		"it updates":                {tells(func(s *Status) { s.Updating, s.Available = true, false }), false},
+		"it has an earlier view":    {tells(func(s *Status) { s.View = Digest{1} }), false},
+		"it has soaked":             {func(*PeerStatus) {}, false},
+		"it does not run a pod":     {tells(func(s *Status) { *s = Status{Node: s.Node, View: s.View, Generation: s.Generation} }), true},
+		"it was lost before a turn": {func(w *PeerStatus) { lost(w); w.Status.Revision, w.Status.Updated = revA, false }, true},
+	} {
+		u := newGated(t)
+		u.hear("host-02", c.canary)
+		if got := u.plan().Untried; got != c.want {
+			t.Errorf("%s: the wave is stuck: %v", name, got)
+		}
+	}
+}
