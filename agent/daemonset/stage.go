@@ -127,7 +127,8 @@ func (t Turn) isStuck(self Peer, waves []Wave) bool {
 	wave, _ := t.View.Stage.currentWave()
 	return t.isUntried(self, waves) && !slices.ContainsFunc(t.View.sortedNames(), func(node string) bool {
 		p := t.peerOrSelf(node, self)
-		return p.Home == wave && t.View.isCounted(node) && p.Placed && !p.Failed && !p.SteppedAside && !t.hasSoaked(p)
+		unable := p.Failed || p.SteppedAside || p.isAbstaining() && p.Wave == 0 // with a wave, it only lacks the stage
+		return p.Home == wave && t.View.isCounted(node) && !unable && !t.hasSoaked(p)
 	})
 }
 

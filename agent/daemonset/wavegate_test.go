@@ -127,6 +127,7 @@ func TestAWaveIsNotStuckWhileItsHostTries(t *testing.T) {
 		"it has an earlier view":    {tells(func(s *Status) { s.View = Digest{1} }), false},
 		"it has soaked":             {func(*PeerStatus) {}, false},
 		"it does not run a pod":     {tells(func(s *Status) { *s = Status{Node: s.Node, View: s.View, Generation: s.Generation} }), true},
+		"it cannot create the pod":  {tells(func(s *Status) { s.Revision, s.Updated, s.Aside = revA, false, true }), true},
 		"it was lost before a turn": {func(w *PeerStatus) { lost(w); w.Status.Revision, w.Status.Updated = revA, false }, true},
 	} {
 		u := newGated(t)
