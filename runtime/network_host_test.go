@@ -42,6 +42,7 @@ func insideBy(t *testing.T, cmd *exec.Cmd) bool {
 			t.Fatal(err)
 		}
 		run(t, "ip", "link", "set", "lo", "up")
+		run(t, "sh", "-ec", forwardingOff) // a new network inherits the setting of this machine
 		return true
 	}
 	cmd.Args = append(cmd.Args, "-test.run=^"+t.Name()+"$", "-test.v")

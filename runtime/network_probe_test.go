@@ -25,6 +25,7 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 	h.reopen()
 	p := aPod()
 	h.setUp(p)
+	_ = h.Close() // it would turn forwarding on again
 	echo(t, world, ":53", "world")
 	const (
 		chain  = "nft 'add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }; "
@@ -55,7 +56,7 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 		{name: "redirected", rules: "iptables -t nat -I PREROUTING -p udp --dport 53 -j DNAT --to 192.0.2.2", undo: "iptables -t nat -D PREROUTING 1"},
 		{name: "strict reverse path", rules: "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter"},
 		{name: "bogons are blocked", rules: "iptables -I FORWARD -d 198.51.100.0/24 -j DROP", undo: "iptables -D FORWARD 1"},
-		{name: "forwarding is off", rules: "echo 0 >/proc/sys/net/ipv4/ip_forward", want: "sysctl -w net.ipv4.ip_forward=1"},
+		{name: "forwarding is off", rules: "echo 0 >/proc/sys/net/ipv4/conf/uplink/forwarding", want: "sysctl -w net.ipv4.conf.uplink.forwarding=1"},
 	} {
 		run(t, "sh", "-c", c.rules)
 		state := func() string {
@@ -84,6 +85,7 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 		}
 		run(t, "sh", "-c", "nft 'add table inet own; delete table inet own'; "+c.undo)
 	}
+	h.open()
 	h.setUp(aPod()) // turns forwarding on
 	run(t, "sh", "-c", "ip link add idle up type veth && ip addr add 203.0.113.1/24 dev idle && ip route replace default dev idle")
 	if err := h.config.CheckForwarding(t.Context()); err != nil {
@@ -98,7 +100,7 @@ func macOf(t *testing.T, netns, link string) string {
 }
 
 // Without a default route the check uses the uplink's subnet. It covers each address family of the pods. The agent notices changes of
-// iptables-legacy and of sysctls, which have no generation.
+// iptables-legacy, which has no generation.
 func TestForwardingCheckOfBothFamilies(t *testing.T) {
 	if !inside(t) {
 		return
@@ -113,7 +115,6 @@ func TestForwardingCheckOfBothFamilies(t *testing.T) {
 		{"ip6tables -I FORWARD -j DROP", "table ip6 filter blocks outgoing pod traffic", "ip6tables -D FORWARD 1"},
 		{"ip6tables -I FORWARD -i uplink -j DROP", "table ip6 filter blocks replies to pods", "ip6tables -D FORWARD 1"},
 		{"iptables-legacy -I FORWARD -j DROP", "iptables-legacy", "iptables-legacy -D FORWARD 1"},
-		{"echo 0 >/proc/sys/net/ipv6/conf/all/forwarding", "net.ipv6.conf.all.forwarding=1", "echo 1 >/proc/sys/net/ipv6/conf/all/forwarding"},
 	} {
 		run(t, "sh", "-c", c[0])
 		h.awaitRefusal(c[1])

@@ -157,6 +157,7 @@ func (c Config) networkConfig() network.Config {
 	return network.Config{
 		Bridge: c.BridgeName(), PodCIDR: c.PodCIDR, MTU: c.PodMTU, CNIConf: c.CNIConf, CNIBin: c.CNIBin,
 		Dir: filepath.Join(c.DataDir, "cni"), SyncInterval: c.Pulse, NoTestPackets: c.SkipFirewallCheck, Log: c.Log, Ranges: c.PodRanges,
+		ForwardAll: c.ForwardAll,
 	}
 }
 
@@ -195,6 +196,14 @@ func (c Config) CheckPodCIDR() error { return c.networkConfig().CheckPodCIDR() }
 // packets do not leave the host. While no pod is on the bridge it returns nil.
 func (c Config) CheckForwarding(ctx context.Context) error {
 	return c.networkConfig().CheckForwarding(ctx)
+}
+
+// CheckKernel returns an error if the host cannot create the interfaces and rules of the built-in network. It changes nothing.
+func (c Config) CheckKernel(ctx context.Context) error { return c.networkConfig().CheckKernel(ctx) }
+
+// OpenForwarding returns a warning if the host forwards all packets, perhaps only because an earlier release turned that on; otherwise "".
+func (c Config) OpenForwarding(ctx context.Context) string {
+	return network.New(c.networkConfig(), namespace.NewDir(c.RunDir)).OpenForwarding(ctx)
 }
 
 // dialTimeout bounds a connection attempt within the pod, which is immediate unless a firewall rule in the pod drops it.

@@ -51,6 +51,8 @@ type Config struct {
 	PodMTU  int    // of the built-in bridge network; 0: the MTU of the host's uplink
 	// PodRanges returns the current ranges, which replace PodCIDR for new pods. It must be cheap and safe for concurrent use. It may be nil.
 	PodRanges func() PodRanges
+	// ForwardAll makes the host forward all packets once a pod is on the built-in network, and not only those that pods need.
+	ForwardAll bool
 	// SkipFirewallCheck limits CheckForwarding and NetworkRefused to sysctls: no test packet is injected. A Redirect does not
 	// connect from pods.
 	SkipFirewallCheck bool

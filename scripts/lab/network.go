@@ -150,6 +150,10 @@ func (h *Host) connectToBridge() error {
 	if err := runIP(h.Namespace, setup...); err != nil {
 		return err
 	}
+	// A new namespace inherits the setting of this machine, but a new server does not forward.
+	if err := runInNamespace(h.Namespace, exec.Command("sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward")); err != nil {
+		return fmt.Errorf("cannot turn off forwarding: %w", err)
+	}
 	return h.lab.awaitForwarding(h.Name)
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,6 +24,17 @@ import (
 
 // portPollInterval is the time between two checks whether the bridge forwards a new pod's packets.
 const portPollInterval = time.Millisecond
+
+// The names of picket's interfaces begin with these prefixes, by which the files in configs/network keep network managers away from them.
+const (
+	linkPrefix = "picket"
+	portPrefix = "vethpk"
+)
+
+// IsOwnLink reports whether an interface was created by a picketd.
+func IsOwnLink(name string) bool {
+	return strings.HasPrefix(name, linkPrefix) || strings.HasPrefix(name, portPrefix)
+}
 
 // plugins runs CNI plugins. For the built-in network it does the work of the plugins bridge, host-local and portmap itself: not every
 // distribution has them, their dozens of processes take six times as much processor time, and portmap reads all tracked connections into
@@ -120,7 +132,7 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 		err = c.createInterface(result)
 	}
 	if err == nil {
-		err = errors.Join(ip.EnableForward(result.IPs), c.nat.addMasquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
+		err = errors.Join(c.syncForwarding(), c.nat.addMasquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
 	}
 	if err != nil {
 		return nil, err
@@ -197,9 +209,7 @@ func (c *bridgeCall) createVeth(bridge netlink.Link, mtu int) (string, error) {
 	defer netns.Close()
 	port := &netlink.Veth{LinkAttrs: netlink.NewLinkAttrs(), PeerName: podInterface, PeerNamespace: netlink.NsFd(netns.Fd())}
 	port.MasterIndex, port.Flags, port.MTU = bridge.Attrs().Index, net.FlagUp, mtu
-	if port.Name, err = ip.RandomVethName(); err != nil {
-		return "", err
-	}
+	port.Name = fmt.Sprintf("%s%08x", portPrefix, rand.Uint32())
 	if err := netlink.LinkAdd(port); err != nil {
 		return "", err
 	}

@@ -55,7 +55,7 @@ func (n *Network) listsToAttach(ctx context.Context, link *podLink) (cniLists, e
 	}
 	subnets, err := n.cfg.subnetsToAttach(link)
 	if err == nil {
-		err = n.firewall.keepRouterAdvertisements(subnets)
+		err = n.syncForwarding(subnets...)
 	}
 	if err != nil {
 		return cniLists{}, err
@@ -250,6 +250,8 @@ func (c Config) cniError(err error) error {
 		return fmt.Errorf("the pod network's bridge keeps the address of an earlier configuration until the host reboots: %w", err)
 	case strings.Contains(text, "failed to locate iptables"), strings.Contains(text, `"iptables": executable file not found`):
 		return fmt.Errorf("iptables is not in picketd's PATH (install the package iptables, even if the host uses nftables; on RHEL, iptables-nft): %w", err)
+	case strings.Contains(text, noKernelModule):
+		return fmt.Errorf("%s: %w", missingModules, err)
 	case strings.Contains(text, noLegacyTables):
 		return fmt.Errorf("this kernel does not support legacy iptables: run update-alternatives --set iptables /usr/sbin/iptables-nft, and the same "+
 			"for ip6tables: %w", err)

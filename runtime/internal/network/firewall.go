@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -71,26 +68,6 @@ func (c Config) iptablesCommands() (commands []string) {
 	return commands
 }
 
-// keepRouterAdvertisements keeps accept_ra effective once IPv6 forwarding is on for pods. A forwarding host ignores advertisements by
-// default, and would lose the address and default route that it got from them when the last advertisement expires.
-func (f *firewall) keepRouterAdvertisements(subnets []netip.Prefix) error {
-	const conf = "/proc/sys/net/ipv6/conf/"
-	if forwards, err := os.ReadFile(conf + "all/forwarding"); len(inFamily("ip6tables", subnets)) == 0 || err != nil || strings.TrimSpace(string(forwards)) != "0" {
-		return nil // pods have no IPv6 addresses, or the host forwarded before
-	}
-	files, _ := filepath.Glob(conf + "*/accept_ra") // the pattern is well-formed
-	for _, file := range files {
-		accepts, err := os.ReadFile(file)
-		if err != nil || strings.TrimSpace(string(accepts)) != "1" {
-			continue // it ignores advertisements anyway, or has just been removed
-		}
-		if err := os.WriteFile(file, []byte("2"), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("cannot configure the host to accept IPv6 router advertisements while it forwards pod traffic: %w", err)
-		}
-	}
-	return nil
-}
-
 // CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network: the host sends the
 // pods' packets to that interface. A newer interface does not get them.
 func (c Config) CheckPodCIDR() error {
@@ -140,7 +117,7 @@ func (f *firewall) trustBridge(ctx context.Context) {
 	}
 }
 
-// Uninstall removes the Redirect, the network's files in runDir, and the built-in network's bridge with its rules.
+// Uninstall removes the Redirect, the network's files in runDir, and the built-in network's bridge with its rules and sysctls.
 func (n *Network) Uninstall(ctx context.Context) error {
 	if err := NewRedirect(n.cfg, n.namespaces).Remove(ctx); err != nil {
 		return err
@@ -162,16 +139,13 @@ func (n *Network) Uninstall(ctx context.Context) error {
 		}
 	}
 	bridge, err := netlink.LinkByName(n.cfg.Bridge)
-	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		return nil
-	}
 	if err == nil {
-		err = netlink.LinkDel(bridge)
+		err = errors.Join(n.nat.removeSharedChains(ctx), netlink.LinkDel(bridge))
 	}
-	if err != nil {
+	if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) {
 		return fmt.Errorf("cannot remove the pod bridge %s: %w", n.cfg.Bridge, err)
 	}
-	return nil
+	return errors.Join(n.forwarding[0].uninstall(), n.forwarding[1].uninstall())
 }
 
 // forwardRules returns the arguments of iptables for the rules that let the host forward the pods' packets.

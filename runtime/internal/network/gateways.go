@@ -37,6 +37,11 @@ func (g *gateways) isClaimed(subnet netip.Prefix) bool {
 	return err == nil
 }
 
+// isOwn reports whether a subnet is one that pods get addresses from, or once did. An admin or a pod may have added others.
+func (g *gateways) isOwn(subnet netip.Prefix) bool {
+	return g.isClaimed(subnet) || slices.Contains(g.cfg.podSubnets(), subnet)
+}
+
 // claim records that the bridge has a subnet's gateway for pods.
 func (g *gateways) claim(subnet netip.Prefix) error {
 	if g.isClaimed(subnet) {

@@ -46,6 +46,7 @@ type Config struct {
 	SyncInterval time.Duration // the interval at which the firewall rules are checked
 	Log          *slog.Logger
 
+	ForwardAll    bool // the host forwards all packets, not only those that pods need
 	NoTestPackets bool // CheckForwarding reads sysctls only, and a Redirect does not connect from pods
 
 	// Ranges returns the current ranges, which replace PodCIDR. It must be cheap and safe for concurrent use. nil: there are none.
@@ -83,12 +84,16 @@ type Network struct {
 	mtu        *mtuSyncer
 	gateways   *gateways
 	rangeRules *rangeRules
+	forwarding [2]*forwarding // IPv4 and IPv6
 	// portsMu is held while host ports are checked and taken.
 	portsMu sync.Mutex
 	refusal atomic.Value // the string of the last probe
 	proxied atomic.Value // the last result of proxiedFamilies
 
 	rangeStatus atomic.Value // what RangeStatus returns
+
+	linksChanged atomic.Bool  // since the last repairLinks
+	unrepaired   atomic.Value // the string of the last repair's error
 
 	versionMu sync.Mutex
 	version   string // the CNI version that all plugins of the built-in network support; "" until they were asked
@@ -107,6 +112,7 @@ func New(cfg Config, namespaces *namespace.Dir) *Network {
 	n.mtu = &mtuSyncer{cfg: cfg, pods: n.links}
 	n.gateways = &gateways{cfg: cfg, pods: n.links, dir: filepath.Join(filepath.Dir(namespaces.Path), "gateways")}
 	n.rangeRules = &rangeRules{cfg: cfg, exec: run}
+	n.forwarding = [2]*forwarding{newForwarding(cfg, ipv4, filepath.Dir(namespaces.Path)), newForwarding(cfg, ipv6, filepath.Dir(namespaces.Path))}
 	n.cni = libcni.NewCNIConfigWithCacheDir(cfg.CNIBin, filepath.Join(cfg.Dir, "cache"), plugins{run, n})
 	return n
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
@@ -74,11 +73,12 @@ func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefi
 	if err := t.applyRules(ctx, iptables, lines...); err != nil || pod.Addr().Is6() {
 		return err
 	}
-	// The host's own clients may connect to 127.0.0.1.
-	if err := os.WriteFile("/proc/sys/net/ipv4/conf/"+t.cfg.Bridge+"/route_localnet", []byte("1"), 0); err != nil {
-		return fmt.Errorf("cannot publish ports on 127.0.0.1: %w", err)
-	}
-	return nil
+	return t.cfg.publishOnLoopback()
+}
+
+// publishOnLoopback lets the host's own clients connect to host ports at 127.0.0.1.
+func (c Config) publishOnLoopback() error {
+	return writeSysctl("ipv4/conf/"+c.Bridge+"/route_localnet", "1")
 }
 
 // portRules returns a pod's rules for one port. Clients on the bridge and on loopback are masqueraded, so that replies pass the host.
@@ -119,6 +119,17 @@ func missingSharedRules(rules []string) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// removeSharedChains removes the chains that all host ports share, unless a port is published: another container runtime may use them.
+func (t *natTable) removeSharedChains(ctx context.Context) error {
+	if v4, v6, err := natRules(ctx); err != nil || strings.Contains(v4+v6, "-A "+chainPorts) {
+		return nil //nolint:nilerr // without a listing there are no chains
+	}
+	if err := t.removeChains(ctx, chainPorts, chainMark, chainMasquerade); !errors.Is(err, errNoIptables) {
+		return err
+	}
+	return nil
 }
 
 // unpublishPorts removes the rules of a pod's host ports. Without iptables it returns errNeedsPlugin, if that plugin is installed.

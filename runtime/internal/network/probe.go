@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -66,7 +65,7 @@ func (p *probe) run(ctx context.Context) error {
 		}
 	}()
 	for _, subnet := range bridgeSubnets(p.cfg.Bridge) {
-		if p.gateways != nil && !p.gateways.isClaimed(subnet) && !slices.Contains(p.cfg.podSubnets(), subnet) {
+		if p.gateways != nil && !p.gateways.isOwn(subnet) {
 			continue
 		}
 		err := p.checkSubnet(ctx, subnet)
@@ -194,18 +193,17 @@ func (p *probe) sendPacket(t *trap, index int, packet []byte) (verdict, error) {
 
 // checkSysctls returns a refusal if forwarding is off for the address family of a subnet.
 func (c Config) checkSysctls(pods netip.Prefix) error {
-	names := []string{"ipv6/conf/all/forwarding"}
+	names := []string{ipv6.global}
 	if pods.Addr().Is4() {
-		names = []string{"ipv4/ip_forward", "ipv4/conf/" + c.Bridge + "/forwarding"}
+		names = []string{ipv4.linkSwitch(c.Bridge)}
 		if u, ok := defaultUplink(pods); ok {
-			names = append(names, "ipv4/conf/"+u.name+"/forwarding")
+			names = append(names, ipv4.linkSwitch(u.name))
 		}
 	}
 	for _, name := range names {
-		if value, _ := os.ReadFile("/proc/sys/net/" + name); string(value) == "0\n" {
-			name = "net." + strings.NewReplacer("/", ".", ".", "/").Replace(name)
+		if readSysctl(name) == "0" {
 			return refusal{fmt.Errorf("the host does not forward pod traffic, because %s is 0: run sysctl -w %[1]s=1, and correct the file in "+
-				"/etc/sysctl.d that sets it", name)}
+				"/etc/sysctl.d that sets it", sysctlKey(name))}
 		}
 	}
 	return nil

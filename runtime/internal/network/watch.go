@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 	"unsafe"
 
@@ -20,12 +21,15 @@ import (
 const fullCheckPeriods = 30
 
 // Run reconciles the built-in network with the host until ctx is done. It restores the pods' firewall rules after another program has
-// flushed them, as firewalld, nftables.service and netfilter-persistent do on reload, tracks the uplink's MTU, and checks that the host
-// forwards pod traffic. While nothing changes, a pass costs a few system calls.
+// flushed them, as firewalld, nftables.service and netfilter-persistent do on reload, repairs the bridge, tracks the uplink's MTU, and checks
+// that the host forwards pod traffic. While nothing changes, a pass costs a few system calls.
 func (n *Network) Run(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.SyncInterval)
 	defer tick.Stop()
 	w := watcher{Network: n}
+	var follower sync.WaitGroup
+	defer follower.Wait()
+	follower.Go(func() { n.followChanges(ctx) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -40,7 +44,8 @@ func (n *Network) Run(ctx context.Context) {
 func (n *Network) Refused() string {
 	text, _ := n.refusal.Load().(string)
 	proxied, _ := n.proxied.Load().([]string)
-	return cmp.Or(text, n.cfg.checkBridgeNetfilter(proxied))
+	unrepaired, _ := n.unrepaired.Load().(string)
+	return cmp.Or(unrepaired, text, n.cfg.checkBridgeNetfilter(proxied))
 }
 
 // watcher is the state of Run.
@@ -52,6 +57,7 @@ type watcher struct {
 	needsReprobe         bool   // the last probe failed, found a refusal or skipped an address family
 	failure              string // of the last probe
 	rangeRulesErr        error  // of the last check
+	repairErr            error  // of the last repair
 }
 
 func (w *watcher) reconcile(ctx context.Context) {
@@ -63,14 +69,21 @@ func (w *watcher) reconcile(ctx context.Context) {
 		return
 	}
 	defer w.reconcileRange()
+	slow := time.Since(w.lastCheck) >= fullCheckPeriods*w.cfg.SyncInterval
+	if w.linksChanged.Swap(false) || slow || w.repairErr != nil {
+		w.repair()
+	}
 	if err := w.mtu.sync(nil); err != nil {
 		w.log.Error("cannot find the MTU of the host's uplink", "error", err)
 	}
 	rules, routing := readRulesVersion(), w.readRouting()
-	changed, slow := rules != w.rules || routing != w.routing, time.Since(w.lastCheck) >= fullCheckPeriods*w.cfg.SyncInterval
+	changed := rules != w.rules || routing != w.routing
 	recentlyFlushed := time.Since(w.lastFlush) < 3*w.cfg.SyncInterval // a firewall that restarts flushes the rules twice
 	if !changed && !slow && !recentlyFlushed {
 		return
+	}
+	if w.repairErr == nil {
+		w.noteRepair(w.syncForwarding()) // the host's range may have changed
 	}
 	missing, err := w.restoreRules(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -86,6 +99,18 @@ func (w *watcher) reconcile(ctx context.Context) {
 		rules.generation += w.probeForwarding(ctx)
 	}
 	w.rules, w.routing, w.lastCheck = rules, routing, time.Now()
+}
+
+// repair undoes what other programs have done to the bridge, its ports and the forwarding settings.
+func (w *watcher) repair() { w.noteRepair(errors.Join(w.repairLinks(), w.syncForwarding())) }
+
+// noteRepair updates the result of Refused.
+func (w *watcher) noteRepair(err error) {
+	text := ""
+	if w.repairErr = err; err != nil {
+		text = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	w.unrepaired.Store(text)
 }
 
 // reconcileRange removes unused subnets from the bridge, and updates the result of RangeStatus.
