@@ -14,7 +14,6 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/events"
 	"github.com/containerd/typeurl/v2"
-	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
@@ -49,6 +48,9 @@ type monitor struct {
 // run maintains a session with containerd until ctx is done.
 func (m *monitor) run(ctx context.Context) {
 	defer m.background.Wait()
+	if m.cgroups.Systemd {
+		m.background.Go(func() { m.keepOOMGroups(ctx) })
+	}
 	pause := reconnectDelayMin
 	for ctx.Err() == nil {
 		connected, err := m.runSession(ctx)
@@ -116,39 +118,7 @@ func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 		m.scheduleTaskDeletion(ctx, e.ContainerID)
 	case *apievents.TaskOOM:
 		m.reportOOM(ctx, e.ContainerID, envelope.Timestamp)
-	}
-}
-
-// containerd misses some out-of-memory kills. It watches for them only once it has started a process, which is some ten milliseconds after
-// shim.Tasks.Release has let the process run. On cgroup v2 it also misses them once systemd has removed the container's cgroup, which
-// happens when the last process exits. The kernel's counter reveals the missed kills.
-
-// exitKilled is the exit code of a process that SIGKILL ended.
-const exitKilled = 128 + uint32(unix.SIGKILL)
-
-// resetOOMBaseline records the current number of OOM kills, so that earlier kills are not reported for this container.
-func (m *monitor) resetOOMBaseline(key string) {
-	m.cache.setOOMBaseline(key, m.cgroups.OOMKills(m.cache.get(key).podUID, key), false)
-}
-
-// reportOOM publishes and records an out-of-memory kill in a container.
-func (m *monitor) reportOOM(ctx context.Context, key string, at time.Time) {
-	c := m.cache.get(key)
-	if c.isReaper {
-		return
-	}
-	m.cache.setOOMBaseline(key, m.cgroups.OOMKills(c.podUID, key), m.cgroups.Unified)
-	m.cache.update(key, func(c *cachedContainer) { c.oomKilled = true }) // before the event: subscribers read the container's status
-	m.hub.publish(Event{Kind: EventOOM, ContainerID: c.id, PodUID: c.podUID, At: at})
-	if c.oomKilled {
-		return // it is recorded already
-	}
-	// A label on the container records it for later agents, even if this agent is just stopping.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.pulse)
-	defer cancel()
-	_, err := m.client.ContainerService().Update(ctx, containers.Container{ID: key, Labels: map[string]string{labelOOM: "true"}}, "labels."+labelOOM)
-	if err != nil {
-		m.log.Warn("cannot record an out-of-memory kill", "container", key, "error", err)
+		m.completeOOMKill(ctx, e.ContainerID)
 	}
 }
 

@@ -132,10 +132,13 @@ func pathExists(path string) bool {
 // Parent returns the default cgroup of a pod.
 func Parent(podUID string) string { return "/picket/pod" + podUID }
 
-// Path returns a container's cgroup in the cgroup driver's notation. Monitoring tools recognize containerd's scopes by the prefix.
+// scopePrefix is how monitoring tools recognize the scopes of containerd.
+const scopePrefix = "cri-containerd"
+
+// Path returns a container's cgroup in the cgroup driver's notation.
 func (c Host) Path(parent, key string) string {
 	if c.Systemd {
-		return sliceOf(parent) + ":cri-containerd:" + key
+		return sliceOf(parent) + ":" + scopePrefix + ":" + key
 	}
 	return filepath.Join(parent, key)
 }

@@ -63,3 +63,14 @@ func (c Host) OOMKills(podUID, key string) int {
 	}
 	return 0
 }
+
+// RestoreOOMGroup makes the kernel kill all processes of a container together again, and reports whether it had to. systemd resets
+// memory.oom.group when it reloads, and only versions from 253 on can be told not to.
+func (c Host) RestoreOOMGroup(podUID, key string) (restored bool) {
+	if !c.Systemd {
+		return false
+	}
+	path := filepath.Join(cgroupRoot, "picket.slice", sliceOf(Parent(podUID)), scopePrefix+"-"+key+".scope", "memory.oom.group")
+	value, _ := os.ReadFile(path) // missing if the container does not run
+	return string(value) == "0\n" && os.WriteFile(path, []byte("1"), 0) == nil
+}

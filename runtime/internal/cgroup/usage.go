@@ -22,7 +22,7 @@ func (c Host) Usage(podUID, key string) (Usage, error) { return c.usageBelow(cgr
 func (c Host) usageBelow(root, podUID, key string) (u Usage, err error) {
 	dir := filepath.Join(Parent(podUID), key)
 	if c.Systemd {
-		dir = filepath.Join("picket.slice", sliceOf(Parent(podUID)), "cri-containerd-"+key+".scope")
+		dir = filepath.Join("picket.slice", sliceOf(Parent(podUID)), scopePrefix+"-"+key+".scope")
 	}
 	read := func(hierarchy, file string) string {
 		data, failure := os.ReadFile(filepath.Join(root, hierarchy, dir, file))
