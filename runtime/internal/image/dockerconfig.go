@@ -107,7 +107,7 @@ func parseDockerConfig(path string, data []byte) (_ dockerConfig, problems []err
 }
 
 // queryHelper returns the login from the registry's credential helper, if any.
-func (c dockerConfig) queryHelper(ctx context.Context, registry string) ([]Credential, error) {
+func (c dockerConfig) queryHelper(ctx context.Context, registry string, env []string) ([]Credential, error) {
 	helper, own := c.helpers[registry]
 	if !own {
 		helper = c.store
@@ -122,7 +122,7 @@ func (c dockerConfig) queryHelper(ctx context.Context, registry string) ([]Crede
 	run := &helperRun{}
 	found, err := client.Get(func(args ...string) client.Program {
 		run.start = func(input []byte) ([]byte, error) {
-			return runProgram(ctx, helperPrefix+helper, args, []string{"DOCKER_CONFIG=" + filepath.Dir(c.path)}, input)
+			return runProgram(ctx, helperPrefix+helper, args, append(slices.Clip(env), "DOCKER_CONFIG="+filepath.Dir(c.path)), input)
 		}
 		return run
 	}, server)

@@ -76,6 +76,19 @@ func proxiesOf(address string) proxies {
 	return proxies{httpproxy.Config{HTTPProxy: of("HTTP_PROXY"), HTTPSProxy: of("HTTPS_PROXY"), NoProxy: of("NO_PROXY")}, "containerd"}
 }
 
+// environ returns the variables that give a credential helper or provider the proxies, unless it inherits them from picketd.
+func (p proxies) environ() (env []string) {
+	if p.owner == "picketd" {
+		return nil
+	}
+	for name, value := range map[string]string{"HTTP_PROXY": p.HTTPProxy, "HTTPS_PROXY": p.HTTPSProxy, "NO_PROXY": p.NoProxy} {
+		if value != "" {
+			env = append(env, name+"="+value, strings.ToLower(name)+"="+value)
+		}
+	}
+	return env
+}
+
 // Proxy describes the proxy through which images are pulled, or returns "" if there is none. address is containerd's socket.
 func Proxy(address string) string {
 	p := proxiesOf(address)

@@ -26,6 +26,7 @@ const programTimeout = time.Minute
 // No error of this type quotes a file or a program's output, because errors end up in logs, events and the status of pods.
 type hostLogins struct {
 	sources Sources
+	address string // of containerd, whose proxies the programs get
 	cache   providerCache
 }
 
@@ -89,7 +90,8 @@ func loginsFor(all []Credential, image imageName) []Credential {
 // lookup returns the logins from Docker's configuration, helpers and providers. A source that fails does not hide the other sources.
 func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Credential, problems []error) {
 	config, problems := h.sources.readDockerConfig()
-	fromHelper, err := config.queryHelper(ctx, image.registry)
+	proxyEnv := proxiesOf(h.address).environ()
+	fromHelper, err := config.queryHelper(ctx, image.registry, proxyEnv)
 	if err != nil {
 		problems = append(problems, err)
 	}
@@ -100,6 +102,7 @@ func (h *hostLogins) lookup(ctx context.Context, image imageName) (found []Crede
 		if !p.matchesImage(image) {
 			continue
 		}
+		p.proxyEnv = proxyEnv
 		provided, err := h.cache.getOrFetch(ctx, p, image)
 		if err != nil {
 			problems = append(problems, err)

@@ -134,6 +134,22 @@ func TestHelperHasHome(t *testing.T) {
 	h.expect("app", nil, "u:p")
 }
 
+func TestProgramsGetTheProxyOfContainerd(t *testing.T) {
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"} {
+		t.Setenv(name, "")
+	}
+	h := newLoginHost(t)
+	h.address = containerdWith(t, "HTTPS_PROXY=proxy.test")
+	h.write("config.json", `{"credsStore": "store"}`)
+	h.program("docker-credential-store", `echo '{"Username": "helper", "Secret": "'$https_proxy'"}'`)
+	h.provider("defaultCacheDuration: 1h")
+	h.program("p", response(`"cacheKeyType": "Image", "auth": {"*.example": {"username": "provider", "password": "'$HTTPS_PROXY'"}}`))
+	found, problems := h.lookup(t.Context(), imageName{registry: "a.example", repository: "a.example/app"})
+	if len(found) != 2 || found[0].Password != "proxy.test" || found[1].Password != "proxy.test" {
+		t.Errorf("got %+v, %v", found, problems)
+	}
+}
+
 func TestCredentialProvider(t *testing.T) {
 	for _, c := range []struct {
 		name, fields string

@@ -38,7 +38,8 @@ func knownVersion(apiVersion, group string) bool {
 // provider is a kubelet's credential provider: a program that returns logins for images.
 type provider struct {
 	kubeletconfig.CredentialProvider
-	path string // of the program
+	path     string   // of the program
+	proxyEnv []string // its own variables take precedence
 }
 
 // readProviders returns the valid providers, and the problems of the others.
@@ -59,7 +60,7 @@ func (s Sources) readProviders() (providers []provider, problems []error) {
 			fail(err)
 		}
 		for i, entry := range listed {
-			p := provider{entry, filepath.Join(s.ProviderBinDir, entry.Name)}
+			p := provider{CredentialProvider: entry, path: filepath.Join(s.ProviderBinDir, entry.Name)}
 			if err := p.validate(); err != nil {
 				fail(fmt.Errorf("%s: providers[%d].%w", file, i, err))
 			} else {
@@ -146,7 +147,7 @@ func (p provider) run(ctx context.Context, image imageName) (response credential
 	request, _ := json.Marshal(credentialprovider.CredentialProviderRequest{
 		TypeMeta: metav1.TypeMeta{Kind: "CredentialProviderRequest", APIVersion: p.APIVersion}, Image: image.repository,
 	}) // strings only
-	var env []string
+	env := slices.Clone(p.proxyEnv)
 	for _, variable := range p.Env {
 		env = append(env, variable.Name+"="+variable.Value)
 	}

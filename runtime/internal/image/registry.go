@@ -110,13 +110,16 @@ func (g *registryClient) credentialsFor(host string) (user, secret string, err e
 	return user, secret, nil
 }
 
-// configureClient sets the proxy, the rate limits and the idle timeout on an HTTP client.
+// configureClient sets the proxy, the CAs, the rate limits and the idle timeout on an HTTP client.
 func (g *registryClient) configureClient(c *http.Client) error {
 	if _, done := c.Transport.(*idleTimeoutTransport); done { // a copy of a client that is already configured
 		return nil
 	}
-	if t, ok := c.Transport.(*http.Transport); ok && g.proxy != nil {
-		t.Proxy = g.proxy
+	if t, ok := c.Transport.(*http.Transport); ok {
+		if g.proxy != nil {
+			t.Proxy = g.proxy
+		}
+		t.TLSClientConfig = withSystemCAs(t.TLSClientConfig)
 	}
 	if idle, ok := c.Transport.(interface{ CloseIdleConnections() }); ok {
 		g.mu.Lock()

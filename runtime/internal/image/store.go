@@ -62,7 +62,7 @@ func NewStore(client *containerd.Client, imagesDir string, sources Sources, peer
 		},
 		puller: &puller{
 			client: client, log: log, local: local, stats: stats, disks: disks, peers: peers, slots: semaphore.NewWeighted(maxParallelPulls),
-			hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources},
+			hostDirs: hostDirs{dir: sources.HostsDir, address: client.Config.Address}, logins: hostLogins{sources: sources, address: client.Config.Address},
 		},
 	}
 }
