@@ -169,6 +169,14 @@ func (r resolver) dnsConfig(from hostFiles) (d dns, err error) {
 			return dns{}, err
 		}
 	}
+	return r.podDNS(d), nil
+}
+
+// podDNS applies the pod's dnsPolicy and dnsConfig to the host's configuration.
+func (r resolver) podDNS(host dns) (d dns) {
+	if r.pod.Spec.DNSPolicy != corev1.DNSNone {
+		d = dns{slices.Clone(host.nameservers), slices.Clone(host.searches), slices.Clone(host.options)}
+	}
 	if r.usesClusterDNS() {
 		domain, hostSearches := r.clusterDomain(), d.searches
 		d = dns{searches: []string{r.pod.Namespace + ".svc." + domain, "svc." + domain, domain}, options: []string{"ndots:5"}}
@@ -177,7 +185,7 @@ func (r resolver) dnsConfig(from hostFiles) (d dns, err error) {
 	if extra := r.pod.Spec.DNSConfig; extra != nil {
 		d.addConfig(extra)
 	}
-	return d, nil
+	return d
 }
 
 // usesClusterDNS follows the kubelet: ClusterFirst means Default for a pod on the host's network, and on a host without a cluster DNS.

@@ -38,6 +38,9 @@ func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1
 	}
 	r := cgroupValues(cpu, limits)
 	r.OOMScoreAdj = oomScoreAdj(pod, c, allocatable)
+	if IsOfJob(pod) && pod.Spec.HostPID { // it works on the host, perhaps on its packages, so it gets the score of a command in a login shell
+		r.OOMScoreAdj = min(r.OOMScoreAdj, 0)
+	}
 	return r
 }
 
