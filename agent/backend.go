@@ -28,11 +28,13 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/prunedlog"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -107,7 +109,13 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 		return runs
 	}
 	o.Running() // also without Follow, the log of an exited container is read only when it is complete
-	err := runtime.ReadLog(ctx, pod.LogPath(b.podLogs, p, opts.Container, attempt), o, w)
+	path := pod.LogPath(b.podLogs, p, opts.Container, attempt)
+	if pod.IsOfJob(p) && o.TailLines < 0 && o.Since.IsZero() && state.FileExists(path+prunedlog.Suffix) { // the reader expects the whole output
+		if _, err := io.WriteString(w, prunedlog.Notice); err != nil {
+			return err
+		}
+	}
+	err := runtime.ReadLog(ctx, path, o, w)
 	if errors.Is(err, runtime.ErrNotFound) {
 		return apierrors.NewBadRequest(fmt.Sprintf("the log of container %q in pod %q no longer exists", opts.Container, p.Name))
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/picketd/picket/internal/prunedlog"
 )
 
 // These are the kubelet's names: 0.log.20060102-150405, with .gz when it is compressed and .tmp while it is being compressed.
@@ -87,6 +89,9 @@ func (l *logFile) prune(files []rotatedFile) {
 			kept++
 		}
 		if kept > l.maxFiles {
+			if mark, err := openRegular(l.path+prunedlog.Suffix, os.O_WRONLY|os.O_CREATE, 0o640); err == nil { // else the next rotation tries again
+				mark.Close()
+			}
 			_ = os.Remove(files[i].path) // the next rotation tries again
 			_ = os.Remove(files[i].path + tempSuffix)
 		}

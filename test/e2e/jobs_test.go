@@ -147,6 +147,8 @@ func (j jobFleet) expectEach() {
 	j.expect("each with a failure", j.each(1, "--all", "--parallel=1", "--", "sh", "-c", script, "$(PATH)$$"),
 		`^host-01: exit code 0\n`+output+`host-02: exit code 7\n`+output+`Succeeded on 1 of 2 hosts, 1 failed\.\n$`)
 
+	j.expect("each with a long output", j.each(1, j.plain.Name, "--limit-bytes=20", "--", "seq", "1500000"), `The beginning of the output is missing`)
+	j.expect("the OOM score of each", j.each(0, j.plain.Name, "--", "sh", "-c", "test $(cat /proc/self/oom_score_adj) -lt 900"), `exit code 0`)
 	j.expect("each with an image", j.each(0, j.plain.Name, "--image=busybox", "-o", "jsonpath={.hosts[*]['node','output']}", "--", "sh", "-c", "echo /host"+j.dir+"/cont*"),
 		`^host-02 /host`+regexp.QuoteMeta(j.dir)+`/continue\n$`)
 	j.expect("Jobs", j.Run(j.door, "", "get", "jobs", "-o", "name"), `^$`)

@@ -208,7 +208,7 @@ func (o *eachOptions) newJob() *batchv1.Job {
 		RestartPolicy: corev1.RestartPolicyNever, HostNetwork: true, HostPID: true, HostIPC: true, DNSPolicy: corev1.DNSDefault,
 		Affinity: o.hosts.affinity(), Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), TerminationGracePeriodSeconds: ptr.To[int64](10),
-		// The pod is not evicted from a host that is short of disk space, but the kernel kills it first if memory runs out.
+		// The pod is not evicted from a host that is short of disk space.
 		PriorityClassName: "system-cluster-critical",
 	}
 	if o.image != "" && o.image != poddefaults.HostImage {

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/prunedlog"
 )
 
 const (
@@ -24,6 +26,7 @@ const (
 type hostOutput struct {
 	text      unique.Handle[string] // equal outputs share their memory
 	truncated bool
+	pruned    bool // the host has removed the beginning
 	err       error
 }
 
@@ -60,6 +63,7 @@ func (r *outputReader) start(ctx context.Context, h job.Host) {
 		if !hasRun && apierrors.IsBadRequest(output.err) { // the container has not started
 			output.err = nil
 		}
+		text, output.pruned = bytes.CutPrefix(text, []byte(prunedlog.Notice))
 		output.text, output.truncated = unique.Make(string(text[:min(int64(len(text)), r.limit)])), int64(len(text)) > r.limit
 	})
 }
@@ -79,7 +83,7 @@ func (r *outputReader) savePullError(ctx context.Context, h job.Host) {
 	})
 }
 
-// read returns one byte more than the limit, if there is one.
+// read returns more bytes than the limit, if there are more.
 func (r *outputReader) read(ctx context.Context, h job.Host) ([]byte, error) {
 	var first time.Time
 	for pause := minEachPause; ; pause = min(2*pause, maxEachPause) {
@@ -87,7 +91,7 @@ func (r *outputReader) read(ctx context.Context, h job.Host) ([]byte, error) {
 		if first.IsZero() {
 			first = time.Now()
 		}
-		text, err := r.job.log(ctx, h.Pod, r.limit+1)
+		text, err := r.job.log(ctx, h.Pod, r.limit+1+int64(len(prunedlog.Notice)))
 		<-r.slots
 		if err == nil || h.State == job.Running || time.Since(first) > outputRetryTime {
 			return text, err

@@ -34,10 +34,12 @@ type eachHost struct {
 	State    job.State `json:"state"`
 	ExitCode *int32    `json:"exitCode,omitempty"`
 	// Message explains a state that the exit code does not explain.
-	Message     string `json:"message,omitempty"`
-	Output      string `json:"output"`
-	Truncated   bool   `json:"truncated,omitempty"`
-	OutputError string `json:"outputError,omitempty"`
+	Message   string `json:"message,omitempty"`
+	Output    string `json:"output"`
+	Truncated bool   `json:"truncated,omitempty"`
+	// BeginningLost is set if the output was longer than the host keeps, so that Output begins in its middle.
+	BeginningLost bool   `json:"beginningLost,omitempty"`
+	OutputError   string `json:"outputError,omitempty"`
 }
 
 // newEachResult returns the result according to the last report. stopped is why there is no later report.
@@ -47,7 +49,7 @@ func newEachResult(r *job.Report, outputs map[string]*hostOutput, stopped error)
 		e := eachHost{Node: h.Node, ExitCode: h.ExitCode}
 		e.State, e.Message = finalState(h, stopped)
 		if o := outputs[h.Node]; o != nil {
-			e.Output, e.Truncated = o.text.Value(), o.truncated
+			e.Output, e.Truncated, e.BeginningLost = o.text.Value(), o.truncated, o.pruned
 			if o.err != nil {
 				e.OutputError = o.err.Error()
 			}
@@ -119,7 +121,7 @@ func (r *eachResult) addUnlisted(selected []corev1.Node) {
 
 // isComplete reports whether the command succeeded on all hosts, and all outputs were read.
 func (r *eachResult) isComplete() bool {
-	return !slices.ContainsFunc(r.Hosts, func(h eachHost) bool { return h.State != job.Succeeded || h.OutputError != "" })
+	return !slices.ContainsFunc(r.Hosts, func(h eachHost) bool { return h.State != job.Succeeded || h.OutputError != "" || h.BeginningLost })
 }
 
 // title describes a host's result without its output.
@@ -140,11 +142,11 @@ type eachGroup struct {
 func (r *eachResult) groups() (groups []*eachGroup) {
 	type key struct {
 		title, output, outputError string
-		truncated                  bool
+		truncated, beginningLost   bool
 	}
 	byKey := map[key]*eachGroup{}
 	for _, h := range r.Hosts {
-		k := key{h.title(), h.Output, h.OutputError, h.Truncated}
+		k := key{h.title(), h.Output, h.OutputError, h.Truncated, h.BeginningLost}
 		if byKey[k] == nil {
 			byKey[k] = &eachGroup{first: h}
 			groups = append(groups, byKey[k])
@@ -169,6 +171,9 @@ func (r *eachResult) print(out io.Writer) error {
 		fmt.Fprintf(&text, "%s: %s\n", names, g.first.title())
 		for line := range strings.Lines(g.first.Output) {
 			fmt.Fprintf(&text, "    %s\n", strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r"))
+		}
+		if g.first.BeginningLost {
+			fmt.Fprintln(&text, "The beginning of the output is missing, because it was longer than the host keeps. Write such output to a file.")
 		}
 		if g.first.Truncated {
 			fmt.Fprintf(&text, "The output was cut after %s. To see more, raise --limit-bytes.\n", cli.Pluralize(len(g.first.Output), "byte"))
