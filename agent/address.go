@@ -9,8 +9,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/picketd/picket/agent/internal/podapi"
@@ -23,6 +25,8 @@ import (
 type address struct {
 	ip   string
 	from addressSource
+	// onlyIPv6 is set if the host has IPv6, and no IPv4 address except on the bridges of containers.
+	onlyIPv6 bool
 }
 
 // addressSource is how an address was found; later values are more reliable.
@@ -42,23 +46,49 @@ const dnsTimeout = 2 * time.Second
 // findAddress returns the source address towards the first routable host of cluster.join, or else towards the internet. A host without a
 // network must start its pods too: it gets the address of an interface, or loopback, until addressTask finds a better address.
 func findAddress(c ClusterConfig) address {
+	own, others := interfaceIPs()
+	hasIPv4 := slices.ContainsFunc(own, netip.Addr.Is4)
+	found := func(ip netip.Addr, from addressSource) address {
+		return address{ip: ip.String(), from: from, onlyIPv6: ip.Is6() && !hasIPv4}
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	for _, seed := range cluster.SeedAddresses(ctx, c.Join) {
 		// A name that resolves to loopback is this host's own, from /etc/hosts.
 		if ip := sourceTowards(seed.String()); ip.IsValid() && (!ip.IsLoopback() || c.Profile == "local") {
-			return address{ip.String(), fromSeed}
+			return found(ip, fromSeed)
 		}
 	}
 	if ip := sourceTowards("192.0.2.1:9"); ip.IsValid() {
-		return address{ip.String(), fromDefaultRoute}
+		return found(ip, fromDefaultRoute)
 	}
-	for _, ip := range realPlatform().localIPs() {
-		if ip.IsGlobalUnicast() {
-			return address{ip.String(), fromInterface}
+	// This counts as the address of an interface, so that IPv4 replaces it if DHCP answers later.
+	if ip := sourceTowards("[2001:db8::1]:9"); !hasIPv4 && ip.IsGlobalUnicast() {
+		return found(ip, fromInterface)
+	}
+	if all := append(own, others...); len(all) > 0 {
+		return found(all[0], fromInterface)
+	}
+	return address{ip: loopbackIP, from: fromInterface}
+}
+
+// containerBridges are the prefixes of the bridges that other programs create for their containers and virtual machines.
+var containerBridges = []string{"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}
+
+// interfaceIPs returns the global addresses of the host, IPv4 first, without those of picket's own bridge. others are on containerBridges.
+func interfaceIPs() (own, others []netip.Addr) {
+	links, _ := net.Interfaces() // addressTask tries again
+	for _, link := range links {
+		list := &own
+		if strings.HasPrefix(link.Name, "picket") {
+			continue
+		} else if slices.ContainsFunc(containerBridges, func(prefix string) bool { return strings.HasPrefix(link.Name, prefix) }) {
+			list = &others
 		}
+		*list = append(*list, slices.DeleteFunc(parseIPs(link.Addrs), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })...)
 	}
-	return address{loopbackIP, fromInterface}
+	slices.SortStableFunc(own, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	return own, others
 }
 
 // joinsOtherHosts reports whether cluster.join lists any other host. The first host of a fleet may list only itself, like all later hosts.
@@ -80,7 +110,13 @@ func (c Config) joinsOtherHosts() bool {
 // sourceTowards returns the address from which this host would send to addrPort, or an invalid one if there is no route. Connecting a
 // UDP socket sends nothing, it only asks the routing table.
 func sourceTowards(addrPort string) netip.Addr {
-	c, err := net.Dial("udp", addrPort)
+	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		const preferPublic = 2 // IPV6_PREFER_SRC_PUBLIC: a temporary address changes every day. The option fails for IPv4.
+		return c.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_ADDR_PREFERENCES, preferPublic)
+		})
+	}}
+	c, err := dialer.Dial("udp", addrPort)
 	if err != nil {
 		return netip.Addr{}
 	}
@@ -88,8 +124,10 @@ func sourceTowards(addrPort string) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-func (p *platform) localIPs() (list []netip.Addr) {
-	addresses, _ := p.interfaceAddrs()
+func (p *platform) localIPs() []netip.Addr { return parseIPs(p.interfaceAddrs) }
+
+func parseIPs(interfaceAddrs func() ([]net.Addr, error)) (list []netip.Addr) {
+	addresses, _ := interfaceAddrs()
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			list = append(list, prefix.Addr())

@@ -85,7 +85,7 @@ func TestPodsAreToldAnAddressOfTheHost(t *testing.T) {
 
 func TestTheAddressTowardsASeed(t *testing.T) {
 	c := ClusterConfig{Join: []string{"nowhere.invalid:9745", "127.0.0.1:9745"}, Profile: "local"}
-	if got := findAddress(c); got != (address{"127.0.0.1", fromSeed}) {
+	if got := findAddress(c); got != (address{ip: "127.0.0.1", from: fromSeed}) {
 		t.Errorf("%v on one machine", got)
 	}
 	if c.Profile = "lan"; findAddress(c).from == fromSeed {
@@ -113,17 +113,17 @@ func TestWhenAHostHasMoved(t *testing.T) {
 		want     bool
 		why      string
 	}{
-		{address{"127.0.0.1", fromInterface}, address{"10.0.0.5", fromSeed}, false, true, "the network came after the agent"},
-		{address{"127.0.0.1", fromInterface}, address{"172.17.0.1", fromInterface}, false, false, "a bridge is no way to anybody"},
-		{address{"192.168.0.5", fromDefaultRoute}, address{"10.0.0.5", fromSeed}, false, true, "the name server came after the agent"},
-		{address{"10.0.0.5", fromDefaultRoute}, address{"10.0.0.5", fromSeed}, false, false, "it was right"},
-		{address{"10.0.0.5", fromSeed}, address{"10.0.0.9", fromSeed}, true, true, "DHCP gave it another address"},
-		{address{"10.0.0.5", fromSeed}, address{"192.168.0.5", fromSeed}, false, false, "it has two, and names have their answers in any order"},
-		{address{"10.0.0.5", fromInterface}, address{"10.0.0.9", fromInterface}, true, true, "a single host without a default route got another address"},
-		{address{"10.0.0.5", fromDefaultRoute}, address{"10.0.0.9", fromInterface}, true, true, "a single host got another address and no route"},
-		{address{"10.0.0.5", fromDefaultRoute}, address{"172.17.0.1", fromInterface}, false, false, "only the default route is gone"},
-		{address{"10.0.0.5", fromSeed}, address{"172.17.0.1", fromInterface}, true, false, "a bridge does not lead to the fleet"},
-		{address{"10.0.0.5", fromSeed}, address{"127.0.0.1", fromInterface}, true, false, "the network is gone, and may come back as it was"},
+		{address{ip: "127.0.0.1", from: fromInterface}, address{ip: "10.0.0.5", from: fromSeed}, false, true, "the network came after the agent"},
+		{address{ip: "127.0.0.1", from: fromInterface}, address{ip: "172.17.0.1", from: fromInterface}, false, false, "a bridge is no way to anybody"},
+		{address{ip: "192.168.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.5", from: fromSeed}, false, true, "the name server came after the agent"},
+		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.5", from: fromSeed}, false, false, "it was right"},
+		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "10.0.0.9", from: fromSeed}, true, true, "DHCP gave it another address"},
+		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "192.168.0.5", from: fromSeed}, false, false, "it has two, and names have their answers in any order"},
+		{address{ip: "10.0.0.5", from: fromInterface}, address{ip: "10.0.0.9", from: fromInterface}, true, true, "a single host without a default route got another address"},
+		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.9", from: fromInterface}, true, true, "a single host got another address and no route"},
+		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "172.17.0.1", from: fromInterface}, false, false, "only the default route is gone"},
+		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "172.17.0.1", from: fromInterface}, true, false, "a bridge does not lead to the fleet"},
+		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "127.0.0.1", from: fromInterface}, true, false, "the network is gone, and may come back as it was"},
 	} {
 		if got := c.was.replacedBy(c.now, c.gone); got != c.want {
 			t.Errorf("%v, then %v: moved is %v, but %s", c.was, c.now, got, c.why)
@@ -136,7 +136,7 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 		a := &Agent{cfg: h.cfg, loop: h.loop}
 		a.cfg.runsOn = realPlatform()
 		a.cfg.Cluster.Bind, a.cfg.Cluster.Join, a.cfg.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
-		a.cfg.address = address{"127.0.0.1", fromSeed}
+		a.cfg.address = address{ip: "127.0.0.1", from: fromSeed}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := a.addressTask().repeat(ctx); err != nil {

@@ -138,6 +138,8 @@ type RuntimeConfig struct {
 	ContainerLogs string   `yaml:"containerLogs" help:"directory of links to the containers' logs"`
 	LoggerPath    string   `yaml:"loggerPath" help:"path of picket-logger (default in the directory of picketd, otherwise in $PATH)"`
 
+	Forwarding string `yaml:"forwarding" help:"which packets a host forwards that did not forward before its first pod: Pods or All"`
+
 	PodMTU            int  `yaml:"podMTU" help:"MTU of the pods on the built-in bridge; 0: the MTU of the host's uplink"`
 	SkipFirewallCheck bool `yaml:"skipFirewallCheck" help:"do not test whether the firewall forwards the pods' traffic and lets them reach the API"`
 
@@ -169,6 +171,26 @@ type AuditConfig struct {
 	Format string `yaml:"format" help:"format of audit.file: text or json"`
 }
 
+// These are the values of runtime.forwarding.
+const (
+	forwardPods = "Pods"
+	forwardAll  = "All"
+)
+
+// defaultPodCIDR is the default of runtime.podCIDR. On a host without IPv4, podCIDR6 is added to it.
+const (
+	defaultPodCIDR = "10.88.0.0/16"
+	podCIDR6       = "fd00:88::/64"
+)
+
+// podCIDR returns the networks of the built-in bridge. Without IPv6, the pods of a host that has no IPv4 could reach only that host.
+func (c Config) podCIDR() string {
+	if c.Runtime.PodCIDR == defaultPodCIDR && c.address.onlyIPv6 {
+		return defaultPodCIDR + "," + podCIDR6
+	}
+	return c.Runtime.PodCIDR
+}
+
 // DefaultConfig returns the static defaults. A key that is empty here is empty by default, or FillIn sets it.
 func DefaultConfig() Config {
 	return Config{
@@ -177,8 +199,8 @@ func DefaultConfig() Config {
 		Metrics: MetricsConfig{Listen: "0.0.0.0:9747"},
 		Runtime: RuntimeConfig{
 			Address: "/run/containerd/containerd.sock", Namespace: "picket", HostsDir: "/etc/containerd/certs.d",
-			CNIBin: []string{"/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"}, PodCIDR: "10.88.0.0/16", ContainerLogs: "/var/log/containers",
-			ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5, ClusterDomain: pod.DefaultClusterDomain,
+			CNIBin: []string{"/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"}, PodCIDR: defaultPodCIDR, ContainerLogs: "/var/log/containers",
+			ContainerLogMaxSize: "10Mi", ContainerLogMaxFiles: 5, ClusterDomain: pod.DefaultClusterDomain, Forwarding: forwardPods,
 			ImageGCHighThresholdPercent: 85, ImageGCLowThresholdPercent: 80, ImageMinimumGCAge: 2 * time.Minute,
 		},
 		Manifests: "/etc/picket/manifests.d",
@@ -257,7 +279,7 @@ func (c Config) runtimeConfig(log *slog.Logger) runtime.Config {
 	r := c.Runtime
 	return runtime.Config{
 		Address: r.Address, Namespace: r.Namespace, Snapshotter: r.Snapshotter, ImagesDir: r.ImagesDir, HostsDir: r.HostsDir, CNIBin: r.CNIBin, CNIConf: r.CNIConf,
-		PodCIDR: r.PodCIDR, LoggerPath: r.LoggerPath, RunDir: c.RunDir, DataDir: c.DataDir, Log: log,
+		PodCIDR: c.podCIDR(), ForwardAll: strings.EqualFold(r.Forwarding, forwardAll), LoggerPath: r.LoggerPath, RunDir: c.RunDir, DataDir: c.DataDir, Log: log,
 		PodMTU: r.PodMTU, SkipFirewallCheck: r.SkipFirewallCheck, LogMaxBytes: bytesOf(r.ContainerLogMaxSize), LogMaxFiles: r.ContainerLogMaxFiles,
 		ImageGC: runtime.ImageGCPolicy{
 			HighPercent: int64(r.ImageGCHighThresholdPercent), LowPercent: int64(r.ImageGCLowThresholdPercent), MinAge: r.ImageMinimumGCAge,

@@ -88,7 +88,14 @@ func (c Config) CheckNetwork() error {
 	if err := r.CheckPodCIDR(); err != nil {
 		return err
 	}
-	return r.CheckForwarding(context.Background())
+	ctx := context.Background()
+	if err := cmp.Or(r.CheckKernel(ctx), r.CheckForwarding(ctx)); err != nil {
+		return err
+	}
+	if warning := r.OpenForwarding(ctx); warning != "" {
+		return errors.New(warning)
+	}
+	return nil
 }
 
 // CheckGossipKeys returns why the file of gossip keys cannot be used. CheckFiles reports a file that is missing.
@@ -221,6 +228,9 @@ func (f *validator) checkRuntime(r RuntimeConfig) {
 		f.checkPath(fmt.Sprintf("runtime.cniBin[%d]", i), dir, "/opt/cni/bin")
 	}
 	f.checkPodCIDR(r.PodCIDR)
+	if r.Forwarding != "" && !strings.EqualFold(r.Forwarding, forwardPods) && !strings.EqualFold(r.Forwarding, forwardAll) {
+		f.add("runtime.forwarding", "%q is not supported: use %s or %s", r.Forwarding, forwardPods, forwardAll)
+	}
 	f.checkClusterDNS(r)
 	f.checkLimits(r)
 	f.checkOptionalPath("runtime.dockerConfig", r.DockerConfig)

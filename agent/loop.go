@@ -130,7 +130,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
 		Runtime: rt, Now: time.Now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
 		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
-		PodCIDR: cfg.Runtime.PodCIDR, UsesBridge: cfg.Runtime.CNIConf == "",
+		PodCIDR: cfg.podCIDR(), UsesBridge: cfg.Runtime.CNIConf == "",
 	}, nil
 }
 

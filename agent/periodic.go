@@ -47,6 +47,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
 		k.pressureTask(a.cfg.platform()), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
+		a.forwardingTask(), k.hostDNSTask(),
 	}
 	if a.cfg.Runtime.CNIConf != "" {
 		tasks = append(tasks, k.cniTask())
@@ -329,6 +330,28 @@ func (k *housekeeper) pressureTask(p *platform) periodicTask {
 			k.loop.hosts.SetProblem(condition.PodAddressesOutdated, "OutsidePodRange", outdated)
 			return nil
 		})
+		return nil
+	}}
+}
+
+// forwardingTask warns that an earlier release may have made the host a router. A condition would fail the health checks of an upgrade.
+func (a *Agent) forwardingTask() periodicTask {
+	check, cfg := a.cfg.platform().openForwarding, a.cfg.runtimeConfig(a.log)
+	return periodicTask{interval: time.Hour, atStart: true, run: func(ctx context.Context) error {
+		if warning := check(cfg, ctx); warning != "" {
+			a.loop.Warn("HostForwardsAll", errors.New(warning))
+		}
+		return nil
+	}}
+}
+
+// hostDNSTask gives running pods the host's current name servers.
+func (k *housekeeper) hostDNSTask() periodicTask {
+	follow := k.loop.localPods.Pods.Config.FollowHostDNS()
+	return periodicTask{interval: pressureInterval, run: func(context.Context) error {
+		if err := follow(func() []*corev1.Pod { return core.OwnPods(k.loop.Env) }); err != nil {
+			k.log.Error("cannot give pods the host's name servers; will retry", "error", err)
+		}
 		return nil
 	}}
 }

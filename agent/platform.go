@@ -32,6 +32,7 @@ type platform struct {
 	interfaceAddrs func() ([]net.Addr, error)
 	capacity       func(dataDir string) corev1.ResourceList
 	measure        func(nodefs, imagefs string) hostinfo.Supplies
+	openForwarding func(runtime.Config, context.Context) string
 	kubeletFiles   []string // one of them exists if a kubelet is installed
 	watchManifests func(*manifest.Directory, context.Context)
 }
@@ -47,6 +48,7 @@ func realPlatform() *platform {
 		interfaceAddrs: net.InterfaceAddrs,
 		capacity:       hostinfo.Capacity,
 		measure:        hostinfo.Measure,
+		openForwarding: runtime.Config.OpenForwarding,
 		kubeletFiles:   append(podapi.KubeletFiles(), kubeletState),
 		watchManifests: (*manifest.Directory).Run,
 	}

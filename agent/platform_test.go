@@ -38,8 +38,9 @@ func (h *testHost) platformOn(machine *clustertest.Host) *platform {
 			mustSucceed(h.t, err)
 			return transport
 		},
-		peerHandler: (*Agent).peerHandler,
-		findAddress: func(ClusterConfig) address { return own },
+		peerHandler:    (*Agent).peerHandler,
+		openForwarding: func(runtime.Config, context.Context) string { return "" },
+		findAddress:    func(ClusterConfig) address { return own },
 		interfaceAddrs: func() ([]net.Addr, error) {
 			return []net.Addr{&net.IPNet{IP: net.ParseIP(own.ip), Mask: net.CIDRMask(128, 128)}}, nil
 		},

@@ -120,7 +120,7 @@ func TestAHostBootsWithoutNetwork(t *testing.T) {
 		cfg := fleetConfig(t, "host-01")
 		cfg.Cluster.Join = []string{join}
 		withoutNetwork(t, func() {
-			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{"127.0.0.1", fromInterface}) {
+			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{ip: "127.0.0.1", from: fromInterface}) {
 				t.Errorf("%s: its address is %v", join, a.cfg.address)
 			}
 		})

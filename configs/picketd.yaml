@@ -110,6 +110,7 @@ runtime:
   # The addresses of the pods on the built-in bridge. They may be the same on every host. For IPv4 and IPv6, write two networks, such
   # as 10.88.0.0/16,fd00:88::/64. Podman also uses 10.88.0.0/16 by default, so choose another network on a host that runs Podman.
   # If the host has a pod range (spec.podCIDR of its Node), that range is used instead. See docs/network-daemons.md.
+  # On a host without IPv4, fd00:88::/64 is added to the default.
   #podCIDR: 10.88.0.0/16
   # The directory of the containers' logs, where log shippers expect them.
   # Default: /var/log/pods, or /var/log/picket/pods on a host that runs a kubelet.
@@ -119,6 +120,9 @@ runtime:
   # The path of the program picket-logger, which writes the containers' logs.
   # Default: picket-logger in the directory of picketd, otherwise in $PATH.
   #loggerPath: ""
+  # Which packets the host forwards if it did not forward before its first pod on the built-in bridge. With Pods, it forwards only those
+  # that pods need. With All, it becomes a router. A host that was a router stays one. See docs/network.md.
+  #forwarding: Pods
   # The MTU of the pods on the built-in bridge. If it is 0, pods get the MTU of the host's uplink.
   #podMTU: 0
   # Whether to skip two checks: that the firewall forwards the pods' traffic, and that pods can connect to the pod API. The test packet
