@@ -45,10 +45,12 @@ func (f *testFleet) makeRebootable() {
 
 func (h *fleetHost) firmware() *reboottest.Machine { return h.cfg.machine.(*reboottest.Machine) }
 
-// rebootJob returns a Job without a pod. Its deadline is two minutes.
-func rebootJob(when string) string {
+// rebootJob returns a Job without a pod and without a settle time. Its deadline is two minutes.
+func rebootJob(when string) string { return rebootJobWith(when, "picket.io/reboot-settle: 0s") }
+
+func rebootJobWith(when, annotations string) string {
 	return `{apiVersion: batch/v1, kind: Job, metadata: {name: task, annotations:
-  {picket.io/run-on: EveryHost, picket.io/progress-deadline: "120", picket.io/reboot: ` + when + `}}}`
+  {picket.io/run-on: EveryHost, picket.io/progress-deadline: "120", picket.io/reboot: ` + when + `, ` + annotations + `}}}`
 }
 
 func (f *jobFleet) awaitRequest(h *fleetHost) {

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/podspec"
 )
 
@@ -31,6 +32,11 @@ func jobAttrs(created Object) []any {
 			words[i] = quoteWord(strings.ReplaceAll(word, "$$", "$")) // as the process receives it
 		}
 		images, commands = append(images, c.Image), append(commands, strings.Join(words, " "))
+	}
+	for _, key := range []string{job.AnnotationBefore, job.AnnotationAfter} {
+		if command := j.Annotations[key]; command != "" {
+			commands = append(commands, "sh -c "+quoteWord(command))
+		}
 	}
 	return []any{
 		"hosts", cutAudited(describePlacement(spec)), "image", cutAudited(strings.Join(images, "; ")), "command", cutAudited(strings.Join(commands, "; ")),

@@ -79,7 +79,7 @@ func isRolloutAnnotation(key string) bool {
 }
 
 func isJobOnlyAnnotation(key string) bool {
-	return key == job.AnnotationRunOn || key == job.AnnotationReboot
+	return key == job.AnnotationRunOn || key == job.AnnotationReboot || slices.Contains(job.RebootChecks, key)
 }
 
 // validatePodAnnotations refuses unsupported values of picket's pod annotations, which would have no effect.
@@ -187,7 +187,7 @@ func (d *linter) checkPodAnnotations(pod *corev1.Pod) {
 
 // checkSpelling warns about an unknown key that has picket's prefix or resembles one of picket's annotations.
 func (d *linter) checkSpelling(key string, path *field.Path) {
-	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations,
+	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations, job.RebootChecks,
 		[]string{AnnotationBackOff, AnnotationImageSource, job.AnnotationRunOn, job.AnnotationReboot})
 	switch meant, isSimilar := typo.Nearest(key, names, 3); {
 	case meant == key:

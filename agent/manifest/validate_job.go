@@ -3,6 +3,7 @@ package manifest
 import (
 	"math"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -73,6 +74,7 @@ func validateJobVariant(ds *appsv1.DaemonSet) field.ErrorList {
 func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
 	errs := validateAnnotationValues(j.Annotations, jobAnnotations, annotationsPath)
 	errs = append(errs, validateWaveAnnotations(j.Annotations, annotationsPath)...)
+	errs = append(errs, validateRebootChecks(j)...)
 	for _, key := range sortedKeys(daemonSetOnlyAnnotations) {
 		if _, given := j.Annotations[key]; given {
 			errs = append(errs, field.Forbidden(annotationsPath.Key(key), "applies only to DaemonSets: "+daemonSetOnlyAnnotations[key]))
@@ -81,6 +83,22 @@ func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
 	if _, given := j.Spec.Template.Annotations[daemonset.AnnotationRestartOnPlacement]; given {
 		errs = append(errs, field.Forbidden(templateAnnotationsPath.Key(daemonset.AnnotationRestartOnPlacement),
 			"applies only to DaemonSets: the pods of a Job are never replaced"))
+	}
+	return errs
+}
+
+func validateRebootChecks(j *batchv1.Job) (errs field.ErrorList) {
+	for _, key := range job.RebootChecks {
+		value, given := j.Annotations[key]
+		switch _, err := job.ParseSettle(value); {
+		case !given:
+		case !job.OptionsOf(j).Reboots():
+			errs = append(errs, field.Forbidden(annotationsPath.Key(key), "applies only to a Job that reboots hosts: set "+job.AnnotationReboot))
+		case key == job.AnnotationSettle && err != nil:
+			errs = append(errs, field.Invalid(annotationsPath.Key(key), value, err.Error()))
+		case strings.TrimSpace(value) == "":
+			errs = append(errs, field.Required(annotationsPath.Key(key), "must be a shell command, or be removed"))
+		}
 	}
 	return errs
 }
@@ -184,7 +202,7 @@ func validateJobUpdate(j, old *batchv1.Job) (errs field.ErrorList) {
 	keep(specPath.Child("template"), j.Spec.Template, old.Spec.Template, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("selector"), j.Spec.Selector, old.Spec.Selector, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("backoffLimit"), j.Spec.BackoffLimit, old.Spec.BackoffLimit, apivalidation.FieldImmutableErrorMsg)
-	for _, key := range []string{job.AnnotationRunOn, job.AnnotationReboot, daemonset.AnnotationWaves} {
+	for _, key := range append([]string{job.AnnotationRunOn, job.AnnotationReboot, daemonset.AnnotationWaves}, job.RebootChecks...) {
 		keep(annotationsPath.Key(key), j.Annotations[key], old.Annotations[key], apivalidation.FieldImmutableErrorMsg)
 	}
 	if !IsJobFinished(old) {

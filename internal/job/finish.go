@@ -37,7 +37,7 @@ type Finish struct {
 	Reason  string      `json:"reason"`
 	Message string      `json:"message"`
 	Time    metav1.Time `json:"time"`
-	// Hosts are the hosts that had not succeeded, those that failed first. Omitted is the number of further such hosts.
+	// Hosts are the hosts that had not succeeded or had relapsed, those that failed first. Omitted is the number of further such hosts.
 	Hosts   []Host `json:"hosts,omitempty"`
 	Omitted int    `json:"omitted,omitempty"`
 }
@@ -139,7 +139,7 @@ func (p *planner) failure() (reason, message string) {
 
 // hostFailure returns why a host fails the Job; "" if none does. Unless strict is set, only failures of reboots count.
 func (f *fleet) hostFailure(strict bool) (reason, message string) {
-	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() && h.cause().isFailedReboot() }); len(nodes) > 0 {
+	if nodes := f.names(func(h *host) bool { return h.state.isFinal() && h.cause().isFailedReboot() }); len(nodes) > 0 {
 		return ReasonRebootFailed, f.failedOn(nodes)
 	}
 	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() }); len(nodes) > 0 && (strict || f.Reboots()) {
@@ -178,7 +178,7 @@ func (p *planner) isPastDeadline() bool {
 func (p *planner) newFinish(reason, message string) *Finish {
 	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(p.now.Truncate(time.Second))}
 	for i := range p.hosts {
-		if h := &p.hosts[i]; h.state != Succeeded {
+		if h := &p.hosts[i]; h.state != Succeeded || h.cause() == causeRelapsed {
 			f.Hosts = append(f.Hosts, p.describe(h).afterFinish())
 		}
 	}

@@ -37,6 +37,11 @@ const (
 	HostAwaitingTurn = "AwaitingTurn"
 
 	HostRebootNotRequired = "RebootNotRequired"
+	// HostBusy and HostCheckingBefore are why a host in its turn does not reboot yet.
+	HostBusy           = "Busy"
+	HostCheckingBefore = "CheckingBefore"
+	// HostRelapsed: the host has succeeded, but has broken afterwards, which fails the Job.
+	HostRelapsed = "Relapsed"
 	// HostNoDetails: only the finish says that the host has succeeded. The host's last status may still arrive.
 	HostNoDetails = "NoDetails"
 )

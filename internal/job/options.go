@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -23,6 +24,11 @@ const (
 	AnnotationRunOn = "picket.io/run-on"
 	// AnnotationReboot is RebootAlways or RebootIfRequired. The host then reboots in its turn, after the pod has succeeded.
 	AnnotationReboot = "picket.io/reboot"
+	// AnnotationSettle is how long a host must stay healthy after its reboot, as a duration.
+	AnnotationSettle = "picket.io/reboot-settle"
+	// AnnotationBefore and AnnotationAfter are shell commands that must succeed on a host before and after its reboot.
+	AnnotationBefore = "picket.io/reboot-before"
+	AnnotationAfter  = "picket.io/reboot-after"
 	// AnnotationHosts is the number of the Job's hosts, and AnnotationMissed the number of those that it has missed. They are not stored:
 	// see Report.ApplyTo.
 	AnnotationHosts  = "picket.io/hosts"
@@ -43,6 +49,21 @@ const (
 	DefaultDeadline       = 10 * time.Minute
 	DefaultRebootDeadline = 30 * time.Minute
 )
+
+// DefaultSettle is the default of AnnotationSettle.
+const DefaultSettle = time.Minute
+
+// RebootChecks are the annotations that decide when a host may go down, and when it is back. They need fleet level 8.
+var RebootChecks = []string{AnnotationSettle, AnnotationBefore, AnnotationAfter}
+
+// ParseSettle parses the value of AnnotationSettle.
+func ParseSettle(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 || d > 24*time.Hour {
+		return 0, errors.New("must be a duration between 0s and 24h, such as 2m")
+	}
+	return d, nil
+}
 
 const (
 	// MaxBackoffLimit keeps the number of attempts within a status.
@@ -65,6 +86,9 @@ type Options struct {
 	HasPod bool
 	// Deadline is the progress deadline.
 	Deadline time.Duration
+	// Settle, Before and After are the values of RebootChecks.
+	Settle        time.Duration
+	Before, After string
 }
 
 // OptionsOf returns the settings of a validated Job.
@@ -83,7 +107,11 @@ func OptionsOf(j *batchv1.Job) Options {
 	for _, value := range []string{RebootAlways, RebootIfRequired} {
 		if strings.EqualFold(j.Annotations[AnnotationReboot], value) {
 			o.Reboot, o.Deadline = value, DefaultRebootDeadline
+			o.Settle, o.Before, o.After = DefaultSettle, j.Annotations[AnnotationBefore], j.Annotations[AnnotationAfter]
 		}
+	}
+	if settle, err := ParseSettle(j.Annotations[AnnotationSettle]); err == nil {
+		o.Settle = settle
 	}
 	if text := j.Annotations[daemonset.AnnotationDeadline]; text != "" {
 		if n, err := strconv.ParseInt(strings.TrimSuffix(text, "s"), 10, 64); err == nil && n > 0 {

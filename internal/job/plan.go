@@ -91,6 +91,8 @@ func (p *planner) observe() {
 		p.observeAttempt()
 	case r.State == Rebooting:
 		p.observeReboot()
+	case r.State == Succeeded && p.Reboots():
+		p.observeRelapse()
 	}
 }
 
@@ -133,7 +135,11 @@ func (p *planner) mayStart() bool {
 		p.cause = causeOldPod
 		return false
 	}
-	return !p.Reboots() || p.host.Machine.Ready // clause 12: only then are its daemons known
+	m := p.host.Machine
+	if p.Reboots() && m.System.Unknown && m.System.Busy != "" {
+		p.cause, p.detail = causeBusy, m.System.Busy
+	}
+	return !p.Reboots() || m.Ready && !m.System.Unknown // clause 12: only then are its daemons and units known
 }
 
 func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }
@@ -180,7 +186,7 @@ func (p *planner) buildStatus() daemonset.Status {
 		s.Aside, why, s.Job.Wave = true, causeWave, uint8(p.awaitedWave())
 	case r.State == "" && p.yields():
 		why = causeOtherJob
-	case p.isSoaking():
+	case p.isSoaking() && r.Cause != causeRelapsed:
 		why, detail = causeSoaking, p.soakEnd().UTC().Format(time.RFC3339)
 	case p.cause != causeNone:
 		why, detail = p.cause, p.detail

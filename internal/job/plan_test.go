@@ -325,7 +325,7 @@ func TestOptionsOf(t *testing.T) {
 		t.Errorf("the defaults are %+v", got)
 	}
 	j.Annotations, j.Spec.Parallelism = map[string]string{AnnotationReboot: "ifrequired", daemonset.AnnotationOnFailure: "continue"}, new(int32)
-	if got := OptionsOf(j); got != (Options{Suspended: true, Continue: true, Reboot: RebootIfRequired, Deadline: DefaultRebootDeadline}) {
+	if got := OptionsOf(j); got != (Options{Suspended: true, Continue: true, Reboot: RebootIfRequired, Deadline: DefaultRebootDeadline, Settle: DefaultSettle}) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -3,7 +3,6 @@ package job
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/picketd/picket/agent/daemonset"
 )
@@ -21,6 +20,14 @@ func (p *planner) reboot() {
 	case p.areTooManyDown():
 		if p.isStepOverdue() {
 			p.giveUp()
+		}
+	case m.System.Busy != "":
+		if p.cause, p.detail = causeBusy, m.System.Busy; p.isStepOverdue() {
+			p.end(Failed, causeStayedBusy, p.detail)
+		}
+	case !p.passes(Check{Command: p.Before}): // last, so that its result is fresh
+		if p.cause = causeCheckingBefore; p.isStepOverdue() {
+			p.end(Failed, causeBeforeFailed, p.detail)
 		}
 	default:
 		p.enter(Rebooting)
@@ -51,6 +58,25 @@ func (p *planner) noteDaemons() {
 	p.Record.Daemons = slices.Compact(names)
 }
 
+// noteUnits records the systemd units for which the turn is not to blame (clause 12).
+func (p *planner) noteUnits() {
+	if s := p.host.Machine.System; p.Reboots() {
+		p.Record.Units = append([]string{}, slices.Concat(s.Failed, s.Restarting)...)
+	}
+}
+
+// passes reports whether a command of the user has succeeded. Otherwise it asks for the command, and sets detail to its last failure.
+func (p *planner) passes(c Check) bool {
+	last := p.host.Machine.Check
+	if c.Command == "" || last.Check == c && last.Passed {
+		return true
+	}
+	if p.Check, p.detail = c, ""; last.Check == c {
+		p.detail = last.Failure
+	}
+	return false
+}
+
 // skipReboot ends the turn of a host that requires no reboot, when the daemons that its pod may have disturbed are available (clause 13).
 func (p *planner) skipReboot() {
 	switch awaited := p.awaitedForService(); {
@@ -75,39 +101,4 @@ func (p *planner) areTooManyDown() bool {
 	}
 	p.cause, p.detail = causeHostsDown, daemonset.Named(down)
 	return true
-}
-
-// observeReboot ends the turn when the host is back in service, or the progress deadline has passed (clause 13).
-func (p *planner) observeReboot() {
-	r, m := &p.Record, p.host.Machine
-	rebooted, awaited := m.BootID != r.BootID, p.awaitedForService()
-	switch {
-	case rebooted && awaited == "" && p.now.Before(r.Since.Add(p.Deadline)):
-		p.end(Succeeded, causeNone, "")
-	case !rebooted && m.Unable != "":
-		p.end(Failed, causeNoReboot, m.Unable)
-	case !rebooted && p.hasPassed(r.Since.Add(p.Deadline)):
-		p.end(Failed, causeNoReboot, "")
-	case !rebooted:
-		p.cause = causeGoingDown
-	case p.hasPassed(r.Since.Add(p.Deadline)):
-		p.end(Failed, causeNotRecovered, cmp.Or(awaited, "picketd"))
-	default:
-		p.cause, p.detail = causeRecovering, awaited
-	}
-}
-
-// awaitedForService returns what is not available again; "" if the host is back in service.
-func (p *planner) awaitedForService() string {
-	m := p.host.Machine
-	if !m.Ready || p.host.ShuttingDown {
-		return "its Node to be Ready"
-	}
-	var awaited []string
-	for _, name := range p.Record.Daemons {
-		if available, placed := m.Daemons[name]; placed && !available {
-			awaited = append(awaited, name)
-		}
-	}
-	return strings.Join(awaited, ", ")
 }

@@ -48,7 +48,9 @@ func (spec simSpec) object(uid types.UID, created time.Time) *batchv1.Job {
 	j := &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "default", Name: "job" + strconv.Itoa(spec.name), UID: uid, Generation: 1, CreationTimestamp: metav1.NewTime(created),
-			Annotations: map[string]string{AnnotationReboot: spec.reboot, daemonset.AnnotationDeadline: strconv.Itoa(int(simDeadline.Seconds()))},
+			Annotations: map[string]string{
+				AnnotationReboot: spec.reboot, AnnotationSettle: "0s", daemonset.AnnotationDeadline: strconv.Itoa(int(simDeadline.Seconds())),
+			},
 		},
 		Spec: batchv1.JobSpec{Parallelism: &spec.parallelism, BackoffLimit: &spec.backoffLimit, Suspend: &spec.suspend},
 	}

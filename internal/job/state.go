@@ -74,6 +74,15 @@ const (
 	causeAwaitingDaemons
 	causeDaemonsLost
 	causeHostLost
+	causeBusy
+	causeStayedBusy
+	causeCheckingBefore
+	causeBeforeFailed
+	causeSettling
+	causeCheckingAfter
+	causeAfterFailed
+	causeUnitFailed
+	causeRelapsed
 )
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
@@ -103,6 +112,15 @@ var causes = [...]struct{ word, text string }{
 	causeAwaitingDaemons: {"AwaitingDaemons", "no reboot is required, but the host is waiting for"},
 	causeDaemonsLost:     {"DaemonsLost", "no reboot was required, but the progress deadline passed while the host was waiting for"},
 	causeHostLost:        {ReasonHostLost, "the host does not reboot, because another host did not return within the progress deadline"},
+	causeBusy:            {HostBusy, "the reboot is waiting for"},
+	causeStayedBusy:      {"StayedBusy", "the host was not rebooted, because the progress deadline passed while it was waiting for"},
+	causeCheckingBefore:  {HostCheckingBefore, "the reboot is waiting for its check to succeed"},
+	causeBeforeFailed:    {"CheckFailed", "the host was not rebooted, because its check did not succeed within the progress deadline"},
+	causeSettling:        {"Settling", "the host has rebooted, and must stay healthy until"},
+	causeCheckingAfter:   {"CheckingAfter", "the host has rebooted, and is waiting for its check to succeed"},
+	causeAfterFailed:     {"CheckFailed", "the host has rebooted, but its check did not succeed within the progress deadline"},
+	causeUnitFailed:      {"UnitFailed", "the host has rebooted, but a systemd unit has failed"},
+	causeRelapsed:        {HostRelapsed, "a systemd unit or a daemon has failed after the host's turn"},
 }
 
 func (c Cause) word() string {
@@ -116,7 +134,7 @@ func (c Cause) text(detail string) string {
 	switch {
 	case int(c) >= len(causes):
 		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)
-	case c == causeSoaking, c.listsDaemons():
+	case c == causeSoaking, c == causeSettling, c == causeBusy, c == causeStayedBusy, c.listsDaemons():
 		return causes[c].text + " " + detail
 	}
 	return joinReason(causes[c].text, detail)
@@ -128,7 +146,13 @@ func (c Cause) shortDetail(detail string) string {
 	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
 		return reason
 	}
-	if first, _, several := strings.Cut(detail, ", "); several && c.listsDaemons() {
+	if c == causeUnitFailed || c == causeRelapsed {
+		detail = strings.ReplaceAll(detail, ".service", "") // systemctl adds it
+	}
+	if what, _, _ := strings.Cut(detail, " ("); c == causeBusy || c == causeStayedBusy {
+		return what
+	}
+	if first, _, several := strings.Cut(detail, ", "); several && (c.listsDaemons() || c == causeUnitFailed || c == causeRelapsed) {
 		return first[strings.IndexByte(first, '/')+1:] + " and more"
 	}
 	return detail
@@ -141,5 +165,5 @@ func (c Cause) listsDaemons() bool {
 
 // isFailedReboot reports whether the host did not return to service in its turn, or may still go down.
 func (c Cause) isFailedReboot() bool {
-	return c == causeNoReboot || c == causeNotRecovered || c == causeDaemonsLost
+	return slices.Contains([]Cause{causeNoReboot, causeNotRecovered, causeDaemonsLost, causeAfterFailed, causeUnitFailed, causeRelapsed}, c)
 }

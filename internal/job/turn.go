@@ -27,6 +27,7 @@ func (p *planner) awaitTurn() {
 	}
 	p.enter(Running)
 	p.noteDaemons()
+	p.noteUnits()
 	if p.HasPod {
 		p.createPod()
 		return

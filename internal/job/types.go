@@ -64,6 +64,36 @@ type Machine struct {
 	Required *bool
 	// OtherTurn is set if the record of another Job that reboots is in its turn, or a reboot was requested for another Job in this boot.
 	OtherTurn bool
+	// Restarts has the restart count of each of Daemons that has one. Unstable are those that keep crashing, sorted.
+	Restarts map[string]int32
+	Unstable []string
+	System   System
+	// Check is the result of the command that the previous Decision has asked for.
+	Check CheckResult
+}
+
+// System is the state of the host's operating system.
+type System struct {
+	// Unknown is set until it has been inspected, and after an error.
+	Unknown bool
+	// Busy is what a shutdown would interrupt, such as a package manager, or the error of the inspection; "" if there is nothing.
+	Busy    string
+	Booting bool
+	// Failed and Restarting are systemd's units that have failed, and those that it is about to restart after a failure. They are sorted.
+	Failed, Restarting []string
+}
+
+// Check is a command of the user that must succeed before or after the reboot. The zero value is no command.
+type Check struct {
+	Command string
+	After   bool
+}
+
+// CheckResult is the last result of a Check.
+type CheckResult struct {
+	Check
+	Passed  bool
+	Failure string // "" if it has passed, or has not exited yet
 }
 
 // Observed is the state of the Job on this host.
@@ -158,6 +188,11 @@ type Record struct {
 	// BootID is the boot ID before the reboot. Daemons are the DaemonSets that were available before the turn or before the reboot.
 	BootID  string   `json:"bootID,omitempty"`
 	Daemons []string `json:"daemons,omitempty"`
+	// Units are the systemd units that had failed before the turn. It is nil if an earlier release began the turn.
+	Units []string `json:"units,omitzero"`
+	// Healthy is since when the host has been back without a fault, and Restarts are the restart counts of its daemons since then.
+	Healthy  time.Time        `json:"healthy,omitzero"`
+	Restarts map[string]int32 `json:"restarts,omitempty"`
 	// Adopted is set if the host found a pod without a record. It then reports that pod's result, and starts nothing.
 	Adopted bool `json:"adopted,omitempty"`
 	// Away is the view under which the host last abstained. Stale is the highest roster entry with which it must not begin its turn.
@@ -203,6 +238,9 @@ type Decision struct {
 	Release bool
 	// CheckRequired: the caller must find out Machine.Required now. It must not use a result from before the first such decision.
 	CheckRequired bool
+	// Check: the caller must repeat this command until it passes, and report it in Machine.Check. It must drop the result when a Decision
+	// has another Check.
+	Check Check
 	// Reboot: the caller must request the reboot. Only one decision for a Job has it.
 	Reboot bool
 	// Raise: this host must raise its roster entry.

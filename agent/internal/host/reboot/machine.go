@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/job"
 )
 
 // Machine is the machine that picketd can reboot. Its methods are safe for concurrent use.
@@ -23,7 +24,11 @@ type Machine interface {
 	Need() fleetinfo.RebootNeed
 	// IsRequired reports whether an installed update needs a reboot. An error means that this is unknown.
 	IsRequired(ctx context.Context) (bool, error)
-	// Reboot begins a reboot.
+	// Inspect returns the state of systemd, and what a shutdown would interrupt.
+	Inspect(ctx context.Context) job.System
+	// Run runs a shell command as root. Its error has the end of the output.
+	Run(ctx context.Context, command string) error
+	// Reboot begins a reboot, even if the system is busy.
 	Reboot(ctx context.Context) error
 }
 

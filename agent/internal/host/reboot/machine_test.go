@@ -68,9 +68,9 @@ func TestStartsAtBoot(t *testing.T) {
 }
 
 func TestRejectedRebootHasTheCause(t *testing.T) {
-	root := newRoot(t, map[string]string{"fake": "#!/bin/sh\necho \"$1 is inhibited by backup\" >&2; echo more; exit 1"})
+	root := newRoot(t, map[string]string{"fake": "#!/bin/sh\necho \"$1 is not permitted\" >&2; echo more; exit 1"})
 	err := systemd{systemctl: filepath.Join(root, "fake")}.Reboot(t.Context())
-	if want := "systemctl reboot failed: reboot is inhibited by backup"; fmt.Sprint(err) != want {
+	if want := "systemctl reboot failed: reboot is not permitted"; fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
@@ -85,6 +85,7 @@ func TestIsRequired(t *testing.T) {
 		want             string
 	}{
 		{"the flag file", "run/reboot-required", "", future, fleetinfo.RebootRequired, "true"},
+		{"the flag file of SUSE", rhel + " run/reboot-needed", "echo 1000", future, fleetinfo.RebootRequired, "true"},
 		{"a new kernel without the flag file", debian + " " + kernel, "", past, fleetinfo.RebootRequired, "true"},
 		{"an old kernel", debian + " " + kernel, "", future, fleetinfo.RebootNotRequired, "false"},
 		{"Debian with rpm installed", debian + " " + rhel, "echo 3000", past, fleetinfo.RebootNotRequired, "false"},
@@ -108,6 +109,18 @@ func TestIsRequired(t *testing.T) {
 		}
 		if need := u.Need(); got != c.want || need != c.need {
 			t.Errorf("%s: got %s and %q, want %s and %q", c.name, got, need, c.want, c.need)
+		}
+	}
+}
+
+func TestRunReturnsTheLastLine(t *testing.T) {
+	for command, want := range map[string]string{
+		`test "$(cat /proc/self/oom_score_adj)" -ge 0`: "<nil>",
+		"seq 1000; echo lag 90s >&2; exit 3":           "lag 90s (exit status 3)",
+		"false":                                        "exit status 1",
+	} {
+		if err := (systemd{}).Run(t.Context(), command); fmt.Sprint(err) != want {
+			t.Errorf("%s: got %v, want %s", command, err, want)
 		}
 	}
 }

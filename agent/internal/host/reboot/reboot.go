@@ -44,6 +44,7 @@ type Manager struct {
 
 	jobs      []Job
 	marks     marks
+	system    systemWatch
 	pending   *request
 	requested types.UID // the Job for which systemd was asked in this boot
 	published bool      // the stored Report has been written at a fleet level that includes Report.Reboot
@@ -54,6 +55,8 @@ type request struct {
 	job    types.UID
 	due    time.Time
 	failed func(error)
+	// inspecting is set while the system is inspected for the last time.
+	inspecting bool
 }
 
 // New returns a Manager, and restores the turn that this host had announced before its reboot. Call it before the Report is saved.
@@ -155,7 +158,8 @@ func (m *Manager) announce(turn nodes.RebootTurn) {
 	}
 }
 
-// Request reboots this host after RequestDelay, unless the Job has ended by then. The caller must have saved that the host reboots, and
+// Request reboots this host after RequestDelay, or later if it is busy, unless the Job has ended by then.
+// The caller must have saved that the host reboots, and
 // must have passed the Job to SetJobs. If the reboot does not begin, Request calls failed in the loop.
 func (m *Manager) Request(job types.UID, failed func(error)) {
 	m.pending = &request{job: job, due: m.Now().Add(RequestDelay), failed: failed}
@@ -184,16 +188,30 @@ func (m *Manager) RunDue(_ context.Context, now time.Time) time.Duration {
 		m.published = true
 		m.hosts.SaveReport()
 	}
-	sleep := m.updateMarks(now)
+	sleep := min(m.updateMarks(now), m.inspectSystem(now))
 	switch r := m.pending; {
-	case r == nil:
+	case r == nil || r.inspecting:
 	case now.Before(r.due):
 		sleep = min(sleep, r.due.Sub(now))
 	default:
-		m.pending = nil
-		m.execute(*r)
+		m.executeUnlessBusy(r)
 	}
 	return sleep
+}
+
+// executeUnlessBusy postpones a request if a package manager or an inhibitor has appeared since the planner's decision.
+func (m *Manager) executeUnlessBusy(r *request) {
+	r.inspecting = true
+	m.inBackground(func(ctx context.Context) func() {
+		busy := m.machine.Inspect(ctx).Busy != ""
+		return func() {
+			r.inspecting, r.due = false, m.Now().Add(TurnInterval)
+			if j, _ := m.job(r.job); m.pending == r && (!busy || j.Began.IsZero()) {
+				m.pending = nil
+				m.execute(*r)
+			}
+		}
+	})
 }
 
 func (m *Manager) execute(r request) {

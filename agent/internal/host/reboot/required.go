@@ -33,7 +33,7 @@ type updates struct {
 
 // Need reads only a few files.
 func (u updates) Need() fleetinfo.RebootNeed {
-	if exists(filepath.Join(u.root, "run/reboot-required")) {
+	if exists(filepath.Join(u.root, "run/reboot-required")) || exists(filepath.Join(u.root, "run/reboot-needed")) { // Debian, SUSE
 		return fleetinfo.RebootRequired
 	}
 	booted, err := u.bootTime()

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/job"
 )
 
 // checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
@@ -20,7 +21,7 @@ import (
 // run a template without its overrides.
 func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		return nil
+		return m.checkRebootChecks(ref, object)
 	}
 	var subject string
 	switch ds, ok := object.(*appsv1.DaemonSet); {
@@ -36,6 +37,23 @@ func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	default:
 		return nil
 	}
+	return m.errUnfinished(ref, subject)
+}
+
+// checkRebootChecks rejects a Job with checks that a host of an earlier release would reboot without.
+func (m *Manager) checkRebootChecks(ref manifest.Ref, object manifest.Object) error {
+	if ref.Kind != manifest.KindJob || fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+		return nil
+	}
+	for _, key := range job.RebootChecks {
+		if _, given := object.GetAnnotations()[key]; given {
+			return m.errUnfinished(ref, fmt.Sprintf("the annotation %s cannot be used, because ", key))
+		}
+	}
+	return nil
+}
+
+func (m *Manager) errUnfinished(ref manifest.Ref, subject string) error {
 	status := fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts))
 	return apierrors.NewForbidden(objects.Resources[ref.Kind], ref.Name, errors.New(subject+status.Unfinished()))
 }

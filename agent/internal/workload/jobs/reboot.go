@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/reboot"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/job"
 )
 
@@ -25,7 +27,8 @@ type rebootState struct {
 	observed job.Machine // in the last plan
 	checking bool        // whether a reboot is required has been asked
 	required *bool
-	failure  string // of that check, or of the request
+	failure  string           // of that check, or of the request
+	check    *job.CheckResult // of the user's command that is being repeated; nil if there is none
 }
 
 func (r *run) reboots() bool { return r.Job != nil && job.OptionsOf(r.Job.Object).Reboots() }
@@ -35,15 +38,22 @@ func (b *reboots) invalidate(r *run) { b.stale = b.stale || r.reboots() }
 
 // update plans the Jobs for which the state of this host has changed, or all of them after a change of one.
 func (b *reboots) update() {
+	var interval time.Duration
 	for _, r := range b.m.runs {
 		if r.Job == nil || r.Job.Finish != nil && !r.record.InTurn() || !r.reboots() {
 			continue
+		}
+		if r.record.InTurn() {
+			interval = reboot.TurnInterval
+		} else if r.Job.Scope.Has(b.m.Node.Name) {
+			interval = cmp.Or(interval, reboot.InspectInterval)
 		}
 		if b.stale || !reflect.DeepEqual(b.machine(r), r.reboot.observed) {
 			r.MarkDirty()
 			r.StatusStale = true
 		}
 	}
+	b.host.Watch(interval)
 	if b.stale {
 		b.announce()
 		b.stale = false
@@ -98,7 +108,10 @@ func (b *reboots) machine(r *run) job.Machine {
 	machine := job.Machine{
 		BootID: b.host.BootID(), Unable: cmp.Or(r.reboot.failure, b.host.Unable()), Required: r.reboot.required, Daemons: map[string]bool{},
 		Ready:     m.localPods.Adopted && m.hosts.Status.Ready().Status == corev1.ConditionTrue,
-		OtherTurn: requested != "" && requested != r.Job.Object.UID,
+		OtherTurn: requested != "" && requested != r.Job.Object.UID, Restarts: map[string]int32{}, System: b.host.System(),
+	}
+	if r.reboot.check != nil {
+		machine.Check = *r.reboot.check
 	}
 	var awaited []string
 	if r.record.UID == r.Job.Object.UID {
@@ -123,6 +136,10 @@ func (b *reboots) addDaemons(machine *job.Machine, awaited []string) (obstacles 
 		own, placement := &d.OwnStatus, daemonset.Place(d.Object, b.m.Node.Current)
 		if own.HasPod || placement.ShouldContinue {
 			machine.Daemons[name.String()] = own.Available && !own.Unstable
+			machine.Restarts[name.String()] = own.Restarts
+			if own.Unstable {
+				machine.Unstable = append(machine.Unstable, name.String())
+			}
 			machine.Ready = machine.Ready && own.Generation > 0 // otherwise it has not been planned since the agent's start
 		}
 		needed := own.Available || own.HasPod && slices.Contains(awaited, name.String())
@@ -131,6 +148,7 @@ func (b *reboots) addDaemons(machine *job.Machine, awaited []string) (obstacles 
 				"or delete the pod", name.Name, name, placement.Reason))
 		}
 	}
+	slices.Sort(machine.Unstable)
 	return obstacles
 }
 
@@ -150,6 +168,7 @@ func (b *reboots) execute(r *run, decision job.Decision) {
 			}
 		})
 	}
+	b.runCheck(r, decision.Check, isCurrent)
 	if decision.Reboot {
 		b.announce()
 		b.host.Request(uid, func(err error) {
@@ -158,4 +177,24 @@ func (b *reboots) execute(r *run, decision job.Decision) {
 			}
 		})
 	}
+}
+
+// runCheck repeats a user's command until it succeeds, or the planner no longer asks for it.
+func (b *reboots) runCheck(r *run, c job.Check, isCurrent func() bool) {
+	if r.reboot.check != nil && r.reboot.check.Check == c {
+		return
+	}
+	if r.reboot.check = nil; c.Command == "" {
+		return
+	}
+	result := &job.CheckResult{Check: c}
+	r.reboot.check = result
+	b.host.RunCheck(c.Command, func(err error) (again bool) {
+		failure := nodes.MessageOf(err)
+		if failure != "" && failure != result.Failure { // other hosts receive only the first words
+			b.m.Log.Warn("the check of a reboot has not succeeded; will retry", "command", c.Command, "error", err)
+		}
+		result.Passed, result.Failure = err == nil, failure
+		return err != nil && isCurrent() && r.reboot.check == result
+	})
 }

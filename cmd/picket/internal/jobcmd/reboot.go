@@ -38,7 +38,8 @@ type rebootCommand struct {
 	hosts                                 hostSelection
 	ifRequired, yes, dryRun, wait, follow bool
 	parallel                              int32
-	timeout                               time.Duration
+	timeout, settle                       time.Duration
+	before, after                         string
 	output                                *genericclioptions.PrintFlags
 
 	streams   genericiooptions.IOStreams
@@ -59,8 +60,11 @@ func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericio
 			Reboot hosts one after another, in the order of their names.
 
 			The command shows its plan and asks for confirmation. It then creates a Job, and follows it. The next host reboots when the
-			previous host is Ready and its daemons are available again. Two doors never reboot at the same time. If a host does not
-			return within --timeout, the Job fails and no further host reboots.
+			previous host is back: its boot has finished, no systemd unit has newly failed, its daemons are available again, and it has
+			stayed healthy for --settle. Two doors never reboot at the same time. If a host does not return within --timeout, or breaks
+			soon after its turn, the Job fails and no further host reboots.
+
+			A host waits for package managers and inhibitor locks before it goes down.
 
 			The hosts run the Job by themselves, so it continues if this command ends. To stop it, delete the Job.
 
@@ -71,6 +75,9 @@ func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericio
 
 			# Reboot a rack, two hosts at a time, without a question
 			picket reboot -l rack=a --parallel=2 --yes
+
+			# Go on only when the replica on the rebooted host has caught up
+			picket reboot -l role=db --after=/usr/local/bin/replica-is-current
 
 			# Follow a reboot that is in progress
 			picket reboot --follow`),
@@ -95,19 +102,27 @@ func (c *rebootCommand) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&c.ifRequired, "if-required", false, "If true, reboot only the hosts on which an installed update requires it.")
 	flags.Int32Var(&c.parallel, "parallel", 1, "How many of the selected hosts may be down at a time, including hosts that are already down.")
 	flags.DurationVar(&c.timeout, "timeout", job.DefaultRebootDeadline, "How long each host and its daemons may take to return.")
+	flags.DurationVar(&c.settle, "settle", job.DefaultSettle, "How long each host must stay healthy after its reboot.")
+	flags.StringVar(&c.before, "before", "", "A shell command that must succeed on each host before it reboots. It is repeated until it does.")
+	flags.StringVar(&c.after, "after", "", "A shell command that must succeed on each host after the settle time. It is repeated until it does.")
 	flags.BoolVarP(&c.yes, "yes", "y", false, "If true, do not ask for confirmation.")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "If true, only show the plan.")
 	flags.BoolVar(&c.wait, "wait", true, "If false, exit as soon as the Job is created.")
 	flags.BoolVar(&c.follow, "follow", false, "If true, start no reboot, and follow the given Job or the latest Job that reboots hosts.")
 	cli.AddOutput(cmd, c.output)
-	for _, other := range []string{"selector", "all", "if-required", "parallel", "timeout", "dry-run", "wait"} {
+	for _, other := range []string{"selector", "all", "if-required", "parallel", "timeout", "settle", "before", "after", "dry-run", "wait"} {
 		cmd.MarkFlagsMutuallyExclusive("follow", other)
 	}
 }
 
 // prepare checks the command line, and connects.
 func (c *rebootCommand) prepare(f cmdutil.Factory, cmd *cobra.Command, args []string) (err error) {
+	_, badSettle := job.ParseSettle(c.settle.String())
 	switch {
+	case badSettle != nil:
+		return cmdutil.UsageErrorf(cmd, "--settle %v", badSettle)
+	case cmd.Flags().Changed("before") && c.before == "", cmd.Flags().Changed("after") && c.after == "": // an unset variable in a script
+		return cmdutil.UsageErrorf(cmd, "--before and --after need a command; to reboot without a check, omit the flag")
 	case c.parallel < 1:
 		return cmdutil.UsageErrorf(cmd, "--parallel must be at least 1")
 	case c.timeout < time.Second:
@@ -178,7 +193,7 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 	if c.ifRequired {
 		when = job.RebootIfRequired
 	}
-	return &batchv1.Job{
+	j := &batchv1.Job{
 		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"},
 		ObjectMeta: metav1.ObjectMeta{GenerateName: "reboot-", Namespace: c.namespace, Annotations: map[string]string{
 			job.AnnotationRunOn: job.RunOnEveryHost, job.AnnotationReboot: when,
@@ -191,6 +206,15 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 			}},
 		},
 	}
+	if c.settle != job.DefaultSettle { // a fleet accepts these annotations only after its upgrade is finished
+		j.Annotations[job.AnnotationSettle] = c.settle.String()
+	}
+	for key, command := range map[string]string{job.AnnotationBefore: c.before, job.AnnotationAfter: c.after} {
+		if command != "" {
+			j.Annotations[key] = command
+		}
+	}
+	return j
 }
 
 // makePlan fails if the fleet would not accept the Job, so that the user is not asked in vain.
@@ -215,7 +239,13 @@ func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPl
 	if err != nil {
 		return nil, err
 	}
-	return newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(info)), nil
+	daemonSets, err := c.client.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	plan := newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(info))
+	plan.addHalted(daemonSets.Items)
+	return plan, nil
 }
 
 // latestJob returns the Job that reboots hosts now or, if all such Jobs have finished, the newest; nil if there is none.

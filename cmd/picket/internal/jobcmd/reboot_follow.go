@@ -93,7 +93,8 @@ type rebootFollower struct {
 
 func (f *rebootFollower) follow(ctx context.Context) (*job.Report, error) {
 	f.printed, f.progressed, f.found = map[string]bool{}, time.Now(), time.Now()
-	patience, hints := job.OptionsOf(f.job).Deadline+finishPatience, strings.TrimSpace(rebootHints(f.job))
+	options := job.OptionsOf(f.job)
+	patience, hints := options.Deadline+options.Settle+finishPatience, strings.TrimSpace(rebootHints(f.job))
 	for {
 		r, err := f.fetch(ctx)
 		interval := rebootPollInterval
@@ -164,7 +165,8 @@ func (f *rebootFollower) printProgress(r *job.Report) {
 	f.failing, f.found = false, time.Now()
 	for _, h := range r.Hosts {
 		quiet := h.State == job.Waiting || h.State == job.Running || h.State == job.Missed || h.State == job.NotPlaced || h.Reason == job.HostNoDetails
-		if line := h.Node + ": " + describeReboot(h); !quiet && !f.printed[line] {
+		waits := h.Reason == job.HostBusy || h.Reason == job.HostCheckingBefore
+		if line := h.Node + ": " + describeReboot(h); (!quiet || waits) && !f.printed[line] {
 			f.printed[line], f.progressed = true, time.Now()
 			f.printLine(line)
 		}
@@ -190,7 +192,7 @@ func (f *rebootFollower) printLine(line string) {
 
 // isRebooted reports whether a host has rebooted and is back in service.
 func isRebooted(h job.Host) bool {
-	return h.State == job.Succeeded && h.Reason != job.HostRebootNotRequired && h.Reason != job.HostNoDetails
+	return h.State == job.Succeeded && h.Reason != job.HostRebootNotRequired && h.Reason != job.HostNoDetails && h.Reason != job.HostRelapsed
 }
 
 func describeReboot(h job.Host) string {
@@ -216,6 +218,8 @@ func printRebootResult(out io.Writer, j *batchv1.Job, r *job.Report) {
 			rebooted++
 		case h.Reason == job.HostNoDetails:
 			what = "Succeeded, but did not report whether a reboot was required"
+		case h.Reason == job.HostRelapsed:
+			what = "Failed after its turn"
 		case h.State == job.Succeeded:
 			skipped++
 		case h.State == job.Missed:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/report"
 )
 
 // rebootPlan is what picket reboot expects to happen. The hosts decide by themselves, when their turn comes.
@@ -24,6 +26,7 @@ type rebootPlan struct {
 	hosts   []plannedHost // the selected hosts, in the order of their turns
 	doors   []plannedHost // all doors of the fleet
 	local   string        // the host on which the command runs
+	halted  []string      // the DaemonSets whose update has failed and was not rolled back
 }
 
 type plannedHost struct {
@@ -46,6 +49,14 @@ func newRebootPlan(selected, all []corev1.Node, options job.Options, local strin
 		}
 	}
 	return p
+}
+
+func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
+	for i := range all {
+		if reason, _ := report.BlockedReason(&all[i]); reason == daemonset.BlockedByStuckHost || reason == daemonset.BlockedByStuckWave {
+			p.halted = append(p.halted, all[i].Namespace+"/"+all[i].Name)
+		}
+	}
 }
 
 func (p *rebootPlan) planHost(n *corev1.Node) plannedHost {
@@ -131,6 +142,13 @@ func (p *rebootPlan) notes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("%s may reboot in this order, %s. Each host checks again in its turn.", count, pace))
 	}
 	notes = append(notes, fmt.Sprintf("If a host and its daemons are not back after %s, no further host reboots.", duration.HumanDuration(p.options.Deadline)))
+	if p.options.Settle > 0 {
+		notes = append(notes, fmt.Sprintf("Each host must then stay healthy for %s.", duration.HumanDuration(p.options.Settle)))
+	}
+	if len(p.halted) > 0 {
+		notes = append(notes, "Warning: the update of "+daemonset.Named(p.halted)+" is halted. A reboot does not repair it, and does not wait for "+
+			"a daemon that is already down. Correct or undo the update first: picket status")
+	}
 	if down := plannedNames(p.hosts, func(h plannedHost) bool { return h.down }); len(down) > 0 {
 		notes = append(notes, "Hosts that are already down count against --parallel: "+daemonset.Named(down)+".")
 	}

@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
@@ -74,6 +76,20 @@ func TestRebootPlan(t *testing.T) {
 		if err := plan.obstacle(); (err == nil) != (c.obstacle == "") || !regexp.MustCompile(c.obstacle).MatchString(fmt.Sprint(err)) {
 			t.Errorf("%s: the obstacle is %v, want %q", c.nodes, err, c.obstacle)
 		}
+	}
+}
+
+func TestRebootPlanWarnsOfAHaltedUpdate(t *testing.T) {
+	selected, all := rebootNodes("a")
+	plan := newRebootPlan(selected, all, job.Options{Reboot: job.RebootAlways, Parallelism: 1}, "")
+	blocked := func(name, reason string) (ds appsv1.DaemonSet) {
+		ds.Namespace, ds.Name = "default", name
+		ds.Status.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reason}}
+		return ds
+	}
+	plan.addHalted([]appsv1.DaemonSet{blocked("held", daemonset.BlockedByWave), blocked("web", daemonset.BlockedByStuckHost)})
+	if notes := strings.Join(plan.notes(), "\n"); !strings.Contains(notes, "the update of default/web is halted") {
+		t.Error(notes)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/job"
 )
 
 // Machine implements reboot.Machine. The zero value can reboot, and requires no reboot. Pass the same Machine to every agent of a host.
@@ -23,6 +24,8 @@ type State struct {
 	Required  bool  // until the next Boot
 	CheckErr  error // of IsRequired
 	RebootErr error // of Reboot
+	System    job.System
+	Commands  map[string]error // the results of Run; other commands succeed
 }
 
 // Set changes what the machine reports.
@@ -75,6 +78,10 @@ func (m *Machine) IsRequired(context.Context) (bool, error) {
 	s := m.get()
 	return s.Required, s.CheckErr
 }
+
+func (m *Machine) Inspect(context.Context) job.System { return m.get().System }
+
+func (m *Machine) Run(_ context.Context, command string) error { return m.get().Commands[command] }
 
 func (m *Machine) Reboot(context.Context) error {
 	m.mu.Lock()

@@ -30,4 +30,7 @@ picket_settle_seconds: 5
 picket_reboot_if_required: false
 picket_reboot_parallel: 1
 picket_reboot_timeout: 30m
+picket_reboot_settle: ""
+picket_reboot_before: ""
+picket_reboot_after: ""
 picket_reboot_via: ""

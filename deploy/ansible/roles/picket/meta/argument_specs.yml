@@ -114,6 +114,18 @@ argument_specs:
         type: str
         default: 30m
         description: How long the playbook C(reboot) waits for each host and its daemons.
+      picket_reboot_settle:
+        type: str
+        default: ""
+        description: How long each host must stay healthy after its reboot, such as C(5m). By default, it is one minute.
+      picket_reboot_before:
+        type: str
+        default: ""
+        description: A shell command that must succeed on each host before it reboots.
+      picket_reboot_after:
+        type: str
+        default: ""
+        description: A shell command that must succeed on each host after its reboot, before the next host reboots.
       picket_reboot_via:
         type: str
         default: ""

@@ -124,7 +124,12 @@ picket_is_healthy: >-
   {%- endfor -%}
   {{ picket_status.rc | default(1) == 0 or (picket_status.stdout | default('') | length > 0 and counted | length == 0) }}
 
-picket_reboot_command:
+picket_reboot_command: "{{ picket_reboot_arguments + picket_reboot_checks | reject('regex', '^--[a-z]+=$') | list }}"
+picket_reboot_checks: # empty flags are left out, because earlier releases lack them
+  - --settle={{ picket_reboot_settle }}
+  - --before={{ picket_reboot_before }}
+  - --after={{ picket_reboot_after }}
+picket_reboot_arguments:
   - picket
   - reboot
   - --yes
