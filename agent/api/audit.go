@@ -68,13 +68,15 @@ func (c *call) isSecret() bool     { return c.resource != nil && c.resource.Kind
 func (c *call) isSecretPath() bool { return c.resource == nil && isSecretRoute(c.URL.Path) }
 
 // skipsAudit reports whether a request needs no audit line: a dry run, a permitted read of Secrets without their data, or a permitted write
-// of a Lease or Event, which clients send every few seconds.
+// of an Event, or of a Lease by a pod, which clients send every few seconds. A user's write of a Lease can take a daemon's leadership.
 func (c *call) skipsAudit(err error) bool {
 	switch {
 	case c.isSecret() && c.revealsSecretData():
 		return false
 	case c.isSecret() && !c.isWrite():
 		return !apierrors.IsForbidden(err)
+	case c.isStoredLease() && c.user.pod() == nil:
+		return c.dryRun
 	}
 	return c.dryRun || c.resource != nil && c.isForKeeper() && !apierrors.IsForbidden(err)
 }

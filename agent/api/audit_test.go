@@ -205,7 +205,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 		if reads && r.what == "secrets" {
 			want = 1 // the viewer sees no values
 		}
-		if !reads && (r.what == "events" || r.what == "leases") {
+		if !reads && r.what == "events" {
 			want = 1 // the viewer's: what clients write there changes nothing of the fleet
 		}
 		for _, c := range []*client{admin, viewer} {
