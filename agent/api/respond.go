@@ -149,7 +149,7 @@ func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
 	}
 	return func(obj Object) error {
 		obj = c.view(obj)
-		row, err := rows.encode(c.resource.Table.Cells(obj, now), obj)
+		row, err := rows.encode(c.resource.Table.SafeCells(obj, now), obj)
 		if err == nil {
 			_, err = out.Write(row)
 		}

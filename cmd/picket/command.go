@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	kubectl "k8s.io/kubectl/pkg/cmd"
+	"k8s.io/kubectl/pkg/cmd/describe"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
@@ -63,6 +64,10 @@ To get started, run 'picket apply -f FILE' and then 'picket status'.`
 // addPicketCommands adds picket's own commands, and the functions for DaemonSets that kubectl's commands lack.
 func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams genericiooptions.IOStreams) {
 	f := cmdutil.NewFactory(conn.Flags)
+	escaped := streams // kubectl itself escapes only ESC and CR in what pods have written
+	escaped.Out = cli.Escaping(streams.Out)
+	removeSubcommands(root, []string{"describe", "events"})
+	root.AddCommand(describe.NewCmdDescribe("kubectl", f, escaped), kubectlcmd.NewEventsCommand(f, streams))
 	root.AddCommand(
 		statuscmd.NewStatusCommand(f, streams), statuscmd.NewWhyCommand(f, streams), newDashboardCommand(f, streams), checkcmd.NewCheckCommand(f, streams),
 		cli.NewClusterInfoCommand(f, conn, streams), joincmd.NewAdmitCommand(f, streams), joincmd.NewLeaveCommand(f, conn, streams), joincmd.NewFinishUpgradeCommand(f, streams),

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -44,5 +46,24 @@ func TestOwnOutputEscapesControls(t *testing.T) {
 		if !strings.Contains(string(out), escapedText) || strings.ContainsAny(string(out), "\x1b\a\r") {
 			t.Errorf("why %s: %q", name, out)
 		}
+	}
+}
+
+// Pods write the messages of Events.
+func TestEventsEscapeControls(t *testing.T) {
+	host := startHost(t)
+	event := &corev1.Event{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "e"}, InvolvedObject: corev1.ObjectReference{Kind: "Node", Name: "host-01"},
+		Reason: "Odd", Message: "wrong\b\b\u009b2J end",
+	}
+	host.Cache.Set(corev1.Resource("events"), event)
+	for _, command := range []string{"events", "describe event e", "get events"} {
+		out, err := process(t, host, strings.Fields(command)...).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "2J end") || strings.ContainsAny(string(out), "\b\u009b") {
+			t.Errorf("%s: %v: %q", command, err, out)
+		}
+	}
+	if out, err := process(t, host, "events", "-o", "jsonpath={.items[0].message}").Output(); err != nil || string(out) != event.Message {
+		t.Errorf("the data has changed: %v: %q", err, out)
 	}
 }

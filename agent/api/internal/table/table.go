@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -282,9 +283,27 @@ func selectorText(s *metav1.LabelSelector) string {
 	return orNone(selector.String())
 }
 
+// SafeCells returns the cells of an object without the control characters that kubectl would pass to the terminal. A pod writes the
+// message of an Event, for example. kubectl itself handles ESC and line breaks.
+func (p *Printer) SafeCells(obj manifest.Object, now time.Time) []any {
+	isUnsafe := func(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\x1b\t\n\f\r", r) }
+	cells := p.Cells(obj, now)
+	for i, cell := range cells {
+		if text, ok := cell.(string); ok && strings.ContainsFunc(text, isUnsafe) {
+			cells[i] = strings.Map(func(r rune) rune {
+				if isUnsafe(r) {
+					return unicode.ReplacementChar
+				}
+				return r
+			}, text)
+		}
+	}
+	return cells
+}
+
 // Row prints one object. include selects the embedded object: None, Metadata (the default) or Object.
 func (p *Printer) Row(obj manifest.Object, include metav1.IncludeObjectPolicy, now time.Time) metav1.TableRow {
-	row := metav1.TableRow{Cells: p.Cells(obj, now)}
+	row := metav1.TableRow{Cells: p.SafeCells(obj, now)}
 	switch include {
 	case metav1.IncludeNone:
 	case metav1.IncludeObject:

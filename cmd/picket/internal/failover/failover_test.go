@@ -8,6 +8,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -229,4 +230,17 @@ func TestWatchEndsOnlyIfAnotherDoorAnswers(t *testing.T) {
 		f.expect(client, http.MethodGet, "b+body")
 		f.expectWarnings("Warning: cannot use door a:1: no response in time; using b:1 instead\n")
 	})
+}
+
+func TestDeadProxyIsBlamed(t *testing.T) {
+	config := &rest.Config{
+		Proxy: http.ProxyURL(&url.URL{Scheme: "http", User: url.UserPassword("ana", "secret"), Host: "proxy.test:3128"}),
+		Dial:  func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED },
+	}
+	c := New(config, []fleetinfo.Door{{Name: "a", Address: "a.test:9746"}}, t.TempDir(), io.Discard)
+	defer c.Close()
+	err := c.Connect(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "the proxy is unreachable") || !strings.Contains(err.Error(), "proxy http://ana:xxxxx@proxy.test:3128") {
+		t.Errorf("got %v", err)
+	}
 }

@@ -8,11 +8,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/internal/fleetinfo"
@@ -27,12 +30,16 @@ const (
 	maxResponse = 1 << 16
 )
 
-var errSilent = errors.New("no response in time")
+var (
+	errSilent = errors.New("no response in time")
+	errProxy  = errors.New("not tried, because the proxy is unreachable")
+)
 
 // link has connections to a door that no other link shares.
 type link struct {
 	door fleetinfo.Door
 	http.RoundTripper
+	proxy *url.URL // nil for a direct connection
 }
 
 // newLink does not connect yet.
@@ -44,7 +51,21 @@ func newLink(base *rest.Config, door fleetinfo.Door) (link, error) {
 		config.Dial = (&net.Dialer{Timeout: raceTimeout}).DialContext // client-go shares transports unless there is a dialer
 	}
 	transport, err := rest.TransportFor(config)
-	return link{door, transport}, err
+	return link{door, transport, proxyOf(config)}, err
+}
+
+// proxyOf returns the proxy that client-go selects for a door; nil if there is none.
+func proxyOf(config *rest.Config) *url.URL {
+	find := config.Proxy
+	if find == nil {
+		find = utilnet.NewProxierWithNoProxyCIDR(http.ProxyFromEnvironment)
+	}
+	target, err := url.Parse(config.Host)
+	if err != nil {
+		return nil // the request reports it
+	}
+	proxy, _ := find(&http.Request{URL: target}) // the request reports an error
+	return proxy
 }
 
 // setDoor points a configuration at a door. The certificate of a door that the fleet reported is verified by the door's name, which it
@@ -66,6 +87,9 @@ func (l link) probe(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	response, err := l.get(ctx, "/version")
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "proxyconnect" {
+		return errProxy
+	}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return errors.New("the connection was refused") // kubectl would replace a message with the system's wording by its own
@@ -115,6 +139,10 @@ func noDoorError(links []link, errs []error) error {
 	var text strings.Builder
 	for i, l := range links {
 		fmt.Fprintf(&text, "\n  %s: %v", describe(l.door), errs[i])
+	}
+	if i := slices.IndexFunc(links, func(l link) bool { return l.proxy != nil }); i >= 0 {
+		fmt.Fprintf(&text, "\nThe connections use the proxy %s, from HTTPS_PROXY or the kubeconfig's proxy-url. Check the proxy, or add the doors "+
+			"to NO_PROXY", links[i].proxy.Redacted())
 	}
 	return fmt.Errorf("cannot connect to any door of the fleet:%s", &text)
 }
