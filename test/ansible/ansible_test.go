@@ -105,6 +105,7 @@ func TestPlaybooks(t *testing.T) {
 	}
 	f.checkRoles()
 	f.checkPruning()
+	f.checkRollback()
 	f.checkReboots()
 
 	f.play("remove_host", "--extra-vars", "picket_remove=host-03")

@@ -66,6 +66,29 @@ func (f *fleet) checkPruning() {
 	f.machines[2].Eventually("test $(ctr --namespace picket tasks list --quiet | wc -l) = 1")
 }
 
+// checkRollback replaces a working DaemonSet with one that crashes. site must fail, although all pods work again after the rollback.
+func (f *fleet) checkRollback() {
+	f.t.Helper()
+	const file = "/etc/picket/manifests.d/crash.yaml"
+	bad := strings.Replace(crashing, "{name: crash}", `{name: crash, annotations: {picket.io/on-failure: Rollback, picket.io/progress-deadline: "3"}}`, 1)
+	good := strings.Replace(bad, "exit 1", "trap exit TERM; sleep 9999 & wait", 1)
+	doors := f.machines[:2]
+	for _, door := range doors {
+		door.Run("cat >" + file + " <<'END'\n" + good + "END")
+	}
+	doors[0].Eventually("picket rollout status daemonset/crash --timeout=1s")
+
+	f.write("prod/manifests/crash.yaml", bad)
+	f.failSite("RolledBack", twoDoors, onlyManifests, "--extra-vars=picket_patience=5")
+	doors[0].Eventually("test $(picket get daemonset crash -o jsonpath={.status.numberAvailable}) = 3 && ! picket status")
+
+	labtest.Exec(f.t, "rm", filepath.Join(f.manifests(), "crash.yaml"))
+	for _, door := range doors {
+		door.Run("rm " + file)
+	}
+	f.picket("delete", "daemonset", "crash")
+}
+
 // checkUnrecordedFiles starts from doors as an earlier version of the role left them: with a leftover file and no record.
 func (f *fleet) checkUnrecordedFiles() {
 	f.t.Helper()

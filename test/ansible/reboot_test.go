@@ -3,6 +3,7 @@
 package ansible
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -56,13 +57,16 @@ func (f *fleet) checkReboots() {
 	}
 
 	stopWatching := f.watchStatus(picket)
-	if out := f.play("reboot"); !f.changed(out) {
+	if out := f.play("reboot", "-e", `{picket_reboot_settle: 1s, picket_reboot_after: "touch /var/local/checked"}`); !f.changed(out) {
 		f.t.Errorf("the playbook reports no change:\n%s", out)
 	}
 	stopWatching()
 	for i, id := range f.bootIDs() {
 		if id == before[i] {
 			f.t.Errorf("%s was not rebooted", f.machines[i].Name)
+		}
+		if m := f.machines[i]; !f.noted(m, "checked").After(f.noted(m, "slow-ready")) {
+			f.t.Errorf("the check of %s ran before its daemon was ready", m.Name)
 		}
 	}
 	order := []*labtest.Machine{f.machines[0], f.machines[2], f.machines[1]} // the playbook reboots the last door last
@@ -72,6 +76,7 @@ func (f *fleet) checkReboots() {
 		}
 	}
 	f.checkLostHost(picket)
+	f.checkBusyHostAndFailingUnit(picket)
 	f.picket("delete", "daemonset", "slow")
 }
 
@@ -142,6 +147,55 @@ func (f *fleet) checkLostHost(picket func(...string) *exec.Cmd) {
 	}
 	f.picket("delete", "jobs", "--all")
 	for _, m := range f.machines {
+		m.Eventually("picket status")
+	}
+}
+
+// failingUnit is a service that fails at the next boot.
+const failingUnit = `printf '[Service]\nType=oneshot\nExecStart=false\n[Install]\nWantedBy=multi-user.target\n' >/etc/systemd/system/database.service
+	systemctl enable --quiet database`
+
+// slowPackage builds a package whose script notes its start, and runs until the file /run/finish exists.
+const slowPackage = `mkdir -p /run/slow/DEBIAN && cd /run/slow
+	printf 'Package: slow\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: slow\n' >DEBIAN/control
+	printf '#!/bin/sh\ntouch /run/began; until rm /run/finish; do sleep 0.1; done 2>/dev/null; touch /var/local/installed\n' >DEBIAN/postinst
+	chmod 755 DEBIAN/postinst && dpkg-deb --build . /run/slow.deb`
+
+// checkBusyHostAndFailingUnit checks that the first host waits for apt, which has an inhibitor lock of logind, and for dpkg, which has
+// none. A service then fails at its boot, so it is the only host that reboots.
+func (f *fleet) checkBusyHostAndFailingUnit(picket func(...string) *exec.Cmd) {
+	f.t.Helper()
+	before, first := f.bootIDs(), f.machines[0]
+	for _, m := range f.machines {
+		m.Run(failingUnit)
+	}
+	first.Run(noteShutdown + " && " + slowPackage)
+	first.Run("systemd-run --quiet sh -c 'apt-get install --yes /run/slow.deb; dpkg --install /run/slow.deb'")
+	first.Eventually("test -e /run/began")
+	var out bytes.Buffer
+	reboot := picket("reboot", "--all", "--yes", "--timeout=2m")
+	reboot.Stdout, reboot.Stderr = &out, &out
+	if err := reboot.Start(); err != nil {
+		f.t.Fatal(err)
+	}
+	for _, awaited := range []string{"APT .*inhibits the shutdown", "dpkg .*has locked"} {
+		first.Eventually("picket why $(picket get jobs -o name) | grep 'the reboot is waiting for " + awaited + "'")
+		first.Run("touch /run/finish")
+	}
+	err := reboot.Wait()
+	f.t.Logf("picket reboot:\n%s", &out)
+	if want := `(?s)waiting for APT.*Rebooted 0 hosts.*a systemd unit has failed: database`; err == nil || !regexp.MustCompile(want).Match(out.Bytes()) {
+		f.t.Errorf("got %v; want a failure that matches %s", err, want)
+	}
+	if now := f.bootIDs(); now[0] == before[0] || !slices.Equal(now[1:], before[1:]) {
+		f.t.Errorf("want a reboot of only the first host: the boot IDs were %s, and are %s", before, now)
+	}
+	if installed, down := f.noted(first, "installed"), f.noted(first, "shutdown"); !down.After(installed) {
+		f.t.Errorf("the host went down at %s, and the package was installed at %s", down, installed)
+	}
+	f.picket("delete", "jobs", "--all")
+	for _, m := range f.machines {
+		m.Run("systemctl disable --quiet database && systemctl reset-failed")
 		m.Eventually("picket status")
 	}
 }
