@@ -16,7 +16,7 @@ import (
 // TestFleet follows the tutorial for three hosts. Then a fourth machine boots with a token file, and gets its network later.
 func TestFleet(t *testing.T) {
 	t.Parallel()
-	site := newSite(t)
+	site := newSite(t, onlyIPv4)
 	r := reader{hosts: map[string]labtest.Container{}}
 	for n := 1; n <= 3; n++ {
 		r.hosts[fmt.Sprint("host-0", n)] = site.newHost(t, n)

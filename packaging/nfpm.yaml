@@ -21,6 +21,8 @@ contents:
   - {src: "${STAGE}/bin/picketd", dst: /usr/bin/picketd, expand: true}
   - {src: "${STAGE}/bin/picket-logger", dst: /usr/bin/picket-logger, expand: true}
   - {src: "${STAGE}/lib/systemd/system", dst: /usr/lib/systemd/system, type: tree, expand: true}
+  - {src: "${STAGE}/lib/systemd/network/05-picket.network", dst: /usr/lib/systemd/network/05-picket.network, expand: true}
+  - {src: "${STAGE}/lib/NetworkManager/conf.d/80-picket.conf", dst: /usr/lib/NetworkManager/conf.d/80-picket.conf, expand: true}
   - {src: "${STAGE}/share/man", dst: /usr/share/man, type: tree, expand: true}
   - {src: "${STAGE}/share/doc/picket", dst: /usr/share/doc/picket, type: tree, expand: true}
   - {src: "${STAGE}/share/picket", dst: /usr/share/picket, type: tree, expand: true}

@@ -5,6 +5,7 @@ package packaging
 import (
 	"bufio"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,13 +19,25 @@ import (
 type site struct {
 	network networkSwitch
 	files   string // /files on its hosts
+	family
 }
 
-func newSite(t *testing.T) site {
+// family is the only IP family that the hosts of a site have.
+type family struct {
+	prefix string // of the addresses
+	bits   string // the prefix length, and further arguments for ip
+}
+
+var (
+	onlyIPv4 = family{"10.0.0.", "/24"}
+	onlyIPv6 = family{"fd00:10::", "/64 nodad"}
+)
+
+func newSite(t *testing.T, f family) site {
 	t.Helper()
-	s := site{network: startSwitch(t), files: t.TempDir()}
+	s := site{network: startSwitch(t), files: t.TempDir(), family: f}
 	copyPackage(t, s.files)
-	mirror, err := runtimetest.NewRegistryIn(fmt.Sprintf("/proc/%d/ns/net", s.network), "10.0.0.254:5000")
+	mirror, err := runtimetest.NewRegistryIn(fmt.Sprintf("/proc/%d/ns/net", s.network), net.JoinHostPort(f.prefix+"254", "5000"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +61,7 @@ func newSite(t *testing.T) site {
 	return s
 }
 
-// newHost boots the machine host-0N with the address 10.0.0.N. The package is in root's home directory, and is not installed.
+// newHost boots the machine host-0N with an address that ends in N. The package is in root's home directory, and is not installed.
 func (s site) newHost(t *testing.T, n int) labtest.Container {
 	t.Helper()
 	host := labtest.BootContainer(t, s.files, labtest.Disk{Prepare: fmt.Sprintf(`
@@ -57,7 +70,7 @@ func (s site) newHost(t *testing.T, n int) labtest.Container {
 		rm -f etc/resolv.conf && touch etc/resolv.conf # the site has no name server
 		rm -f var/lib/apt/lists/*_* # the dependencies are installed, and apt is faster without lists`, n)})
 	s.network.plug(t, host, n)
-	host.Run(t, fmt.Sprintf("ip address add 10.0.0.%d/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.0.254", n))
+	host.Run(t, fmt.Sprintf("ip link set eth0 up && ip address add dev eth0 %s%d%s && ip route add default via %[1]s254", s.prefix, n, s.bits))
 	host.Run(t, `cp -r /files/certs.d /etc/containerd/ && cp /files/picket.deb "/root/$(dpkg-deb --show --showformat='picket_${Version}_${Architecture}.deb' /files/picket.deb)"`)
 	return host
 }
@@ -73,7 +86,8 @@ func startSwitch(t *testing.T) networkSwitch {
 	if err := os.WriteFile(filepath.Join(dir, "udhcpd.conf"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("unshare", "--net", "sh", "-ec", `ip link add lan type bridge; ip address add 10.0.0.254/24 dev lan; ip link set lan up
+	cmd := exec.Command("unshare", "--net", "sh", "-ec", `ip link set lo up; ip link add lan type bridge; ip address add 10.0.0.254/24 dev lan; ip link set lan up
+		ip address add fd00:10::254/64 dev lan nodad
 		touch leases; echo up
 		exec busybox udhcpd -f -a 100 udhcpd.conf`)
 	cmd.Dir, cmd.Stderr = dir, t.Output()

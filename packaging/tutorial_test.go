@@ -5,6 +5,7 @@ package packaging
 import (
 	"context"
 	"flag"
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -25,14 +26,35 @@ var joinCommand = regexp.MustCompile(`(?m)^ +picket join (\S+)$`)
 
 func TestOneHostTutorial(t *testing.T) {
 	t.Parallel()
-	r := reader{hosts: map[string]labtest.Container{"host-01": newSite(t).newHost(t, 1)}}
+	r := reader{hosts: map[string]labtest.Container{"host-01": newSite(t, onlyIPv4).newHost(t, 1)}}
 	r.follow(t, "one-host.md", func(tutorial.Step) {})
 }
 
-// reader follows a tutorial. It replaces only the word TOKEN, with the join token that an earlier step has printed.
+// Both tutorials work on hosts without IPv4, with the changes that the second one asks for. The pods reach the site, and after a restart
+// picketd does not take the address of its own bridge.
+func TestTutorialsWithOnlyIPv6(t *testing.T) {
+	t.Parallel()
+	site := newSite(t, onlyIPv6)
+	r := reader{hosts: map[string]labtest.Container{}, edit: strings.NewReplacer("10.0.0.", onlyIPv6.prefix, "port(5514)", "port(5514) ip-protocol(6)")}
+	for n := 1; n <= 3; n++ {
+		r.hosts[fmt.Sprint("host-0", n)] = site.newHost(t, n)
+	}
+	r.follow(t, "three-hosts.md", func(tutorial.Step) {})
+
+	alone := site.newHost(t, 4)
+	alone.Run(t, "hostname host-01")
+	r.hosts["host-01"] = alone
+	r.follow(t, "one-host.md", func(tutorial.Step) {})
+	alone.Run(t, "dpkg --install /files/picket.deb && picket run client --image=busybox:1.35 -- sleep 1d && picket wait --for=condition=Ready pod/client && systemctl restart picketd")
+	alone.Until(t, "picket exec client -- nc -w 1 fd00:10::254 5000")
+	alone.Run(t, "picket get nodes -o wide | grep ' fd00:10::4 ' && picket delete pod client --now")
+}
+
+// reader follows a tutorial. It replaces the word TOKEN with the join token that an earlier step has printed.
 type reader struct {
 	hosts map[string]labtest.Container
 	token string
+	edit  *strings.Replacer // what the reader changes in the page; nil for nothing
 }
 
 // follow runs all steps of a tutorial, compares their output, and calls after for each.
@@ -44,10 +66,13 @@ func (r *reader) follow(t *testing.T, name string, after func(tutorial.Step)) {
 	}
 	changed := map[int]string{}
 	for i, step := range page.Steps {
+		if r.edit != nil {
+			step.Script, step.Output = r.edit.Replace(step.Script), r.edit.Replace(step.Output)
+		}
 		for _, output := range r.run(t, step) {
 			switch {
 			case step.Matches(output):
-			case *update && !step.IsExcerpt():
+			case *update && !step.IsExcerpt() && r.edit == nil:
 				changed[i] = output
 			default:
 				t.Errorf("%s:%d: the page has\n%s\nbut the output is\n%s\nIf the output is right, run: make package-test PACKAGEFLAGS=-update",

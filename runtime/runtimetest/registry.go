@@ -90,20 +90,26 @@ func (r *Registry) reservePort(address string) error {
 	if err != nil {
 		return err
 	}
-	if r.reservedSocket, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
+	family, socket := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: at.Addr().As16(), Port: int(at.Port())})
+	if at.Addr().Is4() {
+		family, socket = unix.AF_INET, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}
+	}
+	if r.reservedSocket, err = unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
 		return err
 	}
 	if err := unix.SetsockoptInt(r.reservedSocket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return err
 	}
-	if err := unix.Bind(r.reservedSocket, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}); err != nil {
+	if err := unix.Bind(r.reservedSocket, socket); err != nil {
 		return err
 	}
 	bound, err := unix.Getsockname(r.reservedSocket)
 	if err != nil {
 		return err
 	}
-	r.Host = netip.AddrPortFrom(at.Addr(), uint16(bound.(*unix.SockaddrInet4).Port)).String()
+	if r.Host = address; at.Port() == 0 {
+		r.Host = netip.AddrPortFrom(at.Addr(), uint16(bound.(*unix.SockaddrInet4).Port)).String()
+	}
 	return nil
 }
 
