@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [ansible, packages, realhost, upgrade]
+  build-tags: [ansible, packages, realhost, upgrade, vm]
 
 linters:
   default: none
@@ -23,8 +23,14 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/cmd/picket-logger/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,finding,fleetinfo,freebind,poddefaults,podreason,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
+        logger: # every container has one, so it stays small
+          list-mode: lax
+          files: ["**/cmd/picket-logger/*.go", "!$test"]
+          deny: *picket
+          allow:
+            - github.com/picketd/picket/internal/prunedlog$
         overrides: # the planner and the rendering of a host's pod
           list-mode: lax
           files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
@@ -151,6 +157,7 @@ linters:
             - github.com/picketd/picket/internal/condition$
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/decodelimit$
+            - github.com/picketd/picket/internal/prunedlog$
             - github.com/picketd/picket/internal/rbac$
             - github.com/picketd/picket/internal/restored$
             - github.com/picketd/picket/internal/route$

@@ -147,6 +147,13 @@ package-test: deps packages
 	@scripts/test-packages.sh
 	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
 
+# vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
+.PHONY: vm-test
+vm-test: ARCHS = amd64
+vm-test: LAPTOPS =
+vm-test: deps packages
+	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 30m -v ./test/vm
+
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
 	@packaging/lint

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -164,13 +163,7 @@ func (r *Runtime) Version(ctx context.Context) (string, error) {
 // Uninstall removes what stays on the host after its last pod: the images, the containerd namespace, and the built-in network's bridge
 // with its firewall rules. Call it when no container is left.
 func (r *Runtime) Uninstall(ctx context.Context) error {
-	for _, pattern := range []string{"/sys/fs/cgroup/picket", "/sys/fs/cgroup/*/picket"} { // the pods' parent in cgroup v2, and in v1
-		parents, _ := filepath.Glob(pattern)
-		for _, parent := range parents {
-			_ = os.Remove(parent) // fails if it contains pods of another agent
-		}
-	}
-	return errors.Join(r.images.GC.Uninstall(ctx), r.network.Uninstall(ctx))
+	return errors.Join(r.cgroups.Uninstall(ctx), r.images.GC.Uninstall(ctx), r.network.Uninstall(ctx))
 }
 
 // UninstallOrphans kills the containers that an uninstalled containerd left running, and removes their network.

@@ -22,34 +22,20 @@ legacy) cgroups='systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgrou
 *) echo "CGROUPS=$CGROUPS: want unified, hybrid or legacy" >&2 && exit 2 ;;
 esac
 
-if ! { command -v qemu-system-x86_64 && command -v debootstrap; } >/dev/null; then
-	apt-get update -qq
-	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends qemu-system-x86 debootstrap >&2
-fi
-if ! [ -e "$vm/root/.made" ]; then
-	rm -rf "$vm/root"
-	mkdir -p "$vm"
-	debootstrap --variant=minbase --include=systemd-sysv,dbus,udev,kmod,procps,iproute2,iptables,ca-certificates,containerd,runc,crun,containernetworking-plugins,busybox-static,apparmor,linux-image-amd64 \
-		"$release" "$vm/root" >&2
-	rm -f "$vm/root/etc/systemd/system/multi-user.target.wants/containerd.service" # the tests start their own
-	ln -s /dev/null "$vm/root/etc/systemd/system/serial-getty@.service"
-	ln -s /dev/null "$vm/root/etc/systemd/system/tmp.mount" # runtimetest.Machine shows its tests what is on the disk
-	mkdir -p "$vm/root/etc/systemd/system.conf.d" "$vm/root/src"
-	printf '[Manager]\nDefaultTimeoutStartSec=infinity\n' >"$vm/root/etc/systemd/system.conf.d/slow.conf"
-	cat >"$vm/root/etc/systemd/system/tests.service" <<-UNIT
-		[Unit]
-		After=multi-user.target
-		[Service]
-		Type=oneshot
-		Environment=HOME=/root PATH=/src/.scratch/vm/$release/bin:/usr/sbin:/usr/bin:/sbin:/bin
-		ExecStartPre=/sbin/modprobe 9pnet_virtio
-		ExecStartPre=/bin/mount -t 9p -o trans=virtio,version=9p2000.L,msize=512000 src /src
-		ExecStart=/bin/sh /src/.scratch/vm/$release/job
-		ExecStopPost=/bin/systemctl poweroff
-	UNIT
-	ln -s ../tests.service "$vm/root/etc/systemd/system/multi-user.target.wants/"
-	touch "$vm/root/.made"
-fi
+scripts/vm-root "$release" >/dev/null
+mkdir -p "$vm/root/src"
+cat >"$vm/root/etc/systemd/system/tests.service" <<UNIT
+[Unit]
+After=multi-user.target
+[Service]
+Type=oneshot
+Environment=HOME=/root PATH=/src/.scratch/vm/$release/bin:/usr/sbin:/usr/bin:/sbin:/bin
+ExecStartPre=/sbin/modprobe 9pnet_virtio
+ExecStartPre=/bin/mount -t 9p -o trans=virtio,version=9p2000.L,msize=512000 src /src
+ExecStart=/bin/sh /src/.scratch/vm/$release/job
+ExecStopPost=/bin/systemctl poweroff
+UNIT
+units='systemd.wants=tests.service systemd.mask=containerd.service' # the tests start their own
 rm -f "$vm/disk"
 truncate -s 20G "$vm/disk"
 mkfs.ext4 -q -d "$vm/root" "$vm/disk"
@@ -84,7 +70,7 @@ echo 1 >"$vm/code"
 tail -f "$vm/log" &
 trap 'kill $!' EXIT
 qemu-system-x86_64 -accel "${ACCEL:-tcg,thread=multi}" -cpu max -smp 2 -m 8G -display none -no-reboot \
-	-kernel "$vm"/root/boot/vmlinuz-* -initrd "$vm"/root/boot/initrd.img-* -append "root=/dev/vda rw quiet panic=-1 console=ttyS0 SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1 $cgroups" \
+	-kernel "$vm"/root/boot/vmlinuz-* -initrd "$vm"/root/boot/initrd.img-* -append "root=/dev/vda rw quiet panic=-1 console=ttyS0 SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1 $cgroups $units" \
 	-drive "file=$vm/disk,if=virtio,format=raw,cache=unsafe" -nic none -serial "file:$vm/console" \
 	-virtfs "local,path=$PWD,mount_tag=src,security_model=none"
 exit "$(cat "$vm/code")"

@@ -191,6 +191,24 @@ func (c Host) RemovePod(ctx context.Context, parent string) error {
 	return Remove(ctx, roots...)
 }
 
+// Uninstall removes the parent of all pods, unless it contains the pods of another agent.
+func (c Host) Uninstall(ctx context.Context) error {
+	if c.Systemd {
+		const slice = "picket.slice"
+		if pods, _ := filepath.Glob(filepath.Join(cgroupRoot, slice, "*.slice")); len(pods) > 0 || !pathExists(filepath.Join(cgroupRoot, slice)) {
+			return nil
+		}
+		return stopSlice(ctx, slice)
+	}
+	for _, pattern := range []string{"/picket", "/*/picket"} { // cgroup v2, and v1
+		parents, _ := filepath.Glob(cgroupRoot + pattern) // the patterns are well-formed
+		for _, parent := range parents {
+			_ = os.Remove(parent) // fails if it contains pods
+		}
+	}
+	return nil
+}
+
 // busyTimeout bounds the wait for cgroups that the kernel reports as busy although their last process has ended.
 const busyTimeout = time.Second
 

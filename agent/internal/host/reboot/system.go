@@ -65,7 +65,7 @@ func inhibitor(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", ctx.Err() // logind does not run without D-Bus
 	}
-	defer bus.Close()
+	defer func() { _ = bus.Close() }()
 	var locks []struct {
 		What, Who, Why, Mode string
 		UID, PID             uint32
