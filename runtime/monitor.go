@@ -111,9 +111,7 @@ func (m *monitor) handleEvent(ctx context.Context, envelope *events.Envelope) {
 			m.log.Debug("the reaper of a shared process namespace exited", "pod", c.podUID, "code", e.ExitStatus)
 			return // the exits of the pod's containers are reported
 		}
-		if e.ExitStatus == exitKilled && !c.oomKilled && m.cgroups.OOMKills(c.podUID, e.ContainerID) > c.oomBaseline {
-			m.reportOOM(ctx, e.ContainerID, at)
-		}
+		m.reportMissedOOM(ctx, e.ContainerID, e.ExitStatus, at)
 		m.hub.publish(Event{Kind: EventExit, ContainerID: c.id, PodUID: c.podUID, ExitCode: int32(e.ExitStatus), At: at})
 		m.scheduleTaskDeletion(ctx, e.ContainerID)
 	case *apievents.TaskOOM:
@@ -172,9 +170,15 @@ func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, e
 	running = map[string]int{}
 	for _, record := range records {
 		p := processes[record.ID]
+		known := m.cache.get(record.ID).podUID != ""
 		m.cacheContainer(record, p)
-		m.resetOOMBaseline(record.ID)
-		switch state := m.buildStatus(record, p).State; {
+		status := m.buildStatus(record, p)
+		if known { // a host that runs out of memory stalls, which often ends the session
+			m.reportMissedOOM(ctx, record.ID, uint32(status.ExitCode), time.Now())
+		} else {
+			m.resetOOMBaseline(record.ID)
+		}
+		switch state := status.State; {
 		case p.GetStatus() == task.Status_RUNNING:
 			running[record.ID] = int(p.GetPid())
 		case state == ContainerExited, state == ContainerSilent: // a container with an unresponsive shim may have exited

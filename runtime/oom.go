@@ -21,6 +21,13 @@ func (m *monitor) resetOOMBaseline(key string) {
 	m.cache.setOOMBaseline(key, m.cgroups.OOMKills(m.cache.get(key).podUID, key), false)
 }
 
+// reportMissedOOM reports a kill that only the kernel's counter shows, for a container that has exited with a code.
+func (m *monitor) reportMissedOOM(ctx context.Context, key string, code uint32, at time.Time) {
+	if c := m.cache.get(key); code == exitKilled && !c.oomKilled && m.cgroups.OOMKills(c.podUID, key) > c.oomBaseline {
+		m.reportOOM(ctx, key, at)
+	}
+}
+
 // reportOOM publishes and records an out-of-memory kill in a container.
 func (m *monitor) reportOOM(ctx context.Context, key string, at time.Time) {
 	c := m.cache.get(key)

@@ -126,12 +126,12 @@ func (m *machine) until(script string) {
 	began := time.Now()
 	for _, err := m.try(script); err != nil; _, err = m.try(script) {
 		if time.Sleep(time.Second); time.Since(began) > patience {
-			state, _ := m.try("picket get pods; picket status; journalctl --no-pager --lines=40")
+			state, _ := m.try("picket get pods; picket status; journalctl --no-pager --unit=picketd --lines=40")
 			console, _ := os.ReadFile(filepath.Join(m.dir, "console"))
 			m.t.Fatalf("%v\n%s\n%s", err, state, labtest.Tail(string(console), 20))
 		}
 	}
-	m.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), script)
+	m.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), strings.SplitN(script, "\n", 2)[0])
 }
 
 // expect checks the output of a script.

@@ -91,7 +91,8 @@ func checkOOMKills(m *machine) {
 	m.until(inScope + "grep -x 1 memory.oom.group")
 	m.run(eat)
 	m.until(status + "'1 OOMKilled' && " + available)
-	m.run("systemctl daemon-reload; " + eat)
+	m.expect("systemctl stop picketd; systemctl daemon-reload; "+inScope+"cat memory.oom.group", "0")
+	m.run("systemctl start picketd; " + eat) // before its first periodic check
 	m.until(status + "'2 OOMKilled' && " + available)
 }
 
