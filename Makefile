@@ -53,9 +53,6 @@ fleet: deps build
 fleet-down stop:
 	@go run ./scripts/run fleet-down
 
-# The simulations allocate much and keep little, so fewer garbage collections save a quarter of their time.
-check test race: export GOGC = 400
-
 check: lint
 	$(GOTEST) $(PACKAGES)
 

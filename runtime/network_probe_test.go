@@ -85,8 +85,7 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 		}
 		run(t, "sh", "-c", "nft 'add table inet own; delete table inet own'; "+c.undo)
 	}
-	h.open()
-	h.setUp(aPod()) // turns forwarding on
+	run(t, "sh", "-ec", forwardingOn)
 	run(t, "sh", "-c", "ip link add idle up type veth && ip addr add 203.0.113.1/24 dev idle && ip route replace default dev idle")
 	if err := h.config.CheckForwarding(t.Context()); err != nil {
 		t.Errorf("an uplink without a carrier: %v", err)

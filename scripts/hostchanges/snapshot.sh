@@ -1,5 +1,6 @@
 # shellcheck shell=sh
 # Prints the state of this machine, one item in each line: its kind, a tab and the item.
+udevadm settle # it loads modules
 kind() { sed "s/^/$1\t/"; }
 counters='^(fs\.(dentry-state|file-nr|inode-|quota|aio-nr)|kernel\.(random|ns_last_pid|pty\.nr|perf_|tainted)|net\.netfilter\.nf_conntrack_count|user\.)'
 { sysctl --all 2>/dev/null || true; } | grep -Ev "$counters" | kind sysctl

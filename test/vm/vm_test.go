@@ -50,6 +50,7 @@ func TestPackagedAgent(t *testing.T) {
 		{"host-wide OOM", checkHostOOM},
 		{"poweroff", checkPowerOff},
 		{"power cut", checkPowerCut},
+		{"missing modules", checkMissingModules},
 	} {
 		t.Log("checking", step.name)
 		step.run(m)
@@ -122,4 +123,13 @@ func checkPowerCut(m *machine) {
 	m.until(available + " && grep -az VERSION=2 /proc/$(pgrep -x httpd)/environ")
 	m.until("busybox nc -w 1 127.0.0.1 8080 && picket status")
 	m.expect("ctr --namespace picket containers list --quiet | wc -l | sed 's/[12]/few/'; pgrep -c -x httpd; picket get pods --no-headers | wc -l", "few\n1\n1")
+}
+
+// Other tests imitate these two errors of iptables.
+func checkMissingModules(m *machine) {
+	m.run("rm $(modinfo --filename xt_comment iptable_nat)")
+	m.powerOff()
+	m.boot()
+	m.run("picketd check 2>&1 | grep 'dnf install kernel-modules-extra'")
+	m.run("iptables-legacy --table nat --list 2>&1 | grep 'initialize iptables table'")
 }

@@ -25,6 +25,7 @@ func (n *Network) followChanges(ctx context.Context) {
 	defer n.subscribe(signal, unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)()
 	defer n.subscribe(func() { n.linksChanged.Store(true); signal() }, unix.NETLINK_ROUTE,
 		unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF)()
+	signal() // the firewall may have been flushed while picketd was stopped
 	for {
 		select {
 		case <-ctx.Done():

@@ -135,7 +135,7 @@ func (f *forwarding) sync(subnets ...netip.Prefix) error {
 		return err
 	}
 	r := f.record
-	needed := r.Guarded || len(inFamily(f.iptables, subnets)) > 0 || f.isOnBridge()
+	needed := r.Guarded || f.cfg.CNIConf == "" && (len(inFamily(f.iptables, subnets)) > 0 || f.isOnBridge())
 	switch {
 	case !needed:
 		return f.guard.remove()

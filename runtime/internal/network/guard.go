@@ -13,6 +13,9 @@ import (
 const (
 	stateEstablishedOrRelated = 1<<1 | 1<<2 // NF_CT_STATE_BIT of IP_CT_ESTABLISHED and IP_CT_RELATED
 	statusDNAT                = 1 << 5      // IPS_DST_NAT
+
+	// priorityAfterFirewall lets iptables (0) and firewalld (10) log or reject a packet first.
+	priorityAfterFirewall = 20
 )
 
 // guard is the nftables table that keeps a host from becoming a router, in one address family. It is a table of its own, because a rule
@@ -38,7 +41,7 @@ func (g *guard) ensure(r guardRules) error {
 		return nil
 	}
 	err := g.commit(func(t *nftTable) []*nl.NetlinkRequest {
-		batch := []*nl.NetlinkRequest{t.tableRequest(unix.NFT_MSG_NEWTABLE), t.chainRequest("forward", unix.NF_INET_FORWARD, 0)}
+		batch := []*nl.NetlinkRequest{t.tableRequest(unix.NFT_MSG_NEWTABLE), t.chainRequest("forward", unix.NF_INET_FORWARD, priorityAfterFirewall)}
 		add := func(verdict int32, matches ...[]*nl.RtAttr) {
 			batch = append(batch, t.ruleRequest("forward", slices.Concat(matches...), verdictAction(verdict)))
 		}
