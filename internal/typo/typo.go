@@ -14,6 +14,9 @@ func Nearest(word string, candidates []string, maxEdits int) (nearest string, ok
 	}
 	least := min(maxEdits, len(word)/2) + 1
 	for _, c := range candidates {
+		if max(len(word)-len(c), len(c)-len(word)) >= least {
+			continue // the distance is at least that, and takes memory to compute
+		}
 		if d := distance(strings.ToLower(word), strings.ToLower(c)); d < least {
 			nearest, least = c, d
 		}
