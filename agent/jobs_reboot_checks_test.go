@@ -50,6 +50,7 @@ func TestRebootWaitsForABusyHost(t *testing.T) {
 	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
 		first, second := f.hosts[0], f.hosts[1]
 		first.firmware().Set(busyWith("apt-get (process 7, which has locked /var/lib/dpkg/lock)"))
+		second.firmware().Set(busyWith("backup"))
 		first.apply(rebootJob(job.RebootAlways))
 		f.awaitHostMessage(time.Minute, first, "the reboot is waiting for apt-get")
 		time.Sleep(time.Minute)
@@ -63,7 +64,6 @@ func TestRebootWaitsForABusyHost(t *testing.T) {
 		f.expectReboots("0/rebooting 0 0")
 
 		first.firmware().Set(reboottest.State{})
-		second.firmware().Set(busyWith("backup"))
 		f.rebootWith(first, reboottest.State{})
 		f.awaitHostMessage(5*time.Minute, second, "the progress deadline passed while it was waiting for backup")
 		f.expectFailedAfter("1 0 0")

@@ -16,8 +16,10 @@ func (p *planner) observeReboot() {
 		p.observeRecovery()
 	case m.Unable != "":
 		p.end(Failed, causeNoReboot, m.Unable)
+	case p.hasPassed(r.Since.Add(p.Deadline)) && m.System.Busy != "":
+		p.end(Failed, causeNoReboot, "waiting for "+m.System.Busy)
 	case p.hasPassed(r.Since.Add(p.Deadline)):
-		p.end(Failed, causeNoReboot, m.System.Busy)
+		p.end(Failed, causeNoReboot, "")
 	case m.System.Busy != "" && !m.System.Unknown && !p.host.ShuttingDown: // it began after the decision
 		p.cause, p.detail = causeBusy, m.System.Busy
 	default:
