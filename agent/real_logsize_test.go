@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/prunedlog"
 )
 
 // runtime.containerLogMaxSize and containerLogMaxFiles reach the logger. A burst that fits the size stays in one file, so a log shipper
@@ -44,7 +45,7 @@ spec:
 
 	h.cfg.Runtime.ContainerLogMaxSize, h.cfg.Runtime.ContainerLogMaxFiles = "1Mi", 2
 	files, err := os.ReadDir(filepath.Dir(burst("small", 5000)))
-	if len(files) != 2 {
+	if len(files) != 3 || files[2].Name() != "0.log"+prunedlog.Suffix { // two files of the log, and the empty mark
 		t.Errorf("files: %v, %v", files, err)
 	}
 	for _, f := range files {

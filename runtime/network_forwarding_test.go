@@ -142,6 +142,7 @@ func TestHostForwardsOnlyForPods(t *testing.T) {
 	if err := n.UninstallOrphans(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	_ = n.Close() // it waits for a test of the firewall, which has an interface of its own
 	if after := run(t, "sh", "-c", listSysctls+"; nft list tables | grep picket || true"); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}

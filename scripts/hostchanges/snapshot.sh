@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Prints the state of this machine, one item in each line: its kind, a tab and the item.
 udevadm settle # it loads modules
-kind() { sed "s/^/$1\t/"; }
+kind() { sed "/picket-check/d; s/^/$1\t/"; } # that interface and table exist only during a test of the firewall
 counters='^(fs\.(dentry-state|file-nr|inode-|quota|aio-nr)|kernel\.(random|ns_last_pid|pty\.nr|perf_|tainted)|net\.netfilter\.nf_conntrack_count|user\.)'
 { sysctl --all 2>/dev/null || true; } | grep -Ev "$counters" | kind sysctl
 { iptables-save && ip6tables-save; } | grep '^-A' | kind firewall
