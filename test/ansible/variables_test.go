@@ -74,6 +74,7 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_firewall_ports": "9745/udp,9747/tcp", "picket_firewall_zone": "internal",
 		"picket_manifests_exclusive": "true", "picket_prune": "true", "picket_allow_empty": "false", "picket_wait": "false", "picket_settle_seconds": "1",
 		"picket_reboot_if_required": "true", "picket_reboot_parallel": "2", "picket_reboot_timeout": "1h", "picket_reboot_via": "b",
+		"picket_reboot_settle": "5m", "picket_reboot_before": "is-drained", "picket_reboot_after": "is-current --max-lag=5",
 		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}}`,
 	}
 	const want = `
