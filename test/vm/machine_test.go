@@ -72,7 +72,7 @@ func (m *machine) boot() {
 	m.check(err)
 	_, m.port, _ = net.SplitHostPort(free.Addr().String())
 	m.check(free.Close())
-	m.qemu = exec.Command("qemu-system-x86_64", "-accel", cmp.Or(os.Getenv("ACCEL"), "tcg,thread=multi"), "-cpu", "max,-svm,-vmx", "-smp", "2", "-m", "1G",
+	m.qemu = exec.Command("qemu-system-x86_64", "-accel", cmp.Or(os.Getenv("ACCEL"), "tcg,thread=multi"), "-cpu", "max", "-smp", "2", "-m", "1G",
 		"-display", "none", "-no-reboot", "-serial", "file:"+filepath.Join(m.dir, "console"), "-kernel", m.bootFile("vmlinuz"), "-initrd", m.bootFile("initrd.img"),
 		"-append", "root=/dev/vda rw quiet panic=-1 console=ttyS0 mitigations=off net.ifnames=0 systemd.wants=systemd-networkd.service systemd.mask=timers.target",
 		"-drive", "file="+filepath.Join(m.dir, "disk")+",if=virtio,format=raw,cache=unsafe",
