@@ -63,6 +63,22 @@ func TestSilentShim(t *testing.T) {
 	h.eventually("the shim is gone", func() error { return h.shims(0) })
 }
 
+// containerd lists the task of a dead shim until it has cleaned up, and answers "ttrpc: closed" meanwhile.
+func TestRemoveContainerOfADeadShim(t *testing.T) {
+	h := own(t)
+	c := h.sleeper()
+	pid := int(h.status(c.ID).Pid)
+	for _, shim := range h.containerd.Shims() {
+		if err := syscall.Kill(shim, syscall.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h.remove(c.ID)
+	if runtimetest.Alive(pid) {
+		t.Error("the container's process still runs")
+	}
+}
+
 // A shim that containerd has forgotten, with a task that it still counts, ends with its pod. One that has another container of a pod
 // is none of those.
 func TestForgottenShim(t *testing.T) {

@@ -26,6 +26,9 @@ import (
 // ErrStart means that runc could not create or start a process.
 var ErrStart = errors.New("process could not be started")
 
+// shimGone is part of containerd's error for a call to a shim that has exited.
+const shimGone = "ttrpc: closed"
+
 const (
 	// uninterruptedTimeout bounds calls that must not be interrupted (Uninterrupted).
 	uninterruptedTimeout = time.Minute
@@ -167,10 +170,16 @@ func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 func (t *Tasks) deleteExited(ctx context.Context, key string) error {
 	ctx, cancel := Uninterrupted(ctx)
 	defer cancel()
-	if _, err := t.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: key}); err != nil {
-		return fmt.Errorf("cannot delete the container's task: %w", t.client.MapError(err))
+	for began := time.Now(); ; time.Sleep(shimPollInterval) {
+		_, err := t.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: key})
+		if err == nil {
+			return nil
+		}
+		// containerd lists the task of a dead shim until it has killed the task's processes. Then the task is not found.
+		if !strings.Contains(err.Error(), shimGone) || time.Since(began) > commandTimeout {
+			return fmt.Errorf("cannot delete the container's task: %w", t.client.MapError(err))
+		}
 	}
-	return nil
 }
 
 // Pid returns the pid of a task. ErrNotFound: it does not run. ErrUnavailable also when its shim does not answer.
@@ -251,7 +260,7 @@ func removeLeftover(err error, key string, age time.Duration) {
 // isShimExitError reports whether containerd's error comes from a shim that was just exiting. When a create coincides with the deletion of the
 // pod's last task, the error is "ttrpc: closed" or "failed to start shim: ... connect: no such file or directory".
 func isShimExitError(err error) bool {
-	return slices.ContainsFunc([]string{"ttrpc: closed", "failed to start shim", "connect: "}, func(sign string) bool {
+	return slices.ContainsFunc([]string{shimGone, "failed to start shim", "connect: "}, func(sign string) bool {
 		return strings.Contains(err.Error(), sign)
 	})
 }
