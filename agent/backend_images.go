@@ -144,6 +144,7 @@ func (a *Agent) newImageShare() *imageshare.Exchange {
 			_ = a.loop.Do(ctx, func() error { h = a.loop.tags.ImageHosts(repository, roundTrips); return nil })
 			return h
 		},
+		Failed:    func() map[string]time.Time { return a.fleet.FailedHosts() },
 		Ping:      func(node string) (time.Duration, error) { return a.fleet.Membership.Ping(node) }, // only called after Join
 		Transport: func(node string) (http.RoundTripper, error) { return a.fleet.Transport(node) },
 		Caller:    func(r *http.Request) (string, error) { return a.fleet.CallerOf(r) },

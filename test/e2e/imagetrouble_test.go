@@ -62,6 +62,7 @@ func TestRealImageAtRisk(t *testing.T) {
 // A registry goes away in the middle of an update's image, and comes back; then the host that has most of the image loses its power, and the agent
 // of another one is killed. Every host ends with the image, and no daemon stops before its next one can start.
 func TestRealImagesThroughTrouble(t *testing.T) {
+	t.Parallel()
 	const layers, megabytes = 4, 12
 	f := newRealFleet(t, 4, 0, lab.Options{})
 	one := f.Hosts[0]
@@ -76,15 +77,19 @@ func TestRealImagesThroughTrouble(t *testing.T) {
 		}
 	}
 	f.Must(f.Registry.Push("large:1", largeImage(t, layers, megabytes)))
-	f.Registry.Slow(6_000_000)
 	f.Registry.Requests()
 	sent := int64(0)
+	// The registry nearly stops while a fault is injected. Otherwise a host could get the whole image first, and begin the update.
+	const speed, crawl = 6_000_000, 100_000
 	leaves := func(part float64) {
+		f.Registry.Slow(speed)
+		defer f.Registry.Slow(crawl)
 		f.Until(fmt.Sprintf("%.0f %% of the image have left the registry", 100*part), func() bool {
 			sent += f.Registry.Requests().Bytes
 			return float64(sent) > part*layers*megabytes*(1<<20)
 		})
 	}
+	f.Registry.Slow(crawl)
 	f.Run(one, strings.Replace(fleetWeb, "image: busybox", "image: large:1", 1), "apply", "-f", "-")
 	leaves(0.4)
 	f.Must(f.Registry.Refuse())
@@ -102,6 +107,13 @@ func TestRealImagesThroughTrouble(t *testing.T) {
 	f.Must(byParts[0].Crash())
 	f.Must(byParts[1].Kill())
 	f.Must(byParts[1].Start(t.Context()))
+	f.Until("the others notice the power cut", func() bool {
+		return !slices.ContainsFunc(byParts[1:], func(h *lab.Host) bool {
+			out, _ := f.Try(h, "", "get", "node", byParts[0].Name)
+			return !strings.Contains(out, "NotReady")
+		})
+	})
+	f.Registry.Slow(4 * speed)
 	f.Until("those that are left have it", func() bool {
 		out, err := f.Try(byParts[2], "", "image", "list")
 		return err == nil && regexp.MustCompile(`large:1 +\S+ +\S+ +<none> +3 \(`).MatchString(out)

@@ -182,6 +182,17 @@ func (f *Connection) Members() cluster.Snapshot {
 	return f.Membership.Snapshot()
 }
 
+// FailedHosts returns the hosts that gossip does not consider alive, and since when.
+func (f *Connection) FailedHosts() map[string]time.Time {
+	failed := map[string]time.Time{}
+	for _, m := range f.Members().Members {
+		if !m.Alive {
+			failed[m.Node] = m.Since
+		}
+	}
+	return failed
+}
+
 // RoundTrips returns the times to other hosts that gossip has measured.
 func (f *Connection) RoundTrips() map[string]time.Duration {
 	times := map[string]time.Duration{}

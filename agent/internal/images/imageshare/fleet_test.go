@@ -104,6 +104,8 @@ func TestFailures(t *testing.T) {
 	}{
 		"the tracker goes":                       {nil, 7 * time.Second, func(f *testFleet) { f.tracker().die() }, 40 * time.Second},
 		"a host that asks the registry goes":     {othersFetch, 12 * time.Second, func(f *testFleet) { f.fetching().die() }, 40 * time.Second},
+		"the tracker loses power":                {nil, 7 * time.Second, func(f *testFleet) { f.tracker().cutPower() }, 45 * time.Second},
+		"a downloading host loses power":         {othersFetch, 12 * time.Second, func(f *testFleet) { f.fetching().cutPower() }, 45 * time.Second},
 		"a host that asks the registry gives up": {othersFetch, 12 * time.Second, func(f *testFleet) { close(f.fetching().stop) }, 40 * time.Second},
 		"the registry goes when all has left it": {nil, 20 * time.Second, func(f *testFleet) { f.registryGone.Store(true) }, 30 * time.Second},
 		"the tracker does not answer":            {func(f *testFleet) { f.tracker().silent = true }, 0, func(*testFleet) {}, 35 * time.Second},

@@ -32,6 +32,8 @@ type Config struct {
 	Node string
 	// Hosts returns the hosts that may provide an image of a repository.
 	Hosts func(ctx context.Context, repository string) Hosts
+	// Failed returns the hosts that gossip considers failed, and since when. A host that loses power closes no connection.
+	Failed func() map[string]time.Time
 	// Ping measures the round trip to another host.
 	Ping func(node string) (time.Duration, error)
 	// Transport returns a transport to another host's API.
@@ -68,7 +70,7 @@ type Exchange struct {
 
 // New returns an exchange. It starts no goroutines.
 func New(c Config) *Exchange {
-	return &Exchange{config: c, limiter: rate.NewLimiter(rate.Limit(c.UploadSpeed), uploadBurst)}
+	return &Exchange{config: c, tracker: tracker{failed: c.Failed}, limiter: rate.NewLimiter(rate.Limit(c.UploadSpeed), uploadBurst)}
 }
 
 // Close discards the tracker's state.

@@ -30,11 +30,13 @@ type testFleet struct {
 type testHost struct {
 	*Exchange
 	name string
-	ctx  context.Context // ends when the host loses its power
+	ctx  context.Context // ends when its agent is killed, which closes its connections
 	die  context.CancelFunc
 	stop chan struct{} // ends its pull
 	mux  *http.ServeMux
 	have sync.Map // blobs
+
+	poweredOff atomic.Pointer[time.Time]
 
 	zone    string
 	site    int  // those of other sites are further away
@@ -62,7 +64,7 @@ func newTestFleet(t testing.TB, n int) *testFleet {
 		h := &testHost{name: name, zone: fmt.Sprint(i % 3), mux: http.NewServeMux(), stop: make(chan struct{})}
 		h.ctx, h.die = context.WithCancel(t.Context())
 		h.Exchange = New(Config{
-			Node: name, Log: slog.New(slog.DiscardHandler),
+			Node: name, Log: slog.New(slog.DiscardHandler), Failed: f.failed,
 			Hosts: func(context.Context, string) Hosts {
 				others := append(append([]string(nil), names[:i]...), names[i+1:]...)
 				return Hosts{Others: others, Running: f.runningLike(h), RoundTrips: f.measuredBy(h), Zone: h.zone, Arch: fmt.Sprint(h.foreign)}
@@ -80,6 +82,24 @@ func newTestFleet(t testing.TB, n int) *testFleet {
 		f.hosts = append(f.hosts, h)
 	}
 	return f
+}
+
+// cutPower is die, except that the other ends of its connections stay open.
+func (h *testHost) cutPower() {
+	h.poweredOff.Store(new(time.Now()))
+	h.die()
+}
+
+// failed returns the hosts whose power cut gossip has noticed.
+func (f *testFleet) failed() map[string]time.Time {
+	const detection = 3 * time.Second
+	failed := map[string]time.Time{}
+	for _, h := range f.hosts {
+		if at := h.poweredOff.Load(); at != nil && time.Since(*at) >= detection {
+			failed[h.name] = at.Add(detection)
+		}
+	}
+	return failed
 }
 
 // roundTrip returns the time to another host.
@@ -148,12 +168,15 @@ func (l link) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	r.Header.Set("From", l.from)
 	body, answer := io.Pipe()
-	w := &pipeWriter{header: http.Header{}, began: make(chan int, 1), to: answer}
-	context.AfterFunc(to.ctx, func() { _ = answer.CloseWithError(errGone) })
+	w := &pipeWriter{header: http.Header{}, began: make(chan int, 1), from: to, to: answer}
+	served, disconnect := context.WithCancel(l.f.t.Context())
+	context.AfterFunc(r.Context(), func() { from.ifPowered(disconnect) })
+	context.AfterFunc(to.ctx, func() { to.ifPowered(func() { _ = answer.CloseWithError(errGone) }) })
 	go func() {
-		to.mux.ServeHTTP(w, r)
+		defer disconnect()
+		to.mux.ServeHTTP(w, r.WithContext(served))
 		w.WriteHeader(http.StatusOK)
-		_ = answer.Close()
+		to.ifPowered(func() { _ = answer.Close() })
 	}()
 	select {
 	case status := <-w.began:
@@ -166,7 +189,14 @@ func (l link) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
+func (h *testHost) ifPowered(send func()) {
+	if h.poweredOff.Load() == nil {
+		send()
+	}
+}
+
 type pipeWriter struct {
+	from   *testHost
 	header http.Header
 	once   sync.Once
 	began  chan int
@@ -176,9 +206,10 @@ type pipeWriter struct {
 func (w *pipeWriter) Header() http.Header    { return w.header }
 func (w *pipeWriter) WriteHeader(status int) { w.once.Do(func() { w.began <- status }) }
 func (w *pipeWriter) Flush()                 { w.WriteHeader(http.StatusOK) }
-func (w *pipeWriter) Write(p []byte) (int, error) {
+func (w *pipeWriter) Write(p []byte) (n int, err error) {
 	w.WriteHeader(http.StatusOK)
-	return w.to.Write(p)
+	w.from.ifPowered(func() { n, err = w.to.Write(p) })
+	return n, err
 }
 
 var errGone = errors.New("gone")

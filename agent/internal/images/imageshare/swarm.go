@@ -231,6 +231,20 @@ func (s *swarm) releaseSilentHosts(now time.Time) {
 	}
 }
 
+// releaseFailedHosts gives the fetches of failed hosts to waiting hosts. A host that has reported since its failure is still working.
+func (s *swarm) releaseFailedHosts(failed map[string]time.Time, now time.Time) {
+	released := false
+	for name, since := range failed {
+		if h := s.hosts[name]; h != nil && since.After(h.lastReport) && len(h.fetching)+len(h.want) > 0 {
+			s.releaseAll(h)
+			released = true
+		}
+	}
+	if released {
+		s.matchWaiting(now)
+	}
+}
+
 // matchWaiting responds to the waiting hosts for which a source is available. Transfers into a locality that lacks the blob come first.
 // They may be slow, so only an idle source starts one, which leaves it an upload slot for a neighbour.
 func (s *swarm) matchWaiting(now time.Time) {

@@ -11,6 +11,8 @@ const (
 	longPollTimeout = 20 * time.Second
 	// reconnectTimeout is how long a disconnected host may take to reconnect before its blobs are reassigned.
 	reconnectTimeout = 3 * time.Second
+	// failureCheckInterval is how often waiting hosts and their tracker look for failed hosts.
+	failureCheckInterval = 2 * time.Second
 	// imageTTL is how long a tracker keeps an image after the last report. By then, statuses show which hosts run the image.
 	imageTTL = 10 * time.Minute
 	// maxImages and maxWaiting bound the memory of a tracker: the tracked images and the waiting hosts.
@@ -22,6 +24,8 @@ const (
 
 // tracker holds the swarms of the images that this host tracks. The state is in memory and may be lost, because every report is complete.
 type tracker struct {
+	failed func() map[string]time.Time // see Config.Failed
+
 	mu      sync.Mutex
 	images  map[string]*trackedImage
 	waiting int
@@ -32,6 +36,7 @@ type trackedImage struct {
 	*swarm
 	lastReport time.Time
 	expiry     *time.Timer
+	checkDue   bool // a call of checkFailures is scheduled
 }
 
 // ensureImage returns the swarm of an image, or nil if the tracker is closed or full. The caller holds the lock.
@@ -127,7 +132,26 @@ func (t *tracker) addWaiter(from string, r *report, to chan<- trackerResponse) (
 	t.waiting++
 	s.releaseSilentHosts(now)
 	s.handleReport(from, r, to, now)
+	t.scheduleCheck(s)
 	return s, trackerResponse{}
+}
+
+// scheduleCheck keeps checkFailures running while hosts wait. The caller holds the lock.
+func (t *tracker) scheduleCheck(s *trackedImage) {
+	if !s.checkDue && len(s.queue) > 0 {
+		s.checkDue = true
+		time.AfterFunc(failureCheckInterval, func() { t.checkFailures(s) })
+	}
+}
+
+// checkFailures reassigns the blobs of the hosts that have failed since their last report.
+func (t *tracker) checkFailures(s *trackedImage) {
+	failed := t.failed()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s.releaseFailedHosts(failed, time.Now())
+	s.checkDue = false
+	t.scheduleCheck(s)
 }
 
 // removeWaiter ends a host's long poll. If the connection is gone and the host does not reconnect in time, its blobs are reassigned.

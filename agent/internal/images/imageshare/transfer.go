@@ -177,13 +177,14 @@ func (t *transfer) run() {
 	close(t.noTracker)
 }
 
-// pollTracker long-polls one tracker until a request fails. In parallel it reports each change immediately, so that other hosts can fetch
-// this host's blobs.
+// pollTracker long-polls one tracker until the tracker or a request fails. In parallel it reports each change immediately, so that other
+// hosts can fetch this host's blobs.
 func (t *transfer) pollTracker(tracker string) error {
 	ctx, stop := context.WithCancel(t.ctx)
-	var reporter sync.WaitGroup
-	reporter.Go(func() { t.reportChanges(ctx, tracker) })
-	defer reporter.Wait()
+	var helpers sync.WaitGroup
+	helpers.Go(func() { t.reportChanges(ctx, tracker) })
+	helpers.Go(func() { t.x.awaitFailure(ctx, tracker); stop() })
+	defer helpers.Wait()
 	defer stop()
 	for {
 		a, err := t.x.sendReport(ctx, tracker, t.currentReport(true))
@@ -197,6 +198,17 @@ func (t *transfer) pollTracker(tracker string) error {
 			case <-ctx.Done():
 				return ctx.Err()
 			}
+		}
+	}
+}
+
+// awaitFailure returns when gossip considers a host failed, or ctx is done.
+func (x *Exchange) awaitFailure(ctx context.Context, host string) {
+	for failed := false; !failed; _, failed = x.config.Failed()[host] {
+		select {
+		case <-time.After(failureCheckInterval):
+		case <-ctx.Done():
+			return
 		}
 	}
 }
