@@ -22,10 +22,9 @@ func (n *Network) followChanges(ctx context.Context) {
 		default:
 		}
 	}
-	defer n.subscribe(signal, unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)()
-	defer n.subscribe(func() { n.linksChanged.Store(true); signal() }, unix.NETLINK_ROUTE,
-		unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF)()
-	signal() // the firewall may have been flushed while picketd was stopped
+	go n.subscribe(ctx, signal, unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
+	go n.subscribe(ctx, func() { n.linksChanged.Store(true); signal() }, unix.NETLINK_ROUTE,
+		unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF)
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,20 +41,37 @@ func (n *Network) followChanges(ctx context.Context) {
 	}
 }
 
-// subscribe calls notify after each message of the kernel's multicast groups, until stop is called.
-func (n *Network) subscribe(notify func(), protocol int, groups ...uint) (stop func()) {
+// subscribe calls notify after each message of the kernel's multicast groups, until ctx is done. While the subscription fails, it
+// retries and calls notify every SyncInterval.
+func (n *Network) subscribe(ctx context.Context, notify func(), protocol int, groups ...uint) {
+	for logged := false; ; logged = true {
+		err := receiveChanges(ctx, notify, protocol, groups)
+		if !logged && ctx.Err() == nil {
+			n.log.Warn("cannot subscribe to changes of the host's network; checking periodically", "interval", n.cfg.SyncInterval, "error", err)
+		}
+		notify()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(n.cfg.SyncInterval):
+		}
+	}
+}
+
+// receiveChanges is one subscription.
+func receiveChanges(ctx context.Context, notify func(), protocol int, groups []uint) error {
 	socket, err := nl.Subscribe(protocol, groups...)
 	if err != nil {
-		n.log.Warn("cannot subscribe to changes of the host's network; repairs can take five minutes", "error", err)
-		return func() {}
+		return err
 	}
-	go func() {
-		for {
-			if _, _, err := socket.Receive(); err != nil && !errors.Is(err, unix.ENOBUFS) { // lost messages are a change too
-				return
-			}
-			notify()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, socket.Close)
+	for {
+		notify() // first for the time before the subscription, such as a flush while picketd was stopped
+
+		if _, _, err := socket.Receive(); err != nil && !errors.Is(err, unix.ENOBUFS) { // lost messages are a change too
+			return err
 		}
-	}()
-	return socket.Close
+	}
 }
