@@ -220,7 +220,7 @@ func (h *realHost) removeBridge() {
 	if out, err := exec.Command("busybox", "ip", "link", "delete", bridge).CombinedOutput(); err != nil {
 		h.t.Errorf("cannot remove the bridge: %v %s", err, out)
 	}
-	script := "iptables --wait -S FORWARD | sed -n 's/^-A \\(.* " + bridge + " .*\\)/iptables --wait -D \\1/p' | sh -e"
+	script := "iptables --wait -S | sed -n 's/^-A \\(.* " + bridge + " .*\\)/iptables --wait -D \\1/p' | sh -e"
 	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
 		h.t.Errorf("cannot remove the bridge's rules: %v %s", err, out)
 	}

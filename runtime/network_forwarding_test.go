@@ -148,6 +148,24 @@ func TestHostForwardsOnlyForPods(t *testing.T) {
 	}
 }
 
+// A host port needs route_localnet on the bridge. That must not open the host's loopback services to a pod that sends its own packets.
+func TestPodsCannotReachTheHostsLoopback(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	n := newTwoNetworks(t)
+	serve(t, ownNetwork, "127.0.0.1:5432", "database")
+	run(t, "iptables", "-A", "INPUT", "-j", "ACCEPT")
+	n.startPod()
+	pod, loopback := n.path(n.pod.UID, "net"), []string{"127.0.0.1"}
+	run(t, "nsenter", "--net="+pod, "sh", "-ec", "ip address flush lo; echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet")
+	for range 2 {
+		eventually(t, func() error { return reaches(ownNetwork, loopback, "8080", "pod") })
+		eventually(t, func() error { return reaches(pod, loopback, "5432", "") })
+		run(t, "nft", "flush", "ruleset")
+	}
+}
+
 func TestRouterStaysARouter(t *testing.T) {
 	if !inside(t) {
 		return

@@ -31,8 +31,8 @@ const (
 	portPrefix = "vethpk"
 )
 
-// IsOwnLink reports whether an interface was created by a picketd.
-func IsOwnLink(name string) bool {
+// isOwnLink reports whether an interface was created by a picketd.
+func isOwnLink(name string) bool {
 	return strings.HasPrefix(name, linkPrefix) || strings.HasPrefix(name, portPrefix)
 }
 

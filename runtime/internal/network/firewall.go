@@ -25,9 +25,7 @@ type firewall struct {
 	mu   sync.Mutex // held while the forwarding rules are checked and added
 }
 
-// allowForwarding adds rules that accept the packets of the built-in network's pods, their replies, and traffic to published ports: Docker
-// and ufw drop forwarded packets by default. The rules are appended, so that the host's own rules take precedence, and stay as long as the
-// bridge.
+// allowForwarding adds the filterRules that are missing. They stay as long as the bridge.
 func (f *firewall) allowForwarding(ctx context.Context) error {
 	if f.cfg.CNIConf != "" {
 		return nil
@@ -37,20 +35,20 @@ func (f *firewall) allowForwarding(ctx context.Context) error {
 	defer f.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
-	var checks []string
-	for _, rule := range f.cfg.forwardRules() {
-		checks = append(checks, "--check "+strings.Join(rule, " "))
-	}
 	for _, iptables := range f.cfg.iptablesCommands() {
-		if f.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
-			continue // both rules exist, as for every pod but the first
+		var checks []string
+		for _, rule := range f.cfg.filterRules(iptables) {
+			checks = append(checks, "--check "+rule.spec)
 		}
-		for _, rule := range f.cfg.forwardRules() {
-			err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--check"}, rule...)...).Run()
+		if f.exec.applyRules(ctx, iptables, "filter", checks...) == nil {
+			continue // all rules exist, as for every pod but the first
+		}
+		for _, rule := range f.cfg.filterRules(iptables) {
+			err := exec.CommandContext(ctx, iptables, rule.args("--check")...).Run()
 			if err == nil || errors.Is(err, exec.ErrNotFound) { // without iptables there is no drop policy, and newer plugins do not need iptables
 				continue
 			}
-			if output, err := exec.CommandContext(ctx, iptables, append([]string{"--wait", "--append"}, rule...)...).CombinedOutput(); err != nil && !strings.Contains(string(output), noLegacyTables) {
+			if output, err := exec.CommandContext(ctx, iptables, rule.args(rule.add)...).CombinedOutput(); err != nil && !strings.Contains(string(output), noLegacyTables) {
 				return fmt.Errorf("cannot add the firewall rules that forward pod traffic: %w: %s", err, strings.TrimSpace(string(output)))
 			}
 		}
@@ -132,9 +130,9 @@ func (n *Network) Uninstall(ctx context.Context) error {
 		_ = n.rangeRules.sync(ctx, Ranges{}) // a rule that remains has no effect without the bridge
 	}
 	for _, iptables := range []string{"iptables", "ip6tables"} { // the host's range may have had a family that PodCIDR lacks
-		for _, rule := range n.cfg.forwardRules() {
+		for _, rule := range n.cfg.filterRules(iptables) {
 			// It fails when there is no such rule any more.
-			for exec.CommandContext(ctx, iptables, append([]string{"--wait", "--delete"}, rule...)...).Run() == nil {
+			for exec.CommandContext(ctx, iptables, rule.args("--delete")...).Run() == nil {
 			}
 		}
 	}
@@ -148,10 +146,24 @@ func (n *Network) Uninstall(ctx context.Context) error {
 	return errors.Join(n.forwarding[0].uninstall(), n.forwarding[1].uninstall())
 }
 
-// forwardRules returns the arguments of iptables for the rules that let the host forward the pods' packets.
-func (c Config) forwardRules() [][]string {
-	return [][]string{
-		strings.Fields("FORWARD -i " + c.Bridge + " -j ACCEPT"),
-		strings.Fields("FORWARD -o " + c.Bridge + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"),
+// filterRule is a rule of the table filter.
+type filterRule struct {
+	add  string // --append or --insert
+	spec string // it begins with the chain
+}
+
+func (r filterRule) args(command string) []string {
+	return append([]string{"--wait", command}, strings.Fields(r.spec)...)
+}
+
+// filterRules returns the rules of the built-in network for iptables or ip6tables.
+func (c Config) filterRules(iptables string) []filterRule {
+	rules := []filterRule{ // Docker and ufw drop forwarded packets by default. The host's own rules take precedence.
+		{"--append", "FORWARD -i " + c.Bridge + " -j ACCEPT"},
+		{"--append", "FORWARD -o " + c.Bridge + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"},
 	}
+	if iptables == ipv4.iptables { // after publishOnLoopback, the kernel would let pods connect to the host's services on 127.0.0.1
+		rules = append(rules, filterRule{"--insert", "INPUT -d 127.0.0.0/8 -i " + c.Bridge + " -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT -j DROP"})
+	}
+	return rules
 }

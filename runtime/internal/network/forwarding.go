@@ -243,7 +243,7 @@ func (f *forwarding) mustClose(link netlink.Link, all []netlink.Link) bool {
 	a := link.Attrs()
 	hasMaster := func(m netlink.Link) bool { return m.Attrs().Index == a.MasterIndex && m.Type() != "vrf" }
 	switch {
-	case a.Flags&net.FlagLoopback != 0, a.Name == f.cfg.Bridge, IsOwnLink(a.Name), a.MasterIndex != 0 && slices.ContainsFunc(all, hasMaster):
+	case a.Flags&net.FlagLoopback != 0, a.Name == f.cfg.Bridge, isOwnLink(a.Name), a.MasterIndex != 0 && slices.ContainsFunc(all, hasMaster):
 		return false
 	case f.ipFamily == ipv6: // Podman and the CNI plugins find the global switch on, and so do not show that they need it
 		return !isLocalBridge(link, all)

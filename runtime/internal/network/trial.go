@@ -58,10 +58,11 @@ func (c Config) tryRules(ctx context.Context, subnet netip.Prefix) error {
 	lines := append([]string{"*nat"}, missingSharedRules(nil)...)
 	lines = append(lines, portRules(chainPorts, subnet, Port{HostPort: 1, ContainerPort: 1, Protocol: "tcp"})...)
 	lines = append(lines, "-A "+chainPorts+" -p tcp -m multiport --dports 1", "COMMIT", "*filter")
-	for _, rule := range c.forwardRules() {
-		lines = append(lines, "-A "+strings.Join(rule, " "))
+	iptables := iptablesFor(subnet.Addr().AsSlice())
+	for _, rule := range c.filterRules(iptables) {
+		lines = append(lines, rule.add+" "+rule.spec)
 	}
-	cmd := exec.CommandContext(ctx, iptablesFor(subnet.Addr().AsSlice())+"-restore", "--wait")
+	cmd := exec.CommandContext(ctx, iptables+"-restore", "--wait")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\nCOMMIT\n")
 	output, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
