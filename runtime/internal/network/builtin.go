@@ -132,7 +132,7 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 		err = c.createInterface(result)
 	}
 	if err == nil {
-		err = errors.Join(c.syncForwarding(), c.nat.addMasquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
+		err = errors.Join(c.forwardOnBridge(result.IPs), c.nat.addMasquerade(ctx, c.podUID, result.IPs), awaitPort(ctx, result.Interfaces[1].Name))
 	}
 	if err != nil {
 		return nil, err
@@ -142,6 +142,20 @@ func (c *bridgeCall) add(ctx context.Context) ([]byte, error) {
 		return nil, fmt.Errorf("cannot convert a network result: %w", err)
 	}
 	return json.Marshal(inVersion)
+}
+
+// forwardOnBridge turns forwarding on for a bridge that did not exist yet when listsToAttach did so for the host.
+func (c *bridgeCall) forwardOnBridge(addresses []*cni.IPConfig) error {
+	for _, a := range addresses {
+		family := ipv4
+		if a.Address.IP.To4() == nil {
+			family = ipv6
+		}
+		if readSysctl(family.linkSwitch(c.bridge)) != "1" {
+			return c.syncForwarding()
+		}
+	}
+	return nil
 }
 
 // createInterface reserves addresses, and gives the pod a new interface with them.
