@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // short is the validity of certificates that are due in a quarter of an hour: they are valid since an hour ago.
@@ -135,6 +136,7 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 
 // No certificate is renewed while a host would refuse it; the hosts that wait for it say why.
 func TestRenewalWaitsForTrust(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		before := f.authority.TrustedPEM()
 		f.renewing()

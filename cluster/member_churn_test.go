@@ -29,12 +29,9 @@ const (
 
 func TestChurn(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seed, hours := uint64(8), 2*time.Hour
+	seed, hours := uint64(8), longtest.Size(time.Hour, 24*time.Hour)
 	if s, err := strconv.ParseUint(os.Getenv("PICKET_SEED"), 10, 64); err == nil {
 		seed = s
-	}
-	if os.Getenv("PICKET_SOAK") != "" {
-		hours = 24 * time.Hour
 	}
 	inFleet(t, seed, func(t *testing.T, f *testFleet) {
 		c := newChurn(t, f, seed)

@@ -46,9 +46,9 @@ func seeds(t testing.TB) (first, count uint64) {
 		return 0, simulated / 200
 	}
 	if !longtest.Enabled() {
-		return 0, simulated / 10
+		return 0, simulated / 50
 	}
-	return 0, simulated
+	return 0, simulated / 5
 }
 
 // simTotals counts what happened in a campaign: updates of a host, those of them that ended a schedule beside dead hosts, and

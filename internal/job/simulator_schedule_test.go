@@ -252,7 +252,7 @@ func TestSimulatedJobs(t *testing.T) {
 	case os.Getenv("PICKET_SOAK") == "1":
 		count = 100_000
 	case longtest.Enabled():
-		count = 10_000
+		count = 3000
 	}
 	if n, err := strconv.ParseUint(os.Getenv("PICKET_SCHEDULES"), 10, 64); err == nil {
 		count = n

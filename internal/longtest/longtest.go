@@ -13,6 +13,14 @@ func Enabled() bool { return os.Getenv("PICKET_LONG") != "" || Soak() }
 // Soak reports whether the long campaigns run.
 func Soak() bool { return os.Getenv("PICKET_SOAK") != "" }
 
+// Size returns the size of a campaign, such as its number of hosts or rounds: sample, or full in `make soak`.
+func Size[T any](sample, full T) T {
+	if Soak() {
+		return full
+	}
+	return sample
+}
+
 // SkipUnlessEnabled marks the calling test as a large simulation. The test also runs if PICKET_SEED asks for a replay, because a skipped
 // replay would look like a fixed failure.
 func SkipUnlessEnabled(t *testing.T) {

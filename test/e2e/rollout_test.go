@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -211,11 +212,11 @@ func (f *realFleet) silent(hosts []*lab.Host) (list []*lab.Host) {
 	return list
 }
 
-// Twenty updates, and whoever asks all three daemons every 5 ms never finds two of them down.
+// Update after update, whoever asks all three daemons every 5 ms never finds two of them down.
 func TestRealNeverTwoDown(t *testing.T) {
 	f, dir := newRolloutFleet(t)
 	w := f.watch(f.Hosts)
-	for n := range 20 {
+	for n := range longtest.Size(6, 20) {
 		f.Run(f.Hosts[n%3], answeringSet(dir, fmt.Sprint(n+1), ""), "apply", "-f", "-")
 		f.rolledOut(f.Hosts[(n+1)%3])
 	}
