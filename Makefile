@@ -127,6 +127,9 @@ ansible-newest-test:
 # can also select a large simulation.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
+# Only the packages that start goroutines or take locks are tested, except with -run and in make soak.
+CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
+race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
@@ -199,6 +202,7 @@ compare: build
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps
 	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...
+	$(MAKE) race PACKAGES=./...
 
 clean:
 	rm -rf bin dist .scratch
