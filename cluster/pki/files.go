@@ -69,8 +69,13 @@ func readCertificates(path string) ([]*x509.Certificate, error) {
 	if len(certs) == 0 {
 		return nil, fmt.Errorf("%s contains no certificate in PEM format (-----BEGIN %s-----)", path, blockCertificate)
 	}
+	if len(certs) < len(blockStart.FindAll(data, -1)) { // pem.Decode skips a damaged block
+		return nil, fmt.Errorf("%s contains a truncated or damaged certificate: restore the file", path)
+	}
 	return certs, nil
 }
+
+var blockStart = regexp.MustCompile(`(?m)^-----BEGIN `)
 
 // readKey reads a private key. It refuses a file that other users can read.
 func readKey(path string) (ed25519.PrivateKey, error) {

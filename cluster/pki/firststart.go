@@ -42,7 +42,9 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	case authority == nil:
 		err = s.inspectOnly(dir, host, now)
 	default:
-		err = s.ensureCertificates(dir, authority, host, now)
+		if authority, err = s.redate(dir, authority, now); err == nil {
+			err = s.ensureCertificates(dir, authority, host, now)
+		}
 	}
 	if err == nil {
 		s.CA, err = readFile(filepath.Join(dir, FileCA))
@@ -90,6 +92,20 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 	}
 	s.Made = append(s.Made, FileCA, FileCAKey)
 	return authority, authority.Write(dir)
+}
+
+// redate reissues the certificate of an authority that is not valid now, with the same key. The clock was wrong at the first start, or is
+// wrong now.
+func (s *Start) redate(dir string, a *Authority, now time.Time) (*Authority, error) {
+	if now.After(a.cert.NotBefore.Add(clockSkew)) && now.Before(a.cert.NotAfter) {
+		return a, nil
+	}
+	a, err := authorityOf(a.key, a.cert.Subject, now)
+	if err != nil {
+		return nil, err
+	}
+	s.Made = append(s.Made, FileCA)
+	return a, a.Write(dir)
 }
 
 // inspectOnly checks the existing certificates without changing them, because the authority's key is elsewhere.

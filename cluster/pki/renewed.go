@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
@@ -14,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -260,17 +258,18 @@ func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, 
 	if id == nil {
 		return nil, false, err
 	}
-	certs, unread := readCertificates(renewed)
-	if unread != nil {
-		return id, false, err
+	certs, _ := readCertificates(renewed) // without the file, the original is used
+	for i, cert := range certs {
+		refused := id.CanRenew(cert, now)
+		if refused == nil {
+			next := *id
+			next.Certificate = tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: id.Certificate.PrivateKey, Leaf: cert}
+			next.original = &id.Certificate
+			return &next, false, nil
+		}
+		early = early || i == 0 && errors.Is(refused, ErrNotNow)
 	}
-	if refused := id.CanRenew(certs[0], now); refused != nil {
-		return id, errors.Is(refused, ErrNotNow), err
-	}
-	next := *id
-	next.Certificate = tls.Certificate{Certificate: [][]byte{certs[0].Raw}, PrivateKey: id.Certificate.PrivateKey, Leaf: certs[0]}
-	next.original = &id.Certificate
-	return &next, false, nil
+	return id, early, err
 }
 
 // CanRenew returns an error unless a certificate is a renewal of this host's certificate, is valid now, and expires later.
@@ -287,13 +286,18 @@ func (id *Identity) CanRenew(renewed *x509.Certificate, now time.Time) error {
 	return verifyCertificate(renewed, id.Authorities, now, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
 
-// KeepRenewed writes a renewed certificate for ReadRenewedIdentity.
+// keptRenewals is the number of certificates in the file of KeepRenewed.
+const keptRenewals = 4
+
+// KeepRenewed writes a renewed certificate for ReadRenewedIdentity. It keeps the previous renewals after it: if the clock is ahead, only
+// one of those is valid when the clock has been corrected.
 func KeepRenewed(path string, cert *x509.Certificate) error {
-	text := certificatePEM(cert.Raw)
-	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
+	certs, _ := readCertificates(path) // an unreadable file is replaced
+	if len(certs) > 0 && certs[0].Equal(cert) {
 		return nil
 	}
-	return file.Replace(path, text, 0o600)
+	certs = slices.Insert(slices.DeleteFunc(certs, cert.Equal), 0, cert)
+	return file.Replace(path, certificatePEM(rawCertificates(certs[:min(len(certs), keptRenewals)])...), 0o600)
 }
 
 // servingCertificate returns the original certificate until it expires, because a user's kubeconfig may predate the renewing authority.

@@ -9,10 +9,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 // reloadCheckInterval limits how often Identity checks the files for changes: it is called for every verified signature.
 const reloadCheckInterval = time.Second
+
+// reloadTimeout is how long a caller waits for that check. While the disk hangs, the current identity stays in use.
+const reloadTimeout = time.Second
 
 // Serving is a host's identity on its listeners. It reloads changed files: every handshake checks them, with four stat calls.
 type Serving struct {
@@ -24,10 +29,15 @@ type Serving struct {
 	mu        sync.Mutex
 	id        *Identity
 	config    *tls.Config // built from id
-	fileInfos []os.FileInfo
 	lastCheck time.Time
+
+	disk file.Guard
+	// reading is held while files are read, and is taken before mu. It guards dir and the fields below. A change of id needs both locks.
+	reading   sync.Mutex
+	fileInfos []os.FileInfo
 	// The original (already reported) or the renewed certificate is outside its validity period. The clock may still be corrected.
 	invalidTime, renewedInvalidTime bool
+	ahead                           bool // the certificate in use was not valid yet at the last check
 }
 
 // NewServing reads the identity in dir. An identity that is not valid now is reported and served anyway: clients refuse it, but the host's
@@ -59,8 +69,8 @@ func NewRenewedServing(dir, renewed string, now func() time.Time, report func(er
 
 // Watch switches to another directory for later reloads. The files that are there now count as already loaded.
 func (s *Serving) Watch(dir string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	s.dir = dir
 	s.fileInfos, s.invalidTime, s.renewedInvalidTime = s.statFiles(), false, false
 }
@@ -121,17 +131,26 @@ func (s *Serving) configOf(id *Identity) *tls.Config {
 
 // reloadAndReport reads the files again when they have changed since they were last read.
 func (s *Serving) reloadAndReport() {
-	if changed, err := s.reloadIfChanged(); changed {
-		s.report(err)
-	}
+	_ = s.disk.Do(reloadTimeout, func() error { // the agent's health check reports a disk that hangs
+		if changed, err := s.reloadIfChanged(); changed {
+			s.report(err)
+		}
+		return nil
+	})
 }
 
 func (s *Serving) reloadIfChanged() (changed bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	now := s.statFiles()
+	s.mu.Lock()
 	s.lastCheck = time.Now()
+	s.mu.Unlock()
 	unchanged := slices.EqualFunc(now, s.fileInfos, isUnchanged)
+	// An earlier certificate may be valid after the clock was set back.
+	wasAhead := s.ahead
+	s.ahead = s.now().Before(s.id.Certificate.Leaf.NotBefore)
+	unchanged = unchanged && (wasAhead || !s.ahead || s.invalidTime)
 	if unchanged && !s.invalidTime && !s.renewedInvalidTime {
 		return false, nil
 	}
@@ -144,12 +163,14 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	if err == nil && id.Node() != s.id.Node() {
 		err = fmt.Errorf("%s is the certificate of %s, but this host is %s: replace it with this host's own certificate and key", filepath.Join(s.dir, FileHost), id.Node(), s.id.Node())
 	}
-	if err == nil {
+	if err == nil && !s.ahead {
 		err = id.Supersedes(s.id, s.dir)
 	}
 	if err != nil {
 		return true, fmt.Errorf("cannot use the new certificates: %w", err)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.id, s.config = id, s.configOf(id)
 	return true, nil
 }
