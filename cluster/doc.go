@@ -75,5 +75,6 @@
 //     boltfile): OpenDB archives the file and starts with an empty one;
 //   - with a damaged meta page, bbolt falls back to the state before the last transaction: OpenDB keeps a copy and reports it.
 //
-// Damage inside values of other packages in the same file is not noticed, nor is a whole file that was replaced by an older one.
+// Damage inside values of other packages in the same file is not noticed, nor is a whole file that was replaced by an older one: the
+// agent compares it with its last snapshot.
 package cluster

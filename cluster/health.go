@@ -31,13 +31,16 @@ const (
 	maxCause = 300
 )
 
-// Health describes the lasting problems between this host and the fleet. Each field is a message with cause and fix, or empty.
+// Health describes the lasting problems between this host and the fleet. Each string is a message with cause and fix, or empty.
 // JoinFailing and Unreachable begin with the name of the host that probably has the fault, and a colon.
 type Health struct {
 	NotJoined   string // this host finds no other host of the fleet
 	JoinFailing string // another host tries to join and cannot
 	Unreachable string // hosts that are alive do not answer on one of their ports
 	Outdated    string // other hosts have objects that this host does not get or does not accept
+
+	// ClockOffset is how far this host's clock is ahead of the clocks of most other hosts; 0 if they differ by 30 seconds or less.
+	ClockOffset time.Duration
 
 	joinFailing, unreachable finding.Finding
 }
@@ -108,6 +111,7 @@ func (o *monitor) checkHealth(ctx context.Context, m *Membership) (h Health, ope
 	h.NotJoined, opened[1] = o.joins.reviewOwn(ctx)
 	h.joinFailing, opened[2] = o.joins.reviewOthers()
 	h.Outdated, opened[3] = o.objects.describeFailures(o.links.isFailing)
+	h.ClockOffset = o.links.r.clock.review(ctx, o.links.r)
 	h.Unreachable, h.JoinFailing = finding.Message(h.unreachable), finding.Message(h.joinFailing)
 	return h, slices.Contains(opened[:], true)
 }

@@ -157,10 +157,7 @@ func (c *linkChecker) checkLink(ctx context.Context, node string, link int) erro
 		}
 		return err
 	}
-	digest := c.r.sets.digest()
-	answer, err := c.r.callWith(ctx, node, peerRequest{
-		path: pathCompare, header: http.Header{headerPadding: {"1"}}, body: digest[:], limit: int64(setCount * (1 + merkle.GroupCount*merkle.DigestLength)),
-	})
+	answer, err := c.r.callWith(ctx, node, c.r.linkRequest())
 	if len(answer) > 0 {
 		c.r.scheduler.compareSoon(node)
 	}
@@ -168,6 +165,14 @@ func (c *linkChecker) checkLink(ctx context.Context, node string, link int) erro
 		return nil
 	}
 	return err
+}
+
+// linkRequest returns a comparison whose response is padded, and has the host's time.
+func (r *Replication) linkRequest() peerRequest {
+	digest := r.sets.digest()
+	return peerRequest{
+		path: pathCompare, header: http.Header{headerPadding: {"1"}}, body: digest[:], limit: int64(setCount * (1 + merkle.GroupCount*merkle.DigestLength)),
+	}
 }
 
 // isBusy reports whether a host has answered that it has too many requests.
@@ -264,10 +269,12 @@ func (r *Replication) isLive(node string) bool {
 	return node != r.config.Node && r.config.Membership.members.isAlive(node) && r.roster.inFleet(node)
 }
 
-// addHealthHeaders adds the response headers that the caller's link and join checks need.
+// addHealthHeaders adds the response headers that the caller's link, clock and join checks need.
 func (r *Replication) addHealthHeaders(answer http.Header, req *http.Request, from string) {
 	if req.Header.Get(headerPadding) != "" {
 		answer.Set(headerPadding, strings.Repeat("0", paddingLength))
+	} else if req.URL.Path != pathRoster {
+		answer["Date"] = nil // saves bytes; the clockChecker needs only a few
 	}
 	if !r.config.Membership.members.isAlive(from) {
 		answer.Set(headerUnknown, "1")

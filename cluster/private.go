@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -90,6 +91,13 @@ func (s *Store) Lacking() []Object {
 	s.mu.RUnlock()
 	slices.SortFunc(withheld, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
 	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.privacy.needsContent(o) })
+}
+
+// Awaited returns the keys of the objects of which this host keeps an earlier version, because no host has sent the later content.
+func (s *Store) Awaited() []string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Sorted(maps.Keys(s.awaitedGenerations))
 }
 
 // Spare returns the private objects whose contents this host has and no longer needs.

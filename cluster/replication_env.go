@@ -19,6 +19,7 @@ type replicationEnv struct {
 	sets     replicas
 	stats    replicationCounters
 	suspects *streak.Table // hosts to which a call has failed, for the linkChecker
+	clock    clockChecker
 
 	ctx        context.Context // cancelled by Close
 	stop       context.CancelFunc
@@ -56,7 +57,11 @@ func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequ
 		req.wait = connectionWait + e.config.Membership.overload.patience()/3
 	}
 	e.stats.sent.Add(uint64(len(req.body)))
+	began := time.Now()
 	answer, header, err := e.config.Peers.doRequest(ctx, node, req)
+	if e.clock.observe(header, began) {
+		wake(e.config.Membership.reviewHealth)
+	}
 	if header.Get(headerUnknown) != "" {
 		e.config.Membership.joins.unaware.Store(new(node))
 	}

@@ -248,6 +248,9 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 		n.Signature = signature
 		err = errors.Join(n.validate(w.highestEntry()), n.checkSigner(self))
 	}
+	if n.source() == sourceSelf && w[sourceSelf].Issued > time.Now().Unix() && len(r.All()) == 1 {
+		w[sourceSelf] = Notice{} // the clock was ahead, and no other host has seen that certificate
+	}
 	if err == nil && n.source() == sourceSelf && n.Issued < w[sourceSelf].Issued {
 		err = errOlderCertificate
 	}

@@ -21,6 +21,7 @@ const (
 	pathFetch   = PeerPath + "fetch"
 	pathRoster  = PeerPath + "roster"
 	pathConfirm = PeerPath + "confirm"
+	pathOrphans = PeerPath + "orphans"
 )
 
 const (
@@ -89,8 +90,7 @@ func (r *Replication) readRequest(w http.ResponseWriter, req *http.Request, from
 
 // writeResponse sends a response, with a timeout for hosts that do not read it.
 func writeResponse(w http.ResponseWriter, answer []byte) {
-	w.Header()["Date"] = nil // saves bytes
-	w.Header()["Content-Type"] = nil
+	w.Header()["Content-Type"] = nil // saves bytes
 	w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
 	within := http.NewResponseController(w)
 	_ = within.SetWriteDeadline(time.Now().Add(callTimeout))
@@ -123,6 +123,8 @@ func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]
 		return nil, nil
 	case pathRoster:
 		return r.roster.answerRoster(body)
+	case pathOrphans:
+		return r.config.Store.answerOrphans(from, string(body))
 	case pathConfirm:
 		return r.answerConfirm(from.Node, body)
 	}
