@@ -23,8 +23,9 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
+          allow: [github.com/picketd/picket/internal/file$]
         logger: # every container has one, so it stays small
           list-mode: lax
           files: ["**/cmd/picket-logger/*.go", "!$test"]
@@ -120,9 +121,11 @@ linters:
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/agent/fleetlevel$
-            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/decodelimit$
             - github.com/picketd/picket/internal/droppedfields$
+            - github.com/picketd/picket/internal/expiry$
+            - github.com/picketd/picket/internal/losses$
+            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/rbac$
             - github.com/picketd/picket/internal/restored$
             - github.com/picketd/picket/internal/route$
@@ -152,24 +155,27 @@ linters:
             - github.com/picketd/picket/agent/
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
-            - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/cnisetup$
             - github.com/picketd/picket/internal/condition$
             - github.com/picketd/picket/internal/dashboard$
             - github.com/picketd/picket/internal/decodelimit$
+            - github.com/picketd/picket/internal/expiry$
+            - github.com/picketd/picket/internal/file$
+            - github.com/picketd/picket/internal/finding$
+            - github.com/picketd/picket/internal/fleetinfo$
+            - github.com/picketd/picket/internal/freebind$
+            - github.com/picketd/picket/internal/hostfiles$
+            - github.com/picketd/picket/internal/job$
+            - github.com/picketd/picket/internal/join$
+            - github.com/picketd/picket/internal/losses$
+            - github.com/picketd/picket/internal/overridecheck$
+            - github.com/picketd/picket/internal/overrides$
+            - github.com/picketd/picket/internal/podspec$
+            - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/internal/prunedlog$
             - github.com/picketd/picket/internal/rbac$
             - github.com/picketd/picket/internal/restored$
             - github.com/picketd/picket/internal/route$
-            - github.com/picketd/picket/internal/fleetinfo$
-            - github.com/picketd/picket/internal/file$
-            - github.com/picketd/picket/internal/finding$
-            - github.com/picketd/picket/internal/freebind$
-            - github.com/picketd/picket/internal/join$
-            - github.com/picketd/picket/internal/job$
-            - github.com/picketd/picket/internal/overrides$
-            - github.com/picketd/picket/internal/overridecheck$
-            - github.com/picketd/picket/internal/prune$
             - github.com/picketd/picket/runtime$
             - github.com/picketd/picket/internal/revisionmeta$
             - github.com/picketd/picket/internal/shortlist$
@@ -266,6 +272,7 @@ linters:
             - github.com/picketd/picket/agent$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/agentlog$
+            - github.com/picketd/picket/internal/hostfiles$
             - github.com/picketd/picket/internal/release$
             - github.com/picketd/picket/internal/typo$
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now

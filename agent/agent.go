@@ -234,7 +234,7 @@ func (a *Agent) joinFleet() (err error) {
 		Healthz:  combineChecks(a.liveChecks()), Readyz: combineChecks(a.readyChecks()), Levels: b, Promoter: b, Backups: b, Images: b, Newer: b.newerHosts, Partial: a.fleet.PartialWarning, Vouch: a.fleet.Vouch,
 		Joins: a.loop.admission, Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
 		Joiner: a.joining, Return: a.followDoor().ServeReturn, ServiceProxy: &a.loop.services.Proxy, Leases: &a.loop.leases.Access,
-		PodHosts: fleet.PodHosts{Fleet: a.fleet}, JobReport: b.jobReport,
+		PodHosts: fleet.PodHosts{Fleet: a.fleet}, JobReport: b.jobReport, Recovery: a.loop.recovery, Reset: a.beginReset,
 	})
 	return err
 }
@@ -253,7 +253,7 @@ func closeListener(l net.Listener) error {
 }
 
 // Run runs the agent until ctx is done; containers keep running. It calls ready once the API is served. It returns ErrLeft if Leave has
-// removed the host from the fleet, and ErrRestart if the host has entered a fleet.
+// removed the host from the fleet, and ErrRestart if the host has entered a fleet or was reset.
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer a.cleanUps.run(a.log)
 	group, ctx := errgroup.WithContext(ctx)
@@ -299,6 +299,8 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	ready()
 	err := group.Wait()
 	switch {
+	case a.joining.IsResetting():
+		return a.reset(context.WithoutCancel(ctx))
 	case errors.Is(err, ErrLeft):
 		a.log.Info("picketd is stopping: this host has left the fleet")
 	case errors.Is(err, ErrRestart):
@@ -365,8 +367,11 @@ func (a *Agent) notify(reason, message string) {
 	a.loop.Events.Record(a.loop.Node.Reference(), corev1.EventTypeNormal, reason, message)
 }
 
-// Alive returns an error if the agent's loop is stuck.
+// Alive returns an error if the agent's loop is stuck, and a restart can help. That is not so while a disk hangs.
 func (a *Agent) Alive() error {
+	if a.loop.hosts.IsStalled() || a.joining.IsResetting() {
+		return nil
+	}
 	for _, c := range a.liveChecks() {
 		if err := c.Check(context.Background()); err != nil {
 			return err

@@ -25,27 +25,42 @@ import (
 // Backup implements api.Backups. It returns all user objects; every door has all of them.
 func (b *backend) Backup(ctx context.Context) (file backup.File, err error) {
 	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
-	err = b.loop.Do(ctx, func() error { file = b.loop.registry.CreateBackup(); return nil })
+	missing, err := b.loop.recovery.BackupProblems(ctx)
+	if err != nil {
+		return file, err
+	}
+	file, err = b.loop.registry.CreateBackup(ctx, b.loop.Store.All())
+	file.Problems = append(file.Problems, missing...)
 	return file, err
 }
 
 // Restore implements api.Backups. It writes the objects of a backup in one transaction.
 func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Options) (results []backup.Result, err error) {
 	b.loop.WaitAfterStart(ctx, cluster.ContentsPresent)
+	lost, err := b.loop.recovery.LostVersions(ctx, list)
+	if err != nil {
+		return nil, err
+	}
 	err = b.loop.Do(ctx, func() error {
 		b.loop.Refresh()
 		return b.loop.RetryOnConflict(func() (err error) {
-			results, err = b.loop.registry.RestoreObjects(list, o)
+			results, err = b.loop.registry.RestoreObjects(list, o, lost)
 			return err
 		})
 	})
+	if err == nil && !o.DryRun && len(results) > 0 && !slices.ContainsFunc(results, func(r backup.Result) bool { return r.Outcome == backup.Refused }) {
+		b.loop.recovery.Restored(ctx)
+	}
 	return results, err
 }
 
 // FleetLevel implements api.Levels.
-func (b *backend) FleetLevel(ctx context.Context) (s fleetlevel.Status, err error) {
-	err = b.loop.Do(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil })
-	return s, err
+func (b *backend) FleetLevel(ctx context.Context) (fleetlevel.Status, error) {
+	var s fleetlevel.Status
+	if err := b.loop.hosts.DoUnlessStalled(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil }); err != nil {
+		return fleetlevel.Status{}, err
+	}
+	return s, nil
 }
 
 // RaiseFleetLevel implements api.Levels. It raises the fleet level immediately to the highest level that all hosts support.

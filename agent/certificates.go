@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 const gossipKeysInterval = 10 * time.Second
@@ -75,20 +76,34 @@ func (m *certManager) reportCertificates(ctx context.Context) {
 
 // renewalTask requests the renewal of this host's certificate when it is due.
 func (m *certManager) renewalTask() periodicTask {
-	return periodicTask{interval: renewalInterval, atStart: true, run: func(ctx context.Context) error {
+	retry, pause := make(chan struct{}, 1), time.Second
+	return periodicTask{interval: renewalInterval, atStart: true, wake: [2]<-chan struct{}{retry}, run: func(ctx context.Context) error {
 		if m.trust.own != "" {
 			return nil
 		}
 		m.reportCertificates(ctx)
+		m.loop.WaitAfterStart(ctx, cluster.InitialSync) // a host that was off may have little time left
 		var doors []string
-		err := m.loop.Do(ctx, func() (err error) { doors, err = m.loop.hosts.FindRenewers(); return err })
+		var keyless bool
+		err := m.loop.Do(ctx, func() (err error) {
+			m.loop.Refresh()
+			m.loop.hosts.RefreshMembers()
+			keyless = !m.loop.hosts.HasRenewer()
+			doors, err = m.loop.hosts.FindRenewers()
+			return err
+		})
+		if ctx.Err() != nil {
+			return nil //nolint:nilerr // the agent is stopping
+		}
 		id, now := m.trust.identity(), m.trust.now()
-		if leaf := id.Certificate.Leaf; len(doors) > 0 && !now.Before(pki.RenewalDue(leaf)) && now.Before(leaf.NotAfter) {
+		due := !now.Before(pki.RenewalDue(id.Certificate.Leaf)) && now.Before(id.Certificate.Leaf.NotAfter)
+		if due && len(doors) > 0 {
 			err = m.requestRenewal(ctx, id, doors[rand.N(len(doors))])
 		}
-		if ctx.Err() == nil {
-			m.trust.setRenewal(len(doors) > 0, err)
+		if pause = min(2*pause, renewalInterval); (due || m.trust.managed) && (len(doors) == 0 || err != nil) && pause < renewalInterval {
+			time.AfterFunc(pause, func() { core.Signal(retry) }) // just after a start, no door may be known yet
 		}
+		m.trust.setRenewal(len(doors) > 0, keyless, err)
 		return nil
 	}}
 }
@@ -184,9 +199,14 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	if err != nil {
 		a.loop.Warn("InvalidGossipKeys", err)
 	}
+	var remedy finding.Cause
+	if a.trust.managed {
+		remedy = finding.NeedsRestart
+		core.Signal(a.trust.reloaded) // updates the copy
+	}
 	keys := a.fleet.Membership.Stats().KeyFingerprints
 	_ = a.loop.Do(ctx, func() error { // fails only when the agent stops
-		a.loop.hosts.SetProblem(condition.GossipKeysInvalid, "InvalidGossipKeys", nodes.MessageOf(err))
+		a.loop.hosts.SetProblem(condition.GossipKeysInvalid, "InvalidGossipKeys", nodes.MessageOf(err), finding.Of(nodes.MessageOf(err), remedy)...)
 		if report := &a.loop.Node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys
 			a.loop.hosts.PublishNode(a.loop.Node)
@@ -223,23 +243,37 @@ func (m *certManager) certificateTask() periodicTask {
 		}
 		m.reportCertificates(ctx)
 		reason, message := m.trust.checkCertificates()
-		m.loop.hosts.ReportProblem(ctx, condition.CertificateProblem, reason, nodes.Shorten(message))
+		m.loop.hosts.ReportProblem(ctx, condition.CertificateProblem, reason, nodes.Shorten(message), finding.Of(nodes.Shorten(message), m.trust.remedy())...)
+		return nil
+	}}
+}
+
+// clockTask has the certificates checked again when the clock is set, and when this host's certificate expires. Timers notice neither.
+func (m *certManager) clockTask() periodicTask {
+	last := m.trust.now().Round(0)
+	return periodicTask{interval: healthInterval, run: func(context.Context) error {
+		now, end := m.trust.now().Round(0), m.trust.identity().Certificate.Leaf.NotAfter
+		if now.Sub(last).Abs() > time.Minute || now.After(end) != last.After(end) {
+			core.Signal(m.trust.reloaded)
+		}
+		last = now
 		return nil
 	}}
 }
 
 func (a *Agent) followDoor() *follow.Door { return follow.NewDoor(a.fleet, slog.New(a.audit)) }
 
+func (a *Agent) expectAuthorities(ctx context.Context, authorities [][]byte) error {
+	return a.loop.Do(ctx, func() error { return a.loop.archive.ExpectAuthorities(authorities) })
+}
+
 // followTask lets a managed host follow rotations of the authority and of the gossip keys.
 func (a *Agent) followTask() periodicTask {
 	h := &follow.Host{
 		Fleet: a.fleet, Log: a.log,
-		ExpectAuthorities: func(ctx context.Context, authorities [][]byte) error {
-			return a.loop.Do(ctx, func() error { return a.loop.archive.ExpectAuthorities(authorities) })
-		},
+		ExpectAuthorities: a.expectAuthorities,
 		Installed: func(ctx context.Context) {
 			a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
-			core.Signal(a.trust.reloaded)
 		},
 		Report: func(ctx context.Context, err error) {
 			a.loop.hosts.ReportProblem(ctx, condition.KeysOutdated, "CannotFollow", nodes.MessageOf(err))
@@ -250,7 +284,7 @@ func (a *Agent) followTask() periodicTask {
 		a.trust.identity() // reloads the files that the last step has installed
 		if now := a.fleet.Level(); now != level {
 			level = now
-			a.certs.reportCertificates(ctx)
+			core.Signal(a.trust.reloaded)
 		}
 		h.Step(ctx)
 		return nil

@@ -11,13 +11,13 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/finding"
 )
 
@@ -30,19 +30,41 @@ type checkResult struct {
 	err       error
 }
 
-// healthTask runs the health checks and publishes their results as conditions. Checks that may block on a disk run outside the loop.
+// healthTask tests the host's disks and runs the health checks. It never blocks on a disk, so that it can report one that hangs.
 func (a *Agent) healthTask() periodicTask {
-	storage := health.NewStorage(
+	checkStorage := health.WatchDirectories(
 		health.Directory{Key: "dataDir", Path: a.cfg.DataDir, Sync: true},
+		health.Directory{Key: "dataDir", Path: a.cfg.data().podsDir()},
 		health.Directory{Key: "runDir", Path: a.cfg.RunDir},
 		health.Directory{Key: "runtime.podLogs", Path: a.cfg.Runtime.PodLogs},
+		health.Directory{Key: "api.pki", Path: a.cfg.API.PKI, ReadOnly: true},
+		health.Directory{Key: "manifests", Path: a.cfg.Manifests, ReadOnly: true},
+		health.Directory{Key: "runtime.imagesDir", Path: a.cfg.Runtime.ImagesDir, ReadOnly: true},
 	)
-	checkKubelet := health.KubeletCheck(a.cfg.Runtime.PodLogs, kubeletState)
+	var disk file.Guard
+	check := a.healthChecks()
 	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
-		unsaved := storage.Err()
+		unsaved := checkStorage()
+		stall, hangs := errors.AsType[health.StallError](unsaved)
+		if hangs {
+			a.loop.hosts.ReportStall(ctx, stall, !stall.ReadOnly)
+		} else {
+			a.loop.hosts.EndStall()
+		}
+		if !stall.Sync { // saving a condition would block the loop
+			_ = disk.Do(healthInterval/2, func() error { check(ctx, unsaved); return nil }) // checkStorage finds the disk that hangs
+		}
+		return nil
+	}}
+}
+
+// healthChecks returns a function that runs the checks and publishes their results as conditions. unsaved is why the host cannot save.
+func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
+	checkKubelet, checkState := health.KubeletCheck(a.cfg.Runtime.PodLogs, kubeletState), health.WatchFile(a.cfg.data().statePath())
+	return func(ctx context.Context, unsaved error) {
 		var results []checkResult
 		if unsaved == nil { // these would block on a disk that hangs
-			unsaved = errors.Join(a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed())
+			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed())
 			results = []checkResult{
 				{condition.AuditLogFailed, "CannotWrite", a.audit.Resume()},
 				{condition.DashboardCertificateInvalid, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
@@ -52,10 +74,7 @@ func (a *Agent) healthTask() periodicTask {
 		refusals := a.refusals.Findings(func() []*corev1.Pod { return core.OwnPods(l.Env) })
 		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
-			// The Report, which has all conditions, reaches other hosts only after it was saved. The status does not need the disk.
-			if status := l.hosts.Status.WithStorageError(nodes.MessageOf(unsaved), l.Now()); fleetlevel.Level6.EnabledAt(l.Fleet.Level()) && status != l.hosts.Status {
-				l.hosts.ChangeStatus(func(s *nodes.Status) { *s = status })
-			}
+			l.hosts.SetStorageError(unsaved)
 			for _, r := range append(results,
 				checkResult{condition.StorageFailed, nodes.ReasonStorage, unsaved},
 				checkResult{condition.OperationFailing, "ErrorPersists", failing},
@@ -71,8 +90,7 @@ func (a *Agent) healthTask() periodicTask {
 			l.hosts.SetProblem(condition.PodRequestsRefused, "RefusedRepeatedly", finding.Message(refusals...), refusals...)
 			return nil
 		})
-		return nil
-	}}
+	}
 }
 
 // unreadableObjects returns an error if stored objects are not in effect because they cannot be read.

@@ -53,8 +53,9 @@ type testHost struct {
 	trust    *trust
 	supplies atomic.Pointer[hostinfo.Supplies] // what the agent measures
 
-	leastWork time.Duration // see loop
-	mayPanic  bool          // the test causes a panic on purpose
+	clockOffset atomic.Int64  // how far the clock is ahead, as a time.Duration
+	leastWork   time.Duration // see loop
+	mayPanic    bool          // the test causes a panic on purpose
 }
 
 // withHost runs f in virtual time with an agent that has started.
@@ -107,7 +108,7 @@ func (h *testHost) bootOn(p *platform, audit slog.Handler) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := a.Run(ctx, func() {}); err != nil && !errors.Is(err, ErrLeft) {
+		if err := a.Run(ctx, func() {}); err != nil && !errors.Is(err, ErrLeft) && !errors.Is(err, ErrRestart) {
 			h.t.Errorf("the agent of %s has failed: %v", cfg.Node.Name, err)
 		}
 	}()

@@ -38,6 +38,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/agent/internal/store/levels"
+	"github.com/picketd/picket/agent/internal/store/recovery"
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/internal/trust/admission"
@@ -74,6 +75,7 @@ type loop struct {
 	fileSync    *filesync.Manager
 	revocations *revocations.Manager
 	admission   *admission.Manager
+	recovery    *recovery.Manager
 
 	imports    chan struct{}    // signals that containerd has connected, so that imagesDir is imported again
 	lastRound  atomic.Int64     // nanoseconds from StartedAt to the last round: clock jumps must not make the loop look stuck
@@ -103,6 +105,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 	f.Grants, f.IsReadHere = grants.MayRead, grants.IsReadHere
 	l.hosts.ReadRoster()
 	l.loadObjects()
+	l.recovery.FindLosses()
 	l.secrets.ReportStateKeys()
 	l.conflicts.LoadConflicts()
 	l.localPods.UpdateCopied()
@@ -113,7 +116,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 }
 
 func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime, f *fleet.Connection) (*core.Env, error) {
-	stored, err := state.Open(db, time.Now())
+	stored, err := state.Open(db, cfg.platform().now())
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +131,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 	}
 	return &core.Env{
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
-		Runtime: rt, Now: time.Now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
+		Runtime: rt, Now: cfg.platform().now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
 		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
 		PodCIDR: cfg.podCIDR(), UsesBridge: cfg.Runtime.CNIConf == "",
 	}, nil
@@ -167,6 +170,10 @@ func (l *loop) createManagers(cfg Config) error {
 	l.fileSync = filesync.New(env, l.hosts, l.secrets, l.registry, l.services, l.conflicts, l.tags, l.levels)
 	l.revocations = revocations.New(env, l.levels)
 	l.admission = admission.New(env, l.hosts, l.levels)
+	l.recovery = recovery.New(recovery.Config{
+		Env: env, Hosts: l.hosts, Specs: l.specs, LocalPods: l.localPods, Registry: l.registry, Signer: l.signer,
+		Dir: cfg.data().snapshotsDir(), Standalone: len(l.archive.Owner.Authorities) == 0,
+	})
 	set.Config.Tags = l.tags.Digests
 	set.Config.ExpiringLogs = pod.OpenExpiringLogs(set.Config, cfg.data().expiringLogsFile(), l.Now())
 	return nil

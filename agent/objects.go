@@ -67,6 +67,7 @@ func (l *loop) ApplyAll(list []cluster.Object) {
 // Apply applies one stored object (or its tombstone) to the loop's state and the cache.
 func (l *loop) Apply(o cluster.Object) error {
 	delete(l.unreadable, o.Key)
+	l.recovery.ObjectChanged(o.Key)
 	if name, ok := nodes.OfKey(o.Key); ok {
 		l.hosts.ApplyReport(name)
 		return nil

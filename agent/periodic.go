@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/bridge"
 	"github.com/picketd/picket/agent/internal/network/podranges"
+	"github.com/picketd/picket/agent/internal/store/recovery"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/runtime"
@@ -47,7 +48,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 		a.pruneTask(),
 		a.addressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.certs.certificateTask(), a.certs.renewalTask(), k.importTask(),
 		k.pressureTask(a.cfg.platform()), k.defaultRuntimeTask(), k.imageGCTask(), k.storageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
-		a.forwardingTask(), k.hostDNSTask(),
+		a.forwardingTask(), k.hostDNSTask(), a.recoveryTask(), a.certs.clockTask(),
 	}
 	if a.cfg.Runtime.CNIConf != "" {
 		tasks = append(tasks, k.cniTask())
@@ -72,6 +73,15 @@ func (a *Agent) pruneTask() periodicTask {
 		if enabled {
 			a.pruner.PruneAutomatically(ctx)
 		}
+		return nil
+	}}
+}
+
+// recoveryTask looks for missing data, and writes a door's snapshots.
+func (a *Agent) recoveryTask() periodicTask {
+	m := a.loop.recovery
+	return periodicTask{interval: recovery.Interval, atStart: true, wake: [2]<-chan struct{}{m.Wake}, run: func(ctx context.Context) error {
+		m.Step(ctx)
 		return nil
 	}}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 	corev1 "k8s.io/api/core/v1"
@@ -33,7 +34,8 @@ type platform struct {
 	capacity       func(dataDir string) corev1.ResourceList
 	measure        func(nodefs, imagefs string) hostinfo.Supplies
 	openForwarding func(runtime.Config, context.Context) string
-	kubeletFiles   []string // one of them exists if a kubelet is installed
+	kubeletFiles   []string         // one of them exists if a kubelet is installed
+	now            func() time.Time // of the loop and of this host's certificates
 	watchManifests func(*manifest.Directory, context.Context)
 }
 
@@ -50,6 +52,7 @@ func realPlatform() *platform {
 		measure:        hostinfo.Measure,
 		openForwarding: runtime.Config.OpenForwarding,
 		kubeletFiles:   append(podapi.KubeletFiles(), kubeletState),
+		now:            time.Now,
 		watchManifests: (*manifest.Directory).Run,
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 	corev1 "k8s.io/api/core/v1"
@@ -33,6 +34,7 @@ func (h *testHost) platformOn(machine *clustertest.Host) *platform {
 			return machine.Listen(uint16(port))
 		},
 		dial: machine.Dial,
+		now:  func() time.Time { return time.Now().Add(time.Duration(h.clockOffset.Load())) },
 		newTransport: func() memberlist.NodeAwareTransport {
 			transport, err := machine.Transport(9745)
 			mustSucceed(h.t, err)

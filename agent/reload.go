@@ -60,6 +60,7 @@ var ErrRestart = joining.ErrRestart
 func newJoining(a *Agent) *joining.Host {
 	return joining.New(joining.Config{
 		Paths: a.cfg.joinPaths(), Log: a.log, Fleet: a.fleet, Standalone: a.trust.own != "", Target: a.cfg.joinTarget, Node: a.loop.NodeObject,
+		Network: a.cfg.joinNetwork, StateCreated: a.loop.State.Created, ExpectAuthorities: a.expectAuthorities,
 		Report: func(ctx context.Context, message string) {
 			a.loop.hosts.ReportProblem(ctx, condition.JoinTokenPending, "NotJoinedYet", nodes.Shorten(message))
 		},

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -132,7 +133,10 @@ func (a *Agent) readyChecks() []metrics.Check {
 		}
 		return nil
 	}}
-	state := metrics.Check{Name: "state", Check: func(context.Context) error { return checkWritableDir(a.cfg.DataDir) }}
+	var disk file.Guard
+	state := metrics.Check{Name: "state", Check: func(context.Context) error {
+		return disk.Do(healthInterval/2, func() error { return checkWritableDir(a.cfg.DataDir) })
+	}}
 	return append(a.liveChecks(), containerd, state)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/hostfiles"
 )
 
 // defaultFleet is the fleet name of a standalone host. Older releases use it for every fleet without a cluster.name, regardless of the name
@@ -124,6 +125,9 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 			continue
 		}
 		keys, err := pki.ReadStateKeys(path)
+		if err != nil && path == own && path != c.StateKey {
+			err = fmt.Errorf("%w. If it is damaged and you have no copy, replace it. Run: mv %s %[2]s%s && systemctl restart picketd", err, own, hostfiles.DamagedSuffix)
+		}
 		if err != nil {
 			found.Problems = append(found.Problems, fmt.Errorf("cannot use a state key, which encrypts the Secrets in dataDir; fix the key file and "+
 				"restart picketd: %w", err))
@@ -174,7 +178,7 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 	}
 	if damaged != "" {
 		t.warn("StateSetAside", fmt.Errorf("the state file was damaged and is archived as %s. Running pods are not affected. Missing DaemonSets are "+
-			"restored from other hosts or the manifests directory; otherwise apply them again", damaged))
+			"restored from other hosts or the manifests directory; otherwise run picket recover", damaged))
 	}
 	was, err := archive.ReadOwner(db)
 	if err != nil {
@@ -240,10 +244,11 @@ func (d dataDir) statePath() string        { return d.join("state.db") }
 func (d dataDir) podsDir() string          { return d.join("pods") }               // pod records, and the workers' directories
 func (d dataDir) seccompDir() string       { return d.join("seccomp") }            // the administrator's seccomp profiles
 func (d dataDir) expiringLogsFile() string { return d.join("expiring-logs.json") } // lists the logs that are kept only for log shippers
+func (d dataDir) snapshotsDir() string     { return d.join("snapshots") }
 func (d dataDir) podAPIKeys() string       { return d.join("pod-api-keys.json") }
 func (d dataDir) renewedCert() string      { return d.join("renewed.crt") }
-func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") } // the administrator's, on a standalone host
-func (d dataDir) lastPKI() string          { return d.join("pki.last") }   // copies of the last valid certificates in api.pki
+func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") }      // the administrator's, on a standalone host
+func (d dataDir) lastPKI() string          { return d.join(hostfiles.CopyDir) } // copies of the last valid certificates in api.pki
 
 func (d dataDir) hasPods() bool {
 	entries, err := os.ReadDir(d.podsDir())

@@ -11,14 +11,15 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/health"
+	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/hostfiles"
 )
 
 // selfRenewalInterval is how often a host with an authority of its own checks whether its certificates must be renewed.
@@ -42,8 +43,9 @@ type trust struct {
 	pending []warning
 	refused string // why the present files are not used; "" if they are
 	renewal struct {
-		active bool   // hosts of this fleet renew certificates
-		failed string // why this host's certificate is not renewed
+		active  bool   // hosts of this fleet renew certificates
+		keyless bool   // no host has the renewal key, not even one that is down
+		failed  string // why this host's certificate is not renewed
 	}
 }
 
@@ -55,7 +57,7 @@ type warning struct {
 // newTrust reads the certificates. A host without certificates generates them at its first start, together with an administrator's
 // kubeconfig in <dataDir>/kubeconfig.
 func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
-	t := &trust{cfg: cfg, now: time.Now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
+	t := &trust{cfg: cfg, now: cfg.platform().now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
 	if err := cfg.joinPaths().Recover(); err != nil {
 		t.warn("JoinNotUndone", err)
@@ -72,6 +74,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 		return nil, fmt.Errorf("api.pki: cannot access this host's certificate: %w", err)
 	default:
 		t.managed = pki.IsManaged(dir)
+		t.syncRenewed()
 		_ = os.Remove(cfg.data().ownKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.loadCertificates(dir, func(err error) {
@@ -124,7 +127,11 @@ func (t *trust) saveCopy() {
 		return
 	}
 	err := t.identityCopy.Do(func() error {
-		if err := t.identity().Write(t.cfg.data().lastPKI()); err != nil {
+		err := t.identity().Write(t.cfg.data().lastPKI())
+		if err == nil && t.managed {
+			err = hostfiles.Paths{PKI: t.cfg.API.PKI, GossipKeys: t.cfg.Cluster.GossipKeys, DataDir: t.cfg.DataDir}.SaveCopy()
+		}
+		if err != nil {
 			return fmt.Errorf("cannot save a copy of the certificates, so picketd would fail to start during an incomplete renewal or after a hostname "+
 				"change: %w", err)
 		}
@@ -132,6 +139,34 @@ func (t *trust) saveCopy() {
 	})
 	if err != nil {
 		t.warn("CertificateNotKept", err)
+	}
+}
+
+// renewedCopy returns the path of a copy of the renewed certificate, with which a host can return after the loss of dataDir.
+func (c Config) renewedCopy() string {
+	return filepath.Join(filepath.Dir(c.API.PKI), "renewed-host.crt")
+}
+
+// syncRenewed replaces the renewed certificate or its copy if the other is valid for longer.
+func (t *trust) syncRenewed() {
+	end := func(renewed string) time.Time {
+		if id, _ := pki.ReadRenewedIdentity(t.cfg.API.PKI, renewed, t.now()); id != nil {
+			return id.Certificate.Leaf.NotAfter
+		}
+		return time.Time{}
+	}
+	from, to := t.cfg.data().renewedCert(), t.cfg.renewedCopy()
+	if !state.FileExists(from) && !state.FileExists(to) {
+		return
+	}
+	switch end(from).Compare(end(to)) {
+	case 0:
+		return
+	case -1:
+		from, to = to, from
+	}
+	if err := hostfiles.Copy(from, to); err != nil {
+		t.warn("CertificateNotKept", fmt.Errorf("cannot copy the renewed certificate, so this host needs a new one if it loses %s: %w", from, err))
 	}
 }
 
@@ -219,94 +254,4 @@ func (t *trust) serverAddress() string {
 		host = t.host.Addresses[0]
 	}
 	return net.JoinHostPort(host, port)
-}
-
-// warnBefore is how long before an administrator's certificate expires the agent begins to warn, every day.
-const warnBefore = 14 * 24 * time.Hour
-
-// warnRenewerBefore is the same for a renewing authority, whose successor must reach every host before it can be used.
-const warnRenewerBefore = 90 * 24 * time.Hour
-
-// checkCertificates returns the problem of the administrator's certificates; message is "" if there is none. It also copies usable
-// certificates.
-func (t *trust) checkCertificates() (reason, message string) {
-	t.mu.Lock()
-	refused := t.refused
-	t.mu.Unlock()
-	if refused != "" {
-		return "InvalidCertificate", refused
-	}
-	t.saveCopy()
-	return "CertificateExpires", t.expiryWarning()
-}
-
-// setRenewal records whether the fleet renews certificates, and why this host's certificate is not renewed.
-func (t *trust) setRenewal(active bool, err error) {
-	failed := ""
-	if err != nil {
-		failed = err.Error()
-	}
-	t.mu.Lock()
-	changed := t.renewal.active != active || t.renewal.failed != failed
-	t.renewal.active, t.renewal.failed = active, failed
-	t.mu.Unlock()
-	if changed {
-		core.Signal(t.reloaded)
-	}
-}
-
-// expiryWarning reports which of the administrator's certificates expires soon, or has expired; "" when none does.
-func (t *trust) expiryWarning() string {
-	_, authorityEnd := t.identity().Expiry()
-	err := cmp.Or(t.hostExpires(), t.endsWithin(warnBefore, pki.FileCA, authorityEnd), t.renewerExpires())
-	if err == nil {
-		return ""
-	}
-	t.warn("CertificateExpires", err)
-	return err.Error()
-}
-
-// hostExpires returns an error if this host's certificate expires soon and the fleet has not renewed it. A certificate that the fleet
-// renews may have a lifetime below warnBefore; it is only reported in the last eighth of its lifetime.
-func (t *trust) hostExpires() error {
-	t.mu.Lock()
-	renewal := t.renewal
-	t.mu.Unlock()
-	leaf, soon, why := t.identity().Certificate.Leaf, warnBefore, ""
-	if renewal.active || slices.Contains(leaf.Subject.Organization, pki.GroupEphemeral) { // also before a renewing host is known
-		soon = min(soon, leaf.NotAfter.Sub(leaf.NotBefore)/8)
-	}
-	switch {
-	case t.now().After(leaf.NotAfter):
-		why = " (expired certificates are not renewed automatically)"
-	case renewal.failed != "":
-		why = fmt.Sprintf(" (automatic renewal failed: %s)", renewal.failed)
-	}
-	if err := t.endsWithin(soon, pki.FileHost, leaf.NotAfter); err != nil {
-		return fmt.Errorf("%w%s", err, why)
-	}
-	return nil
-}
-
-func (t *trust) endsWithin(soon time.Duration, file string, end time.Time) error {
-	if end.Sub(t.now()) >= soon {
-		return nil
-	}
-	return fmt.Errorf("%s expires at %s, and other hosts and users reject this host after that time. Create a new certificate with picket pki and "+
-		"copy it there; no restart is needed",
-		filepath.Join(t.cfg.API.PKI, file), end.UTC().Format(time.RFC3339))
-}
-
-// renewerExpires returns an error if this host has the fleet's renewing key, and that key is unreadable or expires soon.
-func (t *trust) renewerExpires() error {
-	switch r, err := pki.ReadRenewer(t.cfg.API.PKI); {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return fmt.Errorf("this host cannot renew the certificates of other hosts: %w", err)
-	case r.Expiry().Sub(t.now()) < warnRenewerBefore:
-		return fmt.Errorf("the CA certificate of the renewal key expires at %s: run picket pki renewer again, and copy the new %s to every host",
-			r.Expiry().UTC().Format(time.RFC3339), pki.FileCA)
-	}
-	return nil
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/expiry"
 )
 
 // recheckInterval is how often the callers of long-running requests are checked again.
@@ -100,4 +101,11 @@ func (cs *openRequests) recheck() {
 	}
 	cs.timerActive = false
 	cs.scheduleRecheck()
+}
+
+// warnOfExpiry adds a warning, which picket, kubectl and Helm print, if a user's certificate expires soon.
+func warnOfExpiry(w http.ResponseWriter, r *http.Request) {
+	if cert := clientCertificate(r); cert != nil && !slices.Contains(cert.Subject.Organization, groupHosts) && expiry.IsNear(cert, time.Now()) {
+		response.Warn(w, []string{expiry.OfUser(cert, "KUBECONFIG", time.Now())})
+	}
 }

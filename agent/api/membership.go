@@ -46,8 +46,8 @@ func sendMembership(w http.ResponseWriter, m join.Membership, err error) error {
 }
 
 func (c *call) membershipRequest(w http.ResponseWriter) (request join.MembershipRequest, err error) {
-	if c.URL.Query().Has("dryRun") {
-		return request, apierrors.NewBadRequest("dryRun is not supported for this request")
+	if err := c.refuseDryRun(); err != nil {
+		return request, err
 	}
 	body, err := c.readBody(w)
 	if err == nil && json.Unmarshal(body, &request) != nil { // the error might quote a secret

@@ -49,6 +49,7 @@ var ownRoutes = routeTable{
 	// Entering a fleet replaces the authority that a caller's certificate depends on.
 	{method: "GET", pattern: route.Membership, role: admin, socketOnly: true, socketAdvice: joinOnHost, enabled: hasJoiner, serve: (*Server).serveMembership},
 	{method: "POST", pattern: route.Membership, role: admin, socketOnly: true, socketAdvice: joinOnHost, enabled: hasJoiner, serve: (*Server).enterFleet},
+	{method: "POST", pattern: route.Reset, role: admin, socketOnly: true, socketAdvice: resetOnHost, enabled: hasReset, serve: (*Server).resetHost},
 	{method: "GET", pattern: route.JoinInfo, role: viewer, enabled: hasJoins, serve: (*Server).serveJoinInfo},
 	{method: "POST", pattern: route.Join, ownAuth: true, enabled: hasJoins, serve: (*Server).serveJoin},
 	{method: "POST", pattern: route.Return, ownAuth: true, enabled: hasReturn, serve: (*Server).serveReturn},
@@ -61,6 +62,10 @@ var ownRoutes = routeTable{
 	{method: "POST", pattern: route.Prune, role: admin, enabled: hasPruner, serve: (*Server).servePrune},
 	{method: "GET", pattern: route.Backup, role: admin, secret: true, enabled: hasBackups, serve: (*Server).serveBackup},
 	{method: "POST", pattern: route.Backup, role: admin, secret: true, enabled: hasBackups, serve: (*Server).serveBackup},
+	{method: "GET", pattern: route.Snapshots, role: admin, enabled: hasRecovery, serve: (*Server).listSnapshots},
+	{method: "GET", pattern: route.Snapshot, role: admin, secret: true, enabled: hasRecovery, serve: (*Server).serveSnapshot},
+	{method: "GET", pattern: route.Recover, role: admin, enabled: hasRecovery, serve: (*Server).serveSurvey},
+	{method: "POST", pattern: route.Recover, role: admin, enabled: hasRecovery, serve: (*Server).recoverLosses},
 
 	{method: "GET", pattern: route.Images, role: viewer, enabled: hasImages, serve: (*Server).listImages},
 	{method: "POST", pattern: route.Images, role: admin, enabled: hasImages, serve: imageTransfer((*fleetImages).serveImport)},
@@ -84,6 +89,8 @@ func hasJoins(s *Server) bool       { return s.joins != nil }
 func hasLevels(s *Server) bool      { return s.levels != nil }
 func hasPromoter(s *Server) bool    { return s.promoter != nil }
 func hasPruner(s *Server) bool      { return s.pruner != nil }
+func hasRecovery(s *Server) bool    { return s.recovery != nil }
+func hasReset(s *Server) bool       { return s.reset != nil }
 func hasReturn(s *Server) bool      { return s.returns != nil }
 func hasRevocations(s *Server) bool { return s.revocations != nil }
 

@@ -73,6 +73,7 @@ func (s *Server) serveAuthenticated(w http.ResponseWriter, r *http.Request) erro
 	if err := s.certificates.check(r); err != nil {
 		return err
 	}
+	warnOfExpiry(w, r)
 	user, err := s.authenticate(r)
 	if err == nil && user.forwardedBy == "" { // a forwarding host has already checked the origin
 		err = checkCrossOrigin(r)

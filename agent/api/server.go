@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/release"
 )
 
@@ -68,6 +69,10 @@ type Options struct {
 	Describe func() fleetinfo.Info
 	// Joiner takes this host into a fleet; nil disables its path.
 	Joiner Joiner
+	// Recovery finds and recovers missing data, and has the snapshots; nil disables its paths.
+	Recovery losses.Service
+	// Reset begins to return this host to its state after the installation; nil disables its path.
+	Reset func() error
 	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
 	// JobReport returns the state of a Job on each of its hosts, or NotFound; nil disables its path.
@@ -125,6 +130,8 @@ type Server struct {
 	promoter  Promoter
 	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
 	joiner    Joiner
+	recovery  losses.Service
+	reset     func() error
 	backups   Backups
 	joins     Joins
 	pruner    Pruner
@@ -184,7 +191,7 @@ func New(o Options) (*Server, error) {
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
-		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return,
+		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return, recovery: o.Recovery, reset: o.Reset,
 	}
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics}
 	s.podLeases = newPodLeases(s)

@@ -75,6 +75,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	)
 	root.AddCommand(cli.NewConfigCommand(conn, streams), datacmd.NewPruneCommand(f, streams), jobcmd.NewEachCommand(f, streams))
 	root.AddCommand(joincmd.NewInitCommand(f, streams), joincmd.NewJoinCommand(f, streams), jobcmd.NewRebootCommand(f, conn, streams))
+	root.AddCommand(datacmd.NewRecoverCommand(f, streams), joincmd.NewResetCommand(f, streams))
 	cli.MustFind(root, "rollout").AddCommand(kubectlcmd.NewPromoteCommand(f, streams))
 	kubectlcmd.PauseDaemonSets(root, f)
 	kubectlcmd.ExtendRolloutHistory(f)
@@ -102,8 +103,8 @@ var helpGroups = []struct{ title, commands string }{
 	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
 	{"Inspect and troubleshoot:", "status why dashboard get describe events logs top wait explain cluster-info support-bundle"},
 	{"Access containers:", "exec cp attach port-forward debug run"},
-	{"Manage hosts:", "each cordon uncordon drain taint reboot leave admit"},
-	{"Maintain the fleet:", "pki backup restore finish-upgrade"},
+	{"Manage hosts:", "each cordon uncordon drain taint reboot leave reset admit"},
+	{"Maintain the fleet:", "pki backup restore recover finish-upgrade"},
 }
 
 // setHelpGroups replaces kubectl's sections, because one of them would list kubectl's plugins.

@@ -32,9 +32,11 @@ var (
 	AuditLogFailed              = define(Row{Type: "AuditLogFailed", Title: "Audit log failed"})
 	AuthorityReplaced           = define(Row{Type: "AuthorityReplaced", Title: "Authority replaced"})
 	CertificateProblem          = define(Row{Type: "CertificateProblem", Title: "Certificate problem"})
+	ClockSkewed                 = define(Row{Type: "ClockSkewed", Title: "Clock skewed", Command: "timedatectl set-ntp true  # on HOST"})
 	ClusterDNSUnavailable       = define(Row{Type: "ClusterDNSUnavailable", Title: "Cluster DNS unavailable", DuringReboot: true})
 	ConfigurationInvalid        = define(Row{Type: "ConfigurationInvalid", Title: "Configuration invalid"})
 	DashboardCertificateInvalid = define(Row{Type: "DashboardCertificateInvalid", Title: "Dashboard certificate invalid"})
+	DataMissing                 = define(Row{Type: "DataMissing", Title: "Data missing", Command: "picket recover  # on HOST"})
 	DefaultRuntimeUnusable      = define(Row{
 		Type: "DefaultRuntimeUnusable", Title: "Default runtime unusable",
 		Command: "containerd config dump | grep -i runtime  # on HOST",
@@ -105,6 +107,7 @@ var (
 		Type: "ServiceProxyMissing", Title: "Service proxy missing", DuringReboot: true,
 		Command: "picket get pods -A --field-selector spec.nodeName=HOST",
 	})
+	SnapshotFailed  = define(Row{Type: "SnapshotFailed", Title: "Snapshot failed", Command: "df -h; df -i; dmesg | tail  # on HOST"})
 	StateDamaged    = define(Row{Type: "StateDamaged", Title: "State damaged"})
 	StateKeyInvalid = define(Row{Type: "StateKeyInvalid", Title: "State key invalid"})
 	StateSetAside   = define(Row{Type: "StateSetAside", Title: "State set aside"})

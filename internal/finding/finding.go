@@ -32,6 +32,32 @@ const (
 	LargePacketsLost Cause = "LargePacketsLost"
 )
 
+// These causes name what a host needs.
+const (
+	ClockBehind  Cause = "ClockBehind"
+	NeedsBackup  Cause = "NeedsBackup"
+	NeedsDoorKit Cause = "NeedsDoorKit"
+	NeedsRenewer Cause = "NeedsRenewer"
+	NeedsRestart Cause = "NeedsRestart"
+	NeedsToken   Cause = "NeedsToken"
+)
+
+// NeedsCertificate returns the cause for a host from picket init or picket join that has no usable certificate.
+func NeedsCertificate(door bool) Cause {
+	if door {
+		return NeedsDoorKit
+	}
+	return NeedsToken
+}
+
+// Of returns the findings of a condition that has one message; none if it has no special cause.
+func Of(message string, cause Cause) []Finding {
+	if cause == "" {
+		return nil
+	}
+	return []Finding{{Message: message, Cause: cause}}
+}
+
 // Message returns the message of a condition: one line for each finding. Clients of earlier releases parse the prefixes.
 func Message(findings ...Finding) string {
 	lines := make([]string, len(findings))

@@ -90,7 +90,7 @@ func (p *planner) mayBeMistaken(reason string) bool {
 // hasExpired reports whether ttlSecondsAfterFinished has passed. A Job is not deleted under a reachable host that is in its turn.
 func (p *planner) hasExpired() bool {
 	ttl := p.Job.Spec.TTLSecondsAfterFinished
-	return ttl != nil && p.hasPassed(p.View.Finish.Time.Add(seconds(int64(*ttl)))) &&
+	return ttl != nil && p.hasPassed(p.View.Finish.Time.Add(seconds(int64(*ttl))).Add(p.host.ClockOffset)) &&
 		!slices.ContainsFunc(p.hosts, func(h host) bool { return h.isWorking() })
 }
 
@@ -172,11 +172,11 @@ func (p *planner) isPastDeadline() bool {
 		return true
 	}
 	limit := p.Job.Spec.ActiveDeadlineSeconds
-	return limit != nil && (p.Job.Spec.Suspend == nil || !*p.Job.Spec.Suspend) && p.hasPassed(p.startTime().Add(seconds(*limit)))
+	return limit != nil && (p.Job.Spec.Suspend == nil || !*p.Job.Spec.Suspend) && p.hasPassed(p.startTime().Add(seconds(*limit)).Add(p.host.ClockOffset))
 }
 
 func (p *planner) newFinish(reason, message string) *Finish {
-	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(p.now.Truncate(time.Second))}
+	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(p.now.Add(-p.host.ClockOffset).Truncate(time.Second))}
 	for i := range p.hosts {
 		if h := &p.hosts[i]; h.state != Succeeded || h.cause() == causeRelapsed {
 			f.Hosts = append(f.Hosts, p.describe(h).afterFinish())

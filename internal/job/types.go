@@ -43,6 +43,8 @@ type Self struct {
 	Isolated time.Time
 	// NewState is set if the host's state file may be newer than the Job, so that the host may have run the Job and forgotten it.
 	NewState bool
+	// ClockOffset is how far this host's clock is ahead of the fleet's, by which the Job and its finish are dated.
+	ClockOffset time.Duration
 	// ShuttingDown is set while the host shuts down. It then starts nothing.
 	ShuttingDown bool
 	// CannotSave is set if the record of the previous Decision could not be saved. The host then starts nothing, and says so.

@@ -1,9 +1,13 @@
 package join
 
-// MembershipRequest asks an agent to enter a fleet. Exactly one field is set.
+import "time"
+
+// MembershipRequest asks an agent to enter a fleet. Either Token or Founder is set.
 type MembershipRequest struct {
 	Token   string   `json:"token,omitempty"`
 	Founder *Founder `json:"founder,omitempty"`
+	// Recover lets a member replace its authority with another one of the same fleet name, and keep its state.
+	Recover bool `json:"recover,omitempty"`
 }
 
 // Founder has the files of the first host of a fleet.
@@ -26,8 +30,11 @@ type Membership struct {
 
 	// NotReady is why a member is not Ready in its fleet; "" if it is. Only GET sets it.
 	NotReady string `json:"notReady,omitempty"`
-	// Network is set by GET for a host without a fleet.
+	// Network is set by GET.
 	Network Network `json:"network,omitzero"`
+
+	// StateCreated changes when the host is reset. Only GET sets it.
+	StateCreated time.Time `json:"stateCreated,omitzero"`
 
 	// Changed reports whether a POST has written files. picketd then restarts.
 	Changed bool `json:"changed,omitempty"`

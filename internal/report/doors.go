@@ -2,10 +2,13 @@ package report
 
 import (
 	"fmt"
+	"net"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/condition"
 )
 
 // A fleet needs a second door in case the first is down. Each further door is another host whose theft compromises the whole fleet.
@@ -50,9 +53,46 @@ func adviseDoors(doors []string, hosts int) (advice, command string) {
 			"picket pki host NAME --door=false  # creates a certificate that makes a door a plain host"
 	case len(doors) == 1 && hosts > 1:
 		return doors[0] + " is the only door, so you cannot change the fleet while it is down. Add another door.",
-			"picket token create --door=NAME --address=ADDRESS --dir=/root/picket-fleet  # the directory with ca.key"
+			strings.ReplaceAll(makeDoor, "HOST", "NAME")
 	case len(doors) == 0:
 		return "the fleet has no door, so no host accepts writes.", "picket pki host NAME --door=true  # creates a certificate for a door"
 	}
 	return "", ""
+}
+
+// makeDoor makes a host a door, or gives a door a new certificate. It needs no other door.
+const makeDoor = "picket pki door HOST --address=ADDRESS --dir=picket-fleet | ssh HOST picket join -"
+
+// withAddress replaces ADDRESS in a command with the IP address of a host.
+func withAddress(command string, n *corev1.Node) string {
+	for _, a := range n.Status.Addresses {
+		if ip := net.ParseIP(a.Address); ip != nil {
+			return strings.ReplaceAll(command, "ADDRESS", ip.String())
+		}
+	}
+	return command
+}
+
+// addLostDoors adds a problem if the responding host reaches no door. The commands of most other problems need one.
+func (s *Status) addLostDoors(nodes []corev1.Node, self string) {
+	var doors []string
+	var own *corev1.Node
+	for i := range nodes {
+		switch n := &nodes[i]; {
+		case n.Annotations[pki.AnnotationDoor] == "true":
+			if statusOf(n, corev1.NodeReady) != corev1.ConditionUnknown || IsRebooting(n) {
+				return
+			}
+			doors = append(doors, n.Name)
+		case n.Name == self && statusOf(n, condition.CertificateProblem.Type) == "": // otherwise the fault is probably its own
+			own = n
+		}
+	}
+	if own != nil && len(doors) > 0 {
+		s.add(Problem{
+			Hosts: doors, Reason: "NoDoorReachable",
+			Message: "no door is reachable, so you cannot change the fleet. Only if all doors are permanently lost, make this host a door",
+			Command: strings.ReplaceAll(withAddress(makeDoor, own)+"  # without the CA directory, run on HOST: picket init --recover", "HOST", self),
+		})
+	}
 }

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/finding"
 )
@@ -43,11 +44,21 @@ func hasInvalidName(f finding.Finding) bool {
 var causeCommands = map[finding.Cause]string{
 	finding.PortBlocked:      "nft list ruleset 2>/dev/null; iptables-save  # on HOST, then on the other host; look for a rule or policy that blocks the port",
 	finding.LargePacketsLost: "grep . /sys/class/net/*/mtu  # on HOST, then on the other host; no MTU may exceed that of the network between them",
+	finding.ClockBehind:      condition.ClockSkewed.Command,
+	finding.NeedsBackup:      "picket restore BACKUP  # on HOST; without a backup, run: picket recover --accept-loss",
+	finding.NeedsDoorKit:     makeDoor + "  # where the CA directory is",
+	finding.NeedsRenewer:     "picket pki renewer --dir=picket-fleet && picket pki renew --dir=picket-fleet && picket pki deliver --dir=picket-fleet  # where the CA directory is",
+	finding.NeedsRestart:     "systemctl restart picketd  # on HOST; it restores the file from its copy, and containers keep running",
+	finding.NeedsToken:       "picket token create --host=HOST | ssh HOST picket join -  # on a door",
 }
 
 // addFinding adds a problem that a host reports with the condition c.
-func (s *Status) addFinding(host string, c corev1.NodeCondition, row condition.Row, f finding.Finding) {
-	row.Command = cmp.Or(causeCommands[f.Cause], row.Command)
+func (s *Status) addFinding(n *corev1.Node, c corev1.NodeCondition, row condition.Row, f finding.Finding) {
+	host := n.Name
+	if f.Cause == finding.NeedsDoorKit && (f.Host != "" || n.Annotations[pki.AnnotationDoor] != "true") {
+		f.Cause = "" // a plain host must not get an administrator to make it a door
+	}
+	row.Command = withAddress(cmp.Or(causeCommands[f.Cause], row.Command), n)
 	suspect := cmp.Or(f.Host, host)
 	p := Problem{
 		Hosts: []string{suspect}, Reason: string(c.Type), Message: f.Message, Since: timeOrNil(c.LastTransitionTime), Command: row.CommandFor(suspect),

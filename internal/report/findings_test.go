@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/finding"
 )
@@ -85,6 +86,19 @@ func TestInvalidNamesDoNotReachCommands(t *testing.T) {
 	for _, findings := range [][]finding.Finding{nil, {{Host: "b;x"}}, {{Namespace: "n;x", Pod: "p"}}, {{DaemonSet: "d;x"}}, {{Pod: "p;x"}}} {
 		if got := reportedBy(condition.PodsUnstable, message, findings...); len(got) != 1 || got[0].Command != "picket describe node a" || got[0].Message != message {
 			t.Errorf("%+v: got %+v", findings, got)
+		}
+	}
+}
+
+func TestOnlyADoorIsAdvisedToGetADoorKit(t *testing.T) {
+	for door, want := range map[string]string{"true": "picket pki door a ", "false": "picket describe node a"} {
+		n := corev1.Node{}
+		n.Name, n.Annotations = "a", map[string]string{
+			pki.AnnotationDoor: door, finding.Annotation: finding.Encode(map[string][]finding.Finding{"CertificateProblem": finding.Of("expired", finding.NeedsDoorKit)}),
+		}
+		n.Status.Conditions = []corev1.NodeCondition{{Type: "CertificateProblem", Status: corev1.ConditionTrue}}
+		if got := Build(Input{Nodes: []corev1.Node{n}}).Problems[0].Command; !strings.HasPrefix(got, want) {
+			t.Errorf("door=%s: got %q, want %q", door, got, want)
 		}
 	}
 }

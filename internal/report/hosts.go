@@ -9,11 +9,16 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // addHosts counts the hosts, and adds the problems in their Node conditions.
 func (s *Status) addHosts(nodes []corev1.Node) {
 	s.Hosts.Total = len(nodes)
+	cannotSave := map[string]bool{}
+	for i := range nodes {
+		cannotSave[nodes[i].Name] = statusOf(&nodes[i], condition.StorageFailed.Type) == corev1.ConditionTrue
+	}
 	for i := range nodes {
 		n := &nodes[i]
 		if n.Spec.Unschedulable {
@@ -35,7 +40,9 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 			case c.Status == corev1.ConditionTrue:
 				pressure = pressure || strings.HasSuffix(string(c.Type), "Pressure")
 				for _, f := range findingsOf(n, c, row) {
-					s.addFinding(n.Name, c, row, f)
+					if f.Cause != finding.LargePacketsLost || !cannotSave[f.Host] { // a disk that hangs also makes requests time out
+						s.addFinding(n, c, row, f)
+					}
 				}
 			}
 		}
@@ -44,6 +51,16 @@ func (s *Status) addHosts(nodes []corev1.Node) {
 		}
 		s.addAvailability(n, ready)
 	}
+}
+
+// statusOf returns the status of a condition; "" if the Node does not have it.
+func statusOf(n *corev1.Node, kind corev1.NodeConditionType) corev1.ConditionStatus {
+	for _, c := range n.Status.Conditions {
+		if c.Type == kind {
+			return c.Status
+		}
+	}
+	return ""
 }
 
 func (s *Status) addReady(host string, ready corev1.NodeCondition) {

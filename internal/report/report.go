@@ -46,6 +46,7 @@ func Build(in Input) *Status {
 	}
 	s.addRebooting(in.Nodes)
 	s.addHosts(in.Nodes)
+	s.addLostDoors(in.Nodes, in.Host)
 	s.addKeys(in.Nodes)
 	s.addDoors(in.Nodes, in.Host)
 	s.addPrunable(in.Prune)

@@ -24,8 +24,11 @@ const (
 	Membership  = "/picket.io/v1/membership"
 	Prune       = "/picket.io/v1/prune"
 	Raise       = "/picket.io/v1/raise"
+	Recover     = "/picket.io/v1/recover"
+	Reset       = "/picket.io/v1/reset"
 	Return      = "/picket.io/v1/return"
 	Revocations = "/picket.io/v1/revocations"
+	Snapshots   = "/picket.io/v1/snapshots"
 )
 
 // Paths with placeholders. The target of a write belongs in its path, because the audit log records the path.
@@ -39,6 +42,7 @@ const (
 	Profile          Pattern = "/debug/pprof/{profile...}"
 	RevokeSerial     Pattern = "/picket.io/v1/revocations/serial/{hex...}"
 	RevokeUser       Pattern = "/picket.io/v1/revocations/user/{name...}"
+	Snapshot         Pattern = "/picket.io/v1/snapshots/{name}"
 )
 
 // Pattern is a path in which {name} stands for one segment that is not empty, and a final {name...} for any remainder. Unlike

@@ -25,7 +25,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Env is shared by all managers. OutdatedReason, RemovedReason, Objects and Node (except its name) belong to the loop's goroutine, as do
+// Env is shared by all managers. OutdatedReason, RemovedReason, Behind, Objects and Node (except its name) belong to the loop's goroutine, as do
 // Commit, CheckWritable and RetryOnConflict. Any goroutine may use the rest; Do runs a function in the loop.
 type Env struct {
 	Log          *slog.Logger
@@ -50,6 +50,8 @@ type Env struct {
 	KnownLevel     uint        // the highest fleet level that this agent supports
 	OutdatedReason string      // why this agent plans nothing; "" if it supports the fleet level
 	RemovedReason  string      // why this host is not in the fleet, "" when it is
+	// Behind has the keys of the objects whose last version this host has lost. They are not re-signed, and their pods stay as they are.
+	Behind map[string]bool
 }
 
 const (
@@ -65,6 +67,9 @@ func (e *Env) WaitAfterStart(ctx context.Context, need cluster.Guarantee) {
 	defer cancel()
 	e.Fleet.CatchUp.Wait(ctx, need)
 }
+
+// FleetNow returns the time on the clocks of most hosts.
+func (e *Env) FleetNow() time.Time { return e.Now().Add(-e.Fleet.ClockOffset()) }
 
 // DefaultPodSubnets returns the subnets of runtime.podCIDR, which pods use until the host has a pod range.
 func (e *Env) DefaultPodSubnets() (list []netip.Prefix) {

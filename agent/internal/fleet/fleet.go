@@ -334,7 +334,7 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 	if f.Membership == nil {
 		return nil
 	}
-	return &metrics.Fleet{Hosts: f.Membership.Snapshot(), Membership: f.Membership.Stats(), Replication: f.Replication.Stats()}
+	return &metrics.Fleet{Hosts: f.Membership.Snapshot(), Membership: f.Membership.Stats(), Replication: f.Replication.Stats(), ClockOffset: f.ClockOffset()}
 }
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete

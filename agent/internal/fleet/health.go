@@ -1,6 +1,11 @@
 package fleet
 
 import (
+	"fmt"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/duration"
+
 	"github.com/picketd/picket/internal/condition"
 	"github.com/picketd/picket/internal/finding"
 )
@@ -16,6 +21,26 @@ func (f *Connection) ReportHealth(set func(row condition.Row, reason, message st
 	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing, joinFailing)
 	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable, unreachable)
 	set(condition.ObjectsOutdated, "ReplicationFailed", h.Outdated)
+	set(condition.ClockSkewed, "ClockDiffers", describeOffset(h.ClockOffset))
+}
+
+// ClockOffset returns how far this host's clock is ahead of the fleet's.
+func (f *Connection) ClockOffset() time.Duration {
+	if f.Replication == nil {
+		return 0
+	}
+	return f.Replication.Health().ClockOffset
+}
+
+func describeOffset(offset time.Duration) string {
+	if offset == 0 {
+		return ""
+	}
+	direction := "ahead of"
+	if offset < 0 {
+		direction = "behind"
+	}
+	return fmt.Sprintf("this host's clock is %s %s the other hosts", duration.HumanDuration(offset.Abs().Round(10*time.Second)), direction)
 }
 
 // WriteWarning returns the warning for a write on this host; "" if there is none. It extends api.Fleet.

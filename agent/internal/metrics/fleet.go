@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -13,6 +14,7 @@ type Fleet struct {
 	Hosts       cluster.Snapshot
 	Membership  cluster.Stats
 	Replication cluster.ReplicationStats
+	ClockOffset time.Duration
 }
 
 // memberStates are the possible states of a host.
@@ -78,6 +80,8 @@ var memberFamilies = []fleetFamily{
 			}
 		},
 	},
+	fleetGauge("picket_clock_offset_seconds", "How far this host's clock is ahead of the other hosts; 0 if they differ by 30 seconds or less.",
+		func(s *Fleet) int { return int(s.ClockOffset / time.Second) }),
 	fleetGauge("picket_cluster_roster_members", "Hosts in the member list, reachable or not. Alert if it differs between hosts for minutes.", func(s *Fleet) int { return s.Membership.Listed }),
 	fleetGauge("picket_cluster_heard_members", "Reachable hosts, including this host. Alert if it stays below picket_cluster_roster_members.", func(s *Fleet) int { return s.Membership.Alive }),
 	fleetGauge("picket_cluster_name_conflicts", "Names that two hosts currently use. Alert if it is above 0.", func(s *Fleet) int { return len(s.Hosts.Conflicts) }),

@@ -59,7 +59,7 @@ func loadKeys(path string, address netip.Addr) (*keys, error) {
 	}
 	k, err := parseKeys(data, address)
 	if err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w. Delete the file, and then delete the pods on this host that use the API", path, err)
+		return nil, fmt.Errorf("%s is damaged: %w. Delete the file, and then delete the pods on this host that use the API. Run: rm %[1]s", path, err)
 	}
 	return k, nil
 }

@@ -89,7 +89,7 @@ func TestStorageReportsFailedAndStalledWrites(t *testing.T) {
 		time.Sleep(probeInterval)
 		expect("<nil>") // slow, so far
 		time.Sleep(stalledAfter)
-		expect("cannot write to the disk")
+		expect("the disk does not respond: dataDir (/data)")
 		results <- nil
 		expect("<nil>")
 	})

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 const (
@@ -19,17 +22,24 @@ const (
 	stalledAfter = 20 * time.Second
 )
 
-// Directory is a directory that the agent writes to.
+// Directory is a directory that the agent uses.
 type Directory struct {
 	Key  string // in picketd.yaml
 	Path string
 	Sync bool // its files must survive a power cut
+	// ReadOnly means that the directory is only tested for a disk that hangs.
+	ReadOnly bool
 }
+
+// StallError reports a directory whose disk hangs.
+type StallError struct{ Directory }
+
+func (e StallError) Error() string { return fmt.Sprintf("%v: %s (%s)", file.ErrHangs, e.Key, e.Path) }
 
 // Storage verifies with test writes that the host can save. An idle agent writes nothing else, and would not notice a full, read-only or
 // hung disk until the next change arrives. It is not safe for concurrent use.
 type Storage struct {
-	dirs  []Directory
+	dir   Directory
 	write func(Directory) error
 
 	running <-chan error // the result of the test that is in progress; nil if there is none
@@ -37,15 +47,15 @@ type Storage struct {
 	err     error        // of the last test that has finished
 }
 
-// NewStorage returns a Storage that tests the directories.
-func NewStorage(dirs ...Directory) *Storage { return &Storage{dirs: dirs, write: testWrite} }
+// NewStorage returns a Storage that tests a directory.
+func NewStorage(dir Directory) *Storage { return &Storage{dir: dir, write: testWrite} }
 
 // Err returns why the host cannot save, or nil. It starts a test if one is due, and never blocks on a disk that hangs.
 func (s *Storage) Err() error {
 	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeInterval) {
 		result := make(chan error, 1)
 		s.running, s.started = result, time.Now()
-		go func() { result <- s.testDirectories() }()
+		go func() { result <- s.testDirectory() }()
 	}
 	if s.running == nil {
 		return s.err
@@ -55,26 +65,43 @@ func (s *Storage) Err() error {
 		s.running = nil
 	case <-time.After(probeWait):
 		if time.Since(s.started) >= stalledAfter {
-			return fmt.Errorf("cannot write to the disk: a test write has not finished after %s", stalledAfter)
+			return StallError{s.dir}
 		}
 	}
 	return s.err
 }
 
-func (s *Storage) testDirectories() error {
-	for _, dir := range s.dirs {
-		if err := s.write(dir); err != nil {
-			if errno, ok := errors.AsType[unix.Errno](err); ok {
-				err = errno // without the name of the temporary file
-			}
-			return fmt.Errorf("%w: cannot write to %s (%s)", err, dir.Key, dir.Path)
-		}
+func (s *Storage) testDirectory() error {
+	err := s.write(s.dir)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		err = errno // without the name of the temporary file
+	}
+	return cmp.Or(ExplainImmutable(s.dir.Path), fmt.Errorf("%w: cannot write to %s (%s)", err, s.dir.Key, s.dir.Path))
+}
+
+// WatchDirectories returns a check that reports the first directory with a problem. A disk that hangs does not stop the tests of the others.
+func WatchDirectories(dirs ...Directory) func() error {
+	var all []*Storage
+	for _, dir := range dirs {
+		all = append(all, NewStorage(dir))
+	}
+	return func() (first error) {
+		for _, s := range all {
+			first = cmp.Or(first, s.Err())
+		}
+		return first
+	}
 }
 
 // testWrite writes one block to a new file. If the directory does not exist yet, it tests the parent in which it will be created.
 func testWrite(dir Directory) error {
+	if dir.ReadOnly {
+		_, _ = os.Stat(dir.Path) // the readers of the directory report errors
+		return nil
+	}
 	f, err := createUnnamed(dir.Path)
 	if parent := filepath.Dir(dir.Path); errors.Is(err, fs.ErrNotExist) && parent != dir.Path && !dir.Sync {
 		return testWrite(Directory{Path: parent})

@@ -18,6 +18,7 @@ type Manager struct {
 	*core.Env
 	specs *specs.Manager
 
+	stall    stall
 	listener Listener
 	// OnForget is called when a host is removed from Nodes.
 	OnForget func(name string)

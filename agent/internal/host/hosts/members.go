@@ -88,7 +88,7 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 			continue
 		}
 		m.refreshMembersBy(m.Now().Add(core.Tick))
-		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: change node.name on one of them", c.Node, c.Addresses[0], c.Addresses[1])
+		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: on the copy, change the hostname or node.name, and run picket reset", c.Node, c.Addresses[0], c.Addresses[1])
 		m.nameConflicts[c.Node] = nodes.ProblemCondition(condition.NameTakenTwice.Type, "NodeNameTakenTwice", err.Error(), c.Since)
 		if _, reported := before[c.Node]; !reported {
 			m.Warn("NodeNameTakenTwice", err)

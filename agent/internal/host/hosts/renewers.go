@@ -32,6 +32,16 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 	return doors, err
 }
 
+// HasRenewer reports whether any host of the fleet has a renewal key, or may have one.
+func (m *Manager) HasRenewer() bool {
+	for name, n := range m.Nodes {
+		if m.InFleet(name) && (n.Report.Certificates.Renews != "" || !n.Report.IsKnown()) {
+			return true
+		}
+	}
+	return false
+}
+
 // TrustedByAll returns an error while any host, even an unreachable host, does not trust an authority and would refuse its certificates.
 // An unreachable managed host does not count: it fetches ca.crt when it returns. Nor does a plain host that joined with a token, whatever it
 // reports: it fetches ca.crt too, and the holder of a token must not be able to stop renewals.

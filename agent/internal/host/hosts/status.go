@@ -39,7 +39,7 @@ func (m *Manager) ChangeStatus(change func(*nodes.Status)) {
 			p.Since = now
 		}
 	}
-	_ = m.Fleet.SetStatus(nodes.StatusUnit, m.Status.Encode())
+	m.sendStatus(m.Status)
 	m.PublishNode(m.Node)
 }
 
@@ -162,6 +162,6 @@ func (m *Manager) BeginShutdown() {
 }
 
 // ReportProblem is SetProblem for callers outside the loop. It does nothing if the agent is stopping.
-func (m *Manager) ReportProblem(ctx context.Context, row condition.Row, reason, message string) {
-	_ = m.Do(ctx, func() error { m.SetProblem(row, reason, message); return nil })
+func (m *Manager) ReportProblem(ctx context.Context, row condition.Row, reason, message string, findings ...finding.Finding) {
+	_ = m.Do(ctx, func() error { m.SetProblem(row, reason, message, findings...); return nil })
 }

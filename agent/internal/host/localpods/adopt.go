@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -201,24 +200,6 @@ func removeLeftovers(c *pod.Config, uids []string) {
 			c.Log.Warn("cannot clean up an orphaned pod", "pod", uid, "error", err)
 		}
 	}
-}
-
-// UnknownPods returns an error if containers run for DaemonSets that this host does not know. Nothing restarts or updates them.
-func UnknownPods(m *Manager) error {
-	var names []string
-	for _, containers := range m.Strays {
-		name, _ := StrayIdentity(containers)
-		if d, ok := m.specs.Entries[name]; !ok || d.Object == nil {
-			names = append(names, name.String())
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	slices.Sort(names)
-	return fmt.Errorf("containers are running unmanaged, because their DaemonSets are unknown: %s. Apply these DaemonSets again; to stop the "+
-		"containers, delete the DaemonSets afterwards",
-		strings.Join(slices.Compact(names), ", "))
 }
 
 // AdoptNow cancels the pause before the next attempt to adopt the running containers.

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/finding"
 )
 
 // archivedState is an archived state file, see agent.openStateFile.
@@ -31,8 +32,9 @@ type archivedState struct {
 	ours  bool // it belongs to this fleet, or to this host before it joined one
 	// renamed means that the host had it under another fleet name, before it contacted another host.
 	renamed bool
-	keys    []string // of its user objects; empty if the host left that fleet with picket leave
-	err     error    // why it could not be imported
+	keys    []string      // of its user objects; empty if the host left that fleet with picket leave
+	needs   finding.Cause // to return to that fleet
+	err     error         // why it could not be imported
 }
 
 // RecoverArchived imports the objects that exist only in an archived state, if that state belongs to this fleet: its authority is trusted
@@ -50,13 +52,16 @@ func (m *Manager) RecoverArchived() {
 	}
 	m.OldStates = slices.DeleteFunc(m.OldStates, func(a *archivedState) bool { return a.ours && m.importState(a) })
 	var lost []string
+	var needs finding.Cause
 	for _, a := range m.OldStates {
 		missing := slices.DeleteFunc(slices.Clone(a.keys), func(key string) bool { _, known := m.Store.Get(key); return known })
 		if len(missing) > 0 {
 			lost = append(lost, fmt.Sprintf("%s: found only in the archived state %s: %s", objects.ListKeys(missing), a.path, m.recoveryHint(a)))
+			needs = a.needs
 		}
 	}
-	m.hosts.SetProblem(condition.StateSetAside, "StateSetAside", nodes.Shorten(strings.Join(lost, "; ")))
+	message := nodes.Shorten(strings.Join(lost, "; "))
+	m.hosts.SetProblem(condition.StateSetAside, "StateSetAside", message, finding.Of(message, needs)...)
 }
 
 func (m *Manager) recoveryHint(a *archivedState) string {
@@ -102,6 +107,11 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 	}
 	if s, _ := roster.Standing(m.Node.Name); s.State == cluster.RosterLeft {
 		return nil
+	}
+	if cert := roster.Certificate(m.Node.Name); cert != nil && len(m.Owner.Authorities) == 0 { // the host has lost its certificates
+		if door := slices.Contains(cert.Subject.Organization, pki.GroupDoors); door || pki.TokenOf(cert) != "" {
+			a.needs = finding.NeedsCertificate(door)
+		}
 	}
 	store, err := m.openArchivedStore(db)
 	if err != nil {

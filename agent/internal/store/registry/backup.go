@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -30,22 +31,17 @@ import (
 // maxGeneration limits the generation of an object in a backup. Other hosts refuse a higher generation for an object that is new to them.
 const maxGeneration = 1 << 32
 
-// CreateBackup returns the pod ranges and all user objects except Jobs, and the reasons why any are missing on this host.
-func (m *Manager) CreateBackup() backup.File {
+// CreateBackup returns the pod ranges and all user objects except Jobs among the stored objects, and the reasons why any are missing on this
+// host. Call it outside the loop.
+func (m *Manager) CreateBackup(ctx context.Context, stored []cluster.Object) (backup.File, error) {
 	file := backup.File{Format: backup.Format, Fleet: m.Fleet.Settings.Name, Host: m.Node.Name, Picketd: m.Fleet.Settings.Version, Time: m.Now().UTC()}
-	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
-		file.Problems = append(file.Problems, why+": take the backup on another host")
-	}
-	for _, err := range m.Store.Damaged() {
-		file.Problems = append(file.Problems, err.Error()+": take the backup on another host")
-	}
-	withheld := 0
-	for _, o := range m.Store.All() {
-		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) && !m.isBackedUpSnapshot(o) {
+	var withheld []cluster.Object
+	for _, o := range stored {
+		if _, isRange := nodes.OfRangeKey(o.Key); !isRange && !objects.IsRestorable(o) && !isListedSnapshot(o.Key, stored) {
 			continue
 		}
 		if o.Withheld {
-			withheld++
+			withheld = append(withheld, o)
 			continue
 		}
 		saved := backup.Object{
@@ -59,24 +55,47 @@ func (m *Manager) CreateBackup() backup.File {
 		}
 		file.Objects = append(file.Objects, saved)
 	}
-	switch {
-	case withheld > 0 && m.secrets.LockedMessage != "":
-		file.Problems = append(file.Problems, m.secrets.LockedMessage)
-	case withheld > 0:
-		file.Problems = append(file.Problems, fmt.Sprintf("%d ConfigMaps and Secrets are missing, because this is a plain host: take the backup on a door", withheld))
+	if err := m.Do(ctx, func() error { file.Problems = m.backupProblems(withheld); return nil }); err != nil {
+		return backup.File{}, err
 	}
-	return file
+	return file, nil
+}
+
+func (m *Manager) backupProblems(withheld []cluster.Object) (problems []string) {
+	if why := cmp.Or(m.RemovedReason, m.OutdatedReason); why != "" {
+		problems = append(problems, why+": take the backup on another host")
+	}
+	for _, err := range m.Store.Damaged() {
+		problems = append(problems, err.Error()+": take the backup on another host")
+	}
+	var keys []string
+	for _, o := range withheld {
+		if !objects.IsSnapshotKey(o.Key) || m.isBackedUpSnapshot(o) {
+			keys = append(keys, o.Key)
+		}
+	}
+	switch {
+	case len(keys) == 0:
+		return problems
+	case m.secrets.LockedMessage != "":
+		return append(problems, m.secrets.LockedMessage)
+	case m.Fleet.SelfIsDoor():
+		return append(problems, "this door has not received the contents of "+objects.ListKeys(keys))
+	}
+	return append(problems, fmt.Sprintf("%d ConfigMaps and Secrets are missing, because this is a plain host: take the backup on a door", len(keys)))
 }
 
 // RestoreObjects restores the objects of a backup. An object that cannot be restored is reported in its result, and does not block the
-// others.
-func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options) ([]backup.Result, error) {
+// others. The objects in replace are restored as with options.Replace.
+func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options, replace map[string]bool) ([]backup.Result, error) {
 	if err := cmp.Or(m.CheckWritable(core.AnyKey), m.Objects.BeforePut()); err != nil {
 		return nil, core.AsStatus(err)
 	}
 	results, writes := make([]backup.Result, 0, len(list)), []cluster.Write(nil)
 	usage := quota.Of(m.Store)
 	for _, o := range list {
+		options := options
+		options.Replace = options.Replace || replace[o.Key]
 		w, outcome, err := m.restoreOne(o, options, writes)
 		if err == nil && len(w.Body) > cluster.MaxBody {
 			err = &cluster.TooLargeError{Key: o.Key, Size: len(w.Body)}

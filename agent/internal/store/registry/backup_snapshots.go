@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -25,6 +26,16 @@ func (m *Manager) isBackedUpSnapshot(o cluster.Object) bool {
 	d, known := m.specs.Entries[s.DaemonSet]
 	ds, _ := m.Store.Get(objects.WorkloadKey(s.DaemonSet))
 	return ok && s.IsListedIn(ds.Body) && (!o.Withheld || known && configs.Current(d.Revisions)[s.ConfigMap] == s.ID)
+}
+
+// isListedSnapshot reports whether a key is that of a snapshot whose DaemonSet lists it. stored is sorted by key.
+func isListedSnapshot(key string, stored []cluster.Object) bool {
+	s, ok := objects.ParseSnapshotKey(key)
+	if !ok {
+		return false
+	}
+	i, found := slices.BinarySearchFunc(stored, objects.WorkloadKey(s.DaemonSet), func(o cluster.Object, key string) int { return cmp.Compare(o.Key, key) })
+	return found && s.IsListedIn(stored[i].Body)
 }
 
 // restoreSnapshot returns the write of a missing snapshot. Hosts keep it at least until the next version of its DaemonSet.

@@ -55,7 +55,7 @@ func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *ob
 		}
 		b.UID, b.Scope = stored.GetUID(), old.Scope
 		if was, ok := stored.(*batchv1.Job); ok && job.OptionsOf(was).Suspended && !job.OptionsOf(j).Suspended {
-			b.Scope.Resumed = h.Now().UTC()
+			b.Scope.Resumed = h.FleetNow().UTC()
 		}
 	} else {
 		b.UID, b.Scope = types.UID(uuid.NewString()), job.NewScope(j, jobCandidates(h))

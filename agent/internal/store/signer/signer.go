@@ -72,7 +72,7 @@ func (m *Manager) resignObjects(keys []string) bool {
 		_, _, excluded := objects.ParseExclusionKey(key) // a new version would change its content; doors exclude the host again if needed
 		_, staged := objects.ParseStageKey(key)          // see resignStages
 		o, _ := m.Store.Get(key)
-		return excluded || staged || o.Withheld || m.CheckWritable(key) != nil
+		return excluded || staged || o.Withheld || m.Behind[key] || m.CheckWritable(key) != nil
 	})
 	if len(keys)+len(stages) == 0 || m.RemovedReason != "" {
 		return true

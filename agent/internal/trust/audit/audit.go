@@ -2,6 +2,7 @@
 package audit
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/picketd/picket/internal/file"
 )
 
 // Handler is the handler of the audit log. It writes to audit.file or else to the agent's log, regardless of log.level. It numbers the
@@ -33,7 +36,8 @@ type auditCount struct {
 // NewLogger returns the agent's audit log. missing counts the lines that could not be written; trouble is called for the first of a series.
 func NewLogger(log *slog.Logger, path, format string, missing prometheus.Counter, trouble func(reason string, err error)) *slog.Logger {
 	h := Handler{auditCount: &auditCount{total: missing, warn: trouble}, next: log.Handler()}
-	if file := auditFile(path); file != "" {
+	if path != "" {
+		file := &auditFile{path: path}
 		h.fallback, h.next = h.next, slog.NewTextHandler(file, nil)
 		if format == "json" {
 			h.next = slog.NewJSONHandler(file, nil)
@@ -107,24 +111,42 @@ func (h Handler) mapHandlers(change func(slog.Handler) slog.Handler) slog.Handle
 
 // auditFile appends lines to a file that only root can read. It reopens the file for each line: logrotate may have moved the file, and a
 // missing directory may have been restored.
-type auditFile string
+type auditFile struct {
+	path string
+	disk file.Guard
+}
 
-func (path auditFile) Write(line []byte) (n int, err error) {
-	// O_NONBLOCK: a pipe without a reader must not block requests.
-	f, err := os.OpenFile(string(path), os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
+// writeTimeout is how long a request waits for a disk that hangs. The line then counts as missing.
+const writeTimeout = 5 * time.Second
+
+func (f *auditFile) Write(line []byte) (int, error) {
+	line = bytes.Clone(line) // the write may outlast this call
+	err := f.disk.Do(writeTimeout, func() error { return appendLine(f.path, line) })
+	if errors.Is(err, file.ErrHangs) {
+		err = fmt.Errorf("%s: %w", f.path, err)
+	}
 	if err != nil {
 		return 0, err
+	}
+	return len(line), nil
+}
+
+func appendLine(path string, line []byte) (err error) {
+	// O_NONBLOCK: a pipe without a reader must not block requests.
+	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	info, err := f.Stat()
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if !info.Mode().IsRegular() {
-		return 0, fmt.Errorf("%s is not a regular file", path)
+		return fmt.Errorf("%s is not a regular file", path)
 	}
-	if n, err = f.Write(line); err != nil {
+	if _, err = f.Write(line); err != nil {
 		err = errors.Join(err, f.Truncate(info.Size())) // the disk is full: a partial line would corrupt the next line
 	}
-	return n, err
+	return err
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// fileFollowed, in api.pki, has the time of the last delivery that this host has applied, and the sum of its key.
-const fileFollowed = "followed"
+// FileFollowed is in api.pki. It has the time of the last delivery that this host has applied, and the sum of its key.
+const FileFollowed = "followed"
 
 // maxAhead bounds how far that time may be ahead of this host's clock. Otherwise a stolen door could block all later deliveries.
 const maxAhead = time.Hour
 
 // readFollowed returns zero before the first delivery, and after the host has joined again with another key.
 func readFollowed(f *fleet.Connection) time.Time {
-	text, _ := os.ReadFile(filepath.Join(f.Settings.PKIDir, fileFollowed))
+	text, _ := os.ReadFile(filepath.Join(f.Settings.PKIDir, FileFollowed))
 	last, _ := time.Parse(time.RFC3339Nano, strings.TrimSuffix(string(text), followedSuffix(f)))
 	return last
 }
@@ -46,7 +46,7 @@ func saveFollowed(f *fleet.Connection, delivered time.Time) error {
 	if !delivered.After(readFollowed(f)) {
 		return nil
 	}
-	return file.Replace(filepath.Join(f.Settings.PKIDir, fileFollowed), []byte(delivered.UTC().Format(time.RFC3339Nano)+followedSuffix(f)), 0o644)
+	return file.Replace(filepath.Join(f.Settings.PKIDir, FileFollowed), []byte(delivered.UTC().Format(time.RFC3339Nano)+followedSuffix(f)), 0o644)
 }
 
 // apply installs an update from a verified door. The gossip keys are installed even if the certificates cannot be.

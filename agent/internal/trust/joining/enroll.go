@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/expiry"
 	"github.com/picketd/picket/internal/join"
 )
 
@@ -48,19 +49,21 @@ func (h *Host) join(ctx context.Context, token join.Token) (m join.Membership, e
 	return h.commit(k, id, token.Fleet)
 }
 
-// rejoin handles a token on a member. It changes nothing, unless the fleet refuses the host's certificate or the token makes it a door.
-func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, error) {
+// rejoin handles a token on a member. It changes nothing, unless the token makes the host a door, or the fleet refuses the host's
+// certificate or soon will.
+func (h *Host) rejoin(ctx context.Context, token join.Token, newAuthority bool) (join.Membership, error) {
 	id, name, err := h.identity()
 	if err != nil {
 		return join.Membership{}, err
 	}
 	if !token.IsOf(id) {
-		return join.Membership{}, fmt.Errorf("this host is in the fleet %s, but the token is for a fleet %s with a different CA. To move the host, "+
-			"run picket leave, remove the files in %s, start picketd, and join again", name, token.Fleet, h.PKI)
+		if err := checkNewAuthority(name, token.Fleet, newAuthority); err != nil {
+			return join.Membership{}, err
+		}
 	}
 	m := join.Membership{Host: id.Node(), Fleet: name, Door: id.Door()}
 	end, _ := id.Expiry()
-	refused := time.Now().After(end) || h.Fleet.IsDeleted()
+	refused := time.Now().After(end) || h.Fleet.IsDeleted() || !token.IsOf(id) || token.Host != "" && expiry.IsNear(id.Certificate.Leaf, time.Now())
 	used := token.Host == m.Host && (m.Door || pki.TokenOf(id.Given()) == token.ID())
 	if !refused && (token.Host == "" || used) {
 		return m, nil
@@ -73,10 +76,7 @@ func (h *Host) rejoin(ctx context.Context, token join.Token) (join.Membership, e
 	if err != nil || !refused && !next.Door() {
 		return m, err
 	}
-	if next.Supersedes(id, h.PKI) != nil {
-		return m, fmt.Errorf("the certificate of token %s is older than this host's: create another token", token.ID())
-	}
-	if err := h.replace(k); err != nil {
+	if err := h.replaceIdentity(ctx, k, id, next); err != nil {
 		return m, err
 	}
 	if m.Door && !next.Door() {

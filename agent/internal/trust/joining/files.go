@@ -12,9 +12,11 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/hostfiles"
 	"github.com/picketd/picket/internal/join"
 )
 
@@ -115,7 +117,7 @@ func (p Paths) checkUnused() error {
 			found = append(found, f.path)
 		}
 	}
-	if len(found) > 0 {
+	if len(found) > 0 && !pki.IsManaged(p.PKI) { // otherwise picketd has written them
 		return fmt.Errorf("this host has some files from a fleet, but no %s: remove %s", pki.FileHost, strings.Join(found, " "))
 	}
 	return nil
@@ -126,12 +128,31 @@ func (p Paths) install(k kit) error {
 	if err := p.checkUnused(); err != nil {
 		return err
 	}
+	if err := p.RemoveAll(); err != nil {
+		return err
+	}
 	journal := hostFile{p.inPKI(fileJournal), []byte("# picketd is writing the files of a fleet.\n"), 0o600}
 	if err := writeFiles(append([]hostFile{journal}, k.files(p)...)); err != nil {
 		// host.crt exists if only the sync of its directory has failed.
 		return errors.Join(fmt.Errorf("%w: check the disk with df -h %s", err, p.PKI), remove(p.inPKI(pki.FileHost)), p.Recover())
 	}
 	_ = p.Recover() // removes the journal; the next start retries
+	return nil
+}
+
+// RemoveAll removes the files that make the host a member, host.crt and its key first.
+func (p Paths) RemoveAll() error {
+	var paths []string
+	for _, f := range slices.Backward((kit{}).files(p)) {
+		if f.path != "" {
+			paths = append(paths, f.path, f.path+hostfiles.DamagedSuffix)
+		}
+	}
+	for _, path := range append(paths, p.inPKI(hostfiles.StateMark), p.inPKI(follow.FileFollowed)) {
+		if err := remove(path); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -53,6 +55,12 @@ type Config struct {
 	Target func(seeds []string) (Target, error)
 	// Node returns a host's Node, or nil.
 	Node func(name string) *corev1.Node
+	// Network describes how other hosts reach a member.
+	Network func() join.Network
+	// StateCreated is when the state file was created.
+	StateCreated time.Time
+	// ExpectAuthorities is called before ca.crt is replaced, so that the state stays in use.
+	ExpectAuthorities func(ctx context.Context, authorities [][]byte) error
 	// Report sets the condition about the token file; "" removes it.
 	Report func(ctx context.Context, message string)
 }
@@ -60,10 +68,11 @@ type Config struct {
 // Host is this host's side of joining.
 type Host struct {
 	Config
-	turn    chan struct{} // held during an attempt
-	checks  chan struct{} // one element for each running ServeCheck
-	restart chan struct{} // closed when picketd must restart
-	once    sync.Once
+	turn      chan struct{} // held during an attempt
+	checks    chan struct{} // one element for each running ServeCheck
+	restart   chan struct{} // closed when picketd must restart
+	once      sync.Once
+	resetting atomic.Bool
 }
 
 // New returns a Host.
@@ -86,7 +95,18 @@ func (h *Host) Enter(ctx context.Context, r join.MembershipRequest) (m join.Memb
 }
 
 func (h *Host) enter(ctx context.Context, r join.MembershipRequest) (join.Membership, error) {
-	if r.Founder != nil {
+	doorKit, err := join.ParseKit(r.Token)
+	switch {
+	case err != nil:
+		return join.Membership{}, err
+	case doorKit != nil:
+		if h.isMember() && !r.Recover {
+			doorKit.Seeds = nil // its own seeds decide which address it uses
+		}
+		return h.becomeDoor(ctx, kit(*doorKit), r.Recover)
+	case r.Founder != nil && r.Recover:
+		return h.becomeDoor(ctx, kit(*r.Founder), true)
+	case r.Founder != nil:
 		return h.found(*r.Founder)
 	}
 	token, err := join.Parse(r.Token)
@@ -94,7 +114,7 @@ func (h *Host) enter(ctx context.Context, r join.MembershipRequest) (join.Member
 		return join.Membership{}, err
 	}
 	if h.isMember() {
-		return h.rejoin(ctx, token)
+		return h.rejoin(ctx, token, r.Recover)
 	}
 	return h.join(ctx, token)
 }
@@ -127,3 +147,12 @@ func (t Target) checkFleet(name string) error {
 	}
 	return nil
 }
+
+// BeginReset makes Run return. The agent then resets the host.
+func (h *Host) BeginReset() {
+	h.resetting.Store(true)
+	h.once.Do(func() { close(h.restart) })
+}
+
+// IsResetting reports whether BeginReset was called.
+func (h *Host) IsResetting() bool { return h.resetting.Load() }

@@ -24,13 +24,15 @@ const maxChecks = 32
 func (h *Host) Membership(ctx context.Context) (join.Membership, error) {
 	if !h.isMember() {
 		t, err := h.Target(nil)
-		return join.Membership{Host: t.Node, Network: t.Network}, err
+		return join.Membership{Host: t.Node, Network: t.Network, StateCreated: h.StateCreated}, err
 	}
 	id, name, err := h.identity()
 	if err != nil {
 		return join.Membership{}, err
 	}
-	return join.Membership{Host: id.Node(), Fleet: name, Door: id.Door(), NotReady: nodes.MessageOf(h.checkReady(ctx))}, nil
+	return join.Membership{
+		Host: id.Node(), Fleet: name, Door: id.Door(), NotReady: nodes.MessageOf(h.checkReady(ctx)), Network: h.Network(), StateCreated: h.StateCreated,
+	}, nil
 }
 
 // checkReady returns nil if this host is Ready, has the fleet's objects, and another host confirms that. That host is a door if one is alive.
@@ -49,6 +51,9 @@ func (h *Host) checkReady(ctx context.Context) error {
 	}
 	if err := h.checkNode(f.Settings.Node); err != nil || f.IsAlone() {
 		return err
+	}
+	if f.SelfIsDoor() && len(f.Roster.All()) > 1 && !slices.ContainsFunc(f.Doors().Reachable().Names(), h.isUsable) {
+		return nil // the other hosts may need this door before they can answer
 	}
 	peer := h.choosePeer()
 	if peer == "" {
@@ -69,7 +74,7 @@ func (h *Host) checkReady(ctx context.Context) error {
 // choosePeer returns another host that is alive; "" if there is none.
 func (h *Host) choosePeer() (peer string) {
 	for _, m := range h.Fleet.Members().Members {
-		if !m.Alive || !m.Listed || m.State != cluster.RosterMember || m.Node == h.Fleet.Settings.Node {
+		if !m.Alive || !m.Listed || m.State != cluster.RosterMember || !h.isUsable(m.Node) {
 			continue
 		}
 		if peer = m.Node; h.Fleet.IsDoor(peer) {
@@ -77,6 +82,12 @@ func (h *Host) choosePeer() (peer string) {
 		}
 	}
 	return peer
+}
+
+// isUsable reports whether a host is another host whose certificate has not expired.
+func (h *Host) isUsable(node string) bool {
+	cert := h.Fleet.Roster.Certificate(node)
+	return node != h.Fleet.Settings.Node && cert != nil && time.Now().Before(cert.NotAfter)
 }
 
 // checkNode returns nil if this host shows a Node as Ready.

@@ -94,7 +94,7 @@ func (r *run) view() job.View {
 func (r *run) self() job.Self {
 	return job.Self{
 		Node: r.m.Node.Current, Synced: r.m.sync.since(r), NewState: r.m.sync.mayHaveForgotten(r), ShuttingDown: r.m.hosts.Status.GoingDown,
-		Isolated: r.m.sync.isolated, Machine: r.m.reboots.observe(r),
+		Isolated: r.m.sync.isolated, Machine: r.m.reboots.observe(r), ClockOffset: r.m.Fleet.ClockOffset(),
 	}
 }
 

@@ -37,7 +37,7 @@ const minSyncPoll = 20 * time.Millisecond
 // update checks the sync, and plans the Jobs if it has changed. active is whether any Job needs it. It returns how long the loop may sleep.
 func (s *syncState) update(active bool, now time.Time) (sleep time.Duration) {
 	m := s.m
-	if err := m.State.CorrectCreation(now); err != nil {
+	if err := m.State.CorrectCreation(m.FleetNow()); err != nil {
 		m.Log.Warn("cannot save that the clock was set back", "error", err)
 	}
 	if s.first == nil && len(m.hosts.Roster) > 1 && s.hasCompared() {

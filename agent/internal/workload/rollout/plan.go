@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
+	"github.com/picketd/picket/agent/manifest"
 )
 
 // RunDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.
@@ -65,7 +66,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if m.OutdatedReason != "" {
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
-	if !d.Known || m.hosts.Status.GoingDown && m.localPods.Pods.ByUID.HasActive(name) {
+	if !d.Known || (m.hosts.Status.GoingDown || m.isBehind(name)) && m.localPods.Pods.ByUID.HasActive(name) {
 		return // nothing is known of the DaemonSet, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{
@@ -326,4 +327,9 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 // statusOnly returns a decision without actions. Other hosts still get the status of the pods, and the planner's memory stays as it was.
 func statusOnly(d daemonset.Decision, m state.Memory) daemonset.Decision {
 	return daemonset.Decision{Placement: d.Placement, Status: d.Status, Failures: m.Failures, Evictions: m.Evictions, Memory: m.Rollout, Said: d.Said, Next: d.Next}
+}
+
+// isBehind reports whether a plan would use an outdated DaemonSet, or outdated labels and taints.
+func (m *Manager) isBehind(name types.NamespacedName) bool {
+	return len(m.Behind) > 0 && (m.Behind[objects.WorkloadKey(name)] || m.Behind[objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: m.Node.Name})])
 }

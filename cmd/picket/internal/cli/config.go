@@ -164,7 +164,7 @@ func (c configCommands) completeContexts(*cobra.Command, []string, string) (name
 // update changes the file, and then prints the message of the change.
 func (c configCommands) update(change func(*clientcmdapi.Config) (string, error)) error {
 	var message string
-	err := updateConfigFile(c.conn.configFile, func(config *clientcmdapi.Config) (err error) {
+	err := UpdateConfigFile(c.conn.configFile, func(config *clientcmdapi.Config) (err error) {
 		message, err = change(config)
 		return err
 	})

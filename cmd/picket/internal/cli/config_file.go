@@ -68,9 +68,9 @@ func hasFleetRole(certificate []byte) bool {
 	return err == nil && slices.ContainsFunc(leaf.Subject.Organization, func(o string) bool { return strings.HasPrefix(o, "picket:") })
 }
 
-// updateConfigFile changes the configuration file, and creates it if needed. Unlike kubectl it replaces the file atomically, because the
+// UpdateConfigFile changes the configuration file, and creates it if needed. Unlike kubectl it replaces the file atomically, because the
 // file may have the only copies of keys.
-func updateConfigFile(path string, change func(*clientcmdapi.Config) error) error {
+func UpdateConfigFile(path string, change func(*clientcmdapi.Config) error) error {
 	if path == "" {
 		return errors.New("cannot locate the configuration file without a home directory: pass a file with --kubeconfig")
 	}

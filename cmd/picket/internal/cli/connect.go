@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -113,6 +114,9 @@ func (c *Connection) prepare(cmd *cobra.Command) error {
 	}
 	if !needsAgent(cmd) {
 		return nil // its requests, if any, report the errors of the kubeconfig
+	}
+	if err == nil && c.tunnel == nil {
+		err = c.checkExpiry(time.Now())
 	}
 	if err == nil {
 		err = c.connect(cmd.Context())

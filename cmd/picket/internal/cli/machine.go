@@ -57,14 +57,15 @@ func topLevelName(cmd *cobra.Command) string {
 // checkMachine refuses the commands that concern "this host" where there is none.
 func (c *Connection) checkMachine(cmd *cobra.Command) error {
 	name := topLevelName(cmd)
+	setsUp := name == "init" || name == "join" || name == "reset"
 	usesContext := *c.Flags.KubeConfig == c.machine.configFile && *c.Flags.APIServer == ""
 	switch {
 	case name == "leave" && usesContext:
 		return errors.New("picket leave removes the host that it connects to, but a context refers to a whole fleet: " +
 			"run it on that host without --context, or use picket delete node NAME")
-	case (name == "init" || name == "join") && c.machine.socket == "":
+	case setsUp && c.machine.socket == "":
 		return fmt.Errorf("picket %s sets up the machine that it runs on, but picketd runs only on Linux: run it on the host, for example with ssh", name)
-	case (name == "init" || name == "join") && c.implicit && c.tunnel == nil:
+	case setsUp && c.implicit && c.tunnel == nil:
 		return fmt.Errorf("picket %s sets up the machine that it runs on, but picketd has never run here: install and start it, or run the command on the host", name)
 	}
 	return nil
@@ -94,3 +95,6 @@ func isFleetKubeconfig(path string) bool {
 	_, err := readFleetEntry(path, nil, "")
 	return err == nil
 }
+
+// DefaultConfigFile returns the file that picket config works on; "" without a home directory.
+func DefaultConfigFile() string { return thisMachine().configFile }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -20,4 +21,16 @@ func AskYesNo(streams genericiooptions.IOStreams, question string) bool {
 	answer, _ := bufio.NewReader(streams.In).ReadString('\n')
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes"
+}
+
+// Confirm returns an error unless yes is set or the user agrees on a terminal.
+func Confirm(streams genericiooptions.IOStreams, yes bool, question string) error {
+	switch {
+	case yes:
+	case !IsInteractive(streams):
+		return errors.New("nothing was changed: to confirm without a terminal, add --yes")
+	case !AskYesNo(streams, question):
+		return errors.New("nothing was changed")
+	}
+	return nil
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/route"
 )
@@ -115,15 +116,12 @@ func FetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, err
 	if err != nil {
 		return nil, err
 	}
-	answer, err := client.Get().AbsPath(route.FleetLevel).DoRaw(ctx)
-	if apierrors.IsNotFound(err) {
+	response := client.Get().AbsPath(route.FleetLevel).Do(ctx)
+	if apierrors.IsNotFound(response.Error()) {
 		return nil, nil
 	}
 	status := &fleetlevel.Status{}
-	if err == nil {
-		err = json.Unmarshal(answer, status)
-	}
-	return status, err
+	return status, decodeResponse(response, status)
 }
 
 // GetJoinInfo returns what a new join token must contain.
@@ -325,4 +323,36 @@ func ExplainNotFound(err error) error {
 		return errors.New("picketd on this host is too old for this command: upgrade it, or connect to a host with a newer release")
 	}
 	return err
+}
+
+// FetchSurvey returns what the host is missing.
+func FetchSurvey(ctx context.Context, client rest.Interface) (s losses.Survey, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Recover).Do(ctx), &s)
+	return s, err
+}
+
+// Recover acts on a survey, and returns what is still missing.
+func Recover(ctx context.Context, client rest.Interface, r losses.Request) (s losses.Survey, err error) {
+	body, err := json.Marshal(r)
+	if err == nil {
+		err = decodeResponse(client.Post().AbsPath(route.Recover).SetHeader("Content-Type", "application/json").Body(body).Do(ctx), &s)
+	}
+	return s, err
+}
+
+// FetchSnapshots lists the automatic snapshots of a door.
+func FetchSnapshots(ctx context.Context, client rest.Interface) (list []losses.Snapshot, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Snapshots).Do(ctx), &list)
+	return list, err
+}
+
+// FetchSnapshot returns an automatic snapshot as a backup.
+func FetchSnapshot(ctx context.Context, client rest.Interface, name string) (file backup.File, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.Snapshot.Path(name)).Do(ctx), &file)
+	return file, err
+}
+
+// Reset makes the local picketd reset its host and restart.
+func Reset(ctx context.Context, client rest.Interface) error {
+	return decodeResponse(client.Post().AbsPath(route.Reset).Do(ctx), &struct{}{})
 }

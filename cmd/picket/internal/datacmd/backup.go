@@ -1,4 +1,4 @@
-// Package datacmd has the commands for what a fleet stores: backup, restore, prune and image.
+// Package datacmd has the commands for what a fleet stores: backup, restore, recover, prune and image.
 package datacmd
 
 import (
@@ -23,7 +23,7 @@ import (
 // NewBackupCommand returns `picket backup`.
 func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	var recipients []string
-	var withoutSecrets bool
+	var withoutSecrets, force bool
 	cmd := &cobra.Command{
 		Use:                   "backup (FILE | -)",
 		DisableFlagsInUseLine: true,
@@ -35,8 +35,8 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			The backup is a JSON file. Secrets in it are encrypted in the format of the age tool, with the public keys from --recipient.
 			Without --recipient, the command prompts for a passphrase.
 
-			An existing file is replaced only after the new backup is complete. The exit code is 2 if the host could not read all of its
-			objects.`),
+			An existing file is replaced only after the new backup is complete. The exit code is 2 if objects may be missing, or if the
+			fleet is empty and the existing file is not. The command then keeps an existing file, and writes FILE.incomplete.`),
 		Example: templates.Examples(`
 			# Back up the fleet, and prompt for a passphrase
 			picket backup fleet.backup
@@ -54,7 +54,6 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			if err != nil {
 				return err
 			}
-			isSecret := func(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindSecret+"/") }
 			secrets := slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return !isSecret(o) })
 			file.Objects = slices.DeleteFunc(file.Objects, isSecret)
 			saved := secrets
@@ -69,7 +68,11 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 					return err
 				}
 			}
-			if err := saveBackup(args[0], file, streams.Out); err != nil {
+			path := args[0]
+			if !force {
+				path = protectExisting(path, &file)
+			}
+			if err := saveBackup(path, file, streams.Out); err != nil {
 				return err
 			}
 			how := "encrypted"
@@ -77,6 +80,9 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 				how = "omitted"
 			}
 			fmt.Fprintf(streams.ErrOut, "Saved %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
+			if path != args[0] {
+				fmt.Fprintf(streams.ErrOut, "Kept %s, and wrote %s instead. To replace the file anyway, add --force.\n", args[0], path)
+			}
 			if len(file.Problems) > 0 {
 				return cli.IncompleteError("objects may be missing from the backup:\n%s", strings.Join(file.Problems, "\n"))
 			}
@@ -85,7 +91,25 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 	}
 	cmd.Flags().StringSliceVarP(&recipients, "recipient", "r", nil, "The age public key (age1...) to encrypt Secrets with, or a file of such keys. Can be repeated.")
 	cmd.Flags().BoolVar(&withoutSecrets, "without-secrets", false, "If true, do not back up Secrets.")
+	cmd.Flags().BoolVar(&force, "force", false, "If true, replace an existing file even if objects may be missing.")
 	return cmd
+}
+
+// protectExisting returns another path if the file there may have more than the new backup b.
+func protectExisting(path string, b *backup.File) string {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return path
+	}
+	if len(b.Objects) == 0 && b.Secrets == "" {
+		text, _ := os.ReadFile(path)
+		if old, _ := backup.Parse(text); len(old.Objects) > 0 || old.Secrets != "" { // even a damaged file is better than none
+			b.Problems = append(b.Problems, "the fleet has no objects, but the previous backup has some")
+		}
+	}
+	if len(b.Problems) > 0 {
+		return path + ".incomplete"
+	}
+	return path
 }
 
 // saveBackup writes a file that only its owner can read. An existing file is replaced atomically.
@@ -111,3 +135,5 @@ func exactlyOneFile(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
+
+func isSecret(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindSecret+"/") }

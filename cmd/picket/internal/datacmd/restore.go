@@ -16,16 +16,18 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
+	"k8s.io/client-go/rest"
+
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // restoreCommand is `picket restore` with its flags.
 type restoreCommand struct {
-	factory        cmdutil.Factory
 	streams        genericiooptions.IOStreams
 	identities     []string
 	withoutSecrets bool
@@ -33,6 +35,7 @@ type restoreCommand struct {
 	acceptChanged  bool
 	ignoreQuota    bool
 	dryRun         bool
+	list           bool
 	output         *genericclioptions.PrintFlags
 }
 
@@ -45,13 +48,14 @@ type restoreReport struct {
 
 // NewRestoreCommand returns `picket restore`.
 func NewRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
-	c := &restoreCommand{factory: f, streams: streams, output: genericclioptions.NewPrintFlags("")}
+	c := &restoreCommand{streams: streams, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
-		Use:                   "restore (FILE | -)",
+		Use:                   "restore (FILE | SNAPSHOT | - | --list)",
 		DisableFlagsInUseLine: true,
-		Short:                 "Restore objects from a backup",
+		Short:                 "Restore objects from a backup or a snapshot",
 		Long: templates.LongDesc(`
-			Restore the objects from a file that picket backup wrote, into an empty fleet or next to existing objects.
+			Restore the objects from a file that picket backup wrote, into an empty fleet or next to existing objects. You can also
+			name one of the snapshots that every door takes automatically; --list shows them.
 
 			Missing objects are restored with their history. Objects that differ from the backup are listed and left unchanged, unless
 			you pass --replace. Nothing is deleted. If a DaemonSet is restored unchanged, its pods keep running. Objects that were
@@ -67,10 +71,25 @@ func NewRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			picket restore fleet.backup
 
 			# Also replace the objects that differ, and decrypt the Secrets with a key
-			picket restore fleet.backup --replace --identity=backup.key`),
-		Args: exactlyOneFile,
-		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
+			picket restore fleet.backup --replace --identity=backup.key
+
+			# Undo a deletion with a snapshot
+			picket restore --list
+			picket restore 000042-20270105T093000Z.snapshot`),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if c.list {
+				return cli.NoArguments(cmd, args)
+			}
+			return exactlyOneFile(cmd, args)
+		},
+		RunE: cli.WithRESTClient(f, func(ctx context.Context, client *rest.RESTClient, args []string) error {
+			if c.list {
+				return c.listSnapshots(ctx, client)
+			}
+			return c.run(ctx, client, args[0])
+		}),
 	}
+	cmd.Flags().BoolVar(&c.list, "list", false, "If true, list the snapshots of the door, and the objects that each would bring back.")
 	cmd.Flags().StringSliceVarP(&c.identities, "identity", "i", nil, "File with the age private key that decrypts the Secrets. Can be repeated.")
 	cmd.Flags().BoolVar(&c.withoutSecrets, "without-secrets", false, "If true, do not restore Secrets.")
 	cmd.Flags().BoolVar(&c.replace, "replace", false, "If true, replace objects that differ from the backup.")
@@ -81,8 +100,11 @@ func NewRestoreCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 	return cmd
 }
 
-func (c *restoreCommand) run(ctx context.Context, path string) error {
+func (c *restoreCommand) run(ctx context.Context, client *rest.RESTClient, path string) error {
 	file, err := c.readBackup(path)
+	if err != nil && file.Format == 0 && strings.HasSuffix(path, losses.SnapshotSuffix) { // only picketd has its key
+		file, err = c.readSnapshot(ctx, client, path)
+	}
 	if err != nil {
 		return err
 	}
@@ -97,10 +119,6 @@ func (c *restoreCommand) run(ctx context.Context, path string) error {
 		}
 	}
 	objects, refused := file.Verify(secrets, !c.withoutSecrets, c.acceptChanged)
-	client, err := c.factory.RESTClient()
-	if err != nil {
-		return err
-	}
 	report := restoreReport{TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "Restore"}, DryRun: c.dryRun, Objects: append([]backup.Result{}, refused...)}
 	if !c.output.OutputFlagSpecified() {
 		c.printResults(refused)

@@ -30,14 +30,14 @@ import (
 
 const (
 	// defaultFleetDir is in the user's home directory.
-	defaultFleetDir     = "picket-fleet"
-	fileAdminKubeconfig = "admin.kubeconfig"
+	defaultFleetDir = "picket-fleet"
 )
 
 // initCommand is `picket init` with its flags.
 type initCommand struct {
 	agent                 localAgent
 	cluster, dir, address string
+	recover               bool
 }
 
 // initResult is the result of `picket init`, and the schema of its -o json and yaml.
@@ -50,14 +50,15 @@ type initResult struct {
 	Token           string      `json:"token"`
 	Expires         metav1.Time `json:"expires"` // of the token
 
-	network join.Network
+	network   join.Network
+	recovered bool
 }
 
 // NewInitCommand returns `picket init`.
 func NewInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	c, output := initCommand{agent: localAgent{progress: streams.ErrOut}}, genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
-		Use:                   "init [--cluster=NAME] [--dir=DIRECTORY] [--address=IP]",
+		Use:                   "init [--cluster=NAME | --recover] [--dir=DIRECTORY] [--address=IP]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Create a fleet with this host as its first door",
 		Long: templates.LongDesc(`
@@ -68,7 +69,10 @@ func NewInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			move it to your own machine. The fleet renews the certificates of its hosts automatically.
 
 			Objects that you have already applied to this host become part of the fleet. picketd restarts itself; containers keep
-			running. If the host is already in a fleet, the command fails and changes nothing.`),
+			running. If the host is already in a fleet, the command fails and changes nothing.
+
+			If the CA directory of a fleet is lost, run the command with --recover on a door or, if no door is left, on any host. It
+			creates a new CA and makes the host a door. Every other host must then run the printed command. Objects and pods stay.`),
 		Example: templates.Examples(`
 			# Create a fleet called prod
 			picket init --cluster=prod
@@ -90,6 +94,8 @@ func NewInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 	cmd.Flags().StringVar(&c.cluster, "cluster", "picket", "Name of the fleet.")
 	cmd.Flags().StringVar(&c.dir, "dir", "", "New or empty directory for the fleet's CA and the admin kubeconfig (default ~/"+defaultFleetDir+").")
 	cmd.Flags().StringVar(&c.address, "address", "", "IP address at which other hosts reach this host (default: the source address of its default route).")
+	cmd.Flags().BoolVar(&c.recover, "recover", false, "If true, replace the lost CA of this host's fleet.")
+	cmd.MarkFlagsMutuallyExclusive("cluster", "recover")
 	_ = cmd.MarkFlagDirname("dir") // fails only for an unknown flag
 	c.agent.addFlags(cmd)
 	cli.AddOutput(cmd, output)
@@ -99,6 +105,9 @@ func NewInitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 func (c *initCommand) checkFlags() (err error) {
 	if errs := validation.IsDNS1123Label(c.cluster); len(errs) > 0 {
 		return fmt.Errorf("--cluster: %q is not a valid fleet name: %s", c.cluster, strings.Join(errs, "; "))
+	}
+	if now := time.Now(); now.Year() < 2000 {
+		return fmt.Errorf("this host's clock shows %s, so the fleet's certificates would expire when it is set: run timedatectl set-ntp true first", now.Format(time.DateOnly))
 	}
 	if c.dir == "" {
 		home, err := os.UserHomeDir()
@@ -116,8 +125,14 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.Fleet != "" {
-		return nil, fmt.Errorf("%s is already in the fleet %s; nothing was changed. To add hosts, run picket token create on a door", m.Host, m.Fleet)
+	switch {
+	case c.recover && m.Fleet == "":
+		return nil, fmt.Errorf("--recover: %s is in no fleet. Run the command on a host that has survived", m.Host)
+	case c.recover:
+		c.cluster = m.Fleet
+	case m.Fleet != "":
+		return nil, fmt.Errorf("%s is already in the fleet %s; nothing was changed. To add hosts, run picket token create on a door. To start again, "+
+			"run picket reset", m.Host, m.Fleet)
 	}
 	if m.Network.Address, err = c.chooseAddress(m.Network); err != nil {
 		return nil, err
@@ -134,8 +149,8 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 	}
 	return &initResult{
 		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "InitResult"},
-		Host:     m.Host, Fleet: c.cluster, Directory: c.dir, Kubeconfig: filepath.Join(c.dir, fileAdminKubeconfig),
-		Token: token.String(), Expires: metav1.NewTime(token.Expires), network: m.Network,
+		Host:     m.Host, Fleet: c.cluster, Directory: c.dir, Kubeconfig: filepath.Join(c.dir, pkicmd.FileAdminKubeconfig),
+		Token: token.String(), Expires: metav1.NewTime(token.Expires), network: m.Network, recovered: c.recover,
 	}, nil
 }
 
@@ -169,14 +184,14 @@ func (c *initCommand) createFleet(ctx context.Context, m join.Membership) error 
 	}
 	founder, err := c.issueFiles(m, time.Now())
 	if err == nil {
-		if _, err = cli.EnterFleet(ctx, c.agent.client, join.MembershipRequest{Founder: founder}); err == nil {
+		if _, err = cli.EnterFleet(ctx, c.agent.client, join.MembershipRequest{Founder: founder, Recover: c.recover}); err == nil {
 			return nil
 		}
 		if !cli.IsRefusal(err) || !c.isStandalone(ctx) {
 			return fmt.Errorf("%w\nKeep %s, and run the command again to see whether the fleet was created", err, c.dir)
 		}
 	}
-	for _, name := range []string{pki.FileCA, pki.FileCAKey, pki.FileGossipKeys, pki.FileRenewKey, pki.FileIssued, fileAdminKubeconfig} {
+	for _, name := range []string{pki.FileCA, pki.FileCAKey, pki.FileGossipKeys, pki.FileRenewKey, pki.FileIssued, pkicmd.FileAdminKubeconfig} {
 		_ = os.Remove(filepath.Join(c.dir, name)) // the next run reports what is left
 	}
 	if created {
@@ -193,25 +208,22 @@ func (c *initCommand) isStandalone(ctx context.Context) bool {
 
 // issueFiles adds a renewing authority and the admin's kubeconfig to the authority's directory, and returns the files of the first host.
 func (c *initCommand) issueFiles(m join.Membership, now time.Time) (*join.Founder, error) {
-	renewer, _, err := pki.MakeAdmittingRenewer(c.dir, pki.RenewerValidity, false, now)
-	if err != nil {
+	if _, _, err := pki.MakeAdmittingRenewer(c.dir, pki.RenewerValidity, false, now); err != nil {
 		return nil, err
 	}
-	to := pkicmd.Destination{Dir: c.dir, Out: filepath.Join(c.dir, fileAdminKubeconfig), Validity: pki.DefaultValidity, Warnings: c.agent.progress}
+	to := pkicmd.Destination{Dir: c.dir, Out: filepath.Join(c.dir, pkicmd.FileAdminKubeconfig), Validity: pki.DefaultValidity, Warnings: c.agent.progress}
 	a, err := to.ReadAuthority()
 	if err != nil {
 		return nil, err
 	}
 	n := m.Network
 	door := pki.Host{Node: m.Host, Addresses: []string{n.Address}, Door: true}
-	pair, err := a.IssueHost(door, now)
+	founder, err := join.IssueDoor(c.dir, a, door, now)
 	if err != nil {
 		return nil, err
 	}
-	leaf, leafErr := pair.Leaf()
-	keys, keysErr := pki.ReadGossipKeys(filepath.Join(c.dir, pki.FileGossipKeys))
-	renewKey, renewErr := renewer.KeyPEM()
-	if err := errors.Join(leafErr, keysErr, renewErr); err != nil {
+	leaf, err := pki.Pair{Cert: founder.Cert}.Leaf()
+	if err != nil {
 		return nil, err
 	}
 	host := to
@@ -219,7 +231,6 @@ func (c *initCommand) issueFiles(m join.Membership, now time.Time) (*join.Founde
 	if err := host.RecordCertificate(a, leaf, pkicmd.HostArguments(door)...); err != nil {
 		return nil, err
 	}
-	founder := &join.Founder{CA: a.TrustedPEM(), Cert: pair.Cert, Key: pair.Key, GossipKeys: keys.Text(), RenewKey: renewKey}
 	if len(n.Choices) > 0 {
 		founder.Seeds = []string{net.JoinHostPort(n.Address, n.GossipPort)}
 	}
@@ -228,17 +239,27 @@ func (c *initCommand) issueFiles(m join.Membership, now time.Time) (*join.Founde
 }
 
 func (r *initResult) print(out io.Writer) error {
-	_, err := fmt.Fprintf(out, `Created the fleet %s. Its first door is %s (%s), which renews the certificates of all hosts.
+	expires := r.Expires.UTC().Format("2006-01-02 15:04 MST")
+	if r.recovered {
+		fmt.Fprintf(out, `The fleet %s has a new CA, and %s (%s) is its door. All earlier kubeconfigs and tokens are invalid.
+
+Run this command on every other plain host before %s. For a door, pipe picket pki door into picket join --recover -.
+
+  picket join --recover %s
+`, r.Fleet, r.Host, r.network.Address, expires, r.Token)
+	} else {
+		fmt.Fprintf(out, `Created the fleet %s. Its first door is %s (%s), which renews the certificates of all hosts.
 
 To add a host, open ports %s (TCP and UDP) and %s (TCP) between the hosts, and run this command on the new host
 before %s:
 
   picket join %s
-
-Move %s to your own machine, and keep a backup in a safe place. No host needs this directory.
-  %-16s SECRET: the CA key. You need it to add doors and users; anyone who has it controls the fleet
-  %-16s SECRET: admin access to the fleet. Use it with picket config add FILE, or with kubectl
-`, r.Fleet, r.Host, r.network.Address, r.network.GossipPort, r.network.APIPort, r.Expires.UTC().Format("2006-01-02 15:04 MST"), r.Token,
-		r.Directory, pki.FileCAKey, fileAdminKubeconfig)
+`, r.Fleet, r.Host, r.network.Address, r.network.GossipPort, r.network.APIPort, expires, r.Token)
+	}
+	_, err := fmt.Fprintf(out, `
+Copy these to another machine, so that the fleet survives the loss of this disk:
+  %s (SECRET): move it now. Its %s adds doors and users, and %s gives admin access
+  a backup of your objects, after each change: picket backup FILE
+`, r.Directory, pki.FileCAKey, pkicmd.FileAdminKubeconfig)
 	return err
 }

@@ -1,4 +1,5 @@
-// Package joincmd has the commands that change which hosts and releases a fleet accepts: init, join, token, leave, admit and finish-upgrade.
+// Package joincmd has the commands that change which hosts and releases a fleet accepts: init, join, token, leave, reset, admit and
+// finish-upgrade.
 package joincmd
 
 import (
@@ -41,13 +42,15 @@ type joinResult struct {
 // NewJoinCommand returns `picket join`.
 func NewJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	var file string
+	var request join.MembershipRequest
 	agent, output := localAgent{progress: streams.ErrOut}, genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
 		Use:                   "join (TOKEN | - | --token-file=FILE)",
 		DisableFlagsInUseLine: true,
 		Short:                 "Add this host to a fleet",
 		Long: templates.LongDesc(`
-			Add this host to a fleet with a join token from picket init or picket token create.
+			Add this host to a fleet with a join token from picket init or picket token create, or make it a door with the
+			output of picket pki door.
 
 			picketd gets its certificates from the fleet and restarts itself; containers keep running. The command waits until the host
 			is Ready, or reports which address and port is unreachable.
@@ -68,17 +71,18 @@ func NewJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			if (file == "") == (len(args) == 0) {
 				return cmdutil.UsageErrorf(cmd, "pass either TOKEN or --token-file; to get a token, run picket token create on a door")
 			}
-			token, err := readJoinToken(args, file, streams.In)
-			if err != nil {
+			var err error
+			if request.Token, err = readJoinToken(args, file, streams.In); err != nil {
 				return err
 			}
 			if err := agent.connect(f, output); err != nil {
 				return err
 			}
-			return joinFleet(cmd.Context(), agent, token, output, streams.Out)
+			return joinFleet(cmd.Context(), agent, request, output, streams.Out)
 		},
 	}
 	cmd.Flags().StringVar(&file, "token-file", "", "File that contains the token.")
+	cmd.Flags().BoolVar(&request.Recover, "recover", false, "If true, accept the new CA from picket init --recover. The host keeps its objects and pods.")
 	agent.addFlags(cmd)
 	cli.AddOutput(cmd, output)
 	return cmd
@@ -103,12 +107,15 @@ func readJoinToken(args []string, file string, stdin io.Reader) (string, error) 
 		return "", fmt.Errorf("cannot read the token: %w", err)
 	}
 	text = strings.TrimSpace(string(data))
-	_, err = join.Parse(text)
+	kit, err := join.ParseKit(text)
+	if kit == nil && err == nil {
+		_, err = join.Parse(text)
+	}
 	return text, err
 }
 
-func joinFleet(ctx context.Context, agent localAgent, token string, output *genericclioptions.PrintFlags, out io.Writer) error {
-	m, err := cli.EnterFleet(ctx, agent.client, join.MembershipRequest{Token: token})
+func joinFleet(ctx context.Context, agent localAgent, request join.MembershipRequest, output *genericclioptions.PrintFlags, out io.Writer) error {
+	m, err := cli.EnterFleet(ctx, agent.client, request)
 	if cli.IsRefusal(err) {
 		return fmt.Errorf("%w\nThis host is unchanged", err)
 	} else if err != nil {

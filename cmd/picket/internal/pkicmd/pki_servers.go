@@ -27,12 +27,14 @@ func checkServers(servers []string, browser bool) error {
 	return nil
 }
 
-// recordedDoors returns the first address of each host whose newest certificate in the authority's record is a valid one of a door.
+// recordedDoors returns the first address of each host whose newest certificate in the authority's record is a door's, and is
+// valid or may have been renewed.
 func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 	records, err := pki.ReadIssued(dir)
 	if err != nil {
 		return nil, fmt.Errorf("--server is required, because the list of doors cannot be read: %w", err)
 	}
+	_, notRenewed := pki.ReadRenewer(dir)
 	newest := map[string]pki.IssuedRecord{}
 	for _, r := range records {
 		if r.Kind == pki.IssuedHost {
@@ -43,7 +45,7 @@ func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 		r := newest[name]
 		_, addresses, _ := strings.Cut(r.Command+" ", "--address=") // of pki host, or of token create --door=NAME
 		address := addresses[:max(strings.IndexAny(addresses, ", '"), 0)]
-		if address != "" && !slices.Contains(strings.Fields(r.Command), "--door=false") && now.Before(r.NotAfter) && len(servers) < fleetinfo.MaxDoors {
+		if address != "" && !slices.Contains(strings.Fields(r.Command), "--door=false") && (notRenewed == nil || now.Before(r.NotAfter)) && len(servers) < fleetinfo.MaxDoors {
 			servers = append(servers, net.JoinHostPort(address, "9746"))
 		}
 	}
