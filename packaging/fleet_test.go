@@ -59,4 +59,16 @@ func TestFleet(t *testing.T) {
 	site.network.plug(t, late, 4)
 	door.Until(t, "picket get node host-04 -o wide | grep ' Ready .* 10.0.0.100 '")
 	late.Until(t, "picket status | grep 'Nothing is wrong' && test ! -e /etc/picket/join-token")
+
+	door.Run(t, `age-keygen -o backup.key && age-keygen -y backup.key >/etc/picket/backup.recipients &&
+		systemctl enable --now picket-backup.timer && systemctl start picket-backup.service &&
+		picket restore /var/backups/picket/fleet-[1-7].backup --identity=backup.key --dry-run`)
+
+	host := r.hosts["host-03"]
+	host.Run(t, "picket reset --yes")
+	host.Nothing(t, "ls /etc/picket/pki; ctr --namespace picket containers list --quiet")
+	host.Until(t, "picket status | grep 'Nothing is wrong'")
+	door.Run(t, "picket delete node host-03")
+	host.Run(t, "picket join "+door.Run(t, "picket token create --host=host-03 2>/dev/null"))
+	host.Until(t, "picket status | grep 'Nothing is wrong'")
 }
