@@ -168,6 +168,24 @@ var faults = []fault{
 		want: unreachable, local: notRunning,
 	},
 	{
+		name: "data disk hangs", layout: layout{affected: 2, privateMounts: true}, inject: hang("data"), repair: revert,
+		want:  alarm{cause: `does not respond: dataDir \(/`, command: `dmesg`, untrue: `MTU`},
+		local: &alarm{unanswered: true, cause: `does not respond: dataDir \(/`, command: `dmesg`, untrue: `MTU`},
+	},
+	{
+		name: "data disk frozen during a write", layout: layout{beforeStart: mountDataDisk}, inject: steps(freezeDataDisk, picket("label", "ds/web", "a=b")), repair: revert,
+		want:  alarm{cause: `does not respond: dataDir \(/`, command: `dmesg`, untrue: `MTU`},
+		local: &alarm{unanswered: true, cause: `does not respond: dataDir \(/`, command: `dmesg`, untrue: `MTU`},
+	},
+	{
+		name: "certificate disk hangs", layout: layout{privateMounts: true}, inject: hang("pki"), repair: revert,
+		want: alarm{cause: `does not respond: api.pki \(/`, command: `dmesg`, untrue: `MTU`},
+	},
+	{
+		name: "state file deleted while in use", inject: remove("data/state.db"), repair: followAdvice,
+		want: alarm{cause: `state.db was deleted`, command: checkDisk},
+	},
+	{
 		name: "log disk full", layout: layout{}.ownDisk("logs"),
 		prepare: app{script: "while sleep 1; do seq 1000; done"}.run, inject: fill("logs"), repair: revert,
 		want: alarm{cause: `no space left.*runtime\.podLogs`, command: checkDisk},
@@ -190,7 +208,7 @@ var faults = []fault{
 		want: alarm{cause: `jion`, command: describeNode + `|^picketd check`},
 	},
 	{
-		name: "key that needs a restart", inject: configure("runtime.containerLogMaxFiles", 3), repair: restart,
+		name: "key that needs a restart", inject: configure("runtime.containerLogMaxFiles", 3), repair: followAdvice,
 		want: alarm{cause: `runtime\.containerLogMaxFiles`, command: `^systemctl restart picketd`},
 	},
 	{
@@ -259,7 +277,7 @@ var faults = []fault{
 		want: alarm{cause: `two hosts are named host-03`, command: describeNode},
 	},
 	{
-		name: "deleted host", inject: picket("delete", "node", "host-03"), repair: picket("admit", "host-03"),
+		name: "deleted host", inject: picket("delete", "node", "host-03"), repair: followAdvice,
 		want:           alarm{cause: `deleted`, command: `^picket admit host-03`},
 		unknownToDoors: "an administrator has removed the host from the fleet, and doors refuse its certificate",
 	},
@@ -294,17 +312,17 @@ var faults = []fault{
 
 	// Pods
 	{
-		name: "missing image", inject: app{image: "bussybox"}.apply, repair: app{}.apply,
+		name: "missing image", inject: app{image: "bussybox"}.apply, repair: followAdvice,
 		want: alarm{host: `default/app`, cause: `bussybox was not found`, command: `^picket set image ds/app app=`, untrue: `rollout undo`},
 	},
 	{
 		name: "missing Secret", inject: app{container: "envFrom: [{secretRef: {name: login}}]"}.apply,
-		repair: picket("create", "secret", "generic", "login", "--from-literal=a=b"),
+		repair: followAdvice,
 		want:   alarm{cause: `(?i)secret.*login.*not found`, command: `^picket create secret generic login `},
 	},
 	{
 		name: "missing ConfigMap", inject: app{container: "envFrom: [{configMapRef: {name: settings}}]"}.apply,
-		repair: picket("create", "configmap", "settings", "--from-literal=a=b"),
+		repair: followAdvice,
 		want:   alarm{cause: `(?i)configmap.*settings.*not found`, command: `^picket create configmap settings `},
 	},
 	{
@@ -332,7 +350,7 @@ var faults = []fault{
 		name:    "update rolled back",
 		prepare: steps(app{}.run, picket("annotate", "ds/app", "picket.io/on-failure=Rollback", "picket.io/progress-deadline=10")),
 		inject:  steps(app{script: "exit 3"}.apply, picket("wait", "ds/app", "--for=condition=Stalled", "--timeout=2m")),
-		repair:  picket("annotate", "ds/app", "picket.io/update-failed-"),
+		repair:  followAdvice,
 		want:    alarm{host: `default/app`, cause: `revision 2 failed and was rolled back`, command: `^picket annotate ds/app picket.io/update-failed-`},
 	},
 	{
@@ -340,7 +358,7 @@ var faults = []fault{
 		prepare: steps(createColour, app{container: "envFrom: [{configMapRef: {name: colour}}]"}.run,
 			picket("annotate", "ds/app", "picket.io/restart-on-config=true")),
 		inject: steps(func(f *fleet) { f.setColour(f.Hosts[0], "blue") }, picket("rollout", "status", "ds/app"), picket("rollout", "undo", "ds/app")),
-		repair: restartApp,
+		repair: followAdvice,
 		want:   alarm{host: `default/app`, cause: `earlier contents of ConfigMap colour`, command: `^picket rollout restart ds/app`},
 	},
 	{

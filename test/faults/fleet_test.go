@@ -24,6 +24,8 @@ type layout struct {
 	affected, witness int
 	// config changes the configuration of every host.
 	config func(h *lab.Host, config map[string]any)
+	// privateMounts gives each host its own mount namespace.
+	privateMounts bool
 	// beforeStart runs before any host is started.
 	beforeStart step
 }
@@ -55,6 +57,9 @@ func steps(all ...step) step {
 // starting limits the fleets that start at the same time. A start keeps a processor busy, and many would starve the hosts of other rows.
 var starting = make(chan struct{}, 2)
 
+// lowThresholds are for hosts that share the machine's disk, of which less than the default 15 % may be free.
+var lowThresholds = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
+
 // newFleet starts a new fleet and waits until it is healthy.
 func newFleet(t *testing.T, l layout) *fleet {
 	starting <- struct{}{}
@@ -62,12 +67,12 @@ func newFleet(t *testing.T, l layout) *fleet {
 	f := &fleet{}
 	hosts, doors := cmp.Or(l.hosts, 3), cmp.Or(l.doors, 2)
 	f.Fleet = labtest.NewFleet(t, hosts, lab.Options{
-		NoDoor: func(i int) bool { return i >= doors },
+		PrivateCNI: l.privateMounts,
+		NoDoor:     func(i int) bool { return i >= doors },
 		Config: func(i int, config map[string]any) {
 			seeds := config["cluster.join"].([]string)
 			config["cluster.join"] = seeds[:min(2, len(seeds))]
-			// The hosts share the machine's disk, of which less than the default 15 % may be free.
-			config["node.pressureThresholds"] = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
+			config["node.pressureThresholds"] = lowThresholds
 			if l.config != nil && f.Fleet != nil {
 				l.config(f.Hosts[i], config)
 			}

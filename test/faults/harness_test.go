@@ -55,6 +55,7 @@ func (r fault) check(t *testing.T) string {
 	alarms := r.alarms(f)
 	r.inject(f)
 	toAlarm := f.awaitAlarms(alarms)
+	f.checkDetails()
 	r.repair(f)
 	toRecovery := f.awaitHealth("after the repair", within)
 	f.keepHealth("after the recovery", recoveryLasts)

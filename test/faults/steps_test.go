@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -249,6 +250,30 @@ func mountDataDisk(f *fleet) {
 // abortDataDisk makes the disk of mountDataDisk refuse all writes, as ext4 does after an I/O error.
 func abortDataDisk(f *fleet) {
 	f.Must(f.affected.Run("mount", "-o", "remount,abort", f.affected.DataDir()))
+}
+
+// freezeDataDisk makes all writes to the disk of mountDataDisk wait.
+func freezeDataDisk(f *fleet) {
+	thaw := func() { _ = f.affected.Run("fsfreeze", "--unfreeze", f.affected.DataDir()) } // the second call fails
+	f.T.Cleanup(thaw)
+	f.Must(f.affected.Run("fsfreeze", "--freeze", f.affected.DataDir()))
+	f.undo = append(f.undo, thaw)
+}
+
+// hang covers a directory with a FUSE file system whose server never answers, so that even stat waits. It needs layout.privateMounts.
+func hang(dir string) step {
+	return func(f *fleet) {
+		server, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+		f.Must(err)
+		f.T.Cleanup(func() { server.Close() })
+		inside := func(args ...string) *exec.Cmd {
+			return exec.Command("nsenter", append([]string{"--mount", "--target", fmt.Sprint(f.affected.PID())}, args...)...)
+		}
+		mount := inside("mount", "-nci", "-t", "fuse", "-o", "fd=3,rootmode=40000,user_id=0,group_id=0", "hang", f.path(dir))
+		mount.ExtraFiles = []*os.File{server}
+		f.Must(mount.Run())
+		f.undo = append(f.undo, func() { f.Must(errors.Join(server.Close(), inside("umount", "-ncl", f.path(dir)).Run())) })
+	}
 }
 
 // Fleets
