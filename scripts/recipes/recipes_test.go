@@ -13,6 +13,7 @@ const (
 	security        = "../../SECURITY.md"
 	theft           = "../../docs/theft.md"
 	recovery        = "../../docs/recovery.md"
+	usersDoc        = "../../docs/users.md"
 	hostsDoc        = "../../docs/hosts.md"
 	certificatesDoc = "../../docs/certificates.md"
 )
@@ -28,7 +29,7 @@ type recipe struct {
 
 var recipes = []recipe{
 	{[]place{{theft, "The CA key is stolen"}}, stolenAuthority},
-	{[]place{{recovery, "The CA key is lost"}}, lostAuthority},
+	{[]place{{recovery, "A lost CA key with offline certificates"}}, lostAuthority},
 	{[]place{{theft, "An attacker had admin access"}}, stolenAdmin},
 	{[]place{{recovery, "All hosts are lost"}}, allHostsLost},
 	{[]place{{theft, "The renewal key is stolen"}}, stolenRenewalKey},
@@ -38,8 +39,15 @@ var recipes = []recipe{
 		{theft, "A kubeconfig is stolen"}, {security, "Security model"}, {security, "Report a vulnerability"}, {security, "Who is trusted"},
 	}, stolenKubeconfig},
 	{[]place{{recovery, "Take a backup"}, {recovery, "Restore a backup"}, {recovery, "Backup file format"}}, backUpAndRestore},
-	{[]place{{recovery, "Replace a failed disk"}, {recovery, "A host is permanently lost"}}, lostHost},
+	{[]place{{recovery, "A failed disk with offline certificates"}, {recovery, "A host is permanently lost"}}, lostHost},
 	{[]place{{hostsDoc, "Remove a host"}}, removeHost},
+}
+
+// quickStartRecipes run on a fleet from picket init and picket join.
+var quickStartRecipes = []recipe{
+	{[]place{{recovery, "Replace a failed disk"}, {recovery, "Recover missing data"}, {recovery, "Restore a snapshot"}}, rebuiltDoor},
+	{[]place{{recovery, "The only door is lost"}, {usersDoc, "Renew a kubeconfig"}}, lostDoor},
+	{[]place{{recovery, "The CA key is lost"}, {hostsDoc, "Reset a host"}}, lostDoorAndAuthority},
 }
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.
@@ -50,7 +58,7 @@ func TestEverySectionHasATest(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range sections {
-			tested := slices.ContainsFunc(recipes, func(r recipe) bool { return slices.Contains(r.sections, place{page, s.Heading}) })
+			tested := slices.ContainsFunc(slices.Concat(recipes, quickStartRecipes), func(r recipe) bool { return slices.Contains(r.sections, place{page, s.Heading}) })
 			if len(s.Commands) > 0 && !tested {
 				t.Errorf("%s: no test runs the commands of %q: %q", page, s.Heading, s.Commands)
 			}
@@ -64,11 +72,15 @@ const fleetsAtOnce = 4
 func TestRealRecipes(t *testing.T) {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, fleetsAtOnce)
-	for _, recipe := range recipes {
+	for i, recipe := range slices.Concat(quickStartRecipes, recipes) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			t.Run(recipe.sections[0].heading, recipe.run)
+			run := recipe.run
+			if i < len(quickStartRecipes) {
+				run = recipe.runOnQuickStart
+			}
+			t.Run(recipe.sections[0].heading, run)
 		})
 	}
 	wg.Wait()
@@ -80,7 +92,12 @@ func (c recipe) run(t *testing.T) {
 	r.deploy()
 	c.test(r)
 	r.checkRoles()
-	for _, p := range c.sections {
+	r.checkAllUsed()
+}
+
+func (r *reader) checkAllUsed() {
+	t := r.t
+	for _, p := range r.recipe.sections {
 		sections, err := ReadPage(p.page)
 		r.must(err)
 		i := slices.IndexFunc(sections, func(s Section) bool { return s.Heading == p.heading })

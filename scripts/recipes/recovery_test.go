@@ -49,7 +49,7 @@ func backUpAndRestore(r *reader) {
 // replaceDisk installs a host again on an empty disk.
 func replaceDisk(r *reader, h *lab.Host) {
 	r.wipe(h)
-	r.run(r.forHost(h, r.printedIn(recovery, "Replace a failed disk", "pki host")))
+	r.run(r.forHost(h, r.printedIn(recovery, "A failed disk with offline certificates", "pki host")))
 	r.start(h)
 }
 
