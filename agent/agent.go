@@ -369,7 +369,7 @@ func (a *Agent) notify(reason, message string) {
 
 // Alive returns an error if the agent's loop is stuck, and a restart can help. That is not so while a disk hangs.
 func (a *Agent) Alive() error {
-	if a.loop.hosts.IsStalled() || a.joining.IsResetting() {
+	if a.loop.Stall.Load() != nil || a.joining.IsResetting() {
 		return nil
 	}
 	for _, c := range a.liveChecks() {

@@ -60,7 +60,7 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 		b.loop.tags.Digests.PrefetchLocal(ctx, ds)
 	}
 	var written api.Object
-	if err := b.loop.hosts.DoUnlessStalled(ctx, func() (err error) {
+	if err := b.loop.Do(ctx, func() (err error) {
 		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
 		written, err = b.loop.routeWrite(w)
 		return err

@@ -57,7 +57,7 @@ func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Op
 // FleetLevel implements api.Levels.
 func (b *backend) FleetLevel(ctx context.Context) (fleetlevel.Status, error) {
 	var s fleetlevel.Status
-	if err := b.loop.hosts.DoUnlessStalled(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil }); err != nil {
+	if err := b.loop.Do(ctx, func() error { s = b.loop.levels.LevelStatus(); return nil }); err != nil {
 		return fleetlevel.Status{}, err
 	}
 	return s, nil

@@ -49,7 +49,7 @@ func (a *Agent) healthTask() periodicTask {
 		if hangs {
 			a.loop.hosts.ReportStall(ctx, stall, !stall.ReadOnly)
 		} else {
-			a.loop.hosts.EndStall()
+			a.loop.Stall.Store(nil)
 		}
 		if !stall.Sync { // saving a condition would block the loop
 			_ = disk.Do(healthInterval/2, func() error { check(ctx, unsaved); return nil }) // checkStorage finds the disk that hangs

@@ -99,7 +99,7 @@ func (f *quickFleet) repairByAdvice(quiet time.Duration) (commands int) {
 					lastProblem = time.Now()
 				}
 				if commands < mostCommands && f.follow(h) {
-					commands++
+					commands, lastProblem = commands+1, time.Now()
 					break
 				}
 			}

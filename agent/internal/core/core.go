@@ -3,9 +3,11 @@ package core
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -42,9 +44,10 @@ type Env struct {
 	Requests     chan func()
 	Stopped      chan struct{} // closed when the loop has returned and no longer reads Requests
 	StartedAt    time.Time
-	ContainerdUp atomic.Bool // containerd is reachable
-	PodCIDR      string      // runtime.podCIDR
-	UsesBridge   bool        // runtime.cniConf is not set
+	ContainerdUp atomic.Bool           // containerd is reachable
+	Stall        atomic.Pointer[error] // set while a disk hangs for which the loop may be waiting
+	PodCIDR      string                // runtime.podCIDR
+	UsesBridge   bool                  // runtime.cniConf is not set
 
 	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
 	KnownLevel     uint        // the highest fleet level that this agent supports
@@ -57,6 +60,8 @@ type Env struct {
 const (
 	// Tick is the longest time that the loop sleeps, so that the liveness check can tell an idle loop from a stuck one.
 	Tick = 5 * time.Second
+	// StallTimeout is how long a request waits for the loop while a disk hangs.
+	StallTimeout = 2 * time.Second
 	// RuntimeTimeout is the timeout of the agent's own calls to containerd, which may accept a call and never answer.
 	RuntimeTimeout = 10 * time.Second
 )
@@ -141,6 +146,7 @@ func (e *Env) ReportFailure(reason string, err error) {
 }
 
 // Do runs f in the loop, waits for it and returns its error. If ctx is done first, f may still run. A panic in f is returned as an error.
+// A request to the API that can be cancelled also ends, with the path, while the loop waits for a disk that hangs.
 func (e *Env) Do(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	call := func() {
@@ -148,18 +154,27 @@ func (e *Env) Do(ctx context.Context, f func() error) error {
 			done <- err
 		}
 	}
-	select {
-	case e.Requests <- call:
-	case <-e.Stopped:
-		return apierrors.NewServiceUnavailable("picketd is shutting down")
-	case <-ctx.Done():
-		return ctx.Err()
+	var check <-chan time.Time
+	if ctx.Value(http.ServerContextKey) != nil && ctx.Done() != nil {
+		ticker := time.NewTicker(StallTimeout)
+		defer ticker.Stop()
+		check = ticker.C
 	}
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
+	for requests, stopped := e.Requests, e.Stopped; ; {
+		select {
+		case requests <- call:
+			requests, stopped = nil, nil
+		case err := <-done:
+			return err
+		case <-stopped:
+			return apierrors.NewServiceUnavailable("picketd is shutting down")
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-check:
+			if cause := e.Stall.Load(); cause != nil {
+				return apierrors.NewServiceUnavailable(fmt.Sprintf("picketd on %s is blocked, because %v. Check the disk with: dmesg | tail", e.Node.Name, *cause))
+			}
+		}
 	}
 }
 

@@ -52,7 +52,7 @@ func NewStorage(dir Directory) *Storage { return &Storage{dir: dir, write: testW
 
 // Err returns why the host cannot save, or nil. It starts a test if one is due, and never blocks on a disk that hangs.
 func (s *Storage) Err() error {
-	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeInterval) {
+	if s.running == nil && (s.err != nil || time.Since(s.started) >= probeInterval-probeWait) {
 		result := make(chan error, 1)
 		s.running, s.started = result, time.Now()
 		go func() { result <- s.testDirectory() }()

@@ -2,6 +2,7 @@
 package hosts
 
 import (
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,7 +19,9 @@ type Manager struct {
 	*core.Env
 	specs *specs.Manager
 
-	stall    stall
+	// sentStatus is the last status that other hosts were given. ReportStall needs it outside the loop.
+	sentStatus atomic.Pointer[nodes.Status]
+
 	listener Listener
 	// OnForget is called when a host is removed from Nodes.
 	OnForget func(name string)

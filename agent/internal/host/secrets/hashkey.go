@@ -3,6 +3,7 @@ package secrets
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -18,10 +19,10 @@ const lostAfter = 30 * time.Second
 // EnsureHashKey writes objects.HashKey if the fleet has none. It returns false if it must be retried soon.
 func (m *Manager) EnsureHashKey() bool {
 	o, exists := m.Store.Get(objects.HashKey)
-	if exists && (!o.Withheld || !m.IsContentLost(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
+	if exists && !m.lacksContent(o.Key) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
 		return true
 	}
-	if !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
+	if exists && !m.IsContentLost(o.Key) || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
 		return false
 	}
 	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {
@@ -34,9 +35,15 @@ func (m *Manager) EnsureHashKey() bool {
 // IsContentLost reports whether no host provides the content of an object, because its disks or its keys are lost. A manifest file may then
 // rewrite the object.
 func (m *Manager) IsContentLost(key string) bool {
-	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { o, _ := m.Store.Get(key); return !o.Withheld })
+	maps.DeleteFunc(m.missingSince, func(key string, _ time.Time) bool { return !m.lacksContent(key) })
 	if _, known := m.missingSince[key]; !known {
 		m.missingSince[key] = m.Now()
 	}
 	return m.Fleet.IsAlone() || m.Now().Sub(m.missingSince[key]) >= lostAfter
+}
+
+// lacksContent also covers a later version, which is not stored without its content.
+func (m *Manager) lacksContent(key string) bool {
+	o, _ := m.Store.Get(key)
+	return o.Withheld || slices.Contains(m.Store.Awaited(), key)
 }

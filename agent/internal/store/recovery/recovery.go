@@ -53,7 +53,8 @@ type Manager struct {
 
 	turn chan struct{} // held while the fields below are used
 	evidence
-	reported finding.Finding
+	reported   finding.Finding
+	reportedAt uint // the fleet level: the cause is published only from level 8
 
 	last         lastSnapshot
 	unsaved      bool // the last snapshot may be outdated
@@ -101,8 +102,9 @@ func (m *Manager) locked(ctx context.Context, f func() error) error {
 	m.review()
 	err := f()
 	m.review()
-	if now, behind := m.describe(m.survey(nil)), m.behindKeys(); now != m.reported && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
-		m.reported = now
+	now, behind, level := m.describe(m.survey(nil)), m.behindKeys(), m.Fleet.Level()
+	if (now != m.reported || now.Cause != "" && level != m.reportedAt) && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
+		m.reported, m.reportedAt = now, level
 	}
 	m.waiting.Store(m.reported.Message != "" || m.nextAsk.IsZero() && m.Fleet.SelfIsDoor() && !m.Standalone)
 	return err

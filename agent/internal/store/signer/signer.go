@@ -141,7 +141,7 @@ func (m *Manager) OrphansTask() core.Task {
 func (m *Manager) resignOrphans() {
 	m.nextOrphanCheck = m.Now().Add(ResignEvery + m.resignDelay())
 	m.hosts.ForgetObsolete()
-	if !m.secrets.EnsureHashKey() || !m.resignObjects(m.keysToResign()) {
+	if hasKey := m.secrets.EnsureHashKey(); !m.resignObjects(m.keysToResign()) || !hasKey {
 		m.nextOrphanCheck = m.Now().Add(core.Tick)
 	}
 }
