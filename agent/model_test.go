@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // soakSequences is the number of sequences in `make soak`.
@@ -34,11 +36,17 @@ func TestChangeModel(t *testing.T) {
 	}
 	seeds, selected := modelSeeds(t)
 	missing, completed := allValuePairs(), 0
+	var mu sync.Mutex
+	simtest.ParallelHosts(t)
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
 			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestChangeModel -v", seed)
 			withNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *testFleet) {
-				for _, executed := range runSequence(f, drawSequence(seed)) {
+				steps := runSequence(f, drawSequence(seed))
+				mu.Lock()
+				defer mu.Unlock()
+				for _, executed := range steps {
 					for _, pair := range executed.pairs() {
 						delete(missing, pair)
 					}
@@ -47,10 +55,12 @@ func TestChangeModel(t *testing.T) {
 			})
 		})
 	}
-	t.Logf("%d of %d sequences passed", completed, len(seeds))
-	if !selected && completed == len(seeds) && len(missing) > 0 {
-		t.Errorf("these pairs of values did not occur: %q", slices.Sorted(maps.Keys(missing)))
-	}
+	t.Cleanup(func() {
+		t.Logf("%d of %d sequences passed", completed, len(seeds))
+		if !selected && completed == len(seeds) && len(missing) > 0 {
+			t.Errorf("these pairs of values did not occur: %q", slices.Sorted(maps.Keys(missing)))
+		}
+	})
 }
 
 // modelSeeds returns the seeds to run, and whether PICKET_SEED has selected them.

@@ -16,7 +16,7 @@ import (
 func TestALargeFleetMeetsAtOnce(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	inFleet(t, 60, func(t *testing.T, f *testFleet) {
-		hosts := f.addMany(200)
+		hosts := f.addMany(longtest.Size(120, 200))
 		t.Log("all know all after", f.within(4*time.Second, "all know all", func() bool { return agree(hosts...) }))
 	})
 }

@@ -106,7 +106,7 @@ func TestIdleTraffic(t *testing.T) {
 			}
 			f.within(settles, "all are alike", func() bool { return alike(f.list) })
 			time.Sleep(2 * time.Minute) // gossip repeats what was new for a while, young hosts look around
-			const idle = 10 * time.Minute
+			idle := longtest.Size(4*time.Minute, 10*time.Minute)
 			packets, streams := f.packets(), f.streams.Load()
 			time.Sleep(idle)
 			perHost := func(bytes float64) float64 { return bytes / idle.Seconds() / float64(hosts) }
