@@ -49,7 +49,7 @@ func (b *backend) Restore(ctx context.Context, list []backup.Object, o backup.Op
 		})
 	})
 	if err == nil && !o.DryRun && len(results) > 0 && !slices.ContainsFunc(results, func(r backup.Result) bool { return r.Outcome == backup.Refused }) {
-		b.loop.recovery.Restored(ctx)
+		err = b.loop.recovery.Restored(ctx, list)
 	}
 	return results, err
 }

@@ -262,6 +262,26 @@ func TestTheLastVersionOfASecretIsLost(t *testing.T) {
 	}
 }
 
+func TestARestoreBeforeTheDoorMeetsItsHosts(t *testing.T) {
+	withQuickFleet(t, 1, func(_ *testing.T, f *quickFleet) {
+		h := f.door
+		for i := range 12 { // either signature of an object may win
+			h.apply(secretOf(fmt.Sprint("more-", i), "first"))
+		}
+		h.after(time.Second)
+		saved := h.backup()
+		f.net.Partition([]string{"host-01"}, []string{"host-02"})
+		h.restartAfter(func() error { return os.RemoveAll(h.cfg.DataDir) })
+		h.restore(saved.Objects, backup.Options{})
+		f.net.Heal()
+		h.after(2 * time.Minute)
+		h.restore(saved.Objects, backup.Options{})
+		h.after(2 * time.Minute)
+		f.expectHealth()
+		f.expectReplication(h)
+	})
+}
+
 func TestSnapshots(t *testing.T) {
 	withQuickFleet(t, 1, func(t *testing.T, f *quickFleet) {
 		h := f.door

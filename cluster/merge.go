@@ -79,8 +79,12 @@ func (s *Store) shouldReplace(o, current Object, exists bool) (bool, error) {
 
 // succeedsEarlierHost reports whether o takes the place of a higher version from an earlier host of the same name. The new host never
 // receives that version, and starts again at generation 1. Either the version is obsolete and Forget has not deleted it yet (an ephemeral
-// host), or it is an orphan that no door can re-sign, because it is the host's own object (a reinstalled host).
+// host), or it is an orphan that no door can re-sign, because it is the host's own object (a reinstalled host). A rebuilt door may also
+// write the same version as an orphan again.
 func (s *Store) succeedsEarlierHost(o, current Object) bool {
+	if o.Version == current.Version && !bytes.Equal(o.Credential, current.Credential) && !s.isAccepted(current) && s.isAccepted(o) {
+		return true
+	}
 	if o.Origin != current.Origin || bytes.Equal(o.Credential, current.Credential) || s.isObsolete(o) {
 		return false
 	}

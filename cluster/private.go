@@ -93,11 +93,11 @@ func (s *Store) Lacking() []Object {
 	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.privacy.needsContent(o) })
 }
 
-// Awaited returns the keys of the objects of which this host keeps an earlier version, because no host has sent the later content.
-func (s *Store) Awaited() []string {
+// Awaited returns the generations, by key, that this host has not stored because no host has sent their content. It keeps the previous ones.
+func (s *Store) Awaited() map[string]uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return slices.Sorted(maps.Keys(s.awaitedGenerations))
+	return maps.Clone(s.awaitedGenerations)
 }
 
 // Spare returns the private objects whose contents this host has and no longer needs.

@@ -15,14 +15,17 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/losses"
 )
 
 // enableOwnRoutes sets every option that a route depends on.
 func enableOwnRoutes(o *api.Options) {
 	o.Levels, o.Backups, o.Images, o.Joins, o.Joiner = levels{}, apitest.Backups{}, &apitest.Images{}, apitest.Joins{}, joiner{}
 	o.Pruner, o.Revocations, o.Diagnostics = &apitest.Pruner{}, &apitest.Revocations{}, &api.Diagnostics{}
+	o.Recovery, o.Reset = noLosses{}, func() error { return nil }
 	o.Return = func(http.ResponseWriter, *http.Request) {}
 	o.Describe = func() fleetinfo.Info { return fleetinfo.Info{} }
 	o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) { return &job.Report{}, nil }
@@ -92,4 +95,14 @@ func TestOwnRoutesWithEveryRole(t *testing.T) {
 			}
 		}
 	}
+}
+
+type noLosses struct{}
+
+func (noLosses) Survey(context.Context) (losses.Survey, error) { return losses.Survey{}, nil }
+func (noLosses) Snapshots() ([]losses.Snapshot, error)         { return nil, nil }
+func (noLosses) ReadSnapshot(string) (backup.File, error)      { return backup.File{}, nil }
+
+func (noLosses) Recover(context.Context, losses.Request) (losses.Survey, error) {
+	return losses.Survey{}, nil
 }

@@ -3,7 +3,6 @@ package secrets
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -45,5 +44,5 @@ func (m *Manager) IsContentLost(key string) bool {
 // lacksContent also covers a later version, which is not stored without its content.
 func (m *Manager) lacksContent(key string) bool {
 	o, _ := m.Store.Get(key)
-	return o.Withheld || slices.Contains(m.Store.Awaited(), key)
+	return o.Withheld || m.Store.Awaited()[key] > 0
 }

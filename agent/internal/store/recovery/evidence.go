@@ -139,7 +139,7 @@ func (m *Manager) review() {
 		stored, _ := m.Store.Get(key)
 		return !door || !improves(o, stored)
 	})
-	switch before, keys := m.withheld, m.Store.Awaited(); {
+	switch before, keys := m.withheld, slices.Collect(maps.Keys(m.Store.Awaited())); {
 	case !door:
 		m.withheld = nil
 	case changed || before == nil || len(before)+len(keys) > 0:

@@ -88,12 +88,8 @@ func (m *Manager) apply(ctx context.Context, r losses.Request, saved backup.File
 	if err := m.deleteWithheld(giveUp, r.Author); err != nil || !giveUp {
 		return err
 	}
-	if m.Fleet.SelfIsDoor() { // the earlier contents become the last version
-		stored, err := m.Store.ResignAll(m.Store.Awaited(), objects.SameGeneration)
-		m.Objects.ApplyAll(stored)
-		if m.Fleet.Send(stored); err != nil {
-			return err
-		}
+	if err := m.supersedeAwaited(slices.Collect(maps.Keys(m.Store.Awaited()))); err != nil {
+		return err
 	}
 	m.settleBehind(func(entry) bool { return true })
 	m.settleState()
@@ -186,4 +182,15 @@ func (m *Manager) deleteWithheld(all bool, author string) error {
 		}
 	}
 	return m.Commit(writes)
+}
+
+// supersedeAwaited makes the contents that this door has the last version of objects whose later content is lost.
+func (m *Manager) supersedeAwaited(keys []string) error {
+	if !m.Fleet.SelfIsDoor() {
+		return nil
+	}
+	stored, err := m.Store.ResignAll(keys, objects.SameGeneration)
+	m.Objects.ApplyAll(stored)
+	m.Fleet.Send(stored)
+	return err
 }

@@ -175,9 +175,20 @@ func (m *Manager) BackupProblems(ctx context.Context) (problems []string, err er
 	return problems, err
 }
 
-// Restored notes that a backup was restored, which ends a loss of unknown extent.
-func (m *Manager) Restored(ctx context.Context) {
-	_ = m.locked(ctx, func() error { m.settleState(); return nil }) // otherwise the loss stays reported
+// Restored notes that objects of a backup were restored, which ends a loss of unknown extent.
+func (m *Manager) Restored(ctx context.Context, list []backup.Object) error {
+	return m.locked(ctx, func() error {
+		m.settleState()
+		// A door that had restored the backup before it met the other hosts awaits the same version under another signature.
+		var keys []string
+		awaited := m.Store.Awaited()
+		for _, o := range list {
+			if generation, ok := awaited[o.Key]; ok && o.Generation >= generation {
+				keys = append(keys, o.Key)
+			}
+		}
+		return m.Do(ctx, func() error { return m.supersedeAwaited(keys) })
+	})
 }
 
 // LostVersions returns the keys of the objects in a backup that are later than the stored ones, because this host has lost that version.
