@@ -53,12 +53,16 @@ fleet: deps build
 fleet-down stop:
 	@go run ./scripts/run fleet-down
 
+# Fewer garbage collections make the linker and the tests cheaper. To cache a result, go test would examine every file that a simulation has
+# opened, which takes a minute.
+UNCACHED = GOGC=400 $(GOTEST) -count 1
+
 check: lint
-	$(GOTEST) $(PACKAGES)
+	$(UNCACHED) $(PACKAGES)
 
 # test adds to `go test ./...` the tests that need root, containerd or a browser, and the large simulations (package longtest).
 test: test-deps
-	PICKET_LONG=1 $(GOTEST) -tags realhost -p $(AT_ONCE) -timeout 25m -skip '$(FLEETS)' $(PACKAGES)
+	PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m -skip '$(FLEETS)' $(PACKAGES)
 
 # fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates. Then it
 # tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
@@ -133,7 +137,7 @@ race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT)
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -cpu 1 -timeout 40m $(RACEFLAGS) $(PACKAGES)
+		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -count 1 -cpu 1 -timeout 40m $(RACEFLAGS) $(PACKAGES)
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, SBOMs, SHA256SUMS.
 ARCHS ?= amd64 arm64

@@ -350,9 +350,7 @@ func TestALateHostRunsAll(t *testing.T) {
 
 // Fifty whole agents on a network that loses packets: an apply runs everywhere within three seconds, and is shown so.
 func TestFiftyWholeAgents(t *testing.T) {
-	if !longtest.Soak() {
-		t.Skip("TestThirtyAgentsRollOut and TestLargeFleet are the sample: set PICKET_SOAK=1")
-	}
+	longtest.SkipUnlessSoak(t)
 	const hosts = 50
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		joined := f.growTo(hosts)

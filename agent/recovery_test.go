@@ -321,9 +321,7 @@ func TestSnapshots(t *testing.T) {
 
 // TestLoopDuringASnapshotAtTheLimits prints the longest wait for the loop while a door writes a snapshot of the largest state.
 func TestLoopDuringASnapshotAtTheLimits(t *testing.T) {
-	if !longtest.Soak() {
-		t.Skip("a measurement: set PICKET_SOAK=1")
-	}
+	longtest.SkipUnlessSoak(t)
 	h := newTestHost(t)
 	h.cfg.Logger = slog.New(slog.DiscardHandler)
 	a, err := newAgent(h.cfg, h.platformOn(clustertest.NewNetwork(1).Host("host-01")))

@@ -44,7 +44,7 @@ func (tr *havoc) happen(now time.Time) {
 
 // Thirty whole agents roll out while hosts crash and links drop: never more than the budget take their pods down, and it ends.
 func TestThirtyAgentsRollOut(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	const hosts = 30
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		f.growTo(hosts)

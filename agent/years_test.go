@@ -91,7 +91,7 @@ func (h *fleetHost) wrongClock(offset, lasts time.Duration) {
 }
 
 func TestElevenYears(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	withQuickFleet(t, 2, func(t *testing.T, f *quickFleet) {
 		began, all := time.Now(), f.hosts
 		expect := func(when string, done []string, want ...string) {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestFiftyHostsStartSplitAndHealOverALossyNetwork(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	inFleet(t, 50, func(t *testing.T, f *testFleet) {
 		f.net.SetFaults(clustertest.Faults{Loss: 0.05, Reorder: 0.2, ReorderBy: 20 * time.Millisecond, Duplicate: 0.02, Delay: time.Millisecond, Jitter: 2 * time.Millisecond})
 		hosts := f.addMany(50)

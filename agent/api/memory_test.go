@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	goruntime "runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"strconv"
@@ -161,6 +162,7 @@ func measure(name string, do func() (*http.Response, error)) (code int, text str
 // Every payload goes to the routes with the most handling, and every other route gets some of them. With PICKET_SOAK=1 every route gets all.
 func TestRequestsStayBelowTheMemoryCap(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // measure also watches the size of the heap
 	g, soak := newTarget(t), os.Getenv("PICKET_SOAK") != ""
 	all := payloads()
 	for i, e := range g.entries {

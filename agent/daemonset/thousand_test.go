@@ -287,7 +287,7 @@ func TestThousandHosts(t *testing.T) {
 	type cost struct{ messages, bytes float64 }
 	for _, percent := range []int{0, 10} {
 		var first cost
-		for _, n := range []int{10, 100, 1000} {
+		for _, n := range []int{10, 100, longtest.Size(300, 1000)} {
 			budget := max(1, n*percent/100)
 			f := newLargeFleet(n, budget)
 			f.run()

@@ -29,3 +29,11 @@ func SkipUnlessEnabled(t *testing.T) {
 		t.Skip("a large simulation: set PICKET_LONG=1, or use make test")
 	}
 }
+
+// SkipUnlessSoak marks the calling test as a long campaign.
+func SkipUnlessSoak(t *testing.T) {
+	t.Helper()
+	if !Soak() {
+		t.Skip("a long campaign: set PICKET_SOAK=1, or use make soak")
+	}
+}

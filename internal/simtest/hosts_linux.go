@@ -2,7 +2,7 @@ package simtest
 
 import (
 	"os"
-	"runtime"
+	goruntime "runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"testing"
@@ -20,7 +20,7 @@ func RunHosts(t *testing.T, f func(*testing.T)) {
 	if !parallel.Load() {
 		prepareProcess(t, longtest.Enabled())
 		if !longtest.Soak() { // a second thread mostly spins while virtual time advances
-			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+			defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1))
 		}
 	}
 	Run(t, f)

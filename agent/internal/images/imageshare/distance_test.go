@@ -111,6 +111,9 @@ func TestSites(t *testing.T) {
 		"two, and a host that brings a part to one of them goes": {2, false, func(f *testFleet) { f.bringing().die() }},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "two" {
+				longtest.SkipUnlessSoak(t)
+			}
 			simtest.Run(t, func(t *testing.T) {
 				f := newTestFleet(t, 200)
 				defer f.close()

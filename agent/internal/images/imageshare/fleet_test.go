@@ -17,7 +17,7 @@ import (
 func TestFiveHundredHosts(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	one := time.Duration(float64(imageSize) / registrySpeed * float64(time.Second))
-	for _, n := range []int{5, 50, 500} {
+	for _, n := range longtest.Size([]int{5, 50}, []int{5, 50, 500}) {
 		simtest.Run(t, func(t *testing.T) {
 			f := newTestFleet(t, n)
 			defer f.close()
