@@ -53,9 +53,8 @@ fleet: deps build
 fleet-down stop:
 	@go run ./scripts/run fleet-down
 
-# Fewer garbage collections make the linker and the tests cheaper. To cache a result, go test would examine every file that a simulation has
-# opened, which takes a minute.
-UNCACHED = GOGC=400 $(GOTEST) -count 1
+# To cache a result, go test would examine every file that a simulation has opened, which takes a minute.
+UNCACHED = $(GOTEST) -count 1
 
 check: lint
 	$(UNCACHED) $(PACKAGES)
