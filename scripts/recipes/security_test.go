@@ -122,7 +122,9 @@ func stolenAuthority(r *reader) {
 
 	// An authority of rotate-ca is not that of a new fleet.
 	backUpWithKey(r)
-	reinstallAll(r, func(h *lab.Host) { r.run(r.forHost(h, r.printedIn(recovery, "A failed disk with offline certificates", "pki host"))) })
+	reinstallAll(r, func(h *lab.Host) {
+		r.run(r.forHost(h, r.printedIn(recovery, "A failed disk with offline certificates", "pki host")))
+	})
 }
 
 // followRotation does what picket pki rotate-ca prints, until it prints a text.
