@@ -67,7 +67,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
 	if !d.Known || (m.hosts.Status.GoingDown || m.isBehind(name)) && m.localPods.Pods.ByUID.HasActive(name) {
-		return // nothing is known of the DaemonSet, or its pods are about to be stopped
+		return // the DaemonSet is unknown or outdated, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{
 		m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now),
