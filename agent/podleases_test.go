@@ -400,13 +400,16 @@ func TestKeeperChecksRelayedRequests(t *testing.T) {
 		if got := send(f.caller(pki.User{Name: "host-03", Role: pki.Viewer}).http.Transport, "GET", lease, "default/default"); !strings.Contains(got, "only hosts") {
 			t.Errorf("a user with a host's name: %s", got)
 		}
-		var last string
+		admitted, began := 0, time.Now()
 		for range 70 {
-			last = send(relay, "PUT", lease, "default/default")
+			if !strings.HasPrefix(send(relay, "PUT", lease, "default/default"), "429") {
+				admitted++
+			}
 			send(relay, "GET", lease, "default/unused")
 		}
-		if !strings.HasPrefix(last, "429") || audit.count() == atStart || audit.count() > atStart+12 {
-			t.Errorf("after many requests, there are %d audit lines, and a write gets %s", audit.count(), last)
+		most := min(69, 50+int(5*time.Since(began).Seconds())) // the burst, and five per second
+		if admitted > most || audit.count() == atStart || audit.count() > atStart+12 {
+			t.Errorf("after many requests, there are %d audit lines and %d admitted writes; want at most %d writes", audit.count(), admitted, most)
 		}
 		if err := door.changeNodeOf("host-03", func(n *corev1.Node) {
 			n.Spec.Taints = []corev1.Taint{{Key: "broken", Effect: corev1.TaintEffectNoExecute}}
