@@ -114,7 +114,9 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 	callCtx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	response, err := r.client.TaskService().Metrics(callCtx, &tasks.MetricsRequest{})
-	complete := err == nil && callCtx.Err() == nil
+	// At the deadline containerd answers with what it has, possibly before the context has noticed.
+	deadline, _ := callCtx.Deadline()
+	complete := err == nil && time.Now().Before(deadline)
 	for _, m := range response.GetMetrics() {
 		if id, ok := known[m.ID]; ok {
 			s, err := decodeUsage(m)
