@@ -5,6 +5,7 @@ package runtime_test
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -90,7 +91,9 @@ func TestEachLostRuleComesBack(t *testing.T) {
 			return nil
 		}
 		for _, rule := range before {
-			run(t, "sh", "-c", iptables+" --table nat "+strings.Replace(rule, "-A", "--delete", 1))
+			eventually(t, func() error { // the last repair may still be replacing this rule
+				return exec.CommandContext(t.Context(), "sh", "-c", iptables+" --table nat "+strings.Replace(rule, "-A", "--delete", 1)).Run()
+			})
 			eventually(t, back)
 		}
 	}

@@ -206,6 +206,10 @@ func process(t testing.TB, host *apitest.Host, args ...string) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The race detector does not see that a child's requests follow the test's changes to the server, but it orders reads after writes.
+	if err := os.WriteFile(os.DevNull, []byte{0}, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	cmd := exec.CommandContext(t.Context(), self, args...)
 	cmd.Args[0] = "picket"
 	cmd.Env = append(os.Environ(), "PICKET_SOCKET="+host.Socket, "HOME="+t.TempDir(), "XDG_CACHE_HOME=")
