@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/finding"
 )
 
@@ -222,8 +224,7 @@ func (a *Agent) gossipKeysTask() periodicTask {
 	started := false
 	return periodicTask{interval: gossipKeysInterval, atStart: true, run: func(ctx context.Context) error {
 		now, _ := os.Stat(a.cfg.Cluster.GossipKeys) // ReloadKeys reports a missing file
-		same := now == nil && seen == nil || now != nil && seen != nil && os.SameFile(seen, now) && seen.ModTime().Equal(now.ModTime()) && seen.Size() == now.Size() && seen.Mode() == now.Mode()
-		if started && same {
+		if started && file.Unchanged(seen, now) {
 			return nil
 		}
 		started, seen = true, now
@@ -257,6 +258,19 @@ func (m *certManager) clockTask() periodicTask {
 			core.Signal(m.trust.reloaded)
 		}
 		last = now
+		return nil
+	}}
+}
+
+// renewalKeyTask has the certificates checked again when the renewal key changes, which may be copied after the other files.
+func (m *certManager) renewalKeyTask() periodicTask {
+	var seen os.FileInfo
+	return periodicTask{interval: healthInterval, run: func(context.Context) error {
+		now, _ := os.Stat(filepath.Join(m.cfg.API.PKI, pki.FileRenewKey)) // the check reports an unusable file
+		if !file.Unchanged(seen, now) {
+			core.Signal(m.trust.reloaded)
+		}
+		seen = now
 		return nil
 	}}
 }

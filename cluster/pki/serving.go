@@ -146,7 +146,7 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	s.mu.Lock()
 	s.lastCheck = time.Now()
 	s.mu.Unlock()
-	unchanged := slices.EqualFunc(now, s.fileInfos, isUnchanged)
+	unchanged := slices.EqualFunc(now, s.fileInfos, file.Unchanged)
 	// An earlier certificate may be valid after the clock was set back.
 	wasAhead := s.ahead
 	s.ahead = s.now().Before(s.id.Certificate.Leaf.NotBefore)
@@ -183,11 +183,4 @@ func (s *Serving) statFiles() []os.FileInfo {
 		infos = append(infos, info)
 	}
 	return infos
-}
-
-func isUnchanged(a, b os.FileInfo) bool {
-	if a == nil || b == nil {
-		return a == nil && b == nil
-	}
-	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && a.Mode() == b.Mode()
 }

@@ -159,9 +159,9 @@ func stolenRenewalKey(r *reader) {
 	doors := r.hosts[:2]
 	distribute := func() *pki.Renewer {
 		r.copy("fleet/ca.crt", r.hosts...)
-		r.copy("fleet/renew.key", doors...)
 		trusted := strings.Join(r.identity(r.door).Trusted(), ",")
 		r.waitForAnnotation(pki.AnnotationAuthorities, func(*lab.Host) string { return trusted })
+		r.copy("fleet/renew.key", doors...) // after the doors have found that their old key does not match
 		renewer, err := pki.ReadRenewer(r.path("fleet"))
 		r.must(err)
 		return renewer
