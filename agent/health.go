@@ -64,7 +64,7 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 	return func(ctx context.Context, unsaved error) {
 		var results []checkResult
 		if unsaved == nil { // these would block on a disk that hangs
-			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed())
+			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed(), a.loop.recovery.MarkWrite.RetryFailed())
 			results = []checkResult{
 				{condition.AuditLogFailed, "CannotWrite", a.audit.Resume()},
 				{condition.DashboardCertificateInvalid, "InvalidCertificate", a.cfg.Dashboard.certificateError()},

@@ -358,3 +358,27 @@ func TestLoopDuringASnapshotAtTheLimits(t *testing.T) {
 	}
 	t.Logf("the snapshot took %s; the longest wait for the loop was %s", time.Since(began), longest)
 }
+
+// The first recovery signs the objects again, so the other hosts know higher generations than the snapshot and the backup.
+func TestASecondRecoveryBeforeTheDoorMeetsItsHosts(t *testing.T) {
+	withQuickFleet(t, 1, func(_ *testing.T, f *quickFleet) {
+		h := f.door
+		h.after(time.Minute)
+		for range 3 {
+			signed, err := h.loop.Store.ResignAll([]string{"Secret/default/unused"}, objects.SameGeneration)
+			f.must(err)
+			h.loop.Fleet.Send(signed)
+		}
+		h.after(time.Minute)
+		f.net.Partition([]string{"host-01"}, []string{"host-02"})
+		h.restartAfter(func() error { return os.Remove(h.cfg.data().statePath()) })
+		h.expectMissing(losses.Request{}, "")
+		f.net.Heal()
+		h.after(2 * time.Minute)
+		h.awaitStatus("Secret/default/unused.* => picket recover")
+		h.expectMissing(losses.Request{}, "")
+		h.after(2 * time.Minute)
+		f.expectHealth()
+		f.expectReplication(h)
+	})
+}

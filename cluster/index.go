@@ -14,14 +14,14 @@ type objectIndex struct {
 	auth      Authenticator // interns the credentials; may be nil
 	deletions Deletions
 
-	mu                 sync.RWMutex // guards the fields below
-	objects            map[string]Object
-	byOrigin           map[string][]string // keys of each origin's objects
-	tree               *merkle.Tree
-	notReplicated      map[string]bool   // keys of the objects that are not in the tree
-	unsaved            map[string]bool   // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
-	awaitedGenerations map[string]uint64 // generations of private objects that wait for their content; the next write is above them
-	damaged            map[string]damagedRecord
+	mu              sync.RWMutex // guards the fields below
+	objects         map[string]Object
+	byOrigin        map[string][]string // keys of each origin's objects
+	tree            *merkle.Tree
+	notReplicated   map[string]bool    // keys of the objects that are not in the tree
+	unsaved         map[string]bool    // keys of the objects that are only in memory, see ApplyUnsaved; changed with writing held too
+	awaitedVersions map[string]Version // of private objects that wait for their content; the next write is above them
+	damaged         map[string]damagedRecord
 }
 
 // damagedRecord describes a record that cannot be read. The record stays on disk until its key is written again.
@@ -48,8 +48,8 @@ func (x *objectIndex) removeObject(key string) {
 	delete(x.notReplicated, key)
 	delete(x.damaged, key)
 	delete(x.unsaved, key)
-	if x.awaitedGenerations[key] <= x.deletions.entryOf(key).generation {
-		delete(x.awaitedGenerations, key)
+	if x.awaitedVersions[key].Generation <= x.deletions.entryOf(key).generation {
+		delete(x.awaitedVersions, key)
 	}
 }
 
@@ -165,7 +165,7 @@ func (x *objectIndex) getReplicated(key string) (Object, bool) {
 func (x *objectIndex) awaitedGeneration(key string) uint64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.awaitedGenerations[key]
+	return x.awaitedVersions[key].Generation
 }
 
 func (x *objectIndex) isSaved(key string) bool {

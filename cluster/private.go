@@ -61,7 +61,7 @@ func (p *Privacy) needsContent(o Object) bool {
 }
 
 // awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that
-// content, so that the old content stays in use. In that case it records the awaited generation.
+// content, so that the old content stays in use. In that case it records the awaited version.
 func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	if lacks = s.privacy.needsContent(o); !lacks {
 		return false, false
@@ -69,7 +69,9 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	current, ok := s.Get(o.Key)
 	if waits = ok && !current.Withheld && !current.Deleted; waits {
 		s.mu.Lock()
-		s.awaitedGenerations[o.Key] = max(s.awaitedGenerations[o.Key], o.Version.Generation)
+		if o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
+			s.awaitedVersions[o.Key] = o.Version
+		}
 		s.mu.Unlock()
 	}
 	return true, waits
@@ -93,11 +95,11 @@ func (s *Store) Lacking() []Object {
 	return slices.DeleteFunc(withheld, func(o Object) bool { return !s.privacy.needsContent(o) })
 }
 
-// Awaited returns the generations, by key, that this host has not stored because no host has sent their content. It keeps the previous ones.
-func (s *Store) Awaited() map[string]uint64 {
+// Awaited returns the versions, by key, that this host has not stored because no host has sent their content. It keeps the previous ones.
+func (s *Store) Awaited() map[string]Version {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return maps.Clone(s.awaitedGenerations)
+	return maps.Clone(s.awaitedVersions)
 }
 
 // Spare returns the private objects whose contents this host has and no longer needs.

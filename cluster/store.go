@@ -61,7 +61,7 @@ type Store struct {
 func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error) {
 	s := &Store{stateFile: stateFile{db: db, path: db.Path()}, origin: origin, now: now, chains: ownChains{}, objectIndex: objectIndex{
 		objects: map[string]Object{}, byOrigin: map[string][]string{}, tree: merkle.New(), notReplicated: map[string]bool{},
-		unsaved: map[string]bool{}, awaitedGenerations: map[string]uint64{}, damaged: map[string]damagedRecord{},
+		unsaved: map[string]bool{}, awaitedVersions: map[string]Version{}, damaged: map[string]damagedRecord{},
 	}}
 	s.updates.keys, s.updates.signal = map[string]bool{}, make(chan struct{}, 1)
 	s.replacedLog = replacedLog{file: &s.stateFile, index: &s.objectIndex, privacy: &s.privacy, now: now, lost: map[string][]Version{}}
@@ -238,8 +238,8 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 		s.setReplicated(o, true)
 		delete(s.damaged, o.Key)
 		delete(s.unsaved, o.Key)
-		if o.Version.Generation >= s.awaitedGenerations[o.Key] {
-			delete(s.awaitedGenerations, o.Key)
+		if o.Version.Generation >= s.awaitedVersions[o.Key].Generation {
+			delete(s.awaitedVersions, o.Key)
 		}
 	}
 	s.updateLost(objects, replaced)

@@ -44,5 +44,5 @@ func (m *Manager) IsContentLost(key string) bool {
 // lacksContent also covers a later version, which is not stored without its content.
 func (m *Manager) lacksContent(key string) bool {
 	o, _ := m.Store.Get(key)
-	return o.Withheld || m.Store.Awaited()[key] > 0
+	return o.Withheld || m.Store.Awaited()[key].Generation > 0
 }

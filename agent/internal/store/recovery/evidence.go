@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -82,9 +84,14 @@ func (m *Manager) markState(entries []entry) {
 		}
 	}
 	mark := hostfiles.Mark{Created: m.State.Created.UTC(), Key: last.Key, Generation: last.Generation}
-	if err := mark.Write(m.Fleet.Settings.PKIDir); err != nil {
-		m.Log.Warn("cannot record that this host has a state file, so its loss may go unnoticed", "error", err)
-	}
+	_ = m.MarkWrite.Do(func() error { // the agent's health check retries and reports it
+		dir := m.Fleet.Settings.PKIDir
+		if err := mark.Write(dir); err != nil {
+			return fmt.Errorf("cannot record that this host has a state file, so its loss may go unnoticed: %w",
+				cmp.Or(health.ExplainImmutable(dir), health.ExplainImmutable(filepath.Join(dir, hostfiles.StateMark)), err))
+		}
+		return nil
+	})
 }
 
 func (m *Manager) settleState() {
@@ -278,6 +285,12 @@ func (m *Manager) survey(lost []string) losses.Survey {
 		o, _ := m.Store.Get(key)
 		items[key] = losses.Item{Key: key, Source: losses.Nowhere, Author: o.Author, Door: o.Origin, Time: o.Time}
 	}
+	for _, key := range m.awaitedCopies() {
+		if item, listed := items[key]; listed {
+			item.Source = losses.OtherHosts
+			items[key] = item
+		}
+	}
 	for _, e := range m.behind {
 		item := losses.Item{Key: e.Key, Source: losses.Nowhere, Deleted: e.Deleted, Author: e.Author, Time: e.Time}
 		if m.canRestore(e) {
@@ -301,6 +314,16 @@ func (m *Manager) survey(lost []string) losses.Survey {
 	}
 	s.ID = fmt.Sprintf("%x", sha256.Sum256(versions))
 	return s
+}
+
+// awaitedCopies returns the objects of which other hosts know a later version with the content that this host has.
+func (m *Manager) awaitedCopies() (keys []string) {
+	for key, v := range m.Store.Awaited() {
+		if o, _ := m.Store.Get(key); o.Version.Hash == v.Hash {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 func (m *Manager) canRestore(e entry) bool {

@@ -84,6 +84,9 @@ func (m *Manager) apply(ctx context.Context, r losses.Request, saved backup.File
 		}
 		m.review()
 	}
+	if err := m.supersedeAwaited(m.awaitedCopies()); err != nil {
+		return err
+	}
 	giveUp := r.AcceptLoss || r.Discard
 	if err := m.deleteWithheld(giveUp, r.Author); err != nil || !giveUp {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -47,6 +48,8 @@ type Manager struct {
 	Config
 	// Wake signals that Step should be called now.
 	Wake chan struct{}
+	// MarkWrite is the last write of the hostfiles.Mark.
+	MarkWrite health.Retry
 
 	changed atomic.Bool // a tracked object has changed since the last Step
 	waiting atomic.Bool // any news may change what is reported
@@ -183,7 +186,7 @@ func (m *Manager) Restored(ctx context.Context, list []backup.Object) error {
 		var keys []string
 		awaited := m.Store.Awaited()
 		for _, o := range list {
-			if generation, ok := awaited[o.Key]; ok && o.Generation >= generation {
+			if v, ok := awaited[o.Key]; ok && o.Generation >= v.Generation {
 				keys = append(keys, o.Key)
 			}
 		}
