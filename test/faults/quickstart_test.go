@@ -50,7 +50,7 @@ func newQuickFleet(t *testing.T, hosts, doors int) *quickFleet {
 // change writes the next version of the Secrets, waits for the doors' snapshots, and takes a backup.
 func (f *quickFleet) change() {
 	f.version++
-	f.mustShell(f.witness, fmt.Sprintf(`for name in web unused; do picket patch secret $name -p '{"data":{"token":"%04d"}}'; done &&
+	f.mustShell(f.witness, fmt.Sprintf(`for name in web unused; do picket patch secret $name -p '{"data":{"token":"MD%02d"}}'; done &&
 		picket create configmap change-%[1]d`, f.version))
 	f.Eventually("all hosts have the change", f.checkObjects)
 	for _, h := range f.doors {
@@ -68,7 +68,7 @@ func (f *quickFleet) change() {
 // checkObjects returns an error unless all running hosts have the current version of all objects that they should have.
 func (f *quickFleet) checkObjects() error {
 	for _, h := range f.running() {
-		names, want := []string{"ds/web", "secret/web"}, fmt.Sprintf("%04d", f.version)
+		names, want := []string{"ds/web", "secret/web"}, fmt.Sprintf("MD%02d", f.version)
 		if slices.Contains(f.doors, h) {
 			names, want = append(names, "secret/unused", fmt.Sprint("configmap/change-", f.version)), want+" "+want
 		}
