@@ -194,7 +194,7 @@ func (c *crashes) expires(path string) bool {
 func cgroupsOf(uids []string) (n int) {
 	for _, uid := range uids {
 		for _, root := range []string{"/sys/fs/cgroup/*", "/sys/fs/cgroup"} {
-			found, _ := filepath.Glob(root + "/picket/pod" + uid) // the pattern is well-formed
+			found, _ := filepath.Glob(root + "/picket/kubepods/pod" + uid) // the pattern is well-formed
 			n += len(found)
 		}
 	}

@@ -52,8 +52,8 @@ func (h *host) cgroupFile(c runtime.ContainerConfig, above int, v1, v2 string) s
 
 // podCgroups are the cgroups that a pod has, of whichever driver.
 func podCgroups(uid string) (found []string) {
-	slice := "picket.slice/picket-pod" + strings.ReplaceAll(uid, "-", "_") + ".slice"
-	for _, pattern := range []string{"/sys/fs/cgroup/*/picket/pod" + uid, "/sys/fs/cgroup/picket/pod" + uid, "/sys/fs/cgroup/" + slice} {
+	slice := "picket.slice/picket-kubepods.slice/picket-kubepods-pod" + strings.ReplaceAll(uid, "-", "_") + ".slice"
+	for _, pattern := range []string{"/sys/fs/cgroup/*/picket/kubepods/pod" + uid, "/sys/fs/cgroup/picket/kubepods/pod" + uid, "/sys/fs/cgroup/" + slice} {
 		dirs, _ := filepath.Glob(pattern)
 		found = append(found, dirs...)
 	}

@@ -173,7 +173,7 @@ func (h *host) newPod() runtime.PodConfig {
 	uid := uuid.NewString()
 	h.pods = append(h.pods, uid)
 	p := runtime.PodConfig{
-		UID: uid, Namespace: "default", Name: "web", HostNetwork: true, HostIPC: true, CgroupParent: "/picket/pod" + uid,
+		UID: uid, Namespace: "default", Name: "web", HostNetwork: true, HostIPC: true, CgroupParent: "/picket/kubepods/pod" + uid,
 	}
 	h.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)

@@ -37,7 +37,7 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 		return PodStatus{}, err
 	}
 	if p.Resources != nil {
-		if err := r.cgroups.LimitPod(ctx, p.cgroupParent(), cgroup.Limits(*p.Resources)); err != nil {
+		if err := r.cgroups.LimitPod(ctx, p.cgroupParent(r.cgroups), cgroup.Limits(*p.Resources)); err != nil {
 			return PodStatus{}, err
 		}
 	}
@@ -105,7 +105,11 @@ func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	if err := r.images.Volumes.Release(ctx, p.UID); err != nil {
 		return err
 	}
-	return r.cgroups.RemovePod(ctx, p.cgroupParent())
+	parent := p.cgroupParent(r.cgroups)
+	if err := r.cgroups.RemovePod(ctx, parent); err != nil || p.cgroupParent(r.cgroups) == parent {
+		return err
+	}
+	return r.cgroups.RemovePod(ctx, p.cgroupParent(r.cgroups)) // after a downgrade, a pod can have both default cgroups
 }
 
 // PodUIDs lists the pods that have resources other than containers on this host, such as namespaces or volumes.

@@ -131,7 +131,7 @@ func (b *specBuilder) reaperSpec(ctx context.Context, key string, p PodConfig) (
 	if err := b.specNamespaces(s, ContainerConfig{Pod: p}); err != nil {
 		return nil, err
 	}
-	s.Linux.CgroupsPath = b.cgroups.Path(p.cgroupParent(), key)
+	s.Linux.CgroupsPath = b.cgroups.Path(p.cgroupParent(b.cgroups), key)
 	b.cgroups.Apply(s.Linux, cgroup.Limits{CPUShares: 2})
 	return typeurl.MarshalAny(s)
 }

@@ -272,7 +272,7 @@ func TestKilledWithReapers(t *testing.T) {
 		if round%2 == 0 {
 			for _, uid := range uids {
 				p := h.newPod()
-				p.UID, p.CgroupParent, p.ShareProcessNamespace = uid, "/picket/pod"+uid, true
+				p.UID, p.CgroupParent, p.ShareProcessNamespace = uid, "/picket/kubepods/pod"+uid, true
 				h.eventually("it is set up", func() error { _, err := h.SetUpPod(t.Context(), p); return err })
 			}
 		}

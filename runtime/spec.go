@@ -72,7 +72,7 @@ func (b *specBuilder) containerSpec(ctx context.Context, key string, c Container
 	if err := b.specMounts(s, c, b.cfg.declaredVolumes(key, c, img)); err != nil {
 		return nil, err
 	}
-	s.Linux.CgroupsPath = b.cgroups.Path(c.Pod.cgroupParent(), key)
+	s.Linux.CgroupsPath = b.cgroups.Path(c.Pod.cgroupParent(b.cgroups), key)
 	b.cgroups.Apply(s.Linux, cgroup.Limits(c.Resources))
 	return s, nil
 }
@@ -182,6 +182,7 @@ func (b *specBuilder) specMounts(s *oci.Spec, c ContainerConfig, declared []Moun
 		return taken[m.Destination] || taken["/dev"] && strings.HasPrefix(m.Destination, "/dev/")
 	})
 	for _, m := range mounts {
+		m.Source = b.cfg.resolveSocketAlias(m.Source)
 		translated, err := specMount(s, m)
 		if err != nil {
 			return err

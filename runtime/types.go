@@ -30,14 +30,15 @@ type PodConfig struct {
 	// Hostname is set in the pod's own UTS namespace; with HostNetwork the host's name stays.
 	Hostname string
 	Ports    []PortMapping
-	// CgroupParent is the pod's cgroup, relative to the root of every hierarchy, e.g. "/picket/pod<uid>".
+	// CgroupParent is the pod's cgroup, relative to the root of every hierarchy. The default is "/picket/kubepods/pod<uid>", or
+	// "/picket/pod<uid>" if that exists.
 	CgroupParent string
 	// Resources are the limits of that cgroup, without OOMScoreAdj; nil sets none.
 	Resources *Resources
 	Sysctls   map[string]string
 }
 
-func (p PodConfig) cgroupParent() string { return cmp.Or(p.CgroupParent, cgroup.Parent(p.UID)) }
+func (p PodConfig) cgroupParent(h cgroup.Host) string { return cmp.Or(p.CgroupParent, h.Parent(p.UID)) }
 
 // PortMapping publishes a port of the pod on the host (CNI portmap).
 type PortMapping struct {

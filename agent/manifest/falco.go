@@ -7,11 +7,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const (
-	falcoConfigKey = "falco.yaml"
-	// falcoDefaultSocket is the default of Falco's containerd engine. It belongs to a second containerd that only Bottlerocket has.
-	falcoDefaultSocket = "/run/host-containerd/containerd.sock"
-)
+const falcoConfigKey = "falco.yaml"
 
 // falcoPlugin is the part of a plugin's entry in Falco's configuration that selects containerd's sockets.
 type falcoPlugin struct {
@@ -28,10 +24,10 @@ type falcoPlugin struct {
 
 func (p falcoPlugin) seesContainers() bool {
 	engine := p.InitConfig.Engines.Containerd
-	return (engine.Enabled == nil || *engine.Enabled) && slices.ContainsFunc(engine.Sockets, func(s string) bool { return s != falcoDefaultSocket })
+	return (engine.Enabled == nil || *engine.Enabled) && len(engine.Sockets) > 0
 }
 
-// checkFalco warns if a ConfigMap lets Falco ask only the CRI for containers, as its chart does by default. The DaemonSet does not show this:
+// checkFalco warns if a ConfigMap lets Falco ask only the CRI for containers. The DaemonSet does not show this:
 // it mounts containerd's socket in either case, and Falco runs without an error.
 func (d *linter) checkFalco(data map[string]string) {
 	text, ok := data[falcoConfigKey]
@@ -44,7 +40,7 @@ func (d *linter) checkFalco(data map[string]string) {
 	_ = yaml.Unmarshal([]byte(text), &config) // the init_config of another plugin may be a string; decoding continues after it
 	if slices.ContainsFunc(config.Plugins, func(p falcoPlugin) bool { return p.Name == "container" && !p.seesContainers() }) {
 		d.warn(field.NewPath("data").Key(falcoConfigKey), "picket does not run containers through the CRI, so Falco's alerts will not show the pod "+
-			"and image: enable Falco's containerd engine with containerd's socket (in the Helm chart, set "+
-			"collectors.containerEngine.engines.containerd.sockets={/run/containerd/containerd.sock})")
+			"and image: enable Falco's containerd engine with containerd's socket (in the Helm chart, keep the defaults of "+
+			"collectors.containerEngine.engines.containerd)")
 	}
 }

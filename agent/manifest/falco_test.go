@@ -11,7 +11,7 @@ func TestWarnsOfFalcoWithoutContainerd(t *testing.T) {
 		return "plugins: [{name: json, init_config: ''}, {name: container, init_config: {engines: {containerd: {" + text + "}}}}]"
 	}
 	for config, warns := range map[string]bool{
-		engine("enabled: true, sockets: [/run/host-containerd/containerd.sock]"): true,
+		engine("enabled: true, sockets: [/run/host-containerd/containerd.sock]"): false,
 		engine("enabled: false, sockets: [/run/containerd/containerd.sock]"):     true,
 		engine(""): true,
 		engine("enabled: true, sockets: [/run/containerd/containerd.sock]"):    false,

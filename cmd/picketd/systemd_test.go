@@ -191,7 +191,7 @@ func TestSlicesOutlastTheAgent(t *testing.T) {
 		}
 		return strings.Contains(about, "Conflicts: shutdown.target")
 	}
-	for _, slice := range []string{"picket.slice", "picket-pod1_2.slice"} {
+	for _, slice := range []string{"picket.slice", "picket-pod1_2.slice", "picket-kubepods.slice", "picket-kubepods-pod1_2.slice"} {
 		if stoppedIn(units, slice) {
 			t.Errorf("a shutdown stops %s", slice)
 		}

@@ -203,7 +203,7 @@ func powerOff(host string, containerd *runtimetest.Containerd) error {
 	pods, _ := filepath.Glob(filepath.Join(run, "pods", "*"))
 	errs := make([]error, 0, len(pods)+1)
 	for _, pod := range pods {
-		errs = append(errs, removeCgroup("picket/pod"+filepath.Base(pod)))
+		errs = append(errs, removeCgroup("picket/kubepods/pod"+filepath.Base(pod)), removeCgroup("picket/pod"+filepath.Base(pod)))
 	}
 	if err := errors.Join(append(errs, unmountBelow(host))...); err != nil {
 		return err

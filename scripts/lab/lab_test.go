@@ -268,7 +268,7 @@ func (f fixture) leavesNothing(takeAway func() error) {
 		f.t.Error("the directory is left")
 	}
 	for _, pod := range pods {
-		if found, _ := filepath.Glob("/sys/fs/cgroup/*/picket/pod" + filepath.Base(pod)); len(found) > 0 {
+		if found, _ := filepath.Glob("/sys/fs/cgroup/*/picket/kubepods/pod" + filepath.Base(pod)); len(found) > 0 {
 			f.t.Errorf("cgroups are left: %s", found)
 		}
 	}

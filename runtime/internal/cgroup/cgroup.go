@@ -129,8 +129,47 @@ func pathExists(path string) bool {
 	return err == nil
 }
 
-// Parent returns the default cgroup of a pod.
-func Parent(podUID string) string { return "/picket/pod" + podUID }
+// The parents of the pods' cgroups. Monitors recognize pods by the word kubepods. A kubelet manages only what is below its own /kubepods.
+const (
+	podsParent   = "/picket/kubepods"
+	formerParent = "/picket" // of the pods that an earlier release has started
+)
+
+// Parent returns the default cgroup of a pod. A pod keeps the cgroup that it has.
+func (c Host) Parent(podUID string) string { return c.parentBelow(cgroupRoot, podUID) }
+
+func (c Host) parentBelow(root, podUID string) string {
+	if former := formerParent + "/pod" + podUID; c.exists(root, former) {
+		return former
+	}
+	return podsParent + "/pod" + podUID
+}
+
+// exists reports whether a pod's cgroup has been created, or has limits.
+func (c Host) exists(root, parent string) bool {
+	if c.Unified {
+		return pathExists(filepath.Join(root, c.podDir(parent))) || c.Systemd && pathExists(filepath.Join(systemdControl, sliceOf(parent)+".d"))
+	}
+	return slices.ContainsFunc([]string{"cpu", "memory", "devices"}, func(hierarchy string) bool {
+		return pathExists(filepath.Join(root, hierarchy, parent))
+	})
+}
+
+// podDir returns the directory of a pod's cgroup within a hierarchy.
+func (c Host) podDir(parent string) string {
+	if !c.Systemd || parent == "/" {
+		return parent
+	}
+	return filepath.Join(c.podDir(filepath.Dir(parent)), sliceOf(parent))
+}
+
+// containerDir is podDir for a container.
+func (c Host) containerDir(parent, key string) string {
+	if c.Systemd {
+		key = scopePrefix + "-" + key + ".scope"
+	}
+	return filepath.Join(c.podDir(parent), key)
+}
 
 // scopePrefix is how monitoring tools recognize the scopes of containerd.
 const scopePrefix = "cri-containerd"
@@ -195,12 +234,16 @@ func (c Host) RemovePod(ctx context.Context, parent string) error {
 func (c Host) Uninstall(ctx context.Context) error {
 	if c.Systemd {
 		const slice = "picket.slice"
-		if pods, _ := filepath.Glob(filepath.Join(cgroupRoot, slice, "*.slice")); len(pods) > 0 || !pathExists(filepath.Join(cgroupRoot, slice)) {
+		hasPods := func(parent string) bool {
+			pods, _ := filepath.Glob(filepath.Join(cgroupRoot, c.podDir(parent+"/pod*"))) // the pattern is well-formed
+			return len(pods) > 0
+		}
+		if hasPods(podsParent) || hasPods(formerParent) || !pathExists(filepath.Join(cgroupRoot, slice)) {
 			return nil
 		}
 		return stopSlice(ctx, slice)
 	}
-	for _, pattern := range []string{"/picket", "/*/picket"} { // cgroup v2, and v1
+	for _, pattern := range []string{podsParent, formerParent, "/*" + podsParent, "/*" + formerParent} { // cgroup v2, and v1
 		parents, _ := filepath.Glob(cgroupRoot + pattern) // the patterns are well-formed
 		for _, parent := range parents {
 			_ = os.Remove(parent) // fails if it contains pods

@@ -46,13 +46,10 @@ func lowestOOMScore() int {
 // OOMKills returns how many processes the kernel has killed in a container because memory ran out. On cgroup v2 it returns the number
 // for the whole pod, because the container's cgroup may be gone.
 func (c Host) OOMKills(podUID, key string) int {
-	pod := Parent(podUID)
+	pod := c.Parent(podUID)
 	path := filepath.Join(cgroupRoot, "memory", pod, key, "memory.oom_control")
-	switch {
-	case c.Systemd:
-		path = filepath.Join(cgroupRoot, "picket.slice", sliceOf(pod), "memory.events")
-	case c.Unified:
-		path = filepath.Join(cgroupRoot, pod, "memory.events")
+	if c.Unified {
+		path = filepath.Join(cgroupRoot, c.podDir(pod), "memory.events")
 	}
 	data, _ := os.ReadFile(path) // unreadable: only containerd reports kills
 	for line := range strings.Lines(string(data)) {
@@ -70,7 +67,7 @@ func (c Host) RestoreOOMGroup(podUID, key string) (restored bool) {
 	if !c.Systemd {
 		return false
 	}
-	path := filepath.Join(cgroupRoot, "picket.slice", sliceOf(Parent(podUID)), scopePrefix+"-"+key+".scope", "memory.oom.group")
+	path := filepath.Join(cgroupRoot, c.containerDir(c.Parent(podUID), key), "memory.oom.group")
 	value, _ := os.ReadFile(path) // missing if the container does not run
 	return string(value) == "0\n" && os.WriteFile(path, []byte("1"), 0) == nil
 }

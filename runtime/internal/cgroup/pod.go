@@ -39,7 +39,7 @@ func (c Host) LimitPod(ctx context.Context, parent string, limits Limits) error 
 // cgroupFile is a value for a file of a cgroup.
 type cgroupFile struct {
 	controller string
-	cgroup     string // "/picket/pod<uid>"
+	cgroup     string // "/picket/kubepods/pod<uid>"
 	name       string
 	value      string
 }

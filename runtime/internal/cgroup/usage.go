@@ -20,10 +20,7 @@ type Usage struct {
 func (c Host) Usage(podUID, key string) (Usage, error) { return c.usageBelow(cgroupRoot, podUID, key) }
 
 func (c Host) usageBelow(root, podUID, key string) (u Usage, err error) {
-	dir := filepath.Join(Parent(podUID), key)
-	if c.Systemd {
-		dir = filepath.Join("picket.slice", sliceOf(Parent(podUID)), scopePrefix+"-"+key+".scope")
-	}
+	dir := c.containerDir(c.parentBelow(root, podUID), key)
 	read := func(hierarchy, file string) string {
 		data, failure := os.ReadFile(filepath.Join(root, hierarchy, dir, file))
 		err = cmp.Or(err, failure)

@@ -2,6 +2,7 @@ package cgroup
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -29,5 +30,24 @@ func TestUsage(t *testing.T) {
 		if _, err := host.usageBelow(root, "1-2", "other"); err == nil {
 			t.Errorf("%+v: a missing cgroup is no error", host)
 		}
+	}
+}
+
+func TestAPodKeepsItsCgroup(t *testing.T) {
+	root := t.TempDir()
+	for _, dir := range []string{"cpu/picket/podold", "picket/podold", "picket.slice/picket-podold.slice"} {
+		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	systemd := Host{Unified: true, Systemd: true}
+	for _, h := range []Host{{}, {Unified: true}, systemd} {
+		if old, fresh := h.parentBelow(root, "old"), h.parentBelow(root, "new"); old != "/picket/podold" || fresh != "/picket/kubepods/podnew" {
+			t.Errorf("%+v: %s and %s", h, old, fresh)
+		}
+	}
+	const want = "/picket.slice/picket-kubepods.slice/picket-kubepods-pod1_2.slice/cri-containerd-c.scope"
+	if got := systemd.containerDir("/picket/kubepods/pod1-2", "c"); got != want {
+		t.Error(got)
 	}
 }
