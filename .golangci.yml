@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
           allow: [github.com/picketd/picket/internal/file$]
         logger: # every container has one, so it stays small
@@ -106,6 +106,7 @@ linters:
           files: ["**/agent/pod/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/containerid$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/file$

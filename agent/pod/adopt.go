@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/containerid"
 	"github.com/picketd/picket/internal/podreason"
 	"github.com/picketd/picket/runtime"
 )
@@ -98,7 +99,7 @@ func (d adopter) restoreCheckpoint() {
 		if !ok {
 			continue
 		}
-		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, shortID(d.pod, c.spec.Name, k.Attempt)), k.Inputs
+		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, containerid.Short(d.pod, c.spec.Name, k.Attempt)), k.Inputs
 		c.terminated, c.last, c.startedAt = k.Terminated, k.Last, k.StartedAt
 		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.clampTo(d.now)
 		if latest := d.now.Add(restartDelayMax); c.notBefore.After(latest) {

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // payloadFile is one file of a configMap, secret, downwardAPI or projected volume.
@@ -26,7 +29,8 @@ type payload map[string]payloadFile
 //	key -> ..data/key
 //	..data -> ..2026_01_02_15_04_05.123456
 //
-// Renaming a new ..data over the old one changes all files at once.
+// Renaming a new ..data over the old one changes all files at once. A directory that has a mount point is a real one, and has links for its
+// files: the kernel would detach a mount in the content when that is replaced.
 const (
 	dataLink    = "..data"
 	newDataLink = "..data_tmp"
@@ -40,7 +44,7 @@ func writePayload(dir string, want payload, own func(dir string) error) (changed
 		return false, fmt.Errorf("cannot read the volume's current content: %w", err)
 	}
 	if old != "" && sameContent(filepath.Join(dir, old), want) {
-		return false, linkNames(dir, want)
+		return false, linkNames(dir, "")
 	}
 	fresh, err := os.MkdirTemp(dir, time.Now().UTC().Format(stampLayout))
 	if err != nil {
@@ -56,10 +60,10 @@ func writePayload(dir string, want payload, own func(dir string) error) (changed
 	if err != nil {
 		return false, errors.Join(err, os.RemoveAll(fresh))
 	}
-	if err := linkNames(dir, want); err != nil {
+	if err := linkNames(dir, ""); err != nil {
 		return true, err
 	}
-	return true, removeStale(dir, filepath.Base(fresh), want)
+	return true, removeStale(dir, filepath.Base(fresh))
 }
 
 // sameContent reports whether dir holds want and nothing else. A file that cannot be read counts as different.
@@ -127,43 +131,64 @@ func swapData(dir, fresh string) error {
 	return nil
 }
 
-// linkNames creates the links that users see, one for each first path component.
-func linkNames(dir string, want payload) error {
-	for name := range want {
-		top := firstComponent(name)
-		link := filepath.Join(dir, top)
-		if _, err := os.Lstat(link); err == nil {
-			continue
+// linkNames creates the links that users see in a directory of the volume.
+func linkNames(dir, sub string) error {
+	entries, err := os.ReadDir(filepath.Join(dir, dataLink, sub))
+	if err != nil {
+		return fmt.Errorf("cannot list the volume's content: %w", err)
+	}
+	for _, e := range entries {
+		name := filepath.Join(sub, e.Name())
+		path := filepath.Join(dir, name)
+		switch info, missing := os.Lstat(path); {
+		case missing != nil:
+			err = os.Symlink(strings.Repeat("../", strings.Count(name, "/"))+filepath.Join(dataLink, name), path)
+		case info.IsDir() && e.IsDir():
+			err = linkNames(dir, name)
+		case info.Mode().IsRegular() && !e.IsDir(): // a mount point of one container, and a file for the others
+			err = copyInPlace(filepath.Join(dir, dataLink, name), path)
 		}
-		if err := os.Symlink(filepath.Join(dataLink, top), link); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("cannot link %q: %w", name, err)
 		}
 	}
 	return nil
 }
 
-func firstComponent(name string) string {
-	top, _, _ := strings.Cut(name, string(filepath.Separator))
-	return top
+// copyInPlace gives an existing file the content, owner and mode of another.
+func copyInPlace(from, to string) error {
+	var stat unix.Stat_t
+	data, err := os.ReadFile(from)
+	if err = cmp.Or(err, unix.Stat(from, &stat)); err == nil && !hasContent(to, data) {
+		err = os.WriteFile(to, data, 0)
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(os.Chown(to, int(stat.Uid), int(stat.Gid)), unix.Chmod(to, stat.Mode&^unix.S_IFMT))
 }
 
-// removeStale removes links to files that no longer exist, and every content directory but the current one.
-func removeStale(dir, current string, want payload) error {
-	keep := map[string]bool{dataLink: true, current: true}
-	for name := range want {
-		keep[firstComponent(name)] = true
-	}
-	entries, err := os.ReadDir(dir)
+// removeStale removes links to files that no longer exist, and every content directory but the current one. Mount points stay.
+func removeStale(dir, current string) error {
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || name == dataLink {
+			return err
+		}
+		path, internal := filepath.Join(dir, name), strings.HasPrefix(name, "..")
+		switch _, gone := os.Stat(filepath.Join(dir, dataLink, name)); {
+		case name == current:
+		case internal, gone != nil && e.Type() == fs.ModeSymlink:
+			err = os.RemoveAll(path)
+		case gone != nil && e.Type().IsRegular():
+			err = os.Truncate(path, 0)
+		}
+		if err == nil && internal && e.IsDir() {
+			return fs.SkipDir
+		}
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("cannot list the volume: %w", err)
-	}
-	for _, e := range entries {
-		if keep[e.Name()] {
-			continue
-		}
-		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
-			return fmt.Errorf("cannot remove the volume's old content: %w", err)
-		}
+		return fmt.Errorf("cannot remove the volume's old content: %w", err)
 	}
 	return nil
 }

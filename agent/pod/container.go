@@ -56,6 +56,9 @@ func (x *executor) prepareContainer(r resolver, a action) (runtime.ContainerConf
 	if err := r.writeFiles(x.dir, defaultHostFiles); err != nil {
 		return runtime.ContainerConfig{}, err
 	}
+	if err := x.mountUnused(volumes{r}, a.container); err != nil {
+		return runtime.ContainerConfig{}, err
+	}
 	c, err := r.containerConfig(a)
 	if err != nil {
 		return c, err
@@ -93,7 +96,6 @@ func podConfig(pod *corev1.Pod, host Host) runtime.PodConfig {
 		HostNetwork: pod.Spec.HostNetwork, HostPID: pod.Spec.HostPID, HostIPC: pod.Spec.HostIPC,
 		ShareProcessNamespace: isTrue(pod.Spec.ShareProcessNamespace),
 		Hostname:              resolver{pod: pod, host: host}.hostname(),
-		CgroupParent:          "/picket/pod" + string(pod.UID),
 		Resources:             podResources(pod),
 	}
 	if sc := pod.Spec.SecurityContext; sc != nil && len(sc.Sysctls) > 0 {
@@ -208,7 +210,7 @@ func (x *executor) containerMounts(r resolver, a action, env []string) ([]runtim
 			mounts = append(mounts, file)
 		}
 	}
-	return mounts, nil
+	return mounts, x.makeNestedMountPoints(v, mounts)
 }
 
 func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, error) {
@@ -240,6 +242,9 @@ func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, 
 	}
 	if err := createUntypedHostPath(volume.HostPath); err != nil {
 		return m, configError("%w", err)
+	}
+	if isPayload(volume) {
+		sub = inContent(m.Source, sub)
 	}
 	if m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared"); err != nil {
 		return m, configError("%w", redactPath(vm.SubPathExpr, err))

@@ -274,7 +274,7 @@ func TestPodConfig(t *testing.T) {
 	}
 	got := podConfig(pod, testHost())
 	expect(t, "hostname", got.Hostname, "web-abcde")
-	expect(t, "cgroup", got.CgroupParent, "/picket/pod"+testUID)
+	expect(t, "cgroup", got.CgroupParent, "")
 	want := []runtime.PortMapping{
 		{HostPort: 9001, ContainerPort: 82, Protocol: "tcp"}, {HostIP: "127.0.0.1", HostPort: 8080, ContainerPort: 80, Protocol: "udp"},
 	}

@@ -27,8 +27,8 @@ type executor struct {
 	// filesMu keeps status.json from being written after its directory was removed.
 	filesMu sync.Mutex
 	removed bool
-	// tokenMu is held while the token volume is written: containers are created concurrently.
-	tokenMu sync.Mutex
+	// payloadMu is held while a volume of API objects is changed: containers are created concurrently.
+	payloadMu sync.Mutex
 }
 
 // perform runs an action. The error is only for the log; the returned event passes it to the machine.
@@ -56,6 +56,8 @@ func (x *executor) perform(ctx context.Context, a action) (event, error) {
 		err := x.newVolumes(a.ips).mountAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRemounted(err, now) }, err
 	case actionRefreshVolumes:
+		x.payloadMu.Lock()
+		defer x.payloadMu.Unlock()
 		err := x.newVolumes(a.ips).refreshAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRefreshed(err, now) }, err
 	case actionReadMessage:

@@ -108,11 +108,22 @@ func (r resolver) addToken(p payload, source *corev1.ServiceAccountTokenProjecti
 	if err != nil {
 		return err
 	}
-	if sc := r.pod.Spec.SecurityContext; sc != nil {
-		defaults.user = cmp.Or(defaults.user, sc.RunAsUser)
-	}
+	defaults.user = cmp.Or(defaults.user, podUser(&r.pod.Spec))
 	p[path.Clean(source.Path)] = defaults.newFile([]byte(token), nil, source.User)
 	return nil
+}
+
+// podUser returns the user that all containers run as, or else the pod's runAsUser.
+func podUser(spec *corev1.PodSpec) (common *int64) {
+	inherited := ptr.Deref(spec.SecurityContext, corev1.PodSecurityContext{}).RunAsUser
+	for i, c := range podspec.Containers(spec) {
+		user := cmp.Or(ptr.Deref(c.SecurityContext, corev1.SecurityContext{}).RunAsUser, inherited)
+		if i > 0 && !ptr.Equal(user, common) {
+			return inherited
+		}
+		common = user
+	}
+	return common
 }
 
 // tokenPayload returns the files of tokenDir.
@@ -130,18 +141,20 @@ func (r resolver) tokenPayload() (payload, error) {
 
 // addTokenMount writes the pod's credentials to a tmpfs, and appends its mount to the container's own mounts, which take precedence.
 func (x *executor) addTokenMount(v volumes, container string, mounts []runtime.Mount) ([]runtime.Mount, error) {
-	if !v.automountsToken() || slices.ContainsFunc(mounts, func(m runtime.Mount) bool { return isInside(m.Destination, tokenDir) }) {
+	if !v.automountsToken() || slices.ContainsFunc(mounts, func(m runtime.Mount) bool {
+		return isInside(m.Destination, tokenDir) && isInside(path.Join(tokenDir, corev1.ServiceAccountTokenKey), m.Destination)
+	}) {
 		return mounts, nil
 	}
-	if parent := innermostMount(mounts, tokenDir); parent.ReadOnly { // the runtime could not create the mount point
+	if parent := innermostMount(mounts, tokenDir); parent.ReadOnly && !v.isPayloadDir(parent.Source) { // the runtime could not create the mount point
 		if x.cfg.OnEvent != nil && NeedsToken(v.pod, v.api) {
 			x.cfg.OnEvent(v.pod, corev1.EventTypeWarning, "TokenNotMounted", fmt.Sprintf("Container %s gets no service account token, because %s is "+
 				"mounted read-only: mount the volume elsewhere, or set automountServiceAccountToken to false", container, parent.Destination))
 		}
 		return mounts, nil
 	}
-	x.tokenMu.Lock()
-	defer x.tokenMu.Unlock()
+	x.payloadMu.Lock()
+	defer x.payloadMu.Unlock()
 	volume := &corev1.Volume{Name: tokenVolume}
 	content, err := v.tokenPayload()
 	if err == nil {
@@ -163,13 +176,13 @@ func innermostMount(mounts []runtime.Mount, dir string) (found runtime.Mount) {
 	return found
 }
 
-// isInside reports whether a path in a container is dir or below it. It treats /run as /var/run.
-func isInside(name, dir string) bool {
-	normalize := func(p string) string {
-		if p = strings.TrimSuffix(path.Clean(p), "/") + "/"; strings.HasPrefix(p, "/var/run/") {
-			return strings.TrimPrefix(p, "/var")
-		}
-		return p
+// isInside reports whether a path in a container is dir or below it.
+func isInside(name, dir string) bool { return strings.HasPrefix(containerDir(name), containerDir(dir)) }
+
+// containerDir returns a clean path with a final slash. It treats /var/run as /run.
+func containerDir(p string) string {
+	if p = strings.TrimSuffix(path.Clean(p), "/") + "/"; strings.HasPrefix(p, "/var/run/") {
+		return strings.TrimPrefix(p, "/var")
 	}
-	return strings.HasPrefix(normalize(name), normalize(dir))
+	return p
 }

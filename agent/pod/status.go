@@ -12,17 +12,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/qos"
 
+	"github.com/picketd/picket/internal/containerid"
 	"github.com/picketd/picket/internal/podreason"
 )
 
-// idScheme is the prefix of a container's id in a pod's status.
-const idScheme = "containerd://"
-
 // statusID returns a container's id as Kubernetes shows it.
-func statusID(id string) string { return idScheme + id }
+func statusID(id string) string { return containerid.Scheme + id }
 
 // ContainerID returns the runtime's id of a container from the containerID in a pod's status.
-func ContainerID(inStatus string) string { return strings.TrimPrefix(inStatus, idScheme) }
+func ContainerID(inStatus string) string { return strings.TrimPrefix(inStatus, containerid.Scheme) }
 
 // AttemptOf returns the attempt's number from the containerID in a pod's status. ok is false if it has none.
 //

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // volumes manages a pod's volumes below <dir>/volumes. It is idempotent, so a restarted agent can use it while containers run.
@@ -34,7 +36,7 @@ func (v volumes) path(volume *corev1.Volume) string {
 	return filepath.Join(v.dir, "volumes", volume.Name)
 }
 
-// mountAll creates all volumes.
+// mountAll creates the volumes that the containers use. As with the kubelet, an unused volume cannot keep a pod from starting.
 func (v volumes) mountAll(ctx context.Context) error { return v.mountEach(ctx, v.mountOne) }
 
 // mountAhead creates the volumes of a warm pod. It only checks host paths, see checkHostPathAhead.
@@ -61,6 +63,9 @@ func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
+		if !podspec.UsesVolume(&v.pod.Spec, volume.Name) {
+			continue
+		}
 		if err := mount(volume); err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", volume.Name, err)
 		}
@@ -76,7 +81,7 @@ func (v volumes) refreshAll(ctx context.Context) error {
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
-		if !isPayload(volume) {
+		if !isPayload(volume) || !podspec.UsesVolume(&v.pod.Spec, volume.Name) && !isDirectory(v.path(volume)) {
 			continue
 		}
 		if err := v.mountOne(volume); err != nil {
@@ -170,6 +175,20 @@ func (v volumes) byName(name string) *corev1.Volume {
 	for i := range v.pod.Spec.Volumes {
 		if v.pod.Spec.Volumes[i].Name == name {
 			return &v.pod.Spec.Volumes[i]
+		}
+	}
+	return nil
+}
+
+// mountUnused creates the volumes that mountAll has left out, if a debug container mounts them.
+func (x *executor) mountUnused(v volumes, c *corev1.Container) error {
+	x.payloadMu.Lock()
+	defer x.payloadMu.Unlock()
+	for _, vm := range c.VolumeMounts {
+		if volume := v.byName(vm.Name); volume != nil && !podspec.UsesVolume(&v.pod.Spec, vm.Name) {
+			if err := v.mountOne(volume); err != nil {
+				return configError("cannot create volume %q: %w", vm.Name, err)
+			}
 		}
 	}
 	return nil

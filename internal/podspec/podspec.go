@@ -62,6 +62,14 @@ func ImageReferences(spec *corev1.PodSpec) (refs []string) {
 	return slices.Compact(refs)
 }
 
+// UsesVolume reports whether a container mounts a volume.
+func UsesVolume(spec *corev1.PodSpec, name string) bool {
+	mounts := func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == name })
+	}
+	return slices.ContainsFunc(spec.Containers, mounts) || slices.ContainsFunc(spec.InitContainers, mounts)
+}
+
 // Account returns the name of the ServiceAccount.
 func Account(spec *corev1.PodSpec) string {
 	return cmp.Or(spec.ServiceAccountName, spec.DeprecatedServiceAccount, DefaultAccount)
@@ -93,7 +101,7 @@ func Contents(namespace string, spec *corev1.PodSpec) []Ref {
 // Configs returns the ConfigMaps and Secrets of the containers and volumes, sorted, each once.
 func Configs(namespace string, spec *corev1.PodSpec) []Ref { return configs(namespace, spec, true) }
 
-// RequiredConfigs is Configs without the optional references.
+// RequiredConfigs is Configs without the optional references and the unused volumes.
 func RequiredConfigs(namespace string, spec *corev1.PodSpec) []Ref {
 	return configs(namespace, spec, false)
 }
@@ -115,7 +123,9 @@ func configs(namespace string, spec *corev1.PodSpec, withOptional bool) []Ref {
 		containerRefs(&c, add)
 	}
 	for i := range spec.Volumes {
-		volumeRefs(&spec.Volumes[i], add)
+		if withOptional || UsesVolume(spec, spec.Volumes[i].Name) {
+			volumeRefs(&spec.Volumes[i], add)
+		}
 	}
 	return Sorted(refs)
 }
