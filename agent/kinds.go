@@ -112,9 +112,7 @@ func (l *loop) removeNode(ref manifest.Ref) {
 }
 
 func (l *loop) applyNamespace(o userObject) error {
-	o.object.(*corev1.Namespace).Status.Phase = corev1.NamespaceActive
-	l.cacheObject(o)
-	l.Defaults.Publish(o.object.GetName())
+	l.specs.PublishNamespace(o.object.(*corev1.Namespace))
 	return nil
 }
 

@@ -157,6 +157,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.conflicts = conflicts.New(env, l.specs, l.hosts, l.registry)
 	l.compactor = compactor.New(env, l.hosts)
 	l.tags = tags.New(env, l.specs, l.hosts, l.localPods, l.progress, l.registry)
+	l.progress.OtherPods.Tags = l.tags.Digests
 	l.signer = signer.New(env, l.hosts, l.secrets)
 	l.levels = levels.New(env, l.hosts, l.registry, l.signer)
 	l.rollout = rollout.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets, l.registry, l.conflicts, l.tags)

@@ -199,10 +199,10 @@ func (l *loop) applyLevel(o cluster.Object) {
 	}
 	l.registry.CheckConfigsSoon()
 	l.localPods.Pods.Config.LongIDs.Store(level6)
-	if level6 && !l.localPods.Pods.UnstableInStatus {
-		l.localPods.Pods.UnstableInStatus = true
-		l.specs.PlanAll()
-	}
+	l.localPods.Pods.UnstableInStatus, l.localPods.Pods.ContainersInStatus = level6, fleetlevel.Level8.EnabledAt(level)
+	l.specs.PlanAll()
+	l.specs.UpdateFleetID()
+	l.secrets.InvalidateNeeds()
 	if level <= l.KnownLevel || l.OutdatedReason != "" {
 		l.specs.InvalidateViews(true)
 		return

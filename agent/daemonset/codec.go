@@ -61,9 +61,14 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	format 1, view 12, tag 4, bits 2, generation 1-9, code 1, detail 1+24, since 4,
 //	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
 //	marks 0-1, override 0-1,
-//	and of a Job: 14
+//	and of a Job: 14,
+//	and of the containers: tag 1, length 1, bytes
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
+	if len(b) > maxStatus && s.Containers != "" {
+		s.Containers = ""
+		b = s.appendTo(b[:0])
+	}
 	if excess := len(b) - maxStatus; excess > 0 {
 		s.Detail = shortenText(s.Detail, maxDetail-excess)
 		b = s.appendTo(b[:0])
@@ -83,8 +88,14 @@ func (s *Status) appendTo(b []byte) []byte {
 	if s.HasPod {
 		b = s.appendPod(b)
 	}
-	return s.Job.appendTo(b)
+	if b = s.Job.appendTo(b); s.HasPod && s.Containers != "" {
+		b = appendText(append(b, containersTag), s.Containers)
+	}
+	return b
 }
+
+// containersTag precedes Status.Containers.
+const containersTag = 0xf6
 
 func (s *Status) appendPod(b []byte) []byte {
 	id, _ := uuid.Parse(string(s.PodUID)) // every pod has one, see NewPod
@@ -97,7 +108,7 @@ func (s *Status) appendPod(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
-	if marks := s.marks(); marks != 0 || s.Job.State != 0 {
+	if marks := s.marks(); marks != 0 || s.Job.State != 0 || s.Containers != "" {
 		b = append(b, marks)
 	}
 	if s.Override != 0 {
@@ -190,7 +201,9 @@ func (r *reader) readStatus() Status {
 	if s.HasPod {
 		r.readPod(&s, bits)
 	}
-	s.Job = r.readJob()
+	if s.Job = r.readJob(); s.HasPod && r.readBytes(1)[0] == containersTag {
+		s.Containers = r.readText()
+	}
 	return s
 }
 

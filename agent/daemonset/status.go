@@ -39,7 +39,7 @@ func (p *planner) setPodFields(s *Status, pod Pod) {
 	s.PodUID, s.PodIPs, s.Phase = types.UID(pod.UID), statusIPs(pod.IPs), pod.Phase
 	s.Restarts, s.LastRestart, s.ReadyContainers = pod.Restarts, pod.LastRestart, pod.ReadyContainers
 	s.Created, s.Terminating, s.Unstable = pod.Created, p.isTerminating(pod), pod.Unstable
-	s.Override, s.LabelsChanged = pod.Override, pod.LabelsChanged
+	s.Override, s.LabelsChanged, s.Containers = pod.Override, pod.LabelsChanged, pod.Containers
 	s.Since = pod.Created
 	switch {
 	case s.Terminating:

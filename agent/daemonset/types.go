@@ -106,6 +106,8 @@ type Pod struct {
 	// ReadyContainers has bit i set while the template's container i is ready. Init containers come first; there is no bit for
 	// containers after the sixteenth.
 	ReadyContainers uint16
+	// Containers are a few bytes from which other hosts derive the IDs of containers and images. The planner only reports them.
+	Containers string
 	// Unstable: it has the condition PodUnstable.
 	Unstable bool
 	// Override is that of the pod's Origin. LabelsChanged: a new pod of its revision would have another Origin. The planner only reports them.
@@ -238,6 +240,7 @@ type Status struct {
 	Restarts        int32
 	LastRestart     time.Time
 	ReadyContainers uint16 // see Pod
+	Containers      string // see Pod
 	Created         time.Time
 	Unstable        bool    // see PodUnstable
 	Override        uint8   // of Revision, see Pod

@@ -2,6 +2,8 @@
 package specs
 
 import (
+	"cmp"
+
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -101,8 +103,22 @@ func (m *Manager) PublishImplicitNamespace(name string) {
 			Name: name, UID: daemonset.UID(manifest.KindNamespace, "", name, 0), CreationTimestamp: m.Node.Report.Created,
 			Labels: map[string]string{corev1.LabelMetadataName: name},
 		},
-		Status: corev1.NamespaceStatus{Phase: corev1.NamespaceActive},
+	}
+	m.PublishNamespace(ns)
+}
+
+// PublishNamespace publishes an active namespace. Monitors use the UID of kube-system as the ID of a cluster, so that is the fleet's ID.
+func (m *Manager) PublishNamespace(ns *corev1.Namespace) {
+	if ns.Status.Phase = corev1.NamespaceActive; ns.Name == metav1.NamespaceSystem {
+		ns.UID = cmp.Or(objects.FleetID(m.Store), ns.UID)
 	}
 	m.Cache.Set(objects.Resources[manifest.KindNamespace], ns)
-	m.Defaults.Publish(name)
+	m.Defaults.Publish(ns.Name)
+}
+
+// UpdateFleetID publishes kube-system again, if it has been published.
+func (m *Manager) UpdateFleetID() {
+	if ns, ok := m.Cache.Get(objects.Resources[manifest.KindNamespace], "", metav1.NamespaceSystem); ok {
+		m.PublishNamespace(ns.(*corev1.Namespace).DeepCopy())
+	}
 }

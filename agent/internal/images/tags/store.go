@@ -49,6 +49,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	}
 	before := m.Digests.Get(name)
 	m.Digests.Set(name, images)
+	m.progress.OtherPods.DigestsChanged(name)
 	if name == objects.Imports {
 		m.localPods.Pods.ByUID.ImagesImported()
 	}
@@ -70,6 +71,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	c := now.Condition()
 	if !maps.Equal(now.digests, was.digests) {
 		m.localPods.Pods.ByUID.ImagesChanged(name)
+		d.MarkDirty() // the status says whether the pod runs these digests
 	} else if c.Reason == was.Condition().Reason {
 		return nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -26,6 +27,9 @@ const idleTimeout = 5 * time.Minute
 // Pods are the pods of other hosts. Reporting changes is cheap for the loop, because the pods of a host are only in the cache after a
 // request for one of them, or for a list. It is safe for concurrent use.
 type Pods struct {
+	// Tags has the digests of the pods' images. Set it before the first use.
+	Tags pod.Tags
+
 	cache    *api.Cache
 	statuses Statuses
 	log      *slog.Logger
@@ -66,8 +70,14 @@ type daemonSet struct {
 	unit       string // its name in statuses
 	object     *appsv1.DaemonSet
 	revisions  []*appsv1.ControllerRevision
-	blueprints map[variant]*daemonset.Blueprint // for the cached pods; nil for an unreadable revision
-	former     map[variant]*daemonset.Blueprint // the blueprints before the last change of object
+	blueprints map[variant]*blueprint // for the cached pods; nil for an unreadable revision
+	former     map[variant]*blueprint // the blueprints before the last change of object
+}
+
+// blueprint is what the pods of a variant share.
+type blueprint struct {
+	*daemonset.Blueprint
+	imageIDs map[string]string
 }
 
 // variant identifies the pods that share a Blueprint.
@@ -126,14 +136,29 @@ func (p *Pods) SetDaemonSet(object *appsv1.DaemonSet, revisions []*appsv1.Contro
 		p.daemonSets[name] = d
 	}
 	d.object = &appsv1.DaemonSet{ObjectMeta: object.ObjectMeta, Spec: object.Spec} // the loop changes the status
-	d.revisions, d.former, d.blueprints = revisions, d.blueprints, nil
+	d.revisions = revisions
+	p.rebuild(d)
+	p.observer.NamespaceChanged(name.Namespace)
+}
+
+// DigestsChanged records that Tags has other digests for a DaemonSet.
+func (p *Pods) DigestsChanged(name types.NamespacedName) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if d, known := p.daemonSets[name]; known {
+		p.rebuild(d)
+	}
+}
+
+// rebuild updates the blueprints and the cached pods of a DaemonSet.
+func (p *Pods) rebuild(d *daemonSet) {
+	d.former, d.blueprints = d.blueprints, nil
 	for _, h := range p.hosts {
 		if h.cached {
 			p.updatePod(h, d)
 		}
 	}
 	d.former = nil
-	p.observer.NamespaceChanged(name.Namespace)
 }
 
 // Forget forgets a deleted DaemonSet that has no pods any more.
@@ -204,7 +229,7 @@ func (p *Pods) podStatus(host string, d *daemonSet) (status daemonset.Status, se
 }
 
 // blueprintFor returns the fields that all pods of a variant share; nil if the revision is unknown.
-func (p *Pods) blueprintFor(d *daemonSet, v variant) *daemonset.Blueprint {
+func (p *Pods) blueprintFor(d *daemonSet, v variant) *blueprint {
 	if b, known := d.blueprints[v]; known {
 		return b
 	}
@@ -212,16 +237,19 @@ func (p *Pods) blueprintFor(d *daemonSet, v variant) *daemonset.Blueprint {
 	if i < 0 {
 		return nil
 	}
-	b, err := daemonset.NewOverrideBlueprint(d.object, d.revisions[i], int(v.override), manifest.DefaultPod,
-		func(p *corev1.Pod) { p.Status.QOSClass = qos.ComputePodQOS(p) })
+	var err error
+	b := &blueprint{}
+	b.Blueprint, err = daemonset.NewOverrideBlueprint(d.object, d.revisions[i], int(v.override), manifest.DefaultPod, func(shared *corev1.Pod) {
+		shared.Status.QOSClass, b.imageIDs = qos.ComputePodQOS(shared), pods.ImageIDs(shared, p.Tags)
+	})
 	if err != nil {
+		b = nil
 		p.log.Warn("cannot list the pods of other hosts", "daemonset", d.unit, "error", err)
-	}
-	if before := d.former[v]; before != nil && before.Equal(b) {
+	} else if before := d.former[v]; before != nil && before.Equal(b.Blueprint) && maps.Equal(before.imageIDs, b.imageIDs) {
 		b = before // the pods are the same
 	}
 	if d.blueprints == nil {
-		d.blueprints = map[variant]*daemonset.Blueprint{}
+		d.blueprints = map[variant]*blueprint{}
 	}
 	d.blueprints[v] = b
 	return b

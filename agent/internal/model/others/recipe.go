@@ -19,7 +19,7 @@ import (
 type recipe struct {
 	host      *Host
 	daemonSet *daemonSet
-	blueprint *daemonset.Blueprint
+	blueprint *blueprint
 	reported  *corev1.Pod // the pod in the host's Report; nil if there is none
 	name      string
 	status    []byte // as the host sent it
@@ -45,6 +45,7 @@ func (r *recipe) Make() api.Object {
 		}
 		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = reported.Spec.EphemeralContainers, reported.Status.EphemeralContainerStatuses
 	}
+	pods.IdentifyContainers(p, status.Containers, r.blueprint.imageIDs)
 	pods.SetObservedGeneration(p, observed)
 	pod.AddResourceStatuses(p)
 	return p

@@ -36,6 +36,8 @@ type Set struct {
 	ByUID   Index
 	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
 	UnstableInStatus bool
+	// ContainersInStatus is the same for daemonset.Status.Containers.
+	ContainersInStatus bool
 	// Changes counts how often a pod was published or removed.
 	Changes uint64
 	// OnJobPodRemoved is called when the pod of a Job is gone. It may be nil.
@@ -224,6 +226,9 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 			default:
 				o.UnreadySince = c.LastTransitionTime.Time
 			}
+		}
+		if s.ContainersInStatus {
+			o.Containers = describeContainers(h.Pod, s.Config.Tags)
 		}
 		o.Reason = daemonset.WaitingReason(h.Pod)
 		if grace := h.Pod.DeletionGracePeriodSeconds; h.Stop != nil && grace != nil {

@@ -119,7 +119,11 @@ func levelWrites(m *Manager, level uint, author string) ([]cluster.Write, error)
 	if err != nil {
 		return nil, err
 	}
-	w, err := objects.NewLevel(level, m.Node.Report.Info.KubeletVersion, author)
+	id := objects.FleetID(m.Store)
+	if id == "" && fleetlevel.Level8.EnabledAt(level) { // not random: all doors, also a rebuilt one, must choose the same
+		id = daemonset.UID("Fleet", m.Fleet.Identity().CertifiedBy(), m.Fleet.Settings.Name, 0)
+	}
+	w, err := objects.NewLevel(level, m.Node.Report.Info.KubeletVersion, author, id)
 	return append(writes, w), err
 }
 
