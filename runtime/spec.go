@@ -171,7 +171,7 @@ func (b *specBuilder) specMounts(s *oci.Spec, c ContainerConfig, declared []Moun
 	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
 	s.Mounts = append(s.Mounts, b.cgroups.Mount(c.Security.Privileged),
-		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rw"}})
+		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
 	mounts := slices.Concat(declared, c.Mounts)
 	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
 	taken := map[string]bool{}

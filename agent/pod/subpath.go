@@ -1,11 +1,14 @@
 package pod
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 
 	pathrs "github.com/cyphar/filepath-securejoin/pathrs-lite"
@@ -65,7 +68,7 @@ func resolveOnHost(volume, sub string) string {
 	return sub
 }
 
-// makeInVolume creates a missing directory with the volume's own mode and owner. os.Root refuses links that lead out of the volume.
+// makeInVolume creates missing directories with the volume's own mode and owner. os.Root refuses links that lead out of the volume.
 func makeInVolume(volume, sub string) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
@@ -76,15 +79,14 @@ func makeInVolume(volume, sub string) error {
 	if err != nil {
 		return fmt.Errorf("cannot stat volume for subPath: %w", err)
 	}
-	if err := root.MkdirAll(sub, info.Mode().Perm()); err != nil {
-		return fmt.Errorf("cannot create subPath %q: %w", sub, err)
-	}
-	if err := root.Chmod(sub, info.Mode()&(os.ModePerm|os.ModeSetgid|os.ModeSticky)); err != nil {
-		return fmt.Errorf("cannot set the mode of subPath %q: %w", sub, err)
-	}
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		if err := root.Chown(sub, int(st.Uid), int(st.Gid)); err != nil {
-			return fmt.Errorf("cannot set the owner of subPath %q: %w", sub, err)
+	owner, dir := info.Sys().(*syscall.Stat_t), ""
+	for part := range strings.SplitSeq(filepath.Clean(sub), "/") {
+		dir = filepath.Join(dir, part)
+		if err = root.Mkdir(dir, info.Mode().Perm()); err == nil {
+			err = cmp.Or(root.Chmod(dir, info.Mode()&(os.ModePerm|os.ModeSetgid|os.ModeSticky)), root.Chown(dir, int(owner.Uid), int(owner.Gid)))
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return fmt.Errorf("cannot create subPath %q: %w", sub, err)
 		}
 	}
 	return nil

@@ -30,6 +30,10 @@ func testVolumes(t *testing.T, list ...corev1.Volume) volumes {
 	}
 	f := testFacts()
 	f.pod.Spec.Volumes = list
+	c := &f.pod.Spec.Containers[0]
+	for _, v := range list {
+		c.VolumeMounts = append(c.VolumeMounts, corev1.VolumeMount{Name: v.Name})
+	}
 	f.dir = filepath.Join(t.TempDir(), testUID)
 	v := volumes{f}
 	t.Cleanup(func() {
