@@ -91,7 +91,7 @@ func (r *Runtime) containerUsage(ctx context.Context, id string) (Usage, error) 
 	if len(response.Metrics) == 0 {
 		return Usage{}, fmt.Errorf("container %s is not running: %w", id, ErrNotFound)
 	}
-	return decodeUsage(response.Metrics[0])
+	return r.decodeUsage(response.Metrics[0])
 }
 
 // AllStats returns the Stats of AllUsage.
@@ -119,7 +119,7 @@ func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage,
 	complete := err == nil && time.Now().Before(deadline)
 	for _, m := range response.GetMetrics() {
 		if id, ok := known[m.ID]; ok {
-			s, err := decodeUsage(m)
+			s, err := r.decodeUsage(m)
 			if err == nil {
 				all[id] = s
 			}
@@ -165,7 +165,7 @@ func (r *Runtime) BasicUsage(ctx context.Context, ids []string) (map[string]Usag
 		all[id] = Usage{Stats: Stats{
 			At: time.Now(), CPUUsage: u.CPU, MemoryUsage: u.Memory, MemoryWorking: u.Memory - min(u.InactiveFile, u.Memory), MemoryAnonymous: u.Anonymous,
 			PageFaults: u.PageFaults, MajorPageFaults: u.MajorPageFaults,
-		}}
+		}, PodCPUUsage: r.cgroups.PodCPU(cached.podUID)}
 	}
 	if len(others) == 0 {
 		return all, nil
@@ -177,14 +177,14 @@ func (r *Runtime) BasicUsage(ctx context.Context, ids []string) (map[string]Usag
 
 const statsInParallel = 16
 
-func decodeUsage(m *types.Metric) (Usage, error) {
+func (r *Runtime) decodeUsage(m *types.Metric) (Usage, error) {
 	metrics, err := typeurl.UnmarshalAny(m.Data)
 	if err != nil {
 		return Usage{}, fmt.Errorf("cannot decode the container's metrics: %w", err)
 	}
 	s, err := statsOf(metrics)
 	s.At = m.Timestamp.AsTime()
-	return Usage{s, disksOf(metrics)}, err
+	return Usage{s, disksOf(metrics), r.cgroups.PodCPU(r.cache.get(m.ID).podUID)}, err
 }
 
 // statsOf converts a shim's metrics of cgroup v1 or v2.
@@ -198,6 +198,8 @@ func statsOf(metrics any) (s Stats, err error) {
 		s.Pids = f.GetPids().GetCurrent()
 		s.MemoryAnonymous, s.MemoryCache = f.GetMemory().GetTotalRSS(), f.GetMemory().GetTotalCache()
 		s.PageFaults, s.MajorPageFaults = f.GetMemory().GetTotalPgFault(), f.GetMemory().GetTotalPgMajFault()
+		s.OOMKills = f.GetMemoryOomControl().GetOomKill()
+		s.CPUUser, s.CPUSystem = time.Duration(f.GetCPU().GetUsage().GetUser()), time.Duration(f.GetCPU().GetUsage().GetKernel())
 		withSwap := f.GetMemory().GetSwap().GetUsage() // 0 if the kernel does not count it
 		s.MemorySwap = max(withSwap, s.MemoryUsage) - s.MemoryUsage
 		throttling := f.GetCPU().GetThrottling()
@@ -209,6 +211,8 @@ func statsOf(metrics any) (s Stats, err error) {
 		s.Pids = f.GetPids().GetCurrent()
 		s.MemoryAnonymous, s.MemoryCache, s.MemorySwap = f.GetMemory().GetAnon(), f.GetMemory().GetFile(), f.GetMemory().GetSwapUsage()
 		s.PageFaults, s.MajorPageFaults = f.GetMemory().GetPgfault(), f.GetMemory().GetPgmajfault()
+		s.OOMKills = f.GetMemoryEvents().GetOomKill()
+		s.CPUUser, s.CPUSystem = time.Duration(f.GetCPU().GetUserUsec())*time.Microsecond, time.Duration(f.GetCPU().GetSystemUsec())*time.Microsecond
 		s.CPUPeriods, s.CPUThrottledPeriods = f.GetCPU().GetNrPeriods(), f.GetCPU().GetNrThrottled()
 		s.CPUThrottled = time.Duration(f.GetCPU().GetThrottledUsec()) * time.Microsecond
 	default:

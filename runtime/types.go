@@ -218,8 +218,10 @@ type Stats struct {
 	MemoryWorking uint64        // bytes, usage minus inactive file cache: kubectl top shows this
 	Pids          uint64
 
-	MemoryAnonymous, MemoryCache, MemorySwap uint64 // bytes
-	PageFaults, MajorPageFaults              uint64 // totals since start
+	MemoryAnonymous, MemoryCache, MemorySwap uint64        // bytes
+	PageFaults, MajorPageFaults              uint64        // totals since start
+	OOMKills                                 uint64        // processes that the kernel has killed because memory ran out
+	CPUUser, CPUSystem                       time.Duration // the parts of CPUUsage
 	// CPUPeriods counts the CFS periods in which a container with a CPU limit was runnable. It was throttled in CPUThrottledPeriods of
 	// them, for a total of CPUThrottled.
 	CPUPeriods, CPUThrottledPeriods uint64
@@ -230,6 +232,8 @@ type Stats struct {
 type Usage struct {
 	Stats
 	Disks []DiskUsage // only the disks that the container has used
+	// PodCPUUsage is the total of the container's pod, which does not fall when a container restarts; 0 if it is unknown.
+	PodCPUUsage time.Duration
 }
 
 // DiskUsage counts a container's reads and writes on one disk since its start.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/kubectl/pkg/util/fieldpath"
 	"k8s.io/kubectl/pkg/util/resource"
 
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -228,9 +229,7 @@ func (r resolver) resourceField(c *corev1.Container, ref *corev1.ResourceFieldSe
 		return "", configError("resourceFieldRef: container %q not found", ref.ContainerName)
 	}
 	limited := c.DeepCopy()
-	if limited.Resources.Limits = limitsOf(r.pod, c); limited.Resources.Limits == nil {
-		limited.Resources.Limits = corev1.ResourceList{}
-	}
+	limited.Resources.Limits = podspec.Limits(&r.pod.Spec, c)
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
 		if q, ok := limited.Resources.Limits[name]; !ok || q.IsZero() {
 			if q, ok := r.host.Allocatable[name]; ok {

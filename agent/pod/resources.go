@@ -17,12 +17,6 @@ import (
 
 // These values match the kubelet's.
 const (
-	sharesPerCPU = 1024
-	sharesMin    = 2
-	sharesMax    = 262144
-	quotaPeriod  = 100000
-	quotaMin     = 1000
-
 	oomScoreGuaranteed = -997
 	oomScoreBestEffort = 1000
 )
@@ -31,34 +25,12 @@ const systemNodeCritical = "system-node-critical"
 
 // containerResources returns a container's cgroup values. An unset limit falls back to the pod's spec.resources.
 func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1.ResourceList) runtime.Resources {
-	limits := limitsOf(pod, c)
-	cpu, ok := c.Resources.Requests[corev1.ResourceCPU]
-	if !ok {
-		cpu = limits[corev1.ResourceCPU]
-	}
-	r := cgroupValues(cpu, limits)
+	r := cgroupValues(podspec.Resources(&pod.Spec, c))
 	r.OOMScoreAdj = oomScoreAdj(pod, c, allocatable)
 	if IsOfJob(pod) && pod.Spec.HostPID { // it works on the host, perhaps on its packages, so it gets the score of a command in a login shell
 		r.OOMScoreAdj = min(r.OOMScoreAdj, 0)
 	}
 	return r
-}
-
-// limitsOf returns a container's limits. For CPU and memory it adds the pod's limit if the container has none.
-func limitsOf(pod *corev1.Pod, c *corev1.Container) corev1.ResourceList {
-	limits := c.Resources.Limits.DeepCopy()
-	if pod.Spec.Resources == nil {
-		return limits
-	}
-	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
-		if q, ok := pod.Spec.Resources.Limits[name]; ok && isZero(limits, name) {
-			if limits == nil {
-				limits = corev1.ResourceList{}
-			}
-			limits[name] = q
-		}
-	}
-	return limits
 }
 
 func isZero(list corev1.ResourceList, name corev1.ResourceName) bool {
@@ -73,7 +45,7 @@ var limitedBy = map[string]string{"cpu": "cpu", "memory": "memory", "hugetlb": c
 func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 	for _, controller := range missing {
 		for _, c := range podspec.Containers(&pod.Spec) {
-			for name := range limitsOf(pod, &c) {
+			for name := range podspec.Limits(&pod.Spec, &c) {
 				if strings.HasPrefix(string(name), limitedBy[controller]) {
 					list = append(list, kubeEvent{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
 						"Container %s runs without its %s limit, because the %s cgroup controller is not available on this host", c.Name, name, controller)})
@@ -100,18 +72,18 @@ func podResources(pod *corev1.Pod) *runtime.Resources {
 
 // isLimited reports whether every container of the pod has a limit for the resource.
 func isLimited(pod *corev1.Pod, name corev1.ResourceName) bool {
-	isUnlimited := func(c corev1.Container) bool { return isZero(limitsOf(pod, &c), name) }
+	isUnlimited := func(c corev1.Container) bool { return isZero(podspec.Limits(&pod.Spec, &c), name) }
 	return !slices.ContainsFunc(podspec.Containers(&pod.Spec), isUnlimited)
 }
 
 // cgroupValues converts a CPU request and limits to cgroup values.
 func cgroupValues(cpu resource.Quantity, limits corev1.ResourceList) runtime.Resources {
 	r := runtime.Resources{
-		CPUShares:   uint64(min(max(cpu.MilliValue()*sharesPerCPU/1000, sharesMin), sharesMax)),
+		CPUShares:   podspec.CPUShares(cpu),
 		MemoryLimit: limits.Memory().Value(),
 	}
-	if milli := limits.Cpu().MilliValue(); milli > 0 {
-		r.CPUQuota, r.CPUPeriod = max(milli*quotaPeriod/1000, quotaMin), quotaPeriod
+	if r.CPUQuota = podspec.CPUQuota(limits); r.CPUQuota > 0 {
+		r.CPUPeriod = podspec.CPUPeriod
 	}
 	for name, q := range limits {
 		if size, ok := strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix); ok {

@@ -205,7 +205,7 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 		local = f.present[r.Digest]
 	}
 	image := func(digest string, pulled bool) runtime.Image {
-		return runtime.Image{Ref: "docker.io/library/" + r.Ref + "@" + digest, Digest: digest, ID: "docker.io/library/" + r.Ref + "@" + digest, Pulled: pulled, Imported: archived}
+		return runtime.Image{Ref: "docker.io/library/" + r.Ref + "@" + digest, Digest: digest, ID: runtime.ImageRepository(r.Ref) + "@" + digest, Pulled: pulled, Imported: archived}
 	}
 	switch {
 	case local != "" && (r.Policy != runtime.PullAlways || r.Digest != "" || archived):

@@ -1,14 +1,18 @@
 package metrics
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -21,6 +25,22 @@ type Container struct {
 	runtime.Usage
 }
 
+// resources returns the container's CPU request and its limits.
+func (c Container) resources() (resource.Quantity, corev1.ResourceList) {
+	for _, spec := range podspec.Containers(&c.Pod.Spec) {
+		if spec.Name == c.Status.Name {
+			return podspec.Resources(&c.Pod.Spec, &spec)
+		}
+	}
+	return resource.Quantity{}, nil
+}
+
+// memoryLimit returns the container's limit in bytes, or 0 if it has none.
+func (c Container) memoryLimit() int64 {
+	_, limits := c.resources()
+	return limits.Memory().Value()
+}
+
 // Interface is a network interface of a pod of this host.
 type Interface struct {
 	Pod *corev1.Pod
@@ -30,6 +50,8 @@ type Interface struct {
 // cadvisorFamilies are in /metrics/cadvisor.
 var cadvisorFamilies = []family[Container]{
 	cadvisorFamily("container_cpu_usage_seconds_total", "CPU time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }, "cpu"),
+	cadvisorFamily("container_cpu_user_seconds_total", "CPU time that a container has used in user mode.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUser.Seconds() }),
+	cadvisorFamily("container_cpu_system_seconds_total", "CPU time that a container has used in the kernel.", prometheus.CounterValue, func(c Container) float64 { return c.CPUSystem.Seconds() }),
 	cadvisorFamily("container_cpu_cfs_periods_total", "CFS periods in which a container with a CPU limit was runnable.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUPeriods) }),
 	cadvisorFamily("container_cpu_cfs_throttled_periods_total", "CFS periods in which a container was throttled.", prometheus.CounterValue, func(c Container) float64 { return float64(c.CPUThrottledPeriods) }),
 	cadvisorFamily("container_cpu_cfs_throttled_seconds_total", "Time for which a container was throttled by its CPU limit.", prometheus.CounterValue, func(c Container) float64 { return c.CPUThrottled.Seconds() }),
@@ -39,7 +61,23 @@ var cadvisorFamilies = []family[Container]{
 	cadvisorFamily("container_memory_cache", "Page cache of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryCache) }),
 	cadvisorFamily("container_memory_swap", "Swap usage of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
 	cadvisorFamily("container_processes", "Processes and threads of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.Pids) }),
+	cadvisorFamily("container_threads", "Threads of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.Pids) }),
 	cadvisorFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
+	cadvisorFamily("container_last_seen", "Unix time at which a container was measured.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.At.Unix()) }),
+	cadvisorFamily("container_oom_events_total", "Processes of a running container that were killed because memory ran out.", prometheus.CounterValue, func(c Container) float64 { return float64(c.OOMKills) }),
+	cadvisorFamily("container_spec_cpu_period", "Period of a container's CPU quota, in microseconds.", prometheus.GaugeValue, func(Container) float64 { return podspec.CPUPeriod }),
+	{"container_spec_cpu_quota", "CPU quota of a container that has a limit, in microseconds.", prometheus.GaugeValue, containerLabels, func(c Container, put func(float64, ...string)) {
+		if _, limits := c.resources(); podspec.CPUQuota(limits) > 0 {
+			put(float64(podspec.CPUQuota(limits)), c.labelValues()...)
+		}
+	}},
+	cadvisorFamily("container_spec_cpu_shares", "CPU request of a container, in 1024ths of a core.", prometheus.GaugeValue, func(c Container) float64 {
+		cpu, _ := c.resources()
+		return float64(podspec.CPUShares(cpu))
+	}),
+	cadvisorFamily("container_spec_memory_limit_bytes", "Memory limit of a container; 0 if it has none.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.memoryLimit()) }),
+	cadvisorFamily("container_spec_memory_swap_limit_bytes", "Limit of a container's memory and swap together; 0 if it has none.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.memoryLimit()) }),
+	cadvisorFamily("container_spec_memory_reservation_limit_bytes", "Always 0, because no memory is reserved.", prometheus.GaugeValue, func(Container) float64 { return 0 }),
 	diskFamily("container_fs_reads_bytes_total", "Bytes that a container has read from a disk.", func(d runtime.DiskUsage) uint64 { return d.ReadBytes }),
 	diskFamily("container_fs_reads_total", "Disk reads by a container.", func(d runtime.DiskUsage) uint64 { return d.Reads }),
 	diskFamily("container_fs_writes_bytes_total", "Bytes that a container has written to a disk.", func(d runtime.DiskUsage) uint64 { return d.WrittenBytes }),
@@ -84,8 +122,9 @@ var interfaceFamilies = []family[Interface]{
 }
 
 func interfaceFamily(name, help string, value func(Interface) uint64) family[Interface] {
-	return family[Interface]{name, help, prometheus.CounterValue, []string{"namespace", "pod", "id", "interface"}, func(i Interface, put func(float64, ...string)) {
-		put(float64(value(i)), i.Pod.Namespace, i.Pod.Name, "/pod"+string(i.Pod.UID), i.Name)
+	return family[Interface]{name, help, prometheus.CounterValue, []string{"namespace", "pod", "id", "name", "image", "interface"}, func(i Interface, put func(float64, ...string)) {
+		// Queries select these series by the name and image of the kubelet's pause container. Here the first container provides the image.
+		put(float64(value(i)), i.Pod.Namespace, i.Pod.Name, "/pod"+string(i.Pod.UID), string(i.Pod.UID), i.Pod.Spec.Containers[0].Image, i.Name)
 	}}
 }
 
@@ -100,12 +139,65 @@ func startOf(c corev1.ContainerStatus) float64 {
 var resourceFamilies = []family[Container]{
 	resourceFamily("container_cpu_usage_seconds_total", "CPU time that a container has used.", prometheus.CounterValue, func(c Container) float64 { return c.CPUUsage.Seconds() }),
 	resourceFamily("container_memory_working_set_bytes", "Memory usage of a container, excluding the inactive page cache.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemoryWorking) }),
+	resourceFamily("container_swap_usage_bytes", "Swap usage of a container.", prometheus.GaugeValue, func(c Container) float64 { return float64(c.MemorySwap) }),
 	resourceFamily("container_start_time_seconds", "Unix time at which a container started.", prometheus.GaugeValue, func(c Container) float64 { return startOf(c.Status) }),
 }
 
 func resourceFamily(name, help string, kind prometheus.ValueType, value func(Container) float64) family[Container] {
 	return family[Container]{name, help, kind, []string{"namespace", "pod", "container"}, func(c Container, put func(float64, ...string)) {
 		put(value(c), c.Pod.Namespace, c.Pod.Name, c.Status.Name)
+	}}
+}
+
+// podUsageFamilies are in /metrics/resource, too. They are read from the sums of byPod.
+var podUsageFamilies = []family[Container]{
+	{"pod_cpu_usage_seconds_total", "CPU time that a pod has used.", prometheus.CounterValue, []string{"namespace", "pod"}, func(c Container, put func(float64, ...string)) {
+		put(c.CPUUsage.Seconds(), c.Pod.Namespace, c.Pod.Name)
+	}},
+	{"pod_memory_working_set_bytes", "Memory usage of a pod's containers, excluding the inactive page cache.", prometheus.GaugeValue, []string{"namespace", "pod"}, func(c Container, put func(float64, ...string)) {
+		put(float64(c.MemoryWorking), c.Pod.Namespace, c.Pod.Name)
+	}},
+	{"pod_swap_usage_bytes", "Swap usage of a pod's containers.", prometheus.GaugeValue, []string{"namespace", "pod"}, func(c Container, put func(float64, ...string)) {
+		put(float64(c.MemorySwap), c.Pod.Namespace, c.Pod.Name)
+	}},
+}
+
+// byPod sums the CPU time and the memory of each pod's containers, which must be adjacent.
+func byPod(containers []Container) (sums []Container) {
+	for _, c := range containers {
+		if len(sums) == 0 || sums[len(sums)-1].Pod != c.Pod {
+			sums = append(sums, Container{Pod: c.Pod, Usage: runtime.Usage{PodCPUUsage: c.PodCPUUsage}})
+		}
+		sum := &sums[len(sums)-1]
+		sum.CPUUsage += c.CPUUsage
+		sum.MemoryUsage += c.MemoryUsage
+		sum.MemoryWorking += c.MemoryWorking
+		sum.MemoryAnonymous += c.MemoryAnonymous
+		sum.MemorySwap += c.MemorySwap
+		sum.PageFaults += c.PageFaults
+		sum.MajorPageFaults += c.MajorPageFaults
+	}
+	for i := range sums {
+		sums[i].CPUUsage = max(sums[i].CPUUsage, sums[i].PodCPUUsage)
+	}
+	return sums
+}
+
+// machineFamilies are in /metrics/cadvisor.
+var machineFamilies = []family[hostinfo.Machine]{
+	machineFamily("machine_cpu_cores", "Logical processors of this host.", func(m hostinfo.Machine) int { return m.Processors }),
+	machineFamily("machine_cpu_physical_cores", "Physical cores of this host.", func(m hostinfo.Machine) int { return m.Cores }),
+	machineFamily("machine_cpu_sockets", "Processor sockets of this host.", func(m hostinfo.Machine) int { return m.Sockets }),
+	machineFamily("machine_memory_bytes", "Memory of this host.", func(m hostinfo.Machine) uint64 { return m.Memory }),
+	machineFamily("machine_swap_bytes", "Swap space of this host.", func(m hostinfo.Machine) uint64 { return m.Swap }),
+	{"machine_scrape_error", "Whether the hardware could not be read.", prometheus.GaugeValue, nil, func(m hostinfo.Machine, put func(float64, ...string)) {
+		put(boolValue(m.Processors == 0 || m.Memory == 0))
+	}},
+}
+
+func machineFamily[N int | uint64](name, help string, value func(hostinfo.Machine) N) family[hostinfo.Machine] {
+	return family[hostinfo.Machine]{name, help, prometheus.GaugeValue, []string{"boot_id", "machine_id", "system_uuid"}, func(m hostinfo.Machine, put func(float64, ...string)) {
+		put(float64(value(m)), m.BootID, m.MachineID, cmp.Or(m.SystemUUID, m.MachineID))
 	}}
 }
 

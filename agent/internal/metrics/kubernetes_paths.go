@@ -20,6 +20,7 @@ type Kubernetes struct {
 	Containers func(context.Context) ([]Container, error) // running on this host
 	Interfaces func() []Interface                         // of the pods that run on this host
 	Pods       func() []*corev1.Pod                       // of this host
+	Storage    func(context.Context) Storage              // of this host's pods; nil leaves it out of the summary
 	Evictions  func() uint64                              // of this host's pods, since the agent started
 	Expiry     func() time.Duration                       // how long this host's certificate is valid
 	DaemonSets func() []*appsv1.DaemonSet
@@ -76,6 +77,7 @@ func (k Kubernetes) collectCadvisor(out sender) {
 	containers, _ := k.Containers(ctx)
 	collect(out, containers, cadvisorFamilies...)
 	collect(out, k.Interfaces(), interfaceFamilies...)
+	newFamilySet(machineFamilies).send(out, hostinfo.ReadMachine())
 }
 
 func (k Kubernetes) collectResource(out sender) {
@@ -91,6 +93,7 @@ func (k Kubernetes) collectResource(out sender) {
 	host, hostErr := k.Host()
 	self.containers, self.host, self.failed = len(containers), host, err != nil || hostErr != nil
 	collect(out, containers, resourceFamilies...)
+	collect(out, byPod(containers), podUsageFamilies...)
 	collect(out, []kubeletStats{self}, kubeletFamilies...)
 }
 

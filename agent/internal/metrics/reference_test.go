@@ -80,8 +80,8 @@ func TestReferenceOfMetrics(t *testing.T) {
 		{"Nodes", "`/metrics` for this host, and `/metrics/fleet` for all hosts", familyRows(nodeFamilies...)},
 		{"Namespaces", "`/metrics/fleet`", familyRows(namespaceFamilies...)},
 		{"Pods", "`/metrics` and `/metrics/state`, for the pods of this host", familyRows(podFamilies...)},
-		{"Containers (cAdvisor)", "`/metrics/cadvisor`", familyRows(cadvisorFamilies...) + familyRows(interfaceFamilies...)},
-		{"Resources (kubelet)", "`/metrics/resource`", familyRows(resourceFamilies...) + familyRows(kubeletFamilies...)},
+		{"Containers (cAdvisor)", "`/metrics/cadvisor`", familyRows(cadvisorFamilies...) + familyRows(interfaceFamilies...) + familyRows(machineFamilies...)},
+		{"Resources (kubelet)", "`/metrics/resource`", familyRows(resourceFamilies...) + familyRows(podUsageFamilies...) + familyRows(kubeletFamilies...)},
 	} {
 		page += "\n## " + section.title + "\n\nServed on " + section.paths + ".\n\n" + reference.Table("Name", "Type", "Labels", "Description") + section.rows
 	}

@@ -16,7 +16,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
-	"github.com/picketd/picket/internal/podspec"
 )
 
 // sampleInterval separates the two samples of a CPU rate, if there is no recent sample.
@@ -114,6 +113,9 @@ func (s *summarizer) summary(ctx context.Context) (*stats.Summary, error) {
 			summary.Pods = append(summary.Pods, pod)
 		}
 	}
+	if s.Storage != nil {
+		s.Storage(ctx).addTo(summary)
+	}
 	return summary, nil
 }
 
@@ -126,6 +128,7 @@ func (s *summarizer) nodeStats(host hostinfo.Used, rate corev1.ResourceList, pod
 	return stats.NodeStats{
 		NodeName: s.Node, StartTime: metav1.NewTime(hostinfo.BootTime()), CPU: cpuStats(at, host.CPU, rate),
 		Memory: hostinfo.MemoryStats("/proc", at), Fs: hostinfo.FsStats(s.dataDir, at), Network: hostinfo.NetworkStats(address, at),
+		Rlimit: hostinfo.ProcessStats(at),
 	}
 }
 
@@ -134,23 +137,17 @@ func podStats(p *corev1.Pod, containers []Container, rates map[string]corev1.Res
 	pod := stats.PodStats{
 		PodRef: stats.PodReference{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID)}, StartTime: ptr.Deref(p.Status.StartTime, p.CreationTimestamp),
 	}
-	var sum Container
+	sum := byPod(containers)[0]
 	var cores resource.Quantity
 	var podLimit int64
 	allLimited := true
 	for _, c := range containers {
-		at, rate, limit := metav1.NewTime(c.At), rates[c.Status.ContainerID], memoryLimit(p, c.Status.Name)
+		at, rate, limit := metav1.NewTime(c.At), rates[c.Status.ContainerID], c.memoryLimit()
 		podLimit, allLimited = podLimit+limit, allLimited && limit > 0
 		pod.Containers = append(pod.Containers, stats.ContainerStats{
 			Name: c.Status.Name, StartTime: metav1.Unix(int64(startOf(c.Status)), 0), CPU: cpuStats(at, c.CPUUsage, rate), Memory: memoryStats(at, c, limit),
 		})
 		cores.Add(*rate.Cpu())
-		sum.CPUUsage += c.CPUUsage
-		sum.MemoryUsage += c.MemoryUsage
-		sum.MemoryWorking += c.MemoryWorking
-		sum.MemoryAnonymous += c.MemoryAnonymous
-		sum.PageFaults += c.PageFaults
-		sum.MajorPageFaults += c.MajorPageFaults
 	}
 	if !allLimited {
 		podLimit = 0
@@ -167,16 +164,6 @@ func cpuStats(at metav1.Time, total time.Duration, rate corev1.ResourceList) *st
 		cpu.UsageNanoCores = ptr.To(uint64(cores.ScaledValue(resource.Nano)))
 	}
 	return cpu
-}
-
-// memoryLimit returns a container's limit in bytes, or 0 if it has none.
-func memoryLimit(p *corev1.Pod, container string) int64 {
-	for _, c := range podspec.Containers(&p.Spec) {
-		if c.Name == container {
-			return c.Resources.Limits.Memory().Value()
-		}
-	}
-	return 0
 }
 
 // memoryStats omits the available memory if there is no limit, as the kubelet does.

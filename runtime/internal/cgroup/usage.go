@@ -2,6 +2,7 @@ package cgroup
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -49,4 +50,16 @@ func (c Host) usageBelow(root, podUID, key string) (u Usage, err error) {
 		PageFaults: number(stat, "total_pgfault "), MajorPageFaults: number(stat, "total_pgmajfault "),
 	}
 	return u, err
+}
+
+// PodCPU returns the processor time of a pod's default cgroup; 0 if it cannot be read.
+func (c Host) PodCPU(podUID string) time.Duration {
+	hierarchy, file, format, unit := "cpuacct", "cpuacct.usage", "%d", time.Nanosecond
+	if c.Unified {
+		hierarchy, file, format, unit = "", "cpu.stat", "usage_usec %d", time.Microsecond
+	}
+	var n int64
+	data, _ := os.ReadFile(filepath.Join(cgroupRoot, hierarchy, c.podDir(c.Parent(podUID)), file))
+	_, _ = fmt.Sscanf(string(data), format, &n)
+	return time.Duration(n) * unit
 }

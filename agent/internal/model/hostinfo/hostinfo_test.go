@@ -27,8 +27,9 @@ func writer(t *testing.T, dir string) func(name, content string) {
 func TestMeasure(t *testing.T) {
 	dir := t.TempDir()
 	write := writer(t, dir)
-	write("meminfo", "MemTotal:        8000 kB\nMemFree:          100 kB\nMemAvailable:    5000 kB\nActive(file):    3000 kB\nInactive(file):   200 kB\n")
-	if got := memorySupply(dir); got != (Supply{8000 << 10, 300 << 10}) {
+	write("meminfo", "MemTotal:        8000 kB\nMemFree:          100 kB\nMemAvailable:    5000 kB\nActive(file):    3000 kB\nInactive(file):   200 kB\n"+
+		"AnonPages: 2000 kB\nCached: 3100 kB\nBuffers: 100 kB\nSReclaimable: 2700 kB\n")
+	if got := memorySupply(dir); got != (Supply{8000 << 10, 3000 << 10}) {
 		t.Errorf("memory: %+v", got)
 	}
 	write("sys/kernel/pid_max", "32768\n")
@@ -66,7 +67,7 @@ func TestUsageOfTheHost(t *testing.T) {
 	if _, err := look(); err == nil {
 		t.Error("an unreadable /proc is no error")
 	}
-	write("meminfo", "MemTotal: 4096 kB\nMemFree: 1024 kB\nActive(file): 1 kB\nInactive(file): 1024 kB\n")
+	write("meminfo", "MemTotal: 4096 kB\nMemFree: 1024 kB\nCached: 3072 kB\nActive(file): 1 kB\nInactive(file): 1024 kB\n")
 	write("stat", "cpu  100 10 50 99999 1000 5 5 777 0 0\ncpu0 1 2 3 4\n")
 	if _, err := look(); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	stats "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
-	"k8s.io/utils/ptr"
 )
 
 // These functions measure the host for the kubelet's /stats/summary. They omit what they cannot read.
@@ -26,9 +25,7 @@ func MemoryStats(proc string, at metav1.Time) *stats.MemoryStats {
 	if err != nil {
 		return nil
 	}
-	total := ptr.Deref(m.MemTotalBytes, 0)
-	usage := total - ptr.Deref(m.MemFreeBytes, 0)
-	working := usage - min(usage, ptr.Deref(m.InactiveFileBytes, 0))
+	total, usage, working := memoryUsage(m)
 	memory := &stats.MemoryStats{Time: at, UsageBytes: &usage, WorkingSetBytes: &working, AvailableBytes: new(total - working), RSSBytes: m.AnonPagesBytes}
 	vmstat, _ := os.ReadFile(proc + "/vmstat")
 	for line := range strings.Lines(string(vmstat)) {

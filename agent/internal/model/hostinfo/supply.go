@@ -28,8 +28,7 @@ func Measure(nodefs, imagefs string) Supplies {
 	return s
 }
 
-// memorySupply returns the kubelet's memory.available for a host with cgroup v2: free memory, and file cache that was not used lately.
-// The rest is the working set.
+// memorySupply returns the kubelet's memory.available: all memory except the working set.
 func memorySupply(proc string) Supply {
 	fs, err := procfs.NewFS(proc)
 	if err != nil {
@@ -39,8 +38,19 @@ func memorySupply(proc string) Supply {
 	if err != nil {
 		return Supply{}
 	}
-	bytes := func(n *uint64) int64 { return int64(ptr.Deref(n, 0)) }
-	return Supply{Total: bytes(m.MemTotalBytes), Free: bytes(m.MemFreeBytes) + bytes(m.InactiveFileBytes)}
+	total, _, working := memoryUsage(m)
+	return Supply{Total: int64(total), Free: int64(total - working)}
+}
+
+// memoryUsage returns what a kubelet reads from the root cgroup. The usage is anonymous memory and the page cache, without the kernel's
+// own memory. The working set leaves out the cache that was not used lately.
+func memoryUsage(m procfs.Meminfo) (total, usage, working uint64) {
+	for _, n := range []*uint64{m.AnonPagesBytes, m.CachedBytes, m.BuffersBytes, m.SwapCachedBytes} {
+		usage += ptr.Deref(n, 0)
+	}
+	total = ptr.Deref(m.MemTotalBytes, 0)
+	usage = min(usage, total)
+	return total, usage, usage - min(usage, ptr.Deref(m.InactiveFileBytes, 0))
 }
 
 // pidSupply counts threads against the lower of the kernel's two limits.
