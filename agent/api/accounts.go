@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -200,8 +201,20 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 		return err
 	}
 	defer release()
+	if c.URL.Path == "/metrics" { // Prometheus' default configuration scrapes it
+		response.Start(w, http.StatusOK, "text/plain; version=0.0.4")
+		_, _ = io.WriteString(w, "# picketd serves its metrics on metrics.listen, and on the kubelet API.\n") // the client may be gone
+		return nil
+	}
 	if c.resource == nil {
 		return serveDiscovery(w, c)
+	}
+	if rbac.IsFiltered(request) {
+		c.only = map[objectKey]bool{}
+		for _, name := range s.accounts.reach(user.account).Names(request.Resource) {
+			c.only[objectKey{user.account.namespace, name}] = true
+		}
+		response.Warn(w, []string{"a pod sees only the " + request.Resource + " that its containers and volumes refer to"})
 	}
 	if err := c.checkVerb(); err != nil && !c.isPodWrite() { // only pods write nodes/status
 		return err

@@ -98,6 +98,8 @@ type selection struct {
 	fields    fields.Selector
 	// name is set if the field selector matches exactly one name, as in most watches of kubectl.
 	name string
+	// only has the objects that the caller may see; nil means all.
+	only map[objectKey]bool
 }
 
 // newSelection parses the selectors of a list or watch. Unknown fields are refused: ignoring one would select too much.
@@ -132,12 +134,15 @@ func (f selectableFields) supports(field string, namespaced bool) bool {
 }
 
 func (s selection) isEmpty() bool {
-	return (s.labels == nil || s.labels.Empty()) && (s.fields == nil || s.fields.Empty())
+	return s.only == nil && (s.labels == nil || s.labels.Empty()) && (s.fields == nil || s.fields.Empty())
 }
 
 // matchesEntry reports whether an entry is selected. It builds the object of a Recipe only if necessary.
 func (s selection) matchesEntry(e entry) bool {
 	if e.named == nil || s.namespace != "" && e.GetNamespace() != s.namespace || s.name != "" && e.GetName() != s.name {
+		return false
+	}
+	if s.only != nil && !s.only[objectKey{e.GetNamespace(), e.GetName()}] {
 		return false
 	}
 	if s.isEmpty() {

@@ -85,6 +85,7 @@ func (c *call) listOptions() (o metav1.ListOptions, sel selection, err error) {
 		return o, sel, invalidOptions("ListOptions", errs)
 	}
 	sel, err = newSelection(c.resource, c.namespace, o.LabelSelector, o.FieldSelector)
+	sel.only = c.only
 	return o, sel, err
 }
 

@@ -145,7 +145,7 @@ func TestEveryRouteWithAToken(t *testing.T) {
 	hosts[0].Cache.Set(apitest.Secrets, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "none", Name: "x"}}) // only doors have it
 
 	all := routes(t, newClient(t, hosts[0], "root", apitest.Admins))
-	for _, name := range []string{"apps/deployments", "apps/replicasets", "apps/statefulsets", "batch/cronjobs"} {
+	for _, name := range []string{"apps/deployments", "apps/replicasets", "apps/statefulsets", "batch/cronjobs", "networking.k8s.io/ingresses"} {
 		group, name, _ := strings.Cut(name, "/")
 		all = append(all, routesOf("apis/"+group+"/v1", metav1.APIResource{Name: name, Namespaced: true, Verbs: metav1.Verbs{"get", "list", "watch", "create"}})...)
 	}
@@ -227,11 +227,15 @@ func TestTokenRequests(t *testing.T) {
 		{"cluster-admin", "GET", inDefault + "/secrets?fieldSelector=metadata.name=own", "", 200, `"k":"YWJj"`},
 		{"cluster-admin", "GET", inDefault + "/secrets/foreign", "", 403, ceilingText},
 		{"cluster-admin", "GET", inDefault + "/secrets/login", "", 403, ceilingText},
-		{"cluster-admin", "GET", inDefault + "/secrets?fieldSelector=metadata.name!=own", "", 403, ceilingText},
+		{"cluster-admin", "GET", inDefault + "/secrets?fieldSelector=metadata.name!=own", "", 200, `"items":[]`},
 		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets/own?timeoutSeconds=1", "", 200, `"k":"YWJj"`},
 		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets/foreign?fieldSelector=metadata.name=own", "", 403, ceilingText},
-		{"cluster-admin", "GET", "/api/v1/watch/namespaces/default/secrets", "", 403, ceilingText},
-		{"cluster-admin", "LIST", inDefault + "/secrets/own", "", 403, ceilingText},
+		{"view", "GET", "/api/v1/secrets", "", 403, `resources: ["secrets"]`},
+		{"view", "GET", "/metrics", "", 403, "nonResourceURLs"},
+		{"cluster-admin", "GET", "/metrics", "", 200, "# picketd"},
+		{"absent", "GET", "/apis/storage.k8s.io/v1/storageclasses", "", 403, "storageclasses"},
+		{"cluster-admin", "GET", "/apis/storage.k8s.io/v1/storageclasses", "", 200, `"items":[]`},
+		{"cluster-admin", "GET", "/apis/autoscaling/v2/horizontalpodautoscalers", "", 200, `"items":[]`},
 		{"cluster-admin", "GET", "/api/v1/secrets?fieldSelector=metadata.name=own", "", 403, ceilingText},
 		{"cluster-admin", "GET", "/api/v1/namespaces/other/secrets/own", "", 403, ceilingText},
 		{"system:auth-delegator", "POST", tokenReviews, `{"spec":{"token":"pod-2","audiences":["proxy"]}}`, 201, `"authenticated":true,"user":{"username":"` + shipperUser},
@@ -248,6 +252,16 @@ func TestTokenRequests(t *testing.T) {
 		bindShipper(h, tt.role)
 		if a := c.do(tt.method, tt.path, "application/json", tt.body); a.code != tt.code || !strings.Contains(a.body+a.status.Message, tt.want) {
 			t.Errorf("%s %s %s with %s: %d %s", tt.method, tt.path, tt.body, tt.role, a.code, a.body)
+		}
+	}
+	for _, request := range []string{
+		"GET /api/v1/secrets", "GET /api/v1/secrets?limit=1", "GET /api/v1/watch/secrets?timeoutSeconds=1", "LIST " + inDefault + "/secrets/foreign",
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		a := c.do(method, path, "", "")
+		if strings.Count(a.body, `"name"`) != 1 || !strings.Contains(a.body, `"name":"own","namespace":"default"`) || strings.Contains(a.body, "continue") ||
+			len(a.header["Warning"]) != 1 {
+			t.Errorf("%s must return only the pod's own Secret, with a warning: %s", request, a.body)
 		}
 	}
 	for _, header := range []string{"Impersonate-User", "X-Picket-User"} {

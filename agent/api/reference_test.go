@@ -25,5 +25,5 @@ func TestReferenceOfResources(t *testing.T) {
 		empty = append(empty, r.Name)
 	}
 	reference.CheckPart(t, "kinds.md", 2, page+"\n"+reference.Prose("Clients can also list and watch "+reference.Code(empty...)+
-		". These lists are always empty. They exist for log shippers, which look up the owners of pods."))
+		". These lists are always empty. They exist for log shippers and kube-state-metrics."))
 }

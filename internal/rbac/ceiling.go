@@ -20,10 +20,16 @@ var ceiling = append([]rbacv1.PolicyRule{
 	rule("get", "batch", "jobs/status"),
 	rule(read, "discovery.k8s.io", "endpointslices"),
 	rule(read, "events.k8s.io", "events"),
-	rule(read, "networking.k8s.io", "networkpolicies servicecidrs"),
+	rule(read, "networking.k8s.io", "ingressclasses ingresses networkpolicies servicecidrs"),
 	rule(read, "policy", "poddisruptionbudgets"),
 	rule(read, "rbac.authorization.k8s.io", "clusterrolebindings clusterroles rolebindings roles"),
 	rule(read, "scheduling.k8s.io", "priorityclasses"),
+	rule(read, "", "limitranges persistentvolumeclaims persistentvolumes replicationcontrollers resourcequotas"),
+	rule(read, "admissionregistration.k8s.io", "mutatingwebhookconfigurations validatingwebhookconfigurations"),
+	rule(read, "autoscaling", "horizontalpodautoscalers"),
+	rule(read, "certificates.k8s.io", "certificatesigningrequests"),
+	rule(read, "storage.k8s.io", "storageclasses volumeattachments"),
+	{Verbs: []string{"get"}, NonResourceURLs: []string{"/metrics"}},
 	rule("patch update", "", "nodes nodes/status"),
 	rule("create patch update", "", "events"),
 	rule("create patch update", "events.k8s.io", "events"),
@@ -61,11 +67,12 @@ func Ceiling(r Request, p Reach) string {
 	switch {
 	case r.Path != "":
 		if !Allows(ceiling, r) || strings.HasPrefix(r.Path, "/apis/picket.io/") {
-			return "the only non-resource paths that a pod may read are discovery, OpenAPI, version and health"
+			return "the only non-resource paths that a pod may read are discovery, OpenAPI, version, health and metrics"
 		}
+	case IsFiltered(r):
 	case reads && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets"):
 		if r.Namespace != p.Namespace || !slices.Contains(p.Names(r.Resource), r.Name) {
-			return "a pod may read only the " + r.Resource + " that its containers and volumes refer to, and only by name"
+			return "a pod may read only the " + r.Resource + " that its containers and volumes refer to"
 		}
 	case !Allows(ceiling, r) && reads:
 		return "a pod may not read this resource"
@@ -79,4 +86,22 @@ func Ceiling(r Request, p Reach) string {
 		return "a pod may read only the logs of pods on its own host"
 	}
 	return ""
+}
+
+// IsFiltered reports whether the response to a request must be limited to Reach.Names: it lists or watches ConfigMaps or Secrets.
+func IsFiltered(r Request) bool {
+	return (r.Verb == "list" || r.Verb == "watch") && r.Name == "" && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets")
+}
+
+// RefusedWrites returns the writes of a rule in one API group that no pod gets, such as "delete pods".
+func RefusedWrites(granted rbacv1.PolicyRule, group string) (list []string) {
+	for _, resource := range granted.Resources {
+		verbs := slices.DeleteFunc([]string{"create", "update", "patch", "delete"}, func(verb string) bool {
+			return !includes(granted.Verbs, verb) || Allows(ceiling, Request{Verb: verb, Group: group, Resource: resource})
+		})
+		if len(verbs) > 0 {
+			list = append(list, strings.Join(verbs, "/")+" "+resource)
+		}
+	}
+	return list
 }
