@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/usage"
 	"github.com/picketd/picket/agent/internal/images/imageshare"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
@@ -123,7 +122,7 @@ func (b *backend) PullImage(ctx context.Context, ref, digest string) (pulled boo
 func (b *backend) allCredentials() (all []runtime.Credential) {
 	seen := map[types.NamespacedName]bool{}
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](b.loop.Env, objects.ResourceDaemonSets) {
-		for _, ref := range manifest.PullSecrets(&ds.Spec.Template) {
+		for _, ref := range (objects.Accounts{Cache: b.loop.Cache}).PullSecrets(ds) {
 			if name := (types.NamespacedName{Namespace: ds.Namespace, Name: ref.Name}); !seen[name] {
 				seen[name] = true
 				all = append(all, pod.Credentials(core.ConfigReader{Cache: b.loop.Cache}, ds.Namespace, []corev1.LocalObjectReference{ref}, func(string, string) {})...)

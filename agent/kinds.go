@@ -29,16 +29,17 @@ var kindHandlers = map[string]struct {
 	apply  func(*loop, userObject) error // also publishes the object in the cache
 	remove func(*loop, manifest.Ref)     // called by applyDeletion; may be nil
 }{
-	manifest.KindDaemonSet:    {(*loop).applyDaemonSet, (*loop).removeDaemonSet},
-	manifest.KindJob:          {(*loop).applyJob, (*loop).removeJob},
-	manifest.KindConfigMap:    {(*loop).applyConfig, (*loop).removeConfig},
-	manifest.KindSecret:       {(*loop).applyConfig, (*loop).removeConfig},
-	manifest.KindNode:         {(*loop).applyNode, (*loop).removeNode},
-	manifest.KindNamespace:    {(*loop).applyNamespace, (*loop).removeNamespace},
-	manifest.KindService:      {(*loop).applyService, (*loop).removeService},
-	manifest.KindServiceCIDR:  {(*loop).applyService, (*loop).removeService},
-	clustercidr.Kind:          {(*loop).applyClusterCIDR, nil},
-	manifest.KindRuntimeClass: {(*loop).applyRuntimeClass, nil},
+	manifest.KindDaemonSet:      {(*loop).applyDaemonSet, (*loop).removeDaemonSet},
+	manifest.KindJob:            {(*loop).applyJob, (*loop).removeJob},
+	manifest.KindConfigMap:      {(*loop).applyConfig, (*loop).removeConfig},
+	manifest.KindSecret:         {(*loop).applyConfig, (*loop).removeConfig},
+	manifest.KindServiceAccount: {(*loop).applyAccount, (*loop).removeAccount},
+	manifest.KindNode:           {(*loop).applyNode, (*loop).removeNode},
+	manifest.KindNamespace:      {(*loop).applyNamespace, (*loop).removeNamespace},
+	manifest.KindService:        {(*loop).applyService, (*loop).removeService},
+	manifest.KindServiceCIDR:    {(*loop).applyService, (*loop).removeService},
+	clustercidr.Kind:            {(*loop).applyClusterCIDR, nil},
+	manifest.KindRuntimeClass:   {(*loop).applyRuntimeClass, nil},
 }
 
 func (l *loop) cacheObject(o userObject) { l.Cache.Set(objects.Resources[o.ref.Kind], o.object) }
@@ -137,3 +138,11 @@ func (l *loop) applyRuntimeClass(o userObject) error {
 	l.localPods.Pods.ByUID.RuntimeClassChanged(o.ref.Name)
 	return nil
 }
+
+// applyAccount also concerns the image pull Secrets that this host needs.
+func (l *loop) applyAccount(o userObject) error {
+	l.secrets.InvalidateNeeds()
+	return l.applyConfig(o)
+}
+
+func (l *loop) removeAccount(manifest.Ref) { l.secrets.InvalidateNeeds() }

@@ -53,6 +53,7 @@ func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
 		t.Skip("Secret volumes need root")
 	}
 	override := `picket.io/overrides: '[{nodes: kubernetes.io/hostname=HOST, spec: {` + usingSpec + `}}]'`
+	byAccount := strings.Replace(usingSpec, "imagePullSecrets: [{name: NAME-pull}],", "", 1)
 	for _, c := range []struct {
 		name, manifest string
 		debug          bool
@@ -62,6 +63,9 @@ func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
 		{"init container", usingDaemonSet("", idleSpec+`, initContainers: [`+usingContainer+`]`), false},
 		{"Job", usingJob(usingSpec), false},
 		{"bare pod", usingPod(usingSpec), false},
+		{"DaemonSet with the login of its account", usingDaemonSet("", byAccount), false},
+		{"Job with the login of its account", usingJob(byAccount), false},
+		{"bare pod with the login of its account", usingPod(byAccount), false},
 		{"debug container of a DaemonSet", usingDaemonSet("", idleSpec), true},
 		{"debug container of a Job", usingJob(idleSpec), true},
 		{"debug container of a bare pod", usingPod(idleSpec), true},
@@ -77,7 +81,7 @@ func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
 				for _, h := range []*fleetHost{f.hosts[1], plain} {
 					for _, tag := range []string{"1", "latest"} { // with the pull policies IfNotPresent and Always
 						u := usingCase{f: f, door: f.hosts[0], host: h, name: h.cfg.Node.Name + "-" + tag, tag: tag}
-						u.provide(registry)
+						u.provide(registry, strings.Contains(c.manifest, byAccount))
 						u.start(c.manifest, c.debug)
 						if lacks := u.lacks(); len(lacks) > 0 {
 							t.Errorf("%s lacks %q; events: %q", u.name, lacks, h.eventsOf("Failed"))
@@ -106,14 +110,15 @@ func (u usingCase) fill(text string) string {
 func (u usingCase) images() []string { return []string{u.fill("NAME:TAG"), u.fill("NAME-volume:TAG")} }
 
 // provide creates the objects, and imports the images. The registry lacks their tags; for their digests it stands for the other hosts.
-func (u usingCase) provide(registry *runtimetest.Tags) {
+func (u usingCase) provide(registry *runtimetest.Tags, byAccount bool) {
 	for _, use := range []string{"all", "key", "volume", "projected"} {
 		u.door.apply(u.fill(`{apiVersion: v1, kind: Secret, metadata: {name: NAME-` + use + `}, stringData: {secret: x}}`))
 		u.door.apply(u.fill(`{apiVersion: v1, kind: ConfigMap, metadata: {name: NAME-` + use + `}, data: {config: x}}`))
 	}
 	u.door.apply(u.fill(`{apiVersion: v1, kind: Secret, metadata: {name: NAME-pull}, type: kubernetes.io/dockerconfigjson,
   stringData: {.dockerconfigjson: '{"auths": {"docker.io": {"username": "a", "password": "b"}}}'}}`))
-	u.door.apply(u.fill(`{apiVersion: v1, kind: ServiceAccount, metadata: {name: NAME}}`))
+	login := map[bool]string{true: "NAME-pull", false: "ignored"}[byAccount]
+	u.door.apply(u.fill(`{apiVersion: v1, kind: ServiceAccount, metadata: {name: NAME}, imagePullSecrets: [{name: ` + login + `}]}`))
 	u.door.apply(u.fill(`{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: NAME}, handler: NAME}`))
 	for _, ref := range u.images() {
 		registry.Remove(runtimetest.Digest(ref, ""))

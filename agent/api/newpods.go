@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // A bare pod is stored only on its host, so no single host can guarantee that its name is unique. Three things keep a repeated request from
@@ -73,6 +74,9 @@ func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, loc
 	if pod.Spec.NodeName == "" && !p.isDoor() {
 		return nil, apierrors.NewForbidden(c.resource.GroupResource(), pod.Name,
 			fmt.Errorf("%s is a plain host and cannot select a host for a pod%s", p.node, p.describe.doorAdvice(c.user, p.isUnreachable)))
+	}
+	if account, ok := p.cache.Get(corev1.Resource("serviceaccounts"), pod.Namespace, podspec.Account(&pod.Spec)); ok && len(pod.Spec.ImagePullSecrets) == 0 {
+		pod.Spec.ImagePullSecrets = slices.Clone(account.(*corev1.ServiceAccount).ImagePullSecrets)
 	}
 	if p.isDoor() && !c.dryRun {
 		p.cache.snapshot(c.resource.GroupResource()) // starts the history, so that a watch can begin at the new pod's resourceVersion

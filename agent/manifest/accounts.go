@@ -3,18 +3,9 @@ package manifest
 import (
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
-
-func accountWarnings(account *corev1.ServiceAccount) []Warning {
-	d := linter{ref: RefOf(account)}
-	if len(account.ImagePullSecrets) > 0 {
-		d.warn(field.NewPath("imagePullSecrets"), "these Secrets are not added to pods: add them to the pod template")
-	}
-	return d.warnings
-}
 
 // subjectWarnings returns a warning for each subject of a binding that matches no service account.
 func subjectWarnings(binding Object, subjects []rbacv1.Subject) []Warning {

@@ -13,7 +13,7 @@ func TestWarnsOfWhatAccountsAndBindingsDoNotDo(t *testing.T) {
 		object Object
 		field  string
 	}{
-		{&corev1.ServiceAccount{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "login"}}}, "imagePullSecrets"},
+		{&corev1.ServiceAccount{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "login"}}}, ""},
 		{&rbacv1.RoleBinding{Subjects: subjects}, "subjects[2]"},
 		{&rbacv1.ClusterRoleBinding{Subjects: subjects}, "subjects[2]"},
 	} {

@@ -68,9 +68,7 @@ func init() {
 		{KindServiceCIDR, networkingv1.SchemeGroupVersion, false, &networkingv1.ServiceCIDR{}, false, kindFuncs[*networkingv1.ServiceCIDR]{
 			defaults: defaultServiceCIDR, validate: validateServiceCIDR,
 		}},
-		{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false, kindFuncs[*corev1.ServiceAccount]{
-			warnings: accountWarnings,
-		}},
+		{KindServiceAccount, corev1.SchemeGroupVersion, true, &corev1.ServiceAccount{}, false, kindFuncs[*corev1.ServiceAccount]{}},
 		{"Role", rbacv1.SchemeGroupVersion, true, &rbacv1.Role{}, false, kindFuncs[*rbacv1.Role]{
 			validate: ifChanged(validateRole),
 		}},

@@ -13,11 +13,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
 func (p *imagePuller) pullCredentials() []runtime.Credential {
-	return Credentials(p.cfg.Objects, p.pod.Namespace, p.pod.Spec.ImagePullSecrets, p.onUnusableSecret)
+	spec := &p.pod.Spec
+	if accounts, ok := p.cfg.Objects.(podspec.Accounts); ok {
+		spec = podspec.WithAccountSecrets(accounts, p.pod.Namespace, spec)
+	}
+	return Credentials(p.cfg.Objects, p.pod.Namespace, spec.ImagePullSecrets, p.onUnusableSecret)
 }
 
 // Credentials returns the logins in imagePullSecrets. As with the kubelet, a missing or broken secret fails no pull, because the registry may

@@ -171,3 +171,18 @@ func volumeRefs(v *corev1.Volume, add func(kind, name string, optional *bool)) {
 		}
 	}
 }
+
+// Accounts finds the image pull Secrets of ServiceAccounts.
+type Accounts interface {
+	AccountPullSecrets(namespace, account string) []corev1.LocalObjectReference
+}
+
+// WithAccountSecrets returns a spec with the image pull Secrets that are in effect: its own or, without any, those of its ServiceAccount.
+func WithAccountSecrets(a Accounts, namespace string, spec *corev1.PodSpec) *corev1.PodSpec {
+	if len(spec.ImagePullSecrets) > 0 {
+		return spec
+	}
+	completed := *spec
+	completed.ImagePullSecrets = a.AccountPullSecrets(namespace, Account(spec))
+	return &completed
+}

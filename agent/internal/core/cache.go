@@ -43,6 +43,11 @@ func (c PodConfigReader) ConfigMapFor(p *corev1.Pod, name string) (*corev1.Confi
 	}
 }
 
+// AccountPullSecrets implements podspec.Accounts.
+func (c ConfigReader) AccountPullSecrets(namespace, name string) []corev1.LocalObjectReference {
+	return objects.Accounts(c).AccountPullSecrets(namespace, name)
+}
+
 // RuntimeHandler implements pod.RuntimeClasses.
 func (c ConfigReader) RuntimeHandler(class string) (string, bool) {
 	obj, _ := c.Cache.Get(objects.ResourceRuntimeClasses, "", class)

@@ -41,7 +41,17 @@ func (g Grants) MayRead(node, key string) bool {
 	ref, err := objects.RefOf(key)
 	return err == nil && g.anyPod(node, ref.Namespace, g.Fleet.hasContentVoucher, func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)
-	})
+	}) || err == nil && g.usesAccountSecret(node, ref)
+}
+
+// usesAccountSecret reports whether a DaemonSet or Job on a host pulls with a Secret of its ServiceAccount. A bare pod gets these Secrets
+// in its spec, because its voucher does not cover the account.
+func (g Grants) usesAccountSecret(node string, ref manifest.Ref) bool {
+	uses := func(_ map[string]string, spec *corev1.PodSpec) bool {
+		secrets := podspec.WithAccountSecrets(objects.Accounts{Cache: g.Cache}, ref.Namespace, spec).ImagePullSecrets
+		return slices.Contains(secrets, corev1.LocalObjectReference{Name: ref.Name})
+	}
+	return ref.Kind == manifest.KindSecret && (g.anyDaemon(node, ref.Namespace, uses) || g.anyJob(node, ref.Namespace, uses))
 }
 
 // anyPod reports whether names is true for a pod that a host runs or is to run. names also gets the annotations of the pod and its DaemonSet.

@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/configs"
@@ -44,7 +45,7 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 	found := map[string]fleet.Need{}
 	for name, d := range m.specs.Entries {
 		if d.MayCreatePods() && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
-			for _, ref := range manifest.PodRefs(name.Namespace, d.SpecFor(m.Node.Current)) {
+			for _, ref := range m.refsOf(d) {
 				found[objects.Key(ref)] = fleet.NeedCurrent
 			}
 			for _, key := range configs.SnapshotKeys(name, d.SpecFor(m.Node.Current), configs.Current(d.Revisions)) {
@@ -80,6 +81,15 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 		}
 	}
 	return found
+}
+
+// refsOf returns the ConfigMaps and Secrets of the next pod of a DaemonSet or Job on this host.
+func (m *Manager) refsOf(d *specs.Entry) []manifest.Ref {
+	spec := d.SpecFor(m.Node.Current)
+	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not send the Secrets of a ServiceAccount
+		spec = podspec.WithAccountSecrets(objects.Accounts{Cache: m.Cache}, d.Object.Namespace, spec)
+	}
+	return manifest.PodRefs(d.Object.Namespace, spec)
 }
 
 // startsRollouts reports whether a change of a ConfigMap or Secret starts a rolling update of any DaemonSet.
@@ -140,7 +150,7 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 	if !d.MayCreatePods() {
 		return until
 	}
-	missing := slices.DeleteFunc(manifest.PodRefs(d.Object.Namespace, d.SpecFor(m.Node.Current)), func(ref manifest.Ref) bool {
+	missing := slices.DeleteFunc(m.refsOf(d), func(ref manifest.Ref) bool {
 		o, _ := m.Store.Get(objects.Key(ref))
 		return !o.Withheld || o.Deleted
 	})

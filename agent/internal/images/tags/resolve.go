@@ -22,7 +22,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime"
@@ -205,7 +204,7 @@ func (r tagResolver) doorsBefore() (count int) {
 // startLookups runs the lookups outside the loop, and stores their results.
 func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 	m, state, h, running := r.manager, &r.d.Resolving, r.readHistory(), r.runningDigests()
-	revision, retry, secrets := state.Revision, !tags[0].isNew(), manifest.PullSecrets(&r.d.Object.Spec.Template)
+	revision, retry, secrets := state.Revision, !tags[0].isNew(), objects.Accounts{Cache: m.Cache}.PullSecrets(r.d.Object)
 	lookups := make([]tagLookup, len(tags))
 	for n, t := range tags {
 		if lookups[n] = t.newLookup(h, running[t.ref]); r.d.Job != nil {
