@@ -90,6 +90,8 @@ linters:
           files: ["**/agent/{backup,manifest}/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/rbac$
+            - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$
             - github.com/picketd/picket/internal/podspec$

@@ -35,9 +35,9 @@ func Doubts(obj Object) []Warning {
 	case *corev1.ConfigMap:
 		d.checkFalco(o.Data)
 	case *rbacv1.Role:
-		d.checkCustomResources(o.Rules)
+		d.checkRules(o.Rules)
 	case *rbacv1.ClusterRole:
-		d.checkCustomResources(o.Rules)
+		d.checkRules(o.Rules)
 	}
 	return d.warnings
 }
@@ -117,6 +117,7 @@ func (d *linter) checkContainer(c *corev1.Container, path *field.Path) {
 	d.checkFractionalBytes(c.Resources.Requests, path.Child("resources", "requests"))
 	d.checkMemoryUnit(c.Resources.Limits, path.Child("resources", "limits"))
 	d.checkCRIClient(c, path)
+	d.checkCadvisor(c, path)
 	var names []string
 	for i, v := range c.Env {
 		// A=$(A):more extends the earlier definition.

@@ -9,6 +9,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/shortlist"
 )
 
 // This file recognizes programs that need a part of Kubernetes that picket lacks. Their pods start, and often look healthy.
@@ -64,6 +67,42 @@ func (d *linter) checkCRIClient(c *corev1.Container, at *field.Path) {
 		d.warn(at.Child("args"), noCRI)
 	case endpoint >= 0:
 		d.warn(at.Child("env").Index(endpoint), noCRI)
+	}
+}
+
+var cadvisorImage = regexp.MustCompile(`(^|/)cadvisor([:@][^/]*)?$`)
+
+// checkCadvisor warns if cAdvisor would look for containers only in the kubelet's namespace of containerd.
+func (d *linter) checkCadvisor(c *corev1.Container, at *field.Path) {
+	if cadvisorImage.MatchString(c.Image) && !strings.Contains(strings.Join(slices.Concat(c.Command, c.Args), " "), "-containerd-namespace") {
+		d.warn(at.Child("args"), "cAdvisor will not name any pod: add --containerd-namespace=picket, or the value of runtime.namespace")
+	}
+}
+
+// checkRules warns about the permissions of a role that have no effect, or less than in Kubernetes.
+func (d *linter) checkRules(rules []rbacv1.PolicyRule) {
+	d.checkCustomResources(rules)
+	var writes, filtered []string
+	for _, rule := range rules {
+		for _, group := range rule.APIGroups {
+			if !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") {
+				writes = append(writes, rbac.RefusedWrites(rule, group)...)
+			}
+		}
+		for _, resource := range rule.Resources {
+			if list := (rbac.Request{Verb: "list", Resource: resource}); rbac.IsFiltered(list) && rbac.Allows([]rbacv1.PolicyRule{rule}, list) {
+				filtered = append(filtered, resource)
+			}
+		}
+	}
+	join := func(list []string) string {
+		return shortlist.Sentence.Join(slices.Compact(slices.Sorted(slices.Values(list))), 5)
+	}
+	if len(writes) > 0 {
+		d.warn(field.NewPath("rules"), "picket does not allow pods to %s: features of the program that need this will not work", join(writes))
+	}
+	if len(filtered) > 0 {
+		d.warn(field.NewPath("rules"), "a pod's lists (%s) have only the objects that its containers and volumes refer to", join(filtered))
 	}
 }
 

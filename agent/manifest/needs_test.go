@@ -90,3 +90,28 @@ func TestMissingPartsInTheCorpus(t *testing.T) {
 		}
 	}
 }
+
+func TestWarnsOfRulesWithoutEffect(t *testing.T) {
+	for _, c := range []struct{ verbs, group, resource, want string }{
+		{"list delete", "", "pods", "to delete pods:"},
+		{"*", "apps", "daemonsets", "to create/update/patch/delete daemonsets:"},
+		{"list", "", "secrets", "lists (secrets) have only"},
+		{"get", "", "secrets", ""},
+		{"create patch", "", "events", ""},
+		{"*", "coordination.k8s.io", "leases", ""},
+	} {
+		got := Doubts(&rbacv1.Role{Rules: []rbacv1.PolicyRule{{Verbs: strings.Fields(c.verbs), APIGroups: []string{c.group}, Resources: []string{c.resource}}}})
+		if (len(got) == 0) != (c.want == "") || len(got) > 0 && !strings.Contains(got[0].Text, c.want) {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
+func TestWarnsOfCadvisorWithoutItsNamespace(t *testing.T) {
+	for args, warnings := range map[string]int{"[]": 1, "[--containerd-namespace=picket]": 0} {
+		text := strings.Replace(webYAML, "image: busybox\n", "image: cadvisor/cadvisor:v0.52.1\n        args: "+args+"\n", 1)
+		if got := mustDecode(t, text).Warnings; len(got) != warnings {
+			t.Errorf("%s: %v", args, got)
+		}
+	}
+}

@@ -79,6 +79,9 @@ func newCheckReport(files []manifest.CheckedFile) *checkReport {
 		for _, w := range f.File.Warnings {
 			r.addFinding(i, finding{severityWarning, w.Line, objectName(w.Ref), w.Field, w.Text})
 		}
+		for _, advice := range chartAdvice(f.File) {
+			r.addFinding(i, finding{Severity: severityWarning, Message: advice})
+		}
 		for _, s := range f.File.Skipped {
 			r.addFinding(i, finding{severitySkipped, s.Line, s.Kind + " " + s.Name, "", s.Hint()})
 		}

@@ -40,6 +40,11 @@ func AddManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *
 			if name == "diff" { // it writes nothing, and exit code 1 would mean a difference
 				return nil
 			}
+			for _, f := range g.files {
+				for _, advice := range chartAdvice(f.File) {
+					fmt.Fprintln(streams.ErrOut, "Warning:", advice)
+				}
+			}
 			return g.reportSilentChanges()
 		}
 	}

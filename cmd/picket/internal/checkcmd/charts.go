@@ -1,0 +1,45 @@
+package checkcmd
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/configs/charts"
+)
+
+var (
+	// chartLabel matches a chart's name and version.
+	chartLabel = regexp.MustCompile(`^(.+?)-v?\d+\.\d`)
+	// chartSign matches a comment in a values file. Its text is in the JSON of a manifest that picket accepts, but that does not work.
+	chartSign = regexp.MustCompile(`(?m)^# picket check suggests this file for: (.+)$`)
+)
+
+// chartAdvice names the values file of each known chart in a manifest that was rendered without it.
+func chartAdvice(file manifest.File) (advice []string) {
+	names := map[string]bool{}
+	for _, o := range file.Objects {
+		if match := chartLabel.FindStringSubmatch(cmp.Or(o.GetLabels()["helm.sh/chart"], o.GetLabels()["chart"])); match != nil {
+			names[match[1]] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		values, err := charts.Values.ReadFile(name + ".yaml")
+		if err == nil && (len(file.Skipped) > 0 || hasSign(file, values)) {
+			advice = append(advice, fmt.Sprintf("the chart %s needs values to run on picket: pass --values=/usr/share/picket/charts/%[1]s.yaml to Helm "+
+				"(configs/charts in picket's source)", name))
+		}
+	}
+	return advice
+}
+
+func hasSign(file manifest.File, values []byte) bool {
+	sign := chartSign.FindSubmatch(values)
+	text, _ := json.Marshal(file.Objects) // they were decoded from JSON
+	return sign != nil && bytes.Contains(text, sign[1])
+}

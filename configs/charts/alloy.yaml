@@ -1,0 +1,2 @@
+# picket has no custom resources, so the component loki.source.podlogs does not work.
+crds: {create: false}

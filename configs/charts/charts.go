@@ -1,0 +1,9 @@
+// Package charts has the values with which vendors' Helm charts run on picket.
+package charts
+
+import "embed"
+
+// Values has one file for each chart that needs values. Its name is that of the chart, with the suffix ".yaml".
+//
+//go:embed *.yaml
+var Values embed.FS

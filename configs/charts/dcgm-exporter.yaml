@@ -1,0 +1,2 @@
+# A ServiceMonitor is a custom resource. Let Prometheus discover the Service instead.
+serviceMonitor: {enabled: false}

@@ -1,0 +1,2 @@
+# The other modes are a Deployment and a StatefulSet.
+mode: daemonset

@@ -1,0 +1,2 @@
+# The cluster receiver is a Deployment.
+clusterReceiver: {enabled: false}

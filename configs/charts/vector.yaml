@@ -1,0 +1,2 @@
+# The default role is a StatefulSet.
+role: Agent
