@@ -224,8 +224,8 @@ func (a *Agent) joinFleet() (err error) {
 		podToken = issuer.Verify
 	}
 	a.server, err = api.New(api.Options{
-		Pruner: a.pruner,
-		Cache:  a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
+		Pruner: a.pruner, FleetKnown: a.loop.fleetKnown,
+		Cache: a.loop.Cache, Backend: b, TLSConfig: a.trust.tlsConfig(), PodToken: podToken,
 		Diagnostics: &api.Diagnostics{Log: a.cfg.StoredLog, Config: func() any { return a.accepted.Load() }},
 		ObservePod:  func(r api.PodRequest) { a.metrics.ObservePodRequest(r); a.refusals.Observe(r) },
 		NodeName:    a.cfg.Node.Name, Version: a.cfg.Version, Logger: a.cfg.Logger, Audit: a.beginAudit(),
@@ -260,6 +260,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	endpoint := a.podEndpoint()
 	endpoint.Prepare(ctx)
 	group.Go(func() error { a.loop.run(ctx); return nil })
+	group.Go(func() error { a.loop.learnFleet(ctx); return nil })
 	group.Go(func() error {
 		// A manifest file that is new on this host must not restore content that the fleet has replaced since.
 		if !a.fleet.CatchUp.Wait(ctx, cluster.ContentsPresent) {
@@ -338,6 +339,7 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 	}
 	sources := a.kubernetesMetrics()
 	sources.Containers = usage.NewMeter(a.loop.Env, a.runtime).BasicContainers // enough for /stats/summary
+	sources.Storage = (&usage.StorageMeter{Env: l.Env, Pods: l.localPods.Pods.Config}).Storage
 	kubelet := metrics.NewKubeletHandler(sources, a.cfg.DataDir, a.metricsHandler)
 	serve := func(ctx context.Context, l net.Listener, config *tls.Config) error {
 		podapi.AwaitAdoption(ctx, a.loop.localPods.AdoptionDone)

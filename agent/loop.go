@@ -80,6 +80,8 @@ type loop struct {
 	imports    chan struct{}    // signals that containerd has connected, so that imagesDir is imported again
 	lastRound  atomic.Int64     // nanoseconds from StartedAt to the last round: clock jumps must not make the loop look stuck
 	unreadable map[string]error // stored objects that are not in effect, by key
+
+	fleetKnown chan struct{} // see learnFleet
 }
 
 // newLoop reads the state file and the pods' records. It starts nothing.
@@ -88,7 +90,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 	if err != nil {
 		return nil, err
 	}
-	l := &loop{Env: env, imports: make(chan struct{}, 1), unreadable: map[string]error{}}
+	l := &loop{fleetKnown: make(chan struct{}), Env: env, imports: make(chan struct{}, 1), unreadable: map[string]error{}}
 	env.Objects = l
 	if err := l.createManagers(cfg); err != nil {
 		return nil, err

@@ -95,29 +95,9 @@ func annotatedPods(l *loop) metrics.AnnotatedPods {
 // supplyEndpoints makes the API serve the endpoints of Services.
 func supplyEndpoints(l *loop) {
 	endpoints.Supply(endpoints.Config{
-		Cache: l.Cache, Others: l.progress.OtherPods, Node: l.Node.Name, PodAPI: l.Defaults.Issuer.ListenAddress(), AwaitFleet: func() { awaitFleet(l) },
+		Cache: l.Cache, Others: l.progress.OtherPods, Node: l.Node.Name, PodAPI: l.Defaults.Issuer.ListenAddress(), AwaitFleet: func() { <-l.fleetKnown },
 	})
 }
-
-// awaitFleet waits until all hosts are reachable and published, but only until cluster.SyncTimeout after the agent's start.
-func awaitFleet(l *loop) {
-	ctx, cancel := context.WithDeadline(context.Background(), l.StartedAt.Add(cluster.SyncTimeout))
-	defer cancel()
-	l.Fleet.CatchUp.Wait(ctx, cluster.InitialSync)
-	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-		err := l.Do(ctx, func() error {
-			if l.Refresh(); l.hosts.HasUnpublished() || !l.hosts.AllReachable() {
-				return errFleetIncomplete
-			}
-			return nil
-		})
-		if !errors.Is(err, errFleetIncomplete) {
-			return
-		}
-	}
-}
-
-var errFleetIncomplete = errors.New("some hosts are not published yet")
 
 // liveChecks returns the checks that fail when only a restart of the agent helps.
 func (a *Agent) liveChecks() []metrics.Check {

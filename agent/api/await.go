@@ -1,13 +1,17 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/picketd/picket/agent/manifest"
 )
 
 // replicationWait is how long a read waits for a change that is on its way from another host.
@@ -73,4 +77,27 @@ func hasSameProgress(a, b Object) bool {
 		return list
 	}
 	return apiequality.Semantic.DeepEqual(progress(a), progress(b))
+}
+
+// awaitFleet delays a client's read of pods, Nodes or workloads until the starting agent has heard from the other hosts.
+func (s *Server) awaitFleet(c *call) {
+	reported := []string{"Pod", manifest.KindNode, manifest.KindDaemonSet, manifest.KindJob}
+	if s.fleetKnown == nil || isClosed(s.fleetKnown) || c.user.forwardedBy != "" || !slices.Contains(readVerbs, c.verb) ||
+		!slices.Contains(reported, c.resource.Kind) || s.readsOnlyOwnHost(c) {
+		return
+	}
+	select {
+	case <-s.fleetKnown:
+	case <-c.Context().Done():
+	}
+}
+
+func (s *Server) readsOnlyOwnHost(c *call) bool {
+	_, sel, err := c.listOptions()
+	if c.resource.Kind == manifest.KindNode {
+		return cmp.Or(c.name, sel.name) == s.node
+	}
+	obj, _ := c.cachedObject(s.cache)
+	pod, found := obj.(*corev1.Pod)
+	return found && pod.Spec.NodeName == s.node || err == nil && s.cache.sourceOf(sel) == localPodsKey
 }

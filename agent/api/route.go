@@ -43,6 +43,7 @@ type call struct {
 	objectSize int
 	// writes limits the rate of a pod's writes; nil for other callers.
 	writes *rate.Limiter
+	only   map[objectKey]bool // see selection
 }
 
 // parsePath parses an API path. c.resource stays nil unless the path refers to a served resource.
@@ -192,6 +193,7 @@ func (c *call) isLongRunning() bool {
 
 // serveResource routes a request for a resource to its handler.
 func (s *Server) serveResource(w http.ResponseWriter, c *call) error {
+	s.awaitFleet(c)
 	if c.sub != nil {
 		return s.serveSubresource(w, c)
 	}

@@ -109,6 +109,8 @@ type Options struct {
 	Leases Leases
 	// Partial returns why this host has only some objects of a resource, or "" if it has all. It may be nil.
 	Partial func(resource schema.GroupResource) string
+	// FleetKnown is closed when the cache has what the hosts report. Reads of such objects wait for it. It may be nil.
+	FleetKnown <-chan struct{}
 	// PodToken returns the pod of this host that a bearer token was issued to, and those of the wanted audiences that the token has (none
 	// wanted: the API's own). It is called for every request of a pod, and every second for its watches, and must not block. If it is nil,
 	// no token is accepted.
@@ -144,13 +146,14 @@ type Server struct {
 	podToken     func(token string, audiences []string) (*corev1.Pod, []string, error) // Options.PodToken
 	observePod   func(PodRequest)
 
-	log     *slog.Logger
-	audit   *slog.Logger
-	http    *http.Server
-	healthz func() error
-	readyz  func() error
-	version version.Info
-	partial func(resource schema.GroupResource) string // Options.Partial
+	log        *slog.Logger
+	audit      *slog.Logger
+	http       *http.Server
+	healthz    func() error
+	readyz     func() error
+	version    version.Info
+	partial    func(resource schema.GroupResource) string // Options.Partial
+	fleetKnown <-chan struct{}                            // Options.FleetKnown
 
 	hosts      *hostClient
 	reader     objectReader
@@ -186,7 +189,8 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
-		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
+		fleetKnown: o.FleetKnown,
+		hosts:      h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images},
 		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},

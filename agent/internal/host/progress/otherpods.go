@@ -30,6 +30,7 @@ func (m *Manager) PublishHost(n *nodes.Node) {
 	host := &others.Host{Name: n.Name, Address: n.Address(), Reported: n.Report.Pods, Copied: n.Report.Copied}
 	if member := m.hosts.Members[n.Name]; !member.Alive {
 		host.Unreachable, host.Since = hosts.UnreachableSince(member), member.Since
+		host.MayServe = m.hosts.EverAlive[n.Name] && !n.IsRebooting()
 	}
 	m.OtherPods.SetHost(host)
 }

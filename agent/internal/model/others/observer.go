@@ -3,6 +3,7 @@ package others
 import (
 	"maps"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -53,4 +54,14 @@ func (p *Pods) PodsOn(host string, inScope func(namespace string) bool) (list []
 		}
 	}
 	return list
+}
+
+// LostAt returns since when a host that may still run its pods has been unreachable; zero for any other host.
+func (p *Pods) LostAt(host string) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if h, known := p.hosts[host]; known && h.MayServe {
+		return h.Since
+	}
+	return time.Time{}
 }

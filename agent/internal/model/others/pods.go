@@ -54,6 +54,8 @@ type Host struct {
 	// Unreachable is why the host's statuses are stale, and Since is when that began; "" if the host is reachable.
 	Unreachable string
 	Since       time.Time
+	// MayServe means that this agent has lost contact with the host, which is not rebooting. Only its agent may have stopped.
+	MayServe bool
 	// Reported are the pods in the host's nodes.Report.
 	Reported []*corev1.Pod
 	Copied   []byte // see nodes.Report

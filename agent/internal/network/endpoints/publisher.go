@@ -25,6 +25,9 @@ import (
 // idleTimeout is how long the objects stay in the cache after the last request. An open watch counts as a request.
 const idleTimeout = 5 * time.Minute
 
+// hostGrace is how long the pods of an unreachable host stay ready, as in Kubernetes. They keep running while their agent restarts.
+const hostGrace = 40 * time.Second
+
 // The resources that this package publishes, and their source.
 var (
 	Resource         = corev1.Resource("endpoints")
@@ -199,12 +202,16 @@ func (p *publisher) readServices(c *changes) {
 // updateHost recomputes the targets on one host, for the Services of some namespaces.
 func (p *publisher) updateHost(host string, inScope func(namespace string) bool) {
 	candidates := p.fleet.podsOn(host, func(namespace string) bool { return p.services[namespace] != nil && inScope(namespace) })
+	grace := time.Until(p.Others.LostAt(host).Add(hostGrace))
+	if grace > 0 {
+		time.AfterFunc(grace, func() { p.queue.HostChanged(host) })
+	}
 	for namespace, byName := range p.services {
 		if !inScope(namespace) {
 			continue
 		}
 		for _, svc := range byName {
-			svc.setTargets(host, p.fleet.targetsOf(svc.object, host, candidates))
+			svc.setTargets(host, p.fleet.targetsOf(svc.object, host, candidates, grace > 0))
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (n portNumbers) resolve(svc *corev1.Service) (list []corev1.EndpointPort) {
 }
 
 // targetsOf returns the sorted targets of a Service among the pods of a host.
-func (f *fleet) targetsOf(svc *corev1.Service, host string, candidates []*corev1.Pod) (list []*target) {
+func (f *fleet) targetsOf(svc *corev1.Service, host string, candidates []*corev1.Pod, inGrace bool) (list []*target) {
 	if isAPIService(svc) && host == f.Node && f.PodAPI.IsValid() {
 		// The endpoint has the listener's port: a connection that a proxy has translated is not redirected again.
 		ports := numberPorts(svc, func(corev1.ServicePort) int32 { return int32(f.PodAPI.Port()) })
@@ -82,7 +82,7 @@ func (f *fleet) targetsOf(svc *corev1.Service, host string, candidates []*corev1
 			}
 			t := &target{host: host, pod: pod.Name, address: address, primary: i == 0, omitted: !f.identifies(address, pod)}
 			if !t.omitted {
-				t.describe(svc, pod, f.nodeOf(host).zone)
+				t.describe(svc, pod, f.nodeOf(host).zone, isServing(pod) || inGrace && wasReady(pod))
 			}
 			list = append(list, t)
 		}
@@ -91,10 +91,10 @@ func (f *fleet) targetsOf(svc *corev1.Service, host string, candidates []*corev1
 	return list
 }
 
-func (t *target) describe(svc *corev1.Service, pod *corev1.Pod, zone string) {
+func (t *target) describe(svc *corev1.Service, pod *corev1.Pod, zone string, serving bool) {
 	t.uid, t.zone = pod.UID, zone
 	t.ports = numberPorts(svc, func(port corev1.ServicePort) int32 { return targetPort(port, &pod.Spec) })
-	t.serving, t.terminating = isServing(pod), pod.DeletionTimestamp != nil
+	t.serving, t.terminating = serving, pod.DeletionTimestamp != nil
 	t.ready = svc.Spec.PublishNotReadyAddresses || t.serving && !t.terminating
 	if pod.Spec.Subdomain == svc.Name {
 		t.hostname = pod.Spec.Hostname
@@ -153,6 +153,11 @@ func isServing(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && (c.Status == corev1.ConditionTrue || pod.DeletionTimestamp != nil && c.Reason == "")
 	})
+}
+
+// wasReady reports whether all containers were ready in the last status of the pod's host.
+func wasReady(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodRunning && !slices.ContainsFunc(pods.ContainerStatuses(pod), func(c corev1.ContainerStatus) bool { return !c.Ready })
 }
 
 // targetPort returns the pod's port for a port of a Service; 0 if no container or sidecar has the named port.
