@@ -202,6 +202,13 @@ scale: deps build
 compare: build
 	peers=$$(scripts/compare/install) && go run ./scripts/compare -peers "$$peers" $(COMPAREFLAGS)
 
+# compare-pods compares what containers get from picket and from a kubelet (docs/design/testing.md). MANIFESTS are files with further
+# DaemonSets, and PICKET_CHARTS is a directory of unpacked charts.
+.PHONY: compare-pods
+compare-pods: build
+	peers=$$(scripts/compare/install) && helm=$$(scripts/tool helm4 env HELM_BIN) && \
+		go run ./scripts/compare -pods -peers "$$peers" -helm "$$helm" -charts '$(PICKET_CHARTS)' $(MANIFESTS)
+
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps
 	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...

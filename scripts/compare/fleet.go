@@ -148,9 +148,9 @@ type images struct {
 }
 
 // buildImages builds the daemon's image, and a stand-in for Kubernetes' pause image: a static C program that sleeps.
-func buildImages(ctx context.Context, dir string) (images, error) {
+func buildImages(ctx context.Context, dir, source string) (images, error) {
 	program := filepath.Join(dir, "probe")
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", program, "github.com/picketd/picket/runtime/runtimetest/probe")
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", program, "github.com/picketd/picket/"+source)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return images{}, fmt.Errorf("cannot build the probe: %w: %s", err, out)

@@ -44,17 +44,17 @@ imageGCHighThresholdPercent: 100
 resolvConf: ""
 `
 
-// withCRI needs a CNI configuration only for the node to be ready, because the pods use the host's network.
+// withCRI needs a CNI configuration for the node to be ready. The measured pods use the host's network.
 const (
 	withCRI = `[plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "` + pauseImage + `"
 restrict_oom_score_adj = true
 cni.bin_dir = "/usr/lib/cni"
 `
-	cniConfig = `{"cniVersion": "0.4.0", "name": "none", "plugins": [{"type": "loopback"}]}`
+	cniConfig = `{"cniVersion": "0.4.0", "name": "none", "plugins": [{"type": "ptp", "ipam": {"type": "host-local", "subnet": "10.244.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}]}`
 )
 
-// kubernetes has one control plane machine, and neither kube-proxy, DNS nor a pod network.
+// kubernetes has one control plane machine, and neither kube-proxy, DNS nor routes between the pods of different hosts.
 type kubernetes struct{ daemonSets }
 
 func (k *kubernetes) start(ctx context.Context, f *fleet) error {
@@ -112,7 +112,7 @@ func (k *kubernetes) startControlPlane(ctx context.Context, m *machine) error {
 		m.serve(ctx, "kube-apiserver", "--etcd-servers="+etcd, "--advertise-address="+m.address, "--service-cluster-ip-range=10.96.0.0/24",
 			"--tls-cert-file="+serverCertFile, "--tls-private-key-file="+serverKeyFile, "--token-auth-file="+tokenFile, "--authorization-mode=RBAC",
 			"--service-account-issuer=compare", "--service-account-key-file="+accountKeyFile, "--service-account-signing-key-file="+accountKeyFile,
-			"--feature-gates=SizeBasedListCostEstimate=false")) // with etcd 3.4.16, its background requests fail all the time
+			"--allow-privileged", "--feature-gates=SizeBasedListCostEstimate=false")) // with etcd 3.4.16, its background requests fail all the time
 	if err != nil {
 		return err
 	}

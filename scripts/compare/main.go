@@ -1,6 +1,6 @@
 // Command compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each, and prints the table of docs/measurements.md,
 // which also describes the method. It fails unless picket is ahead in update time, update gap, restart time and memory per host.
-// Run it with make compare. It needs root and cgroup v1.
+// Run it with make compare. It needs root and cgroup v1. With -pods, it compares the containers of picket and of a kubelet instead.
 //
 // Every host is a set of namespaces with a read-only view of this machine's root file system and no route out. All hosts exit with this
 // process.
@@ -49,6 +49,10 @@ type options struct {
 	path       string // $PATH on the machines
 	dir        string // for all files of the run
 	images     images
+
+	pods         bool // compare pods instead of measuring
+	manifests    []string
+	charts, helm string
 }
 
 func main() {
@@ -77,9 +81,12 @@ func parseFlags() (o options, err error) {
 	peers := flag.String("peers", "", "the directory of Nomad, Kubernetes and etcd, which scripts/compare/install prints")
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each time is measured")
 	flag.DurationVar(&o.idle, "idle", 100*time.Second, "how long the ten daemons run before their memory is measured")
+	flag.BoolVar(&o.pods, "pods", false, "compare what containers get from picket and from a kubelet; the arguments are further manifests")
+	flag.StringVar(&o.charts, "charts", "", "with -pods: a directory of unpacked charts, each under its name")
+	flag.StringVar(&o.helm, "helm", "helm", "with -charts: the path of Helm")
 	flag.Parse()
-	if o.rounds < 1 || o.idle <= 0 || flag.NArg() > 0 {
-		return o, errors.New("-rounds and -idle must be positive, and there are no other arguments")
+	if o.manifests = flag.Args(); o.rounds < 1 || o.idle <= 0 || flag.NArg() > 0 && !o.pods {
+		return o, errors.New("-rounds and -idle must be positive, and only -pods takes arguments")
 	}
 	selected, systemsErr := parseList("-systems", *systems, ids)
 	o.contenders = slices.DeleteFunc(slices.Clone(contenders), func(c contender) bool { return !slices.Contains(selected, c.id) })
@@ -118,8 +125,15 @@ func run() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
-	if o.images, err = buildImages(ctx, o.dir); err != nil {
+	program := "runtime/runtimetest/probe"
+	if o.pods {
+		program = "scripts/compare/inspect"
+	}
+	if o.images, err = buildImages(ctx, o.dir, program); err != nil {
 		return err
+	}
+	if o.pods {
+		return comparePods(ctx, o)
 	}
 	c := comparison{options: o, versions: map[string]string{}}
 	if err := errors.Join(c.measure(ctx), context.Cause(ctx)); err != nil {

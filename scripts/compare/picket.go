@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -27,7 +28,12 @@ type picket struct{ daemonSets }
 func (p *picket) start(ctx context.Context, f *fleet) error {
 	first := f.hosts[0]
 	p.daemonSets = daemonSets{on: first, program: "picket", client: first.api("unix", "/run/picket/picket.sock", nil), url: "http://picket"}
-	ca, gossip, err := pki.InitFleet(filepath.Join(f.dir, "pki"), "compare", uint(fleetlevel.Known), time.Now())
+	ca, gossip, err := pki.InitFleet(first.dir+"/var/lib/pki", "compare", uint(fleetlevel.Known), time.Now())
+	if err != nil {
+		return err
+	}
+	err = errors.Join(os.MkdirAll(filepath.Dir(first.dir+kubeconfigFile), 0o700), // for Helm
+		first.do(ctx, "picket", "pki", "user", "admin", "--role=admin", "--dir=/var/lib/pki", "--server="+first.address+":9746", "--out="+kubeconfigFile))
 	if err != nil {
 		return err
 	}

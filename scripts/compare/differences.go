@@ -1,0 +1,69 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// documented matches the differences on docs/concepts/differences.md, in the form "subject: picket's value | the kubelet's value".
+var documented = regexp.MustCompile(`^(` + strings.Join([]string{
+	`file \S+: dg?rwxr-xr-x 0:\d+ \| dg?t?rwxrwxrwx 0:\d+`,
+	`file \S*token: -r\S+ \d+:\d+ \| -rw-\S+ \d+:\d+`,
+	`mount \S+: tmpfs rw,nosuid,nodev,relatime \| tmpfs rw,relatime`,
+	`process sys/net/ipv4/(ip_unprivileged_port_start: 0 \| 1024|ping_group_range: 0 2147483647 \| 1 0)`,
+	`/metrics/cadvisor (cadvisor_version_info|machine_nvm_\w+): none .*`,
+	`/metrics/cadvisor container_(cpu_load_\w+|pressure_\w+|file_descriptors|sockets|tasks_state|threads_max|ulimits_soft): none .*`,
+	`/metrics/cadvisor container_memory_(failcnt|failures_total|kernel_usage|mapped_file|max_usage_bytes|total_\w+): none .*`,
+	`/metrics/resource ((container_swap_limit|node_swap_usage)_bytes: none .*|kubelet_\w+: .* none)`,
+	`summary \S+\.((psi|io|swap|systemContainers|process_stats)\.\S+|inodesUsed|volume in memory): none \| present`,
+}, "|") + `)$`)
+
+// differences collects the results of comparePods. It is safe for concurrent use.
+type differences struct {
+	mu                       sync.Mutex
+	cases, started, subjects int
+	unexpected               map[string][]string // the cases of each difference
+}
+
+func (d *differences) add(c podCase, ours, theirs facts) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cases++; d.unexpected == nil {
+		d.unexpected = map[string][]string{}
+	}
+	note := func(subject string, a, b any) {
+		if text := fmt.Sprintf("%s: %v | %v", subject, a, b); !documented.MatchString(text) {
+			d.unexpected[text] = append(d.unexpected[text], c.name)
+		}
+	}
+	if ours == nil || theirs == nil {
+		if ours != nil || theirs != nil || c.mustStart {
+			note(c.name+" starts", ours != nil, theirs != nil)
+		}
+		return
+	}
+	all := maps.Clone(ours)
+	maps.Copy(all, theirs)
+	d.started, d.subjects = d.started+1, d.subjects+len(all)
+	for key := range all {
+		if ours[key] != theirs[key] {
+			note(key[1], cmp.Or(ours[key], "none"), cmp.Or(theirs[key], "none"))
+		}
+	}
+}
+
+func (d *differences) verdict() error {
+	for _, text := range slices.Sorted(maps.Keys(d.unexpected)) {
+		fmt.Printf("%s (%d times, first in %s)\n", text, len(d.unexpected[text]), d.unexpected[text][0])
+	}
+	fmt.Printf("%d of %d pod templates started under both systems; %d values were compared\n", d.started, d.cases, d.subjects)
+	if len(d.unexpected) > 0 {
+		return fmt.Errorf("%d differences between picket and the kubelet are not documented", len(d.unexpected))
+	}
+	return nil
+}
