@@ -12,6 +12,7 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"k8s.io/client-go/util/cert"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -77,7 +78,10 @@ func imageRecipes(suite string) (map[string]runtimetest.Image, error) {
 	bash := runtimetest.File{Content: program, Mode: 0o755}
 	// Unlike later versions, the shell of Debian's busybox drops environment variables with names such as data-1.
 	busybox := files{"/usr/local/bin/sh": bash}
-	kitten := files{"/etc/os-release": {Content: []byte("NAME=\"A stand-in for Alpine Linux\"\n")}}
+	kitten := files{
+		"/data.json":      {Content: []byte(`{"image": "kitten.jpg"}`)},
+		"/etc/os-release": {Content: []byte("NAME=\"A stand-in for Alpine Linux\"\n")},
+	}
 	nonewprivs := make(files)
 	for _, f := range []struct {
 		into files
@@ -85,9 +89,6 @@ func imageRecipes(suite string) (map[string]runtimetest.Image, error) {
 		mode int64
 	}{
 		{agnhost, "agnhost", 0o755},
-		{agnhost, "localhost.crt", 0o644},
-		{agnhost, "localhost.key", 0o644},
-		{kitten, "data.json", 0o644},
 		{nonewprivs, "nonewprivs", 0o6755},
 	} {
 		content, err := os.ReadFile(filepath.Join(suite, f.name))
@@ -96,6 +97,11 @@ func imageRecipes(suite string) (map[string]runtimetest.Image, error) {
 		}
 		f.into["/"+f.name] = runtimetest.File{Content: content, Mode: f.mode}
 	}
+	certificate, key, err := cert.GenerateSelfSignedCertKey("localhost", nil, nil) // probes and hooks do not verify it
+	if err != nil {
+		return nil, err
+	}
+	agnhost["/localhost.crt"], agnhost["/localhost.key"] = runtimetest.File{Content: certificate}, runtimetest.File{Content: key}
 	agnhost["/agnhost-2"] = runtimetest.File{Link: "agnhost"}
 	agnhost["/var/tmp"] = runtimetest.File{Link: "/tmp"}
 	agnhost["/bin/bash"] = bash
