@@ -3,41 +3,35 @@
 package e2e
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"os/exec"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"text/template"
 	"time"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// kubeadmModule has the manifest that kubeadm applies. Its version is that of scripts/kube-proxy.
-const kubeadmModule = "k8s.io/kubernetes@v1.34.3"
-
-// proxyConfig changes no setting of the kernel that network namespaces share.
-const proxyConfig = `    apiVersion: kubeproxy.config.k8s.io/v1alpha1
-    kind: KubeProxyConfiguration
-    clientConnection: {kubeconfig: /var/lib/kube-proxy/kubeconfig.conf}
-    conntrack: {maxPerCore: 0}`
-
-// kubeadmAccount has the objects that kubeadm creates without a manifest.
-const kubeadmAccount = `
-{apiVersion: v1, kind: ServiceAccount, metadata: {name: kube-proxy, namespace: kube-system}}
+// kubeadmConfig has the version of scripts/kube-proxy. It changes no setting of the kernel that network namespaces share.
+const kubeadmConfig = `
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {advertiseAddress: 10.87.0.1, bindPort: 443}
+nodeRegistration: {name: unused, criSocket: "unix:///unused"} # otherwise kubeadm looks for this machine's runtime
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: "kubeadm:node-proxier"}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:node-proxier"}
-subjects: [{kind: ServiceAccount, name: kube-proxy, namespace: kube-system}]
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: v1.34.3
+---
+apiVersion: kubeproxy.config.k8s.io/v1alpha1
+kind: KubeProxyConfiguration
+conntrack: {maxPerCore: 0}
 `
 
 // servedDaemon is a Service and a daemon that answers with the name of its host. The arguments are the name, more fields of the
@@ -167,25 +161,13 @@ func kubeProxyImage(t *testing.T) runtimetest.Image {
 	return image
 }
 
-// kubeadmProxyManifest fills in the templates in kubeadm's source, as kubeadm does.
+// kubeadmProxyManifest returns the manifest that kubeadm would apply. kubeadm is in the directory of kube-proxy.
 func kubeadmProxyManifest(t *testing.T) string {
 	t.Helper()
-	download := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", kubeadmModule)
-	download.Dir = t.TempDir() // picket's module must not depend on it
-	var module struct{ Dir string }
-	if out, err := download.Output(); err != nil || json.Unmarshal(out, &module) != nil {
-		t.Fatalf("cannot download %s: %v: %s", kubeadmModule, err, out)
+	config, kubeadm := filepath.Join(t.TempDir(), "kubeadm.yaml"), filepath.Join(filepath.Dir(os.Getenv("PICKET_KUBE_PROXY")), "kubeadm")
+	if err := os.WriteFile(config, []byte(kubeadmConfig), 0o644); err != nil {
+		t.Fatal(err)
 	}
-	values := map[string]string{
-		"ProxyConfigMap": "kube-proxy", "ProxyConfigMapKey": "config.conf", "ProxyConfig": proxyConfig,
-		"ControlPlaneEndpoint": "https://10.87.0.1", "Image": "kube-proxy:v1.34.3",
-	}
-	manifest := bytes.NewBufferString(kubeadmAccount)
-	source := readFile(t, filepath.Join(module.Dir, "cmd/kubeadm/app/phases/addons/proxy/manifests.go"))
-	for _, match := range regexp.MustCompile("(?s) = `(.*?)`").FindAllStringSubmatch(source, -1) {
-		if err := template.Must(template.New("").Option("missingkey=error").Parse("\n---"+match[1])).Execute(manifest, values); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return manifest.String()
+	manifest := labtest.Output(t, "", "unshare", "--net", kubeadm, "init", "phase", "addon", "kube-proxy", "--print-manifest", "--config", config)
+	return strings.ReplaceAll(manifest, "registry.k8s.io/", "")
 }
