@@ -84,11 +84,12 @@ prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
 		$(GOTEST) -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
 
-# daemons-test also runs Flannel, kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes.
+# daemons-test also runs kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes. Further tests need charts
+# and programs that you provide (docs/design/testing.md).
 daemons-test: test-deps
-	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && flannel=$$(scripts/flannel) && \
+	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && \
 		coredns=$$(scripts/coredns) && PICKET_COREDNS=$$coredns \
-		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy PICKET_FLANNEL=$$flannel \
+		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy \
 		$(GOTEST) -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
 
 # candidate is the pod of daemons-test that elects a leader with client-go.

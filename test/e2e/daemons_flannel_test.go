@@ -51,7 +51,7 @@ spec:
 func TestRealDaemonsFlannel(t *testing.T) {
 	dir := os.Getenv("PICKET_FLANNEL")
 	if dir == "" {
-		t.Skip("PICKET_FLANNEL must be the directory that scripts/flannel prints: run make daemons-test")
+		t.Skip("PICKET_FLANNEL must be a directory with Flannel's programs and manifest: see docs/design/testing.md")
 	}
 	f := newRealFleet(t, 2, 1, lab.Options{
 		PrivateCNI: true, NoDoor: func(i int) bool { return i > 0 },
