@@ -25,7 +25,7 @@ func mixinRules(t *testing.T) string {
 	t.Helper()
 	rules := os.Getenv("PICKET_MIXIN")
 	if rules == "" {
-		t.Skip("PICKET_MIXIN names no file with the rules of kubernetes-mixin: scripts/mixin makes it")
+		t.Skip("PICKET_MIXIN names no file with the rules of kubernetes-mixin: see docs/design/testing.md")
 	}
 	rules, err := filepath.Abs(rules)
 	if err != nil {
