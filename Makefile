@@ -88,7 +88,8 @@ prometheus-test: test-deps
 # and programs that you provide (docs/design/testing.md).
 daemons-test: test-deps
 	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && \
-		coredns=$$(scripts/coredns) && PICKET_COREDNS=$$coredns \
+		coredns=$$(scripts/coredns) && netdata=$$(scripts/netdata) && \
+		PICKET_COREDNS=$$coredns PICKET_NETDATA=$$netdata \
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy \
 		$(GOTEST) -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
 
