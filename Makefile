@@ -84,12 +84,12 @@ prometheus-test: test-deps
 	prometheus=$$(scripts/prometheus) && PICKET_PROMETHEUS=$$prometheus \
 		$(GOTEST) -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
 
-# daemons-test also runs kube-proxy, CoreDNS, and the OpenTelemetry collector, whose first build takes minutes. Further tests need charts
+# daemons-test also runs kube-proxy, CoreDNS, stern and the OpenTelemetry collector, whose first build takes minutes. Further tests need charts
 # and programs that you provide (docs/design/testing.md).
 daemons-test: test-deps
 	prometheus=$$(scripts/prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/kube-proxy) && \
-		coredns=$$(scripts/coredns) && netdata=$$(scripts/netdata) && \
-		PICKET_COREDNS=$$coredns PICKET_NETDATA=$$netdata \
+		coredns=$$(scripts/coredns) && netdata=$$(scripts/netdata) && stern=$$(scripts/stern) && \
+		PICKET_COREDNS=$$coredns PICKET_NETDATA=$$netdata PICKET_STERN=$$stern \
 		PICKET_PROMETHEUS=$$prometheus PICKET_COLLECTOR=$$collector PICKET_KUBE_PROXY=$$proxy \
 		$(GOTEST) -tags realhost -count 1 -timeout 20m -v $(SHARED_ROOT) -run '^TestRealDaemons' ./test/e2e
 
