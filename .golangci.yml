@@ -155,6 +155,7 @@ linters:
           files: ["**/agent/*.go", "**/agent/internal/**.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/containerid$
             - github.com/picketd/picket/agent/
             - github.com/picketd/picket/cluster$
             - github.com/picketd/picket/cluster/pki$
@@ -225,6 +226,7 @@ linters:
           files: ["**/cmd/picket/**.go", "**/internal/{dashboard,report}/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/configs/charts$
             - github.com/picketd/picket/agent/backup$
             - github.com/picketd/picket/agent/clustercidr$
             - github.com/picketd/picket/agent/daemonset$

@@ -52,8 +52,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 
 func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
-		h.apply(strings.Replace(webOf("busybox:1", "priorityClassName: system-node-critical\n      volumes: [{name: cache, emptyDir: {}}]"),
-			"image:", "volumeMounts: [{name: cache, mountPath: /cache}], image:", 1))
+		h.apply(webOf("busybox:1", "priorityClassName: system-node-critical\n      volumes: [{name: cache, emptyDir: {}}]"))
 		old := h.onlyPod()
 		h.after(time.Minute)
 		if h.onlyPod().UID != old.UID {

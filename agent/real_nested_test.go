@@ -26,7 +26,7 @@ spec:
         - {name: inner, mountPath: /app/dir/inner}
         - {name: inner, mountPath: /app/covered, subPath: key}
         - {name: disk, mountPath: /app/dir/inner/disk, subPath: one/two}
-        - {name: socket, mountPath: /app/containerd.sock}
+        - {name: socket, mountPath: /host/containerd.sock}
       - name: other
         image: busybox:1
         command: [sleep, 1d]
@@ -57,7 +57,7 @@ func TestRealNestedMounts(t *testing.T) {
 			return strings.TrimSpace(kubectl.Run("", "exec", "ds/nested", "-c", container, "--", "sh", "-c", script+" || true")) == want
 		})
 	}
-	const read = "cd /app; cat covered dir/a dir/inner/key; echo dir/* $(stat -c %F containerd.sock)"
+	const read = "cd /app; cat covered dir/a dir/inner/key; echo dir/* $(stat -c %F /host/containerd.sock)"
 	expect("main", read, "inner,old,inner,dir/a dir/b dir/inner socket")
 	expect("other", "cat /app/covered /sub/a; stat -c %a /disk/one", "old,old,777")
 

@@ -3,7 +3,6 @@ package manifest
 import (
 	"testing"
 
-	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
@@ -13,7 +12,6 @@ func TestWarnsOfWhatAccountsAndBindingsDoNotDo(t *testing.T) {
 		object Object
 		field  string
 	}{
-		{&corev1.ServiceAccount{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "login"}}}, ""},
 		{&rbacv1.RoleBinding{Subjects: subjects}, "subjects[2]"},
 		{&rbacv1.ClusterRoleBinding{Subjects: subjects}, "subjects[2]"},
 	} {

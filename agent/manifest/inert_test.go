@@ -29,7 +29,7 @@ func inert(t *testing.T, apiVersion, kind, rest string) Object {
 }
 
 const (
-	rbac       = "rbac.authorization.k8s.io/v1"
+	rbacV1     = "rbac.authorization.k8s.io/v1"
 	networking = "networking.k8s.io/v1"
 	scheduling = "scheduling.k8s.io/v1"
 )
@@ -46,7 +46,7 @@ func TestDefaultsOfInertKinds(t *testing.T) {
 		},
 		{"v1", "Service", "spec: {type: ExternalName, externalName: b.c, clusterIP: None}", "spec: {type: ExternalName, externalName: b.c, sessionAffinity: None}"},
 		{
-			rbac, "RoleBinding", "roleRef: {kind: Role, name: r}, subjects: [{kind: User, name: u}, {kind: ServiceAccount, name: s}]",
+			rbacV1, "RoleBinding", "roleRef: {kind: Role, name: r}, subjects: [{kind: User, name: u}, {kind: ServiceAccount, name: s}]",
 			"roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: r}, subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: u}, {kind: ServiceAccount, name: s}]",
 		},
 		{
@@ -111,10 +111,10 @@ var invalidInert = []struct {
 		"spec.policyTypes[0]: Unsupported value", "spec.ingress[0].from[0]: Required value", "spec.ingress[0].from[1].ipBlock.cidr: Invalid value", "spec.ingress[0].from[2]: Forbidden",
 	}},
 	{scheduling, "PriorityClass", "value: 1000000001, preemptionPolicy: X", []string{"value: Forbidden", "preemptionPolicy: Unsupported value"}},
-	{rbac, "Role", "rules: [{}, {verbs: [get], nonResourceURLs: [/x]}]", []string{
+	{rbacV1, "Role", "rules: [{}, {verbs: [get], nonResourceURLs: [/x]}]", []string{
 		"rules[0].verbs: Required value", "rules[0].apiGroups: Required value", "rules[0].resources: Required value", "rules[1].nonResourceURLs: Invalid value",
 	}},
-	{rbac, "ClusterRoleBinding", "roleRef: {kind: Role}, subjects: [{kind: ServiceAccount, name: s}, {kind: X}]", []string{
+	{rbacV1, "ClusterRoleBinding", "roleRef: {kind: Role}, subjects: [{kind: ServiceAccount, name: s}, {kind: X}]", []string{
 		`roleRef.kind: Unsupported value: "Role"`, "roleRef.name: Required value", "subjects[0].namespace: Required value", "subjects[1].kind: Unsupported value", "subjects[1].name: Required value",
 	}},
 }
@@ -137,8 +137,8 @@ func TestInvalidInertKinds(t *testing.T) {
 func TestImmutableFieldsOfInertKinds(t *testing.T) {
 	for _, c := range []struct{ apiVersion, kind, old, new, want string }{
 		{scheduling, "PriorityClass", "value: 1", "value: 2", "value: Invalid value"},
-		{rbac, "RoleBinding", "roleRef: {kind: Role, name: r}", "roleRef: {kind: Role, name: s}", "roleRef: Invalid value"},
-		{rbac, "ClusterRoleBinding", "roleRef: {kind: ClusterRole, name: r}", "roleRef: {kind: ClusterRole, name: s}", "roleRef: Invalid value"},
+		{rbacV1, "RoleBinding", "roleRef: {kind: Role, name: r}", "roleRef: {kind: Role, name: s}", "roleRef: Invalid value"},
+		{rbacV1, "ClusterRoleBinding", "roleRef: {kind: ClusterRole, name: r}", "roleRef: {kind: ClusterRole, name: s}", "roleRef: Invalid value"},
 	} {
 		got := refusals(inert(t, c.apiVersion, c.kind, c.new), defaulted(inert(t, c.apiVersion, c.kind, c.old)))
 		if len(got) != 1 || !strings.HasPrefix(got[0], c.want) {
@@ -148,7 +148,7 @@ func TestImmutableFieldsOfInertKinds(t *testing.T) {
 }
 
 func TestNamespaceOfAClusterRoleIsDropped(t *testing.T) {
-	role := mustDecode(t, "---\n{apiVersion: "+rbac+", kind: ClusterRole, metadata: {name: a, namespace: b}}").Objects[0]
+	role := mustDecode(t, "---\n{apiVersion: "+rbacV1+", kind: ClusterRole, metadata: {name: a, namespace: b}}").Objects[0]
 	created, _, err := Apply(nil, role)
 	if err != nil {
 		t.Fatal(err)

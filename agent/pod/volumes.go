@@ -36,7 +36,13 @@ func (v volumes) path(volume *corev1.Volume) string {
 	return filepath.Join(v.dir, "volumes", volume.Name)
 }
 
-// mountAll creates the volumes that the containers use. As with the kubelet, an unused volume cannot keep a pod from starting.
+// isSkipped reports whether a volume depends on something outside the pod, and no container mounts it. As with the kubelet, it cannot keep
+// the pod from starting.
+func (v volumes) isSkipped(volume *corev1.Volume) bool {
+	return volume.EmptyDir == nil && volume.DownwardAPI == nil && !podspec.UsesVolume(&v.pod.Spec, volume.Name)
+}
+
+// mountAll creates all volumes that are not skipped.
 func (v volumes) mountAll(ctx context.Context) error { return v.mountEach(ctx, v.mountOne) }
 
 // mountAhead creates the volumes of a warm pod. It only checks host paths, see checkHostPathAhead.
@@ -63,7 +69,7 @@ func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
-		if !podspec.UsesVolume(&v.pod.Spec, volume.Name) {
+		if v.isSkipped(volume) {
 			continue
 		}
 		if err := mount(volume); err != nil {
@@ -81,7 +87,7 @@ func (v volumes) refreshAll(ctx context.Context) error {
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
-		if !isPayload(volume) || !podspec.UsesVolume(&v.pod.Spec, volume.Name) && !isDirectory(v.path(volume)) {
+		if !isPayload(volume) || v.isSkipped(volume) && !isDirectory(v.path(volume)) {
 			continue
 		}
 		if err := v.mountOne(volume); err != nil {
@@ -185,7 +191,7 @@ func (x *executor) mountUnused(v volumes, c *corev1.Container) error {
 	x.payloadMu.Lock()
 	defer x.payloadMu.Unlock()
 	for _, vm := range c.VolumeMounts {
-		if volume := v.byName(vm.Name); volume != nil && !podspec.UsesVolume(&v.pod.Spec, vm.Name) {
+		if volume := v.byName(vm.Name); volume != nil && v.isSkipped(volume) {
 			if err := v.mountOne(volume); err != nil {
 				return configError("cannot create volume %q: %w", vm.Name, err)
 			}

@@ -89,6 +89,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 	}
 	f.Run(door, "", "raise")
 	web := strings.Replace(fleetWeb, "    spec:\n", "    spec:\n      nodeSelector: {kubernetes.io/hostname: host-02}\n      volumes: [{name: login, secret: {secretName: login}}]\n", 1)
+	web += "        volumeMounts: [{name: login, mountPath: /login}]\n"
 	f.Run(door, web, "apply", "-f", "-")
 	f.Until("web runs", func() bool { return len(f.pods(door)) == 1 })
 	f.Until("the other host forgets it", func() bool {

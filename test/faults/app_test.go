@@ -14,7 +14,7 @@ import (
 type app struct {
 	image  string // default: busybox
 	script string // default: idle
-	// container and pod are further fields, and volume is a further volume, in YAML's flow style.
+	// container and pod are further fields, and volume is the source of a further volume, in YAML's flow style.
 	container, pod, volume string
 }
 
@@ -37,12 +37,12 @@ spec:
     spec: {
       nodeSelector: {kubernetes.io/hostname: $HOST},
       terminationGracePeriodSeconds: 1,
-      volumes: [{name: flags, hostPath: {path: $DIR/flags, type: DirectoryOrCreate}}, %s],
+      volumes: [{name: flags, hostPath: {path: $DIR/flags, type: DirectoryOrCreate}}, {name: more, %s}],
       containers: [{
         name: app, image: %q, imagePullPolicy: IfNotPresent, command: [sh, -c, %q],
-        volumeMounts: [{name: flags, mountPath: /flags}], %s}],
+        volumeMounts: [{name: flags, mountPath: /flags}, {name: more, mountPath: /more}], %s}],
       %s}
-`, a.volume, cmp.Or(a.image, "busybox"), "trap 'exit 0' TERM; "+cmp.Or(a.script, idle), a.container, a.pod))
+`, cmp.Or(a.volume, "emptyDir: {}"), cmp.Or(a.image, "busybox"), "trap 'exit 0' TERM; "+cmp.Or(a.script, idle), a.container, a.pod))
 }
 
 // run applies the DaemonSet and waits until its pod is available.

@@ -326,7 +326,7 @@ var faults = []fault{
 		want:   alarm{cause: `(?i)configmap.*settings.*not found`, command: `^picket create configmap settings `},
 	},
 	{
-		name: "missing hostPath", inject: app{volume: "{name: spool, hostPath: {path: $DIR/spool, type: Directory}}"}.apply,
+		name: "missing hostPath", inject: app{volume: "hostPath: {path: $DIR/spool, type: Directory}"}.apply,
 		repair: func(f *fleet) { f.Must(os.Mkdir(f.path("spool"), 0o755)) },
 		want:   alarm{cause: `/spool`, command: describePod},
 	},

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -36,7 +37,7 @@ func TestWhenAHostNeedsASecret(t *testing.T) {
 		{what: "a retired pod", pods: pods.Index{"1": {Record: pods.Record{Pod: pod, Retired: true}}}},
 	} {
 		m := &Manager{
-			Env:       &core.Env{Node: &nodes.Node{Current: &corev1.Node{}}},
+			Env:       &core.Env{Fleet: &fleet.Connection{}, Node: &nodes.Node{Current: &corev1.Node{}}},
 			specs:     &specs.Manager{Entries: map[types.NamespacedName]*specs.Entry{{Namespace: "default", Name: "web"}: &c.entry}},
 			localPods: &localpods.Manager{Pods: &pods.Set{ByUID: c.pods}},
 		}
