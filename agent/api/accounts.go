@@ -193,7 +193,15 @@ func (c *call) errRefused(because string) error {
 // long-running, it ends when RBAC stops granting it or when expired returns true.
 func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *requestLimits, expired func() bool) error {
 	user, request := c.user, c.rbacRequest()
-	if why := s.accounts.refusal(user, request); why != "" {
+	refusal := s.accounts.refusal
+	if rbac.IsFiltered(request) {
+		refusal, c.only = s.accounts.missingRule, map[objectKey]bool{}
+		for _, name := range s.accounts.reach(user.account).Names(request.Resource) {
+			c.only[objectKey{user.account.namespace, name}] = true
+		}
+		response.Warn(w, []string{"a pod sees only the " + request.Resource + " that its containers and volumes refer to"})
+	}
+	if why := refusal(user, request); why != "" {
 		return c.errRefused(why)
 	}
 	release, err := limits.slots.acquire(w, c)
@@ -208,13 +216,6 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	}
 	if c.resource == nil {
 		return serveDiscovery(w, c)
-	}
-	if rbac.IsFiltered(request) {
-		c.only = map[objectKey]bool{}
-		for _, name := range s.accounts.reach(user.account).Names(request.Resource) {
-			c.only[objectKey{user.account.namespace, name}] = true
-		}
-		response.Warn(w, []string{"a pod sees only the " + request.Resource + " that its containers and volumes refer to"})
 	}
 	if err := c.checkVerb(); err != nil && !c.isPodWrite() { // only pods write nodes/status
 		return err

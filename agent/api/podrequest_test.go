@@ -68,8 +68,9 @@ func TestRefusedRequestsAreDescribed(t *testing.T) {
 	}{
 		{"GET /api/v1/namespaces/x/pods/y", false, "get pods: " + grant + `{apiGroups: [""], resources: ["pods"], verbs: ["get"]}`},
 		{"GET /apis/apps/v1/watch/daemonsets", false, "watch daemonsets.apps: " + grant},
-		{"GET /api/v1/secrets", false, "list secrets: " + aboveCeiling + "a pod may read only the secrets"},
-		{"GET /metrics", false, "get /metrics: " + aboveCeiling},
+		{"GET /api/v1/secrets", false, "list secrets: " + grant},
+		{"GET /api/v1/namespaces/x/secrets/y", false, "get secrets: " + aboveCeiling + "a pod may read only the secrets"},
+		{"GET /logs", false, "get /logs: " + aboveCeiling},
 		{"GET /apis/example.com/v1/widgets?watch=1", false, "watch widgets (example.com/v1): " + notServed},
 		{"PUT /apis/example.com/v1/namespaces/x/widgets/y", false, "update widgets (example.com/v1): " + notServed},
 		{"GET /api/v1/nodes/host-01/proxy/metrics", false, "get nodes/proxy (v1): " + grant + `{apiGroups: [""], resources: ["nodes/proxy"]`},

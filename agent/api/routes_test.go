@@ -254,7 +254,7 @@ func TestCanI(t *testing.T) {
 		{apitest.Operators, ask{Verb: "*", Group: "*", Resource: "*"}, false},
 		{apitest.Admins, ask{Verb: "*", Group: "*", Resource: "*"}, true},
 		{apitest.Admins, ask{Verb: "create", Resource: "nodes"}, false},
-		{apitest.Admins, ask{Verb: "get", Resource: "persistentvolumes"}, false},
+		{apitest.Admins, ask{Verb: "get", Resource: "podtemplates"}, false},
 	}
 	for _, tt := range tests {
 		config := h.Config(t, "u", tt.org)

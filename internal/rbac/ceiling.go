@@ -69,7 +69,6 @@ func Ceiling(r Request, p Reach) string {
 		if !Allows(ceiling, r) || strings.HasPrefix(r.Path, "/apis/picket.io/") {
 			return "the only non-resource paths that a pod may read are discovery, OpenAPI, version, health and metrics"
 		}
-	case IsFiltered(r):
 	case reads && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets"):
 		if r.Namespace != p.Namespace || !slices.Contains(p.Names(r.Resource), r.Name) {
 			return "a pod may read only the " + r.Resource + " that its containers and volumes refer to"
@@ -88,7 +87,8 @@ func Ceiling(r Request, p Reach) string {
 	return ""
 }
 
-// IsFiltered reports whether the response to a request must be limited to Reach.Names: it lists or watches ConfigMaps or Secrets.
+// IsFiltered reports whether a request lists or watches all ConfigMaps or Secrets. It exceeds the ceiling, but may be answered with
+// the objects in Reach.Names.
 func IsFiltered(r Request) bool {
 	return (r.Verb == "list" || r.Verb == "watch") && r.Name == "" && r.Group == "" && (r.Resource == "configmaps" || r.Resource == "secrets")
 }
