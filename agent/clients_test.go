@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -110,5 +111,19 @@ func TestPlainHostsFollowThePullSecretsOfAnAccount(t *testing.T) {
 		f.within(time.Minute, "the plain host has the Secret", func() bool { return plain.hasSecret("unused") })
 		f.door.apply(fmt.Sprintf(account, ""))
 		f.within(15*time.Minute, "the plain host has dropped the Secret", func() bool { return !plain.hasSecret("unused") })
+	})
+}
+
+func TestOtherHostsKeepThePodsOfAnAgentThatStartsSlowly(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.runWeb(2)
+		other, h := f.hosts[0], f.hosts[1]
+		h.kill()
+		h.fake.SetDown(true)
+		h.boot()
+		if h.after(2 * time.Second); len(other.pods()) != 2 {
+			t.Errorf("before the agent has adopted its containers, the other host lists %d pods", len(other.pods()))
+		}
+		f.within(cluster.SyncTimeout, "a host without containerd withdraws its status", func() bool { return len(other.pods()) == 1 })
 	})
 }

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"context"
-	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/picketd/picket/agent/internal/podapi"
@@ -12,29 +12,48 @@ import (
 // reachTimeout is how long a starting agent waits for further hosts after the first has answered. Some may be down.
 const reachTimeout = 2 * time.Second
 
-// learnFleet closes fleetKnown when the cache shows the pods and the hosts as they were before the agent's start, or after
-// cluster.SyncTimeout. A client that read them earlier would take the missing pods for deleted, and healthy hosts for unreachable.
+// learnFleet closes fleetKnown when the cache shows the pods and the hosts as they were before the agent's start. A client that read them
+// earlier would take the missing pods for deleted, and healthy hosts for unreachable.
 func (l *loop) learnFleet(ctx context.Context) {
 	defer close(l.fleetKnown)
-	ctx, cancel := context.WithTimeout(ctx, cluster.SyncTimeout)
-	defer cancel()
 	podapi.AwaitAdoption(ctx, l.localPods.AdoptionDone)
-	if _, roster := l.Fleet.Standings(); len(roster) <= 1 {
+	l.pollLoop(ctx, cluster.SyncTimeout, l.hasPlanned)
+	l.Fleet.WithdrawEarlierStatuses()
+	if _, roster := l.Fleet.Standings(); len(roster) <= 1 || !l.Fleet.CatchUp.Wait(ctx, cluster.InitialSync) {
 		return
 	}
-	l.Fleet.CatchUp.Wait(ctx, cluster.InitialSync)
-	for synced := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		err := l.Do(ctx, func() error {
-			l.Refresh()
-			if l.progress.StatusesChanged(); l.hosts.HasUnpublished() || !l.hosts.AllReachable() && time.Since(synced) < reachTimeout {
-				return errFleetIncomplete
-			}
-			return nil
-		})
-		if !errors.Is(err, errFleetIncomplete) {
+	l.pollLoop(ctx, reachTimeout, l.hosts.AllReachable)
+	l.pollLoop(ctx, cluster.SyncTimeout, func() bool {
+		l.Refresh()
+		l.progress.StatusesChanged()
+		return !l.hosts.HasUnpublished()
+	})
+}
+
+// hasPlanned reports whether the workloads have been planned with the running containers, or cannot be.
+func (l *loop) hasPlanned() bool {
+	if !l.localPods.Adopted {
+		return !l.ContainerdUp.Load()
+	}
+	for _, d := range l.specs.Entries {
+		if d.IsDue(l.Now()) {
+			return false
+		}
+	}
+	return true
+}
+
+// pollLoop calls done in the loop until it returns true, or until the timeout. A busy loop extends the wait.
+func (l *loop) pollLoop(ctx context.Context, timeout time.Duration, done func() bool) {
+	const pause = 50 * time.Millisecond
+	var finished atomic.Bool
+	for range timeout / pause {
+		if l.Do(ctx, func() error { finished.Store(done()); return nil }) != nil || finished.Load() {
 			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
 		}
 	}
 }
-
-var errFleetIncomplete = errors.New("some hosts are not published yet")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -68,7 +69,8 @@ type Statuses struct {
 	roster   *Roster
 	sequence *Counter
 
-	writing sync.Mutex // held while this host's own status changes; taken before mu
+	writing sync.Mutex        // held while this host's own status changes; taken before mu
+	held    map[string]Status // see HoldWithdrawals; nil unless it is in effect. Guarded by writing.
 	joint   jointSignature
 	mu      sync.RWMutex
 	table   statusTable
@@ -142,14 +144,8 @@ func (s *Statuses) mergeLimited(statuses []Status, allowed int) (changed []Statu
 		changed, earlier = append(changed, added...), append(earlier, own...)
 	}
 	s.updates.add(changed)
-	for _, st := range earlier {
-		signed, e := s.resignAbove(st)
-		if e == nil {
-			changed = append(changed, signed)
-		}
-		err = errors.Join(err, e)
-	}
-	return changed, refused, err
+	own, err := s.resignAbove(earlier)
+	return append(changed, own...), refused, err
 }
 
 // storeNew stores and returns the verified statuses of other hosts. earlier lists this host's own statuses from before a restart.
@@ -240,12 +236,43 @@ func (s *Statuses) verifyHost(list []signedStatus, allowed int, refused *StatusR
 	return valid
 }
 
-// resignAbove re-signs this host's current status of a unit with a sequence above that of a status from before a restart.
-func (s *Statuses) resignAbove(old Status) (Status, error) {
+// resignAbove re-signs this host's current statuses with sequences above those from before a restart. It withdraws the other units.
+func (s *Statuses) resignAbove(earlier []Status) (signed []Status, err error) {
+	if len(earlier) == 0 {
+		return nil, nil
+	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	now, _ := s.get(old.id())
-	return s.signNext(Status{Unit: old.Unit, Body: now.Body, extension: now.extension}, old.Sequence)
+	for _, old := range earlier {
+		now, known := s.get(old.id())
+		if !known && s.held != nil && old.Unit != jointUnit && !old.isWithdrawn() {
+			s.held[old.Unit] = old
+			continue
+		}
+		if known && now.Sequence > old.Sequence {
+			continue
+		}
+		next, e := s.signNext(Status{Unit: old.Unit, Body: now.Body, extension: now.extension}, old.Sequence)
+		if err = errors.Join(err, e); e == nil {
+			signed = append(signed, next)
+		}
+	}
+	return signed, err
+}
+
+// HoldWithdrawals leaves the statuses from before a restart in effect on other hosts while this host prepares its first ones. release
+// withdraws those that Say has not replaced, and returns the statuses to pass on.
+func (s *Statuses) HoldWithdrawals() (release func() ([]Status, error)) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.held = map[string]Status{}
+	return func() ([]Status, error) {
+		s.writing.Lock()
+		held := slices.Collect(maps.Values(s.held))
+		s.held = nil
+		s.writing.Unlock()
+		return s.resignAbove(held)
+	}
 }
 
 // Renew signs this host's statuses again if its certificate has changed, and returns them.

@@ -79,6 +79,9 @@ func hasSameProgress(a, b Object) bool {
 	return apiequality.Semantic.DeepEqual(progress(a), progress(b))
 }
 
+// fleetWait bounds awaitFleet, so that users can read the state of an agent whose loop is stuck.
+const fleetWait = 25 * time.Second
+
 // awaitFleet delays a client's read of pods, Nodes or workloads until the starting agent has heard from the other hosts.
 func (s *Server) awaitFleet(c *call) {
 	reported := []string{"Pod", manifest.KindNode, manifest.KindDaemonSet, manifest.KindJob}
@@ -88,6 +91,7 @@ func (s *Server) awaitFleet(c *call) {
 	}
 	select {
 	case <-s.fleetKnown:
+	case <-time.After(fleetWait):
 	case <-c.Context().Done():
 	}
 }

@@ -61,6 +61,8 @@ type Connection struct {
 	Peers       *cluster.Peers
 	Replication *cluster.Replication
 	CatchUp     *cluster.CatchUp // has all guarantees while it is nil
+
+	releaseWithdrawals func() ([]cluster.Status, error)
 }
 
 // Settings are the parts of the agent's configuration that the owners of its state need.
@@ -113,6 +115,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, f.auth, f.Roster); err != nil {
 		return nil, err
 	}
+	f.releaseWithdrawals = f.Statuses.HoldWithdrawals()
 	f.Statuses.SignTogether(func() bool { return fleetlevel.Level6.EnabledAt(f.Level()) })
 	return f, nil
 }
@@ -264,6 +267,17 @@ func (f *Connection) SetStatus(unit string, body []byte, waiting ...string) erro
 		f.Replication.TellStatus(said, waiting...)
 	}
 	return err
+}
+
+// WithdrawEarlierStatuses withdraws the statuses from before the agent's start that SetStatus has not replaced.
+func (f *Connection) WithdrawEarlierStatuses() {
+	signed, err := f.releaseWithdrawals()
+	if err != nil { // the next comparison with another host repeats it
+		f.log.Error("cannot withdraw this host's earlier statuses", "error", err)
+	}
+	for _, s := range signed {
+		f.Replication.TellStatus(s)
+	}
 }
 
 // SelfIsDoor reports whether this host may write objects and forward users' calls.
