@@ -54,7 +54,8 @@ fleet-down stop:
 	@go run ./scripts/run fleet-down
 
 # To cache a result, go test would examine every file that a simulation has opened, which takes a minute.
-UNCACHED = $(GOTEST) -count 1
+# GOGC speeds up the linker; the tests keep the default.
+UNCACHED = GOGC=400 $(GOTEST) -exec 'env -u GOGC' -count 1
 
 check: lint
 	$(UNCACHED) $(PACKAGES)
