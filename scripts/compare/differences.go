@@ -15,6 +15,9 @@ var documented = regexp.MustCompile(`^(` + strings.Join([]string{
 	`file \S+: dg?rwxr-xr-x 0:\d+ \| dg?t?rwxrwxrwx 0:\d+`,
 	`file \S*token: -r\S+ \d+:\d+ \| -rw-\S+ \d+:\d+`,
 	`mount \S+: tmpfs rw,nosuid,nodev,relatime \| tmpfs rw,relatime`,
+	`mount /dev/shm: none .*`,
+	`env GOMEMLIMIT: \d{10,} \| \d{10,}`,                   // the host's allocatable memory
+	`process Cap\w+: 00000002002841c6 \| 00000002002841c0`, // KubeArmor has two names with the prefix CAP_
 	`process sys/net/ipv4/(ip_unprivileged_port_start: 0 \| 1024|ping_group_range: 0 2147483647 \| 1 0)`,
 	`/metrics/cadvisor (cadvisor_version_info|machine_nvm_\w+): none .*`,
 	`/metrics/cadvisor container_(cpu_load_\w+|pressure_\w+|file_descriptors|sockets|tasks_state|threads_max|ulimits_soft): none .*`,
