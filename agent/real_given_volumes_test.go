@@ -226,7 +226,11 @@ func (g *given) volume(m *corev1.VolumeMount) {
 	switch {
 	case v.HostPath != nil:
 		sub := expandVariables(m.SubPathExpr, g.environment()) + m.SubPath
-		g.expect(m.MountPath+" is file", inode(g.inside(m.MountPath)), inode(filepath.Join(v.HostPath.Path, sub)))
+		source := filepath.Join(v.HostPath.Path, sub)
+		if source == "/run/host-containerd/containerd.sock" { // it stands for runtime.address
+			source = shared.containerd.Address
+		}
+		g.expect(m.MountPath+" is file", inode(g.inside(m.MountPath)), inode(source))
 	case g.madeOfObjects(m):
 		g.content(m, v)
 	default:
