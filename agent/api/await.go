@@ -82,7 +82,7 @@ func hasSameProgress(a, b Object) bool {
 // fleetWait bounds awaitFleet, so that users can read the state of an agent whose loop is stuck.
 const fleetWait = 25 * time.Second
 
-// awaitFleet delays a client's read of pods, Nodes or workloads until the starting agent has heard from the other hosts.
+// awaitFleet delays a client's read of pods, Nodes or workloads until the starting agent has synced with its peers.
 func (s *Server) awaitFleet(c *call) {
 	reported := []string{"Pod", manifest.KindNode, manifest.KindDaemonSet, manifest.KindJob}
 	if s.fleetKnown == nil || isClosed(s.fleetKnown) || c.user.forwardedBy != "" || !slices.Contains(readVerbs, c.verb) ||

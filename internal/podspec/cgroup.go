@@ -26,7 +26,8 @@ func CPUQuota(limits corev1.ResourceList) int64 {
 // Limits returns a copy of a container's limits. A container without a CPU or memory limit has that of its pod.
 func Limits(spec *corev1.PodSpec, c *corev1.Container) corev1.ResourceList {
 	limits := corev1.ResourceList{}
-	if maps.Copy(limits, c.Resources.Limits); spec.Resources == nil {
+	maps.Copy(limits, c.Resources.Limits)
+	if spec.Resources == nil {
 		return limits
 	}
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {

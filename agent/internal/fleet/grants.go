@@ -39,9 +39,12 @@ func (g Grants) MayRead(node, key string) bool {
 		return g.mayReadSnapshot(node, s)
 	}
 	ref, err := objects.RefOf(key)
-	return err == nil && g.anyPod(node, ref.Namespace, g.Fleet.hasContentVoucher, func(_ map[string]string, spec *corev1.PodSpec) bool {
+	if err != nil {
+		return false
+	}
+	return g.anyPod(node, ref.Namespace, g.Fleet.hasContentVoucher, func(_ map[string]string, spec *corev1.PodSpec) bool {
 		return slices.Contains(manifest.PodRefs(ref.Namespace, spec), ref)
-	}) || err == nil && g.usesAccountSecret(node, ref)
+	}) || g.usesAccountSecret(node, ref)
 }
 
 // usesAccountSecret reports whether a DaemonSet or Job on a host pulls with a Secret of its ServiceAccount. A bare pod gets these Secrets

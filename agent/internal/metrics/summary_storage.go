@@ -47,7 +47,8 @@ func share(fs *stats.FsStats, used int64, measured bool) *stats.FsStats {
 		return nil
 	}
 	part := *fs
-	if part.UsedBytes, part.InodesUsed = nil, nil; measured {
+	part.UsedBytes, part.InodesUsed = nil, nil
+	if measured {
 		part.UsedBytes = new(uint64(used))
 	}
 	return &part

@@ -109,7 +109,8 @@ func (m *Manager) PublishImplicitNamespace(name string) {
 
 // PublishNamespace publishes an active namespace. Monitors use the UID of kube-system as the ID of a cluster, so that is the fleet's ID.
 func (m *Manager) PublishNamespace(ns *corev1.Namespace) {
-	if ns.Status.Phase = corev1.NamespaceActive; ns.Name == metav1.NamespaceSystem {
+	ns.Status.Phase = corev1.NamespaceActive
+	if ns.Name == metav1.NamespaceSystem {
 		ns.UID = cmp.Or(objects.FleetID(m.Store), ns.UID)
 	}
 	m.Cache.Set(objects.Resources[manifest.KindNamespace], ns)
