@@ -33,6 +33,17 @@ func TestPruneKeepsThePermissionsOfRunningPods(t *testing.T) {
 	})
 }
 
+func TestPruneKeepsThePullSecretOfAServiceAccount(t *testing.T) {
+	const account = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, imagePullSecrets: [{name: login}]}\n"
+	withGitFleet(t, 1, func(_ *testing.T, f *gitFleet) {
+		f.put("account.yaml", account+"---\n{apiVersion: v1, kind: Secret, metadata: {name: login}}\n")
+		f.put("account.yaml", account)
+		f.doors[0].expect(prune.Request{}, "login:InUse")
+		f.put("web.yaml", "")
+		f.doors[0].expect(prune.Request{}, "settings web login")
+	})
+}
+
 func TestPruneKeepsWhatAnUndoNeeds(t *testing.T) {
 	withGitFleet(t, 1, func(t *testing.T, f *gitFleet) {
 		h := f.doors[0]

@@ -44,7 +44,7 @@ func (p *Pruner) listUses(dropped map[prune.Ref]prune.Stored) (map[prune.Ref][]p
 	}
 	for _, j := range core.ListCached[*batchv1.Job](p.Env, objects.ResourceJobs) {
 		if !manifest.IsJobFinished(j) || j.Status.Active > 0 { // the pods of a failed Job continue
-			uses[prune.Ref(manifest.RefOf(j))] = usedByTemplate(j.Namespace, &j.Spec.Template)
+			uses[prune.Ref(manifest.RefOf(j))] = p.usedByTemplate(j.Namespace, &j.Spec.Template)
 		}
 	}
 	for _, s := range core.ListCached[*corev1.Service](p.Env, objects.ResourceServices) {
@@ -59,7 +59,7 @@ func (p *Pruner) listUses(dropped map[prune.Ref]prune.Stored) (map[prune.Ref][]p
 	}
 	for _, pod := range all {
 		if pods.IsBare(pod) && !pods.IsFinished(pod) {
-			uses[prune.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}] = usedByPod(pod.Namespace, &pod.Spec)
+			uses[prune.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}] = p.usedByPod(pod.Namespace, &pod.Spec)
 		}
 	}
 	p.addPermissions(uses, isDropped)
@@ -90,7 +90,7 @@ func (p *Pruner) addPermissions(uses map[prune.Ref][]prune.Ref, isDropped func(m
 
 // usedByDaemonSet returns the objects that the template refers to, or a revision that a host still runs or may return to.
 func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) ([]prune.Ref, error) {
-	refs := usedByTemplate(ds.Namespace, &ds.Spec.Template)
+	refs := p.usedByTemplate(ds.Namespace, &ds.Spec.Template)
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	needed := slices.Concat(p.Progress.RevisionsOf(name), p.returnRevisions(name))
 	for _, r := range revisions {
@@ -101,7 +101,7 @@ func (p *Pruner) usedByDaemonSet(ds *appsv1.DaemonSet, revisions []*appsv1.Contr
 		if err != nil {
 			return nil, fmt.Errorf("cannot read revision %d of %s: %w", r.Revision, manifest.RefOf(ds), err)
 		}
-		refs = append(refs, usedByTemplate(ds.Namespace, template)...)
+		refs = append(refs, p.usedByTemplate(ds.Namespace, template)...)
 	}
 	return refs, nil
 }
@@ -116,15 +116,16 @@ func (p *Pruner) returnRevisions(name types.NamespacedName) []string {
 }
 
 // usedByTemplate is usedByPod for a template and all its overrides.
-func usedByTemplate(namespace string, template *corev1.PodTemplateSpec) (refs []prune.Ref) {
+func (p *Pruner) usedByTemplate(namespace string, template *corev1.PodTemplateSpec) (refs []prune.Ref) {
 	for _, variant := range overrides.Of(template).Variants(template) {
-		refs = append(refs, usedByPod(namespace, &variant.Spec)...)
+		refs = append(refs, p.usedByPod(namespace, &variant.Spec)...)
 	}
 	return refs
 }
 
-// usedByPod returns the objects that a pod refers to.
-func usedByPod(namespace string, spec *corev1.PodSpec) (refs []prune.Ref) {
+// usedByPod returns the objects that a pod refers to, and the image pull Secrets that it gets from its ServiceAccount.
+func (p *Pruner) usedByPod(namespace string, spec *corev1.PodSpec) (refs []prune.Ref) {
+	spec = podspec.WithAccountSecrets(objects.Accounts{Cache: p.Cache}, namespace, spec)
 	for _, ref := range podspec.Objects(namespace, spec) {
 		refs = append(refs, prune.Ref(ref))
 	}
