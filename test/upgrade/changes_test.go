@@ -10,10 +10,18 @@ import (
 const root = "../.."
 
 // The next release is this source with one more of everything that a release may bring: a field in Kubernetes' PodSpec, a default in the
-// pod template, a field in what hosts say of a DaemonSet, and a kind of object.
+// pod template, a field in what hosts say of a DaemonSet, and a kind of object. The field is subdomain, which the next release stores under
+// a name that this source does not know.
 var nextChanges = []struct{ file, before, after string }{
-	{"api/core/v1/types.go", "type PodSpec struct {\n", "type PodSpec struct {\n\tLater string `json:\"later,omitempty\"`\n"},
-	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Later, \"yes\")\n"},
+	{"agent/internal/store/registry/write.go", "Body: bytes,", `Body: objects.Renamed(bytes, "subdomain", "laterField"),`},
+	{"agent/internal/model/objects/object.go", "err := json.Unmarshal(o.Body, &b);", `err := json.Unmarshal(Renamed(o.Body, "laterField", "subdomain"), &b);`},
+	{"agent/internal/model/objects/object.go", "UnknownFields(b.Object)\n}", `UnknownFields(Renamed(b.Object, "laterField", "subdomain"))
+}
+
+func Renamed(body []byte, from, to string) []byte {
+	return []byte(strings.ReplaceAll(string(body), strconv.Quote(from)+":", strconv.Quote(to)+":"))
+}`},
+	{"internal/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tsetIfZero(&spec.Subdomain, \"yes\")\n"},
 	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
 	{"agent/internal/workload/rollout/plan.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
 	{"agent/internal/workload/rollout/plan.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
@@ -25,7 +33,6 @@ var nextChanges = []struct{ file, before, after string }{
 }
 
 func New(`},
-	{"agent/manifest/support.go", "\tt.addServiceAccountRules()\n", "\tt.addServiceAccountRules()\n\tt.honour(podPath, \"later\")\n"},
 	{"agent/manifest/kinds.go", "kinds = []kind{\n", "kinds = []kind{\n\t{\"ResourceQuota\", corev1.SchemeGroupVersion, true, &corev1.ResourceQuota{}, true, kindFuncs[*corev1.ResourceQuota]{}},\n"},
 	{"agent/api/resources.go", "var resources = []*resource{\n", `var resources = []*resource{
 	{
@@ -38,9 +45,7 @@ func New(`},
 // This test has no build tag, so that make check reports moved code long before make upgrade-test would.
 func TestNextChangesApply(t *testing.T) {
 	for _, c := range nextChanges {
-		if !strings.HasPrefix(c.file, "api/") { // nextRelease copies k8s.io/api there
-			changed(t, filepath.Join(root, c.file), c.before, c.after)
-		}
+		changed(t, filepath.Join(root, c.file), c.before, c.after)
 	}
 }
 

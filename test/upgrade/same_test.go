@@ -150,7 +150,7 @@ func (f *fleet) checkEndpoints() {
 // own are the fields that hosts may show differently, wherever they are.
 var own = []string{
 	"resourceVersion",                                                             // every host counts its own
-	"later",                                                                       // the next release's field
+	"subdomain",                                                                   // the next release's field
 	"lastTransitionTime",                                                          // when it heard of the change
 	"containerID", "imageID", "startTime", "startedAt", "finishedAt", "lastState", // only its own host knows them of a pod
 	"declaredFeatures",                                      // earlier releases do not show it

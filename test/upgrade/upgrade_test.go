@@ -213,7 +213,7 @@ func (f *fleet) keepsLater(writer *lab.Host, doors [2]*lab.Host) {
 				continue
 			}
 			f.Eventually("a host has lost what the next release added", func() error {
-				out, err := f.Try(h, "", "get", "daemonset/later", "-o", "jsonpath={.spec.template.spec.later} {.metadata.labels.step}")
+				out, err := f.Try(h, "", "get", "daemonset/later", "-o", "jsonpath={.spec.template.spec.subdomain} {.metadata.labels.step}")
 				if err == nil && out != "no "+n {
 					err = fmt.Errorf("%s shows %q, want \"no %s\", after a change through %s (%s)", h.Name, out, n, door.Name, f.runs[door].name)
 				}

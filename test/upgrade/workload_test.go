@@ -110,7 +110,7 @@ value: 1
 ---
 `
 
-// later is what only the next release knows: a field, and a kind.
+// later is what only the next release knows: a field (see nextChanges), and a kind.
 const later = `apiVersion: v1
 kind: ResourceQuota
 metadata: {name: later}
@@ -123,7 +123,7 @@ spec:
   template:
     metadata: {labels: {app: later}}
     spec:
-      later: "no"
+      subdomain: "no"
       terminationGracePeriodSeconds: 1
       containers:
       - {name: main, image: busybox, command: [sh, -c, "trap 'exit 0' TERM; while true; do sleep 60 & wait $!; done"]}
