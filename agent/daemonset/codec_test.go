@@ -60,6 +60,21 @@ func TestStatusWithAnOverride(t *testing.T) {
 	}
 }
 
+// The containers are sent whole or not at all, because a part would give other hosts wrong IDs.
+func TestStatusWithContainers(t *testing.T) {
+	usual := Status{
+		Generation: 300, HasPod: true, PodUID: podUID, Revision: "2456789245", Code: CodeOther, Detail: strings.Repeat("x", maxDetail),
+		PodIPs: [2]netip.Addr{netip.MustParseAddr("10.88.0.7"), netip.MustParseAddr("fd00::7")},
+	}
+	for containers, want := range map[string]string{"\x00": "\x00", "\x04\x00\x08": "\x04\x00\x08", strings.Repeat("\x04", 20): ""} {
+		sent, received := usual, usual
+		sent.Containers, received.Containers = containers, want
+		if got, err := DecodeStatus(sent.Encode()); err != nil || got != received {
+			t.Errorf("%q: got %v\n%+v\nwant\n%+v", containers, err, got, received)
+		}
+	}
+}
+
 // TestStatusFormat: a host of another version of picketd reads the same bytes the same way.
 func TestStatusFormat(t *testing.T) {
 	uptodate := Status{
