@@ -148,6 +148,7 @@ func (r *Replication) run() {
 			if r.refreshSets(all); all {
 				checkAll = now.Add(time.Duration(r.Stats().Objects) * checkPerObject)
 			}
+			r.config.Statuses.expireFormer(now)
 			r.FetchContents()
 			if !r.monitor.links.compared.Swap(false) {
 				r.scheduler.scheduleRegular(now)

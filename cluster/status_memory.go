@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 	"unique"
 	"unsafe"
 
@@ -219,6 +220,7 @@ func (s *Statuses) refreshTree(hosts iter.Seq[string]) {
 		for _, k := range s.table.get(node) {
 			if accepted := s.isSignerAccepted(k.by); accepted != k.inTree {
 				s.setInTree(k, accepted)
+				s.recertified[node] = time.Time{}
 			}
 		}
 		s.mu.Unlock()

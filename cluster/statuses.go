@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -76,6 +77,8 @@ type Statuses struct {
 	table   statusTable
 	tree    *merkle.Tree
 	updates statusUpdates
+	// recertified has the hosts with statuses of a former certificate, and since when the host signs with the new one; see expireFormer.
+	recertified map[string]time.Time
 }
 
 // OpenStatuses returns empty Statuses. The sequence of this host's statuses continues above those before the restart.
@@ -87,6 +90,7 @@ func OpenStatuses(db *bbolt.DB, fleet, node string, auth Authenticator, roster *
 	return &Statuses{
 		fleet: fleet, node: node, auth: auth, roster: roster, sequence: sequence,
 		table: statusTable{byNode: map[string]hostStatuses{}}, tree: merkle.New(), updates: newStatusUpdates(),
+		recertified: map[string]time.Time{},
 	}, nil
 }
 

@@ -3,8 +3,10 @@ package cluster
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -140,6 +142,43 @@ func TestAnEarlierLifeIsAnswered(t *testing.T) {
 	if st, ok := here.Get("host-02", "default/db"); ok {
 		t.Errorf("db is %q", st.Body)
 	}
+}
+
+// A host that was rebuilt with a new certificate never receives its former statuses, so it cannot withdraw them.
+func TestStatusesOfAFormerCertificateExpire(t *testing.T) {
+	one, two, rebuilt := newPlainKeys("host-01", true, ""), newPlainKeys("host-02", false, ""), newPlainKeys("host-02", false, "rebuilt")
+	rebuilt.issue(1)
+	here, before, after := openStatuses(t, one, two), openStatuses(t, two, one), openStatuses(t, rebuilt, one)
+	mergeStatus(t, here, tellStatus(t, before, "default/web", "ready"))
+	mergeStatus(t, here, tellStatus(t, before, "default/db", "terminating"))
+	if _, _, err := here.roster.Merge([]Notice{*after.roster.noticeFrom("host-02", sourceSelf)}); err != nil {
+		t.Fatal(err)
+	}
+	here.refreshTree(slices.Values([]string{"host-02"}))
+	now := time.Now()
+	expect := func(wait time.Duration, want ...string) {
+		t.Helper()
+		here.expireFormer(now)
+		now = now.Add(wait)
+		here.expireFormer(now)
+		var got []string
+		for _, st := range here.Of("host-02") {
+			got = append(got, string(st.Body))
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+	expect(time.Hour, "terminating", "ready")
+	mergeStatus(t, here, tellStatus(t, after, "default/web", "starting"))
+	here.TakeNews()
+	expect(formerStatusesFor-time.Second, "terminating", "starting")
+	expect(time.Second, "", "starting")
+	if news := here.TakeNews(); len(news) != 1 || news[0].Unit != "default/db" {
+		t.Errorf("the news are %+v", news)
+	}
+	mergeStatus(t, here, tellStatus(t, after, "default/db", "ready"))
+	expect(time.Hour, "ready", "starting")
 }
 
 func TestAHostMayNotBeRememberedForEver(t *testing.T) {
