@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
@@ -80,7 +79,7 @@ func (r *renderer) render(patch []byte) *corev1.PodSpec {
 	if _, setsAlias := r.patch["serviceAccount"]; setsName || setsAlias { // otherwise defaulting restores one field from the other
 		r.base.ServiceAccountName, r.base.DeprecatedServiceAccount = "", ""
 	}
-	spec, err := merge(r.base, patch)
+	spec, err := merge(r.withPatchedEnvOnly(), patch)
 	if err != nil {
 		r.errs.add(r.path, "cannot apply the patch: %v; write a strategic merge patch, as for kubectl patch", err)
 		return nil
@@ -109,7 +108,7 @@ func merge(base *corev1.PodSpec, patch []byte) (spec *corev1.PodSpec, err error)
 	return spec, utiljson.Unmarshal(data, spec)
 }
 
-// restoreContainers restores the order of a list of containers and of their variables, and checks their fixed fields.
+// restoreContainers restores the order of a list of containers, and their variables, and checks their fixed fields.
 func (r *renderer) restoreContainers(list string, base, merged []corev1.Container) {
 	position := func(c corev1.Container) int { return slices.Index(containerNames(base), c.Name) }
 	slices.SortStableFunc(merged, func(a, b corev1.Container) int { return cmp.Compare(position(a), position(b)) })
@@ -119,39 +118,13 @@ func (r *renderer) restoreContainers(list string, base, merged []corev1.Containe
 	}
 	for i := range merged {
 		index, patch := findItem(r.patch[list], "name", merged[i].Name)
-		if patch == nil {
-			continue
+		if patch != nil {
+			r.checkPorts(&base[i], &merged[i], list == "initContainers", fmt.Sprintf("%s.%s[%d]", r.path, list, index))
 		}
-		r.checkPorts(&base[i], &merged[i], list == "initContainers", fmt.Sprintf("%s.%s[%d]", r.path, list, index))
-		_, replace := findItem(patch["env"], "$patch", "replace")
-		if patch["$setElementOrder/env"] == nil && replace == nil && r.patch["$patch"] == nil {
-			restoreEnvOrder(base[i].Env, merged[i].Env)
+		if names, byName := r.patchedEnv(list, merged[i].Name); byName {
+			merged[i].Env = restoreEnv(base[i].Env, merged[i].Env, names)
 		}
 	}
-}
-
-// restoreEnvOrder reorders merged, because $(VAR) refers only to earlier variables and a strategic merge puts new variables first. The
-// variables of base keep their order. A new variable follows them, unless an earlier variable refers to it.
-func restoreEnvOrder(base, merged []corev1.EnvVar) {
-	added := slices.Clone(merged)
-	ordered := merged[:0]
-	for _, v := range base {
-		if i := slices.IndexFunc(added, func(a corev1.EnvVar) bool { return a.Name == v.Name }); i >= 0 {
-			ordered = append(ordered, added[i])
-			added = slices.Delete(added, i, i+1)
-		}
-	}
-	end := len(ordered)
-	for _, v := range slices.Backward(added) {
-		at := slices.IndexFunc(ordered[:end], func(o corev1.EnvVar) bool { return strings.Contains(o.Value, "$("+v.Name+")") })
-		if at < 0 {
-			at = end
-		} else {
-			end++
-		}
-		ordered = slices.Insert(ordered, at, v)
-	}
-	copy(merged, ordered)
 }
 
 func containerNames(containers []corev1.Container) []string {
