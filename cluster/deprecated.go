@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net/netip"
+	"time"
 )
 
 // Places returns the addresses of cluster.join.
@@ -41,3 +42,32 @@ func (r *Replication) Current() (current bool, caughtUp <-chan struct{}) {
 //
 // Deprecated: Use CatchUp.Has with UpToDate.
 func (r *Replication) IsCurrent() bool { return r.catchUp.Has(UpToDate) }
+
+// Quiet returns the live hosts with which there was no contact for the longer of least and two rounds of probes.
+//
+// Deprecated: Use Member.Alive. Two live hosts need not have direct contact.
+func (m *Membership) Quiet(least time.Duration) map[string]bool {
+	now := time.Now()
+	m.members.mu.Lock()
+	defer m.members.mu.Unlock()
+	quiet := map[string]bool{}
+	d := max(least, 2*m.profile.newConfig().ProbeInterval*time.Duration(len(m.members.hosts)))
+	for node, p := range m.members.hosts {
+		if p.alive && node != m.config.Node && now.Sub(p.lastContact) >= d {
+			quiet[node] = true
+		}
+	}
+	return quiet
+}
+
+// Ask pings a host in the background and calls then if it answers. It does nothing if too many calls are running.
+//
+// Deprecated: Use Ping.
+func (m *Membership) Ask(node string, then func()) {
+	m.calls.TryGo(func() error {
+		if _, err := m.Ping(node); err == nil {
+			then()
+		}
+		return nil
+	})
+}

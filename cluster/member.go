@@ -80,6 +80,7 @@ type Membership struct {
 	deaths      deathChecker
 	contact     contactTracker
 	overload    overloadTracker
+	backlog     rosterBacklog
 
 	ctx   context.Context // cancelled by Close; memberlist's callbacks have no context
 	stop  context.CancelFunc
@@ -213,6 +214,7 @@ func (m *Membership) createMemberlist() error {
 type replicaSync struct {
 	digest  func() [rootsLength]byte
 	differs func(node string) // called when another host's digests differ; must not block
+	noticed func(Notice)      // called for each notice that is gossiped; must not block
 	changed func()            // called when a Snapshot may differ; must not block or call the Membership
 }
 

@@ -34,31 +34,6 @@ type Member struct {
 // Quiet reports whether there was no contact with the host for d. memberlist does not expose whether it suspects a host.
 func (m Member) Quiet(now time.Time, d time.Duration) bool { return now.Sub(m.Heard) >= d }
 
-// Quiet returns the live hosts with which there was no contact for the longer of least and two rounds of probes.
-func (m *Membership) Quiet(least time.Duration) map[string]bool {
-	now := time.Now()
-	m.members.mu.Lock()
-	defer m.members.mu.Unlock()
-	quiet := map[string]bool{}
-	d := max(least, 2*m.profile.newConfig().ProbeInterval*time.Duration(len(m.members.hosts)))
-	for node, p := range m.members.hosts {
-		if p.alive && node != m.config.Node && now.Sub(p.lastContact) >= d {
-			quiet[node] = true
-		}
-	}
-	return quiet
-}
-
-// Ask pings a host in the background and calls then if it answers. It does nothing if too many calls are running.
-func (m *Membership) Ask(node string, then func()) {
-	m.calls.TryGo(func() error {
-		if _, err := m.Ping(node); err == nil {
-			then()
-		}
-		return nil
-	})
-}
-
 // Missing reports whether the host should be alive and is not.
 func (m Member) Missing() bool { return m.Listed && m.State == RosterMember && !m.Alive }
 

@@ -19,7 +19,7 @@ func TestPlanNeedsNoOthers(t *testing.T) {
 		v.Common.Roster["host-00"], v.Common.Roster["host-02"] = Entry{Number: 1}, Entry{Number: 1}
 		v.Digest = v.Common.Digest()
 		for _, name := range []string{"host-00", "host-02"} {
-			w := PeerStatus{Told: rapid.Bool().Draw(t, "told"), Failed: rapid.Bool().Draw(t, "failed"), Quiet: rapid.Bool().Draw(t, "quiet")}
+			w := PeerStatus{Told: rapid.Bool().Draw(t, "told"), Failed: rapid.Bool().Draw(t, "failed")}
 			if w.Told {
 				w.Status = drawStatus(t)
 				w.Status.Revision = rapid.SampledFrom([]string{revA, revB}).Draw(t, "its revision")

@@ -45,7 +45,7 @@ const (
 	// Why this host waits for another one, see Turn.
 	CodeUnheard        Code = 40
 	CodeFailed         Code = 41
-	CodeQuiet          Code = 42
+	CodeQuiet          Code = 42 // only earlier releases send it
 	CodeUnacknowledged Code = 43
 	CodeUpdating       Code = 44
 	CodeUnavailable    Code = 45

@@ -39,6 +39,9 @@ const rosterTagLevel = 7
 // snapshotLevel is fleetlevel.Level8. From it on, a revision includes the contents of its ConfigMaps.
 const snapshotLevel = 8
 
+// unresponsiveLevel is fleetlevel.Level8. Clauses 16 and s of docs/design/rollouts.md were added with it.
+const unresponsiveLevel = 8
+
 func (c Common) hasRosterTag() bool { return c.Level >= rosterTagLevel }
 
 // Version is the compact identity of a version of a DaemonSet. A change of a ConfigMap that restarts the pods is a new version.

@@ -43,6 +43,7 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	p.Status = p.buildStatus()
 	p.advanceStage()
 	p.AckUnused = p.ruling.Pending && p.isAckUnused()
+	p.Awaited = p.rule.awaitedPeers(p.ruling.Pending, p.isIdle())
 	return p.Decision
 }
 

@@ -40,7 +40,8 @@ func (p *planner) applyRule() {
 	p.recordHalt()
 	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
-	p.Memory, p.Said, p.Raise, p.Blockers, p.Returned = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers, p.ruling.Returned
+	p.Memory, p.Said, p.Raise, p.Blockers = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers
+	p.Returned = t.liftable(p.ruling.Returned)
 	if p.ruling.Pending && !CountsUnreachable(p.view.DaemonSet) {
 		p.Exclude = map[string]uint64{}
 		for _, node := range p.ruling.Lost {
@@ -226,7 +227,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
-		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, Quiet: w.Quiet, SteppedAside: s.hasSteppedAside(),
+		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
 		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod),
 	}
 }
@@ -286,7 +287,7 @@ func (p *planner) blockingCause() cause {
 
 // blockedBy returns the most serious reason for waiting, with the hosts that have that reason.
 func (p *planner) blockedBy(blockers []Blocker) cause {
-	for _, code := range []Code{CodeFailed, CodeUnavailable, CodeUpdating, CodeQuiet, CodeUnheard, CodeReturned, CodeUnacknowledged, CodeBefore} {
+	for _, code := range []Code{CodeFailed, CodeUnavailable, CodeUpdating, CodeUnheard, CodeReturned, CodeUnacknowledged, CodeBefore} {
 		var nodes []string
 		for _, b := range blockers {
 			if b.Why == code {

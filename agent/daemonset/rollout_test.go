@@ -151,7 +151,6 @@ func TestWhyNot(t *testing.T) {
 	}{
 		{CodeUnheard, nil, func(u *updater) { u.view.Others["host-00"] = PeerStatus{} }, "waiting for host-00, which has not reported on this DaemonSet yet"},
 		{CodeFailed, nil, func(u *updater) { u.hear("host-00", lost) }, "waiting for host-00, which is unreachable; if it is permanently gone, remove it with picket delete node"},
-		{CodeQuiet, nil, func(u *updater) { u.hear("host-00", func(w *PeerStatus) { w.Quiet = true }) }, "waiting for host-00, which is temporarily unreachable"},
 		{CodeUnacknowledged, nil, func(u *updater) {
 			u.plan()
 			u.view.Common.Configs = []byte("new")

@@ -116,7 +116,6 @@ func TestRuleLost(t *testing.T) {
 		"it never spoke":                        {func(p *Peer) { *p = Peer{Failed: true} }, "c"},
 		"it never acknowledged this version":    {func(p *Peer) { p.Failed, p.Version = true, older }, "c"},
 		"it is heard":                           {func(p *Peer) { p.Version = older }, ""},
-		"it is late":                            {func(p *Peer) { p.Version, p.Quiet = older, true }, ""},
 		"it acknowledged this version":          {func(p *Peer) { p.Failed = true }, ""},
 		"it acknowledged a later one":           {func(p *Peer) { p.Failed, p.Version = true, newer }, ""},
 		"it was in its turn":                    {func(p *Peer) { p.Failed, p.Version, p.Updating = true, older, true }, ""},

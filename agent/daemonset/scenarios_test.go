@@ -22,6 +22,7 @@ import (
 //	fill a       a's disk does not take what a says         budget a 1   a writes the next version, with maxUnavailable 1
 //	raise a      a raises its entry                         late a       a's new pod fails after its turn
 //	mute a       a cannot raise its entry                   lift a       a lets those count again that it knows better of
+//	await a      all hosts have waited long enough for the acknowledgments that are due
 //
 // and in waves, with the zone of each host, which is its wave:
 //
@@ -191,6 +192,14 @@ var scenarios = []scenario{
 		without: noConfirm, hosts: 2, budget: 2, starts: "a",
 		script: "write a 1; hear b a; save a; budget a 1; hear b a; hear a b; wipe b; old b a; start b; start a",
 	}, {
+		why:     "c is alive, but cannot save the version: the update continues without it, as without a dead host",
+		without: noPatience, hosts: 3, budget: 1, starts: "a b",
+		script: "write a 1; hear b a; hear a b; start a; await a; exclude a c; hear b a; hear a b; start a; finish a; hear b a; start b",
+	}, {
+		why:   "a receives nothing from b and c: it may be the broken host, and does not continue alone",
+		hosts: 3, budget: 1, starts: "",
+		script: "write a 1; await a; exclude a b; exclude a c; start a",
+	}, {
 		why:     "a is of the second wave, and the first by name",
 		without: noGate, hosts: 2, budget: 2, zones: "10", starts: "b",
 		script: "write a 1; hear b a; hear a b; next a; hear b a; hear a b; start a; start b",
@@ -211,7 +220,7 @@ var scenarios = []scenario{
 		without: noShut, hosts: 4, budget: 3, zones: "0112", starts: "a b",
 		script: "write d 1; hear a d; hear b d; hear c d; hear d a; hear d b; hear d c; next d; hear a d; hear b d; hear c d; hear a b; hear a c; start a; finish a; soak a;" +
 			"word d a; word d b; word d c; word b a; word b c; zone b 0; start b; hear a b; hear c b; word b a; word b c; next d; save d;" +
-			"fail a d; fail b d; fail c d; exclude a d; hear b a; hear c a; hear a b; hear a c; hear b c; hear b a; start b; old c d; start c",
+			"fail a d; fail b d; fail c d; exclude a d; hear b a; hear c a; hear a b; hear a c; hear b c; hear b a; start b; old c d; hear a c; hear c a; start c",
 	}, {
 		why:     "the only host of the first wave cannot make the pod",
 		without: noTrial, hosts: 2, budget: 1, zones: "01", starts: "",
@@ -231,8 +240,8 @@ var scenarios = []scenario{
 		script: "write a 1; hear b a; hear c a; hear a b; hear a c; next a; hear b a; hear c a; hear a b; hear a c; start a; finish a; soak a; fail a c; fail b c; next a;" +
 			"hear b a; hear a b; exclude a c; hear b a; hear a b; next a; hear b a; hear a b; hear b a; start b",
 	}, {
-		why:     "the limit of clause i: doors that are cut apart before their wave each begin it with the whole budget",
-		without: intact, hosts: 2, budget: 1, zones: "00", starts: "a b",
+		why:     "a partition separates two doors before their wave, and each excludes the other: only one side begins it",
+		without: noMajority, hosts: 2, budget: 1, zones: "00", starts: "a",
 		script: "write a 1; hear b a; hear a b; fail a b; fail b a; exclude a b; exclude b a; next a; next b; start a; start b",
 	}, {
 		why:     "a, the held canary, is isolated and excludes b: b is still left to update",
@@ -418,7 +427,8 @@ var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
 	"late":    func(r *scenarioRun, i, _ int) { r.failLate(i) },
 	"fill":    func(r *scenarioRun, i, _ int) { r.fill(i) },
 	"mute":    func(r *scenarioRun, i, _ int) { r.silence(i) },
-	"lift":    func(r *scenarioRun, i, _ int) { r.lift(i) },
+	"lift":    func(r *scenarioRun, i, _ int) { r.lift(i, r.hosts[i].ruling.Returned) },
+	"await":   func(r *scenarioRun, _, _ int) { r.losePatience() },
 	"permit":  func(r *scenarioRun, i, _ int) { r.hosts[i].permit = new(r.hosts[i].ruling) },
 	"turn":    func(r *scenarioRun, i, _ int) { r.hosts[i].turned = true; r.say(i) },
 	"fail":    func(r *scenarioRun, i, j int) { r.hosts[i].failed[j] = true; r.say(i) },

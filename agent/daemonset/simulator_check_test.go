@@ -79,7 +79,7 @@ func (s *simulation) witness(i int) {
 	h := s.hosts[i]
 	s.follow(i)
 	for j, w := range h.words {
-		if j != i && w.peer.FailedLate && w.runs == s.current(h.common) && !h.failed[j] && s.view(h.common).common.isCounted(simNames[j]) {
+		if j != i && w.peer.FailedLate && w.runs == s.current(h.common) && !h.regardsAsFailed(j) && s.view(h.common).common.isCounted(simNames[j]) {
 			s.flaw = fmt.Sprintf("%s starts though it knows that the new pod of %s has failed", simNames[i], simNames[j])
 		}
 		if j != i && w.peer.Stuck && w.peer.View == s.view(h.common).digest && s.view(h.common).common.isCounted(simNames[j]) {
@@ -107,10 +107,11 @@ func (s *simulation) heal(revive bool) {
 		}
 		stirred := h.aside || h.stuck || h.lookingUp
 		h.aside, h.permit, h.stuck, h.lookingUp = false, nil, false, false
+		stirred, h.unresponsive = stirred || h.unresponsive != [maxSimHosts]bool{}, [maxSimHosts]bool{}
 		for j, o := range s.hosts {
 			dead := o.down && !revive
-			stirred = stirred || (h.failed[j] != dead || h.quiet[j] != dead) && s.stirs(i)
-			h.failed[j], h.quiet[j] = dead, dead
+			stirred = stirred || h.failed[j] != dead && s.stirs(i)
+			h.failed[j] = dead
 		}
 		if h.exists && !known {
 			s.raise(i) // all have lost their disks: a person begins anew
@@ -161,7 +162,7 @@ func (s *simulation) converse() {
 		for i := range s.hosts {
 			s.proceed(i)
 		}
-		if slices.Equal(before, s.state()) {
+		if slices.Equal(before, s.state()) && !s.losePatience() {
 			break
 		}
 	}
@@ -209,7 +210,7 @@ func (s *simulation) blame() (wrong string) {
 func (s *simulation) hear(i int) {
 	before := s.hosts[i].simState
 	for j, o := range s.hosts {
-		if i != j && o.exists && !o.down {
+		if i != j && s.heard(j, i) {
 			s.merge(i, j, &o.simState)
 		}
 	}
@@ -224,7 +225,7 @@ func (s *simulation) proceed(i int) {
 	switch current := s.current(h.common); {
 	case !s.up(i):
 	case len(h.ruling.Returned) > 0:
-		s.lift(i)
+		s.lift(i, s.turn(i).liftable(h.ruling.Returned))
 	case h.updating || !h.available && s.places(i):
 		s.finish(i, s.recreated(i, current))
 	case s.mayAct(i):
@@ -236,11 +237,11 @@ func (s *simulation) proceed(i int) {
 
 // state is enough to see whether anything still happens.
 func (s *simulation) state() []uint64 {
-	state := make([]uint64, 0, maxSimHosts*(2+maxSimHosts))
+	state := make([]uint64, 0, len(s.hosts)*(5+3*len(s.hosts)))
 	for _, h := range s.hosts {
-		state = append(state, h.sequence, uint64(oneIf(h.updating)))
+		state = append(state, h.sequence, uint64(oneIf(h.updating)), uint64(h.common.version), uint64(h.common.config), uint64(h.common.stage.number))
 		for i := range s.hosts {
-			state = append(state, h.words[i].sequence)
+			state = append(state, h.words[i].sequence, uint64(h.common.roster[i]), uint64(h.common.exclusions[i]))
 		}
 	}
 	return state

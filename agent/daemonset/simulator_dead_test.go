@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// The end of a schedule with hosts that stay dead: the others have to finish the update as long as the budget has room. The check uses what
+// The end of a schedule with hosts that stay dead or half-broken: the others have to finish the update as long as the budget has room. The check uses what
 // has happened to the hosts, not the rule's memory of it.
 
 // members returns the hosts in a roster, as bits.
@@ -33,16 +33,17 @@ func (s *simulation) placedDead(i int) (set uint8) {
 	h := s.hosts[i]
 	view := s.view(h.common).common
 	for j := range s.hosts {
-		if p := h.words[j].peer; h.failed[j] && p.Placed && p.Version == view.Version() && view.isCounted(simNames[j]) {
+		if p := h.words[j].peer; h.regardsAsFailed(j) && p.Placed && p.Version == view.Version() && view.isCounted(simNames[j]) {
 			set |= 1 << j
 		}
 	}
 	return set
 }
 
-// outlive ends all faults, but leaves dead hosts dead. It reports the hosts that stay on an older revision although they need not.
+// outlive ends all faults, but leaves dead hosts dead, and may add lasting faults (halfBreak). It reports the hosts that stay on an older
+// revision although they need not.
 func (s *simulation) outlive() (wrong string) {
-	if s.level6 && s.without != noTag || slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.frozen || h.mute }) {
+	if s.level6 && s.without != noTag || slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.mute }) {
 		return ""
 	}
 	if i := slices.IndexFunc(s.hosts, func(h *simHost) bool { return h.updating && !h.down }); i >= 0 && s.chance(2) {
@@ -50,16 +51,25 @@ func (s *simulation) outlive() (wrong string) {
 		s.reboot(s.random.IntN(len(s.hosts)))
 		s.arriveNew(0)
 	}
-	if !slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.down }) {
+	dead := slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.down })
+	halfBroken := slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.frozen }) || s.without == intact && s.chance(3)
+	if !dead && !halfBroken {
 		return ""
 	}
 	s.patient = s.chance(4)
-	s.heal(false)
+	if s.heal(false); halfBroken {
+		s.halfBreak()
+	}
 	before := s.finished
 	s.converse()
-	s.outlived = s.finished - before
+	if dead {
+		s.outlived = s.finished - before
+	}
+	if halfBroken {
+		s.outgrown = s.finished - before
+	}
 	for i := range s.hosts {
-		if s.behind(i) && s.hosts[i].common.roster[i] > 0 && !s.isEarly(i) && !s.mustWaitForDead(i) {
+		if s.behind(i) && s.isSound(i) && s.hosts[i].common.roster[i] > 0 && !s.isEarly(i) && !s.mustWaitForDead(i) {
 			wrong += fmt.Sprintf(" %s beside dead hosts", simNames[i])
 			s.note("%s waits: %v, unknown to %q", simNames[i], s.hosts[i].ruling.Blockers, s.hosts[i].ruling.Stranger)
 		}
@@ -77,16 +87,19 @@ func (s *simulation) excludeDead(i int) {
 	}
 }
 
-// mustWaitForDead reports whether dead hosts use up the budget of host i, or one of them is stuck, may not know it, or may have begun a
+// mustWaitForDead reports whether dead and half-broken hosts use up the budget of host i, or one of them is stuck, may not know it, or may have begun a
 // turn in another wave since the stage was written.
 func (s *simulation) mustWaitForDead(i int) bool {
 	h := s.hosts[i]
 	view := s.view(h.common)
+	if s.isInMinority(i) {
+		return true
+	}
 	dead, placed := 0, s.placedDead(i)
 	for j, o := range s.hosts {
 		switch p := h.words[j].peer; {
 		case !view.common.isCounted(simNames[j]):
-		case !o.down:
+		case s.isSound(j):
 			placed |= uint8(oneIf(s.places(j))) << j
 		case p.Stuck && p.View == view.digest, p.FailedLate && p.Version == view.common.Version(), !s.canTellItIsKnown(h, p):
 			return true

@@ -180,7 +180,6 @@ func (s *simulation) notice() {
 		}
 		for j := range s.hosts {
 			h.failed[j] = i != j && !s.heard(j, i)
-			h.quiet[j] = h.failed[j]
 		}
 		s.say(i)
 		s.doubt(i)

@@ -29,9 +29,9 @@ func (s *simulation) say(i int) {
 		view.placed |= 1 << i
 	}
 	for j := range s.hosts {
-		// The guarantee does not cover a host that is excluded while it waits for its wave (clause i).
 		peer := h.words[j].peer
-		if j == i || !h.failed[j] || s.turn(i).mayHaveApplied(peer) && (peer.Wave == 0 || peer.Updating) {
+		uncovered := view.common.Level < unresponsiveLevel && s.without != noMajority && peer.Wave > 0 && !peer.Updating // without clause s
+		if j == i || !h.regardsAsFailed(j) || s.turn(i).mayHaveApplied(peer) && !uncovered {
 			view.heard |= 1 << j
 		}
 	}
@@ -133,7 +133,11 @@ func (s *simulation) merge(i, from int, state *simState) (changed bool) {
 		h.outbid = true
 	}
 	for j := range s.hosts {
+		h.unresponsive[j] = h.unresponsive[j] && h.common.roster[j] == before.roster[j]
 		if w := &state.words[j]; j != i && w.sequence > h.words[j].sequence {
+			if h.unresponsive[j] && w.peer.View != h.words[j].peer.View {
+				h.unresponsive[j] = false
+			}
 			h.words[j], changed = *w, true
 		}
 	}
@@ -252,13 +256,13 @@ func (s *simulation) exclude(i, j int) {
 }
 
 // lift lets those that host i knows better of count again.
-func (s *simulation) lift(i int) {
+func (s *simulation) lift(i int, returned []string) {
 	h := s.hosts[i]
-	for _, node := range h.ruling.Returned {
+	for _, node := range returned {
 		h.common.exclusions[node[0]-'a'] |= 1
 		s.note("%s lifts the exclusion of %s", simNames[i], node)
 	}
-	if len(h.ruling.Returned) > 0 {
+	if len(returned) > 0 {
 		s.settle(i)
 	}
 }
@@ -272,7 +276,7 @@ func (s *simulation) restart(i int) {
 	if s.without == noIntent && h.updating {
 		h.forgot, h.memory.Updating, h.available = true, false, true
 	}
-	h.words = [maxSimHosts]simWord{}
+	h.words, h.unresponsive = [maxSimHosts]simWord{}, [maxSimHosts]bool{}
 	h.permit, h.lostDisk = nil, h.lostDisk && h.common.roster[i] == 0
 	if h.full {
 		h.memory.Away, h.said, h.amnesia = Digest{}, AckedViews{}, true

@@ -223,13 +223,12 @@ func (s *simulation) detect(i, j int) {
 		return
 	}
 	h.failed[j] = !s.heard(j, i)
-	h.quiet[j] = h.failed[j] || s.chance(8)
 	if s.stirs(i) {
 		s.say(i)
 	}
 	s.doubt(i)
 	if s.chance(2) {
-		s.lift(i)
+		s.lift(i, h.ruling.Returned) // the rule has to be safe whenever a door does so
 	}
 }
 

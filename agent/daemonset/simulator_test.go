@@ -47,6 +47,8 @@ const (
 	noRemember  mutant = "a failed host whose status is lost no longer knows anybody"
 	noDeadShare mutant = "a percentage shrinks when a failed host cannot acknowledge a view"
 
+	noPatience mutant = "a live host that acknowledges nothing counts for ever"
+
 	noKeep    mutant = "a pod that the revision does not change takes a turn"
 	noRunning mutant = "a pod is compared as it would be created now, and not as it runs"
 	noOnce    mutant = "a pod is old again when the labels of its host change"
@@ -66,6 +68,8 @@ const (
 
 	noInherit mutant = "a stage of an earlier version does not wait for the turns that began since"
 
+	noMajority mutant = "both sides of a partition continue without the hosts that wait for their wave"
+
 	noCanary   mutant = "a relabeled host can try the revision for its wave"
 	noKeptGate mutant = "a wave whose hosts are relabeled counts as empty"
 	noKeptLost mutant = "a relabeled host that is lost is waited for"
@@ -73,16 +77,16 @@ const (
 
 var mutants = []mutant{
 	noAck, noRoster, noRank, noTurn, noStranger, noPersist, noIntent, noAtomic, noEntry, noOwnWord, noConfig, noScope, noVouch, noWipe, noUpdating, noShare, noHalt, noLift, noWord, noDoubt, noSecond,
-	noLate, noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare,
+	noLate, noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare, noPatience,
 	noKeep, noRunning, noOnce,
-	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noInherit, noCanary, noKeptGate, noKeptLost,
+	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noInherit, noMajority, noCanary, noKeptGate, noKeptLost,
 }
 
 // waveMutants are those of updates in waves.
 var waveMutants = mutants[slices.Index(mutants, noGate):]
 
 // stallMutants are safe, but stall an update.
-var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noLost, noKeptLost}
+var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noPatience, noLost, noKeptLost}
 
 // overrideMutants are those of DaemonSets with overrides.
 var overrideMutants = []mutant{noKeep, noRunning, noOnce, noCanary, noKeptGate, noKeptLost}
@@ -131,7 +135,7 @@ type simCommon struct {
 	exclusions      [maxSimHosts]uint16 // up to which entry, and in the last bit whether it was lifted
 	roster          [maxSimHosts]uint16
 	stage           simStage
-	upgraded        bool // a fleet that began at level 6 has reached level 7
+	upgraded        bool // a fleet that began at level 6 has reached the present level
 	blind           bool // the host's own: its agent knows no waves
 }
 
@@ -177,13 +181,14 @@ type simHost struct {
 	failedLate bool      // its pod has failed after its turn, and has not recovered
 	started    simCommon // the view it took its pod down under
 	// In memory.
-	lostDisk      bool
-	outbid        bool // it has raised its entry above one that it received, and has not applied the rule since
-	found         StartupState
-	failed, quiet [maxSimHosts]bool // what it thinks of the others
-	ruling        Ruling            // on how it stands now
-	permit        *Ruling           // noAtomic
-	turned        bool              // noTurn
+	lostDisk     bool
+	outbid       bool // it has raised its entry above one that it received, and has not applied the rule since
+	found        StartupState
+	failed       [maxSimHosts]bool // what it thinks of the others
+	unresponsive [maxSimHosts]bool // whose acknowledgment it has awaited for too long
+	ruling       Ruling            // on how it stands now
+	permit       *Ruling           // noAtomic
+	turned       bool              // noTurn
 	// The world's.
 	rosters   [1 << maxSimHosts]bool // the sets of hosts that it has had in its roster, as bits
 	amnesia   bool                   // it has lost its memory of acknowledged views
@@ -224,6 +229,7 @@ type simulation struct {
 	level6   bool                     // the fleet begins at level 6
 	patient  bool                     // no host is excluded at the end, as with picket.io/unreachable: Count
 	outlived int                      // how many hosts were updated at the end while others were dead
+	outgrown int                      // how many were updated at the end beside hosts that stayed half-broken
 	waved    bool                     // updates go in waves
 	late     bool                     // a host may have come too late for its wave
 	setBacks int                      // how often an agent was replaced by one that knows no waves, or by a newer one
@@ -309,10 +315,13 @@ func (s *simulation) view(c simCommon) *simView {
 	v := s.versions[c.version]
 	view := &simView{common: Common{
 		Generation: v.generation, Hash: [32]byte{v.hash}, Configs: []byte{c.config}, Changes: s.configs[c.config].generation,
-		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{}, Level: rosterTagLevel,
+		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{}, Level: unresponsiveLevel,
 	}}
 	if s.level6 && !c.upgraded {
-		view.common.Level--
+		view.common.Level = rosterTagLevel - 1
+	}
+	if s.without == noMajority {
+		view.common.Level = rosterTagLevel
 	}
 	if s.without == noConfig {
 		view.common.Configs, view.common.Changes = nil, 0
@@ -337,7 +346,7 @@ func (s *simulation) turn(i int) Turn {
 	view, v := s.view(h.common), &s.versions[h.common.version]
 	for j := range s.hosts {
 		p := h.words[j].peer
-		p.Failed, p.Quiet = h.failed[j], h.quiet[j]
+		p.Failed = h.regardsAsFailed(j)
 		p.Old = p.Told && h.words[j].runs != s.current(h.common) && h.words[j].runs != noPod
 		p.FailedLate = p.FailedLate && !p.Old
 		if p.Reaped = h.common.isOut(j) && s.reaped[j]; p.Reaped {

@@ -20,7 +20,7 @@ var simPowers = []struct {
 	{do: (*simulation).wipe, concerns: []mutant{noWipe}, wipes: true},
 	{do: (*simulation).suspect, concerns: []mutant{noScope, noVouch, noOwnWord, noWord}},
 	{do: (*simulation).silence},
-	{do: (*simulation).freeze},
+	{do: (*simulation).freeze, concerns: []mutant{noPatience}},
 	{do: (*simulation).fill, concerns: []mutant{noDoubt}},
 	{do: (*simulation).flap, concerns: []mutant{noWitness}},
 	{do: (*simulation).stick, concerns: []mutant{noHalt}},
@@ -37,7 +37,7 @@ func (s *simulation) up(i int) bool {
 	return s.hosts[i].exists && !s.hosts[i].down && !s.hosts[i].frozen
 }
 
-// upgrade takes a fleet from level 6 to level 7.
+// upgrade takes a fleet from level 6 to the present level.
 func (s *simulation) upgrade(i int) {
 	if h := s.hosts[i]; s.up(i) && !h.common.upgraded {
 		h.common.upgraded = true

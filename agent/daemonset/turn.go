@@ -32,8 +32,10 @@ type Peer struct {
 	FailedLate bool
 	// SteppedAside is set if it abstains only because a failed peer does not know it (clause 13).
 	SteppedAside bool
-	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for a while, directly or through other hosts.
-	Failed, Quiet bool
+	// Failed is set if the host is unreachable or unresponsive.
+	Failed bool
+	// Deprecated: The rule ignores Quiet, because statuses also arrive through other hosts.
+	Quiet bool
 }
 
 // hasAcked reports whether the host's last status acknowledges the view.
@@ -225,7 +227,7 @@ func (t Turn) hasOldPods(own SelfState) bool {
 	return false
 }
 
-// canStart reports whether the host may stop its available old pod now (clauses 6 to 8, r). It sets the awaited hosts, and Abstain.
+// canStart reports whether the host may stop its available old pod now (clauses 6 to 8, r, s). It sets the awaited hosts, and Abstain.
 func (r *Ruling) canStart(t Turn) bool {
 	placed, failed, failedStranger := 1, 0, false
 	var outsideWave []Blocker
@@ -255,6 +257,10 @@ func (r *Ruling) canStart(t Turn) bool {
 		r.Blockers = outsideWave
 		return false
 	}
+	if skipped := t.skippedByMinority(); len(skipped) > 0 {
+		r.Blockers = skipped
+		return false
+	}
 	return t.View.isCounted(t.Self) && r.Stranger == "" && r.Halted == "" && len(r.Blockers) < budget
 }
 
@@ -280,8 +286,6 @@ func (t Turn) blockingCode(node string, p Peer) Code {
 		return CodeFailed // clause 4, also if there is no status of it: a user can delete its Node
 	case !p.Told:
 		return CodeUnheard // clause 4
-	case p.Quiet:
-		return CodeQuiet // clause 4
 	case acknowledged && p.Aside && !p.Updating && t.Overdue != nil && t.Overdue(node):
 		return CodeNone // clause n: only its wave can repair its pod, and that wave may wait for this host
 	case !acknowledged && t.View.isLifted(node):

@@ -53,7 +53,7 @@ func seeds(t testing.TB) (first, count uint64) {
 
 // simTotals counts what happened in a campaign: updates of a host, those of them that ended a schedule beside dead hosts, and
 // partitions during a hold and during a soak; and the schedules with overrides, their relabeled pods and their changes of labels.
-type simTotals struct{ updates, outlived, holdCuts, soakCuts, overrides, kept, regrouped atomic.Int64 }
+type simTotals struct{ updates, outlived, outgrown, holdCuts, soakCuts, overrides, kept, regrouped atomic.Int64 }
 
 // campaign runs schedules on all processors until one goes wrong; it returns the seed of that.
 func campaign(first, count uint64, without mutant, bad func(wrong string) bool) (seed uint64, found bool, totals *simTotals) {
@@ -68,6 +68,7 @@ func campaign(first, count uint64, without mutant, bad func(wrong string) bool) 
 				wrong, s := simulate(first+uint64(n), without, simSteps, false)
 				totals.updates.Add(int64(s.finished))
 				totals.outlived.Add(int64(s.outlived))
+				totals.outgrown.Add(int64(s.outgrown))
 				totals.holdCuts.Add(int64(s.cuts.hold))
 				totals.soakCuts.Add(int64(s.cuts.soak))
 				totals.overrides.Add(int64(oneIf(s.variants.pods != nil)))
@@ -102,13 +103,13 @@ func TestSimulatedRollouts(t *testing.T) {
 	}
 	hold, soak := totals.holdCuts.Load(), totals.soakCuts.Load()
 	t.Logf("%d updates of a host, %d partitions during a hold and %d during a soak in %d schedules", totals.updates.Load(), hold, soak, count)
-	t.Logf("%d updates beside hosts that stayed dead", totals.outlived.Load())
+	t.Logf("%d updates beside hosts that stayed dead, %d beside half-broken hosts", totals.outlived.Load(), totals.outgrown.Load())
 	t.Logf("%d schedules with overrides: %d relabeled pods, %d changes of labels", totals.overrides.Load(), totals.kept.Load(), totals.regrouped.Load())
 	if !found && count >= 1000 && min(totals.kept.Load(), totals.regrouped.Load()) < int64(count) {
 		t.Error("too few schedules relabel pods or change labels")
 	}
-	if !found && count >= 1000 && totals.outlived.Load() < int64(count/20) {
-		t.Error("too few schedules end with dead hosts")
+	if !found && count >= 1000 && min(totals.outlived.Load(), totals.outgrown.Load()) < int64(count/20) {
+		t.Error("too few schedules end with dead or half-broken hosts")
 	}
 	if !found && count >= 1000 && min(hold, soak) < int64(count/100) {
 		t.Error("too few schedules partition the network during a hold or a soak")

@@ -44,8 +44,10 @@ type View struct {
 type PeerStatus struct {
 	Status Status
 	Told   bool // the host has reported a status
-	// Failed is set if the host is unreachable, Quiet if no status of it has arrived for longer than expected.
-	Failed, Quiet bool
+	// Failed is set if the host is unreachable or unresponsive.
+	Failed bool
+	// Deprecated: The rule ignores Quiet, because statuses also arrive through other hosts.
+	Quiet bool
 	// Wave is the host's wave according to its labels; 0 if there are no waves.
 	Wave uint
 	// Reaped: see Peer. Only updates in waves consider such hosts.
@@ -191,6 +193,8 @@ type Decision struct {
 	Next []string
 	// Exclude are hosts that the version may continue without, with their entries. Any door may write these exclusions.
 	Exclude map[string]uint64
+	// Awaited are the live hosts whose acknowledgment is due. The caller sets PeerStatus.Failed for a host that stays in this list.
+	Awaited []string
 	// Returned are hosts that were excluded wrongly: unless they raise their entries soon, a door lifts the exclusions.
 	Returned []string
 	// Stage is the next stage of an update in waves, for a door to write; 0 while the current stage is not complete.

@@ -9,12 +9,12 @@ import (
 // instead, and each receiver derives these hosts from the statuses that it has anyway.
 
 // derivedCodes are the reasons that a receiver can derive, in the order of planner.blockedBy. CodeFailed is not among them, because only the
-// waiting host knows which hosts it cannot reach. CodeQuiet is neither derived nor sent: within seconds, the host responds or fails.
+// waiting host knows which hosts it cannot reach.
 var derivedCodes = []Code{CodeUnavailable, CodeUpdating, CodeUnheard, CodeUnacknowledged, CodeBefore}
 
 // WithoutBlockers returns the status without the hosts that it waits for, if View.AddBlockers can derive them.
 func (s Status) WithoutBlockers() Status {
-	if s.Code == CodeQuiet || slices.Contains(derivedCodes, s.Code) {
+	if slices.Contains(derivedCodes, s.Code) {
 		s.Code, s.Detail, s.Reason = CodeAwaitingTurn, "", ""
 	}
 	return s
@@ -67,7 +67,7 @@ func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 			}
 			p = PeerStatus{Status: own, Told: true}.Peer(v.Revision)
 		}
-		p.Quiet, p.Failed = false, false // the waiting hosts may reach a host that this host does not reach
+		p.Failed = false // the waiting hosts may reach a host that this host does not reach
 		if code := t.blockingCode(node, p); code != CodeNone && v.Common.isCounted(node) {
 			blockers[code] = append(blockers[code], node)
 		}
@@ -85,22 +85,32 @@ func (s Status) IsUrgentAfter(earlier Status) bool {
 	return now != before || s.Job != earlier.Job
 }
 
-// isAckUnused reports whether no host can use this host's acknowledgment of the view: no host may start, and the stage cannot end. A change
-// of that is a new version, a new stage or a status, and makes this host plan again.
+// isAckUnused reports whether no host can use this host's acknowledgment of the view. A change of that is a new version, a new stage or a
+// status, and makes this host plan again.
 func (p *planner) isAckUnused() bool {
 	ds, stage := p.view.DaemonSet, p.view.Common.Stage
-	if CountsUnreachable(ds) {
+	switch {
+	case CountsUnreachable(ds):
 		return false // if this host fails, it is not excluded, and clause 7 reads its last acknowledgment
-	}
-	if Paused(ds) || isOnDelete(ds) && stage.Waves == 0 {
+	case p.isStopped():
 		return !p.Status.Stuck
 	}
 	// If this host fails, the hosts that it has not acknowledged must not wait for it. So clause i must be able to exclude it.
-	wave, open := stage.currentWave()
-	if !open || p.Status.Code != CodeWave || !stage.isAhead(p.ownWave()) {
-		return false
+	return p.Status.Code == CodeWave && stage.isAhead(p.ownWave()) && p.isIdle()
+}
+
+// isStopped reports whether the DaemonSet itself prevents all turns.
+func (p *planner) isStopped() bool {
+	return Paused(p.view.DaemonSet) || isOnDelete(p.view.DaemonSet) && p.view.Common.Stage.Waves == 0
+}
+
+// isIdle reports whether no host may start, and the stage cannot end.
+func (p *planner) isIdle() bool {
+	wave, open := p.view.Common.Stage.currentWave()
+	if p.isStopped() || !open || p.view.Common.Stage.isLast() || p.own.Old && p.own.Placed && !p.heldByWave {
+		return p.isStopped()
 	}
-	held := p.view.Waves[wave-1].Hold
+	held := p.view.Waves[wave-1].Hold || p.Status.Code == CodeSoaking
 	for node, peer := range p.rule.Peers {
 		later := peer.Wave > wave || peer.Aside && !peer.Available && peer.Home > wave // an unavailable host does not report its wave
 		if !peer.Placed || later || !p.view.Common.isCounted(node) {

@@ -53,7 +53,7 @@ func TestAddBlockersRestoresTheReason(t *testing.T) {
 func TestAddBlockersIgnoresTheProblemsOfTheReceiver(t *testing.T) {
 	u := newUpdater(t, makeDS(), "a", "b", "receiver")
 	u.hear("a", done)
-	u.hear("a", func(w *PeerStatus) { w.Quiet = true })
+	u.hear("a", func(w *PeerStatus) { w.Failed = true })
 	u.view.Peers = map[string]Peer{"a": u.view.Others["a"].Peer(revB), "b": u.view.Others["b"].Peer(revB)}
 	got := []Status{{Node: "host-01", Code: CodeAwaitingTurn}}
 	u.view.AddBlockers(got, Status{Node: "receiver", Unheard: true}, t0)

@@ -130,7 +130,10 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == BlockedByFailingHost:
 		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses))), ""
 	case reason == BlockedByLateHost:
-		return "waiting for hosts that are reachable but have not applied the change: " + Named(b.matchingHosts(isLate)) + "; check their picketd logs", ""
+		if late := b.matchingHosts(isLate); len(late) > 0 {
+			return "waiting for hosts that are reachable but have not applied the change: " + Named(late) + "; check their picketd logs",
+				"picket delete node " + late[0] + "  # continues without the host; picket admit adds it again"
+		}
 	case reason == BlockedByAsideHosts:
 		isAside, hint := (*Status).cannotUpdate, ""
 		if b.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision

@@ -29,7 +29,7 @@ type host struct {
 	wave            uint // by its labels
 	reported        bool
 	updating, aside bool
-	failed, quiet   bool
+	failed          bool
 	removed         bool // it is out of the roster
 	excluded        bool // it was absent at the creation of the Job, and has not raised its entry since
 }
@@ -86,7 +86,7 @@ func (f *fleet) hostOf(node string) host {
 	s := &w.Status
 	h := host{
 		name: node, state: Waiting, job: s.Job, view: s.View, since: s.Since, wave: w.Wave, reported: w.Told, updating: s.Updating,
-		aside: s.Aside, quiet: w.Quiet, removed: f.Common.Roster[node].Out, excluded: f.common.Excluded(node),
+		aside: s.Aside, removed: f.Common.Roster[node].Out, excluded: f.common.Excluded(node),
 	}
 	h.failed = w.Failed || h.removed
 	if h.reported {
@@ -115,11 +115,11 @@ func (f *fleet) peerOf(h *host) daemonset.Peer {
 	p := daemonset.Peer{
 		Told: h.reported, View: h.view, Placed: h.state != NotPlaced, Aside: h.aside, Available: !h.job.Unavailable, Updating: h.updating,
 		Done: h.state.isFinal() && !h.updating, Old: !h.state.isFinal() && h.state != NotPlaced, Soaking: h.cause() == causeSoaking,
-		Wave: uint(h.job.Wave), Home: h.wave, Failed: h.failed, Quiet: h.quiet,
+		Wave: uint(h.job.Wave), Home: h.wave, Failed: h.failed,
 	}
 	switch {
 	case f.Reboots():
-		p.Aside = p.Aside && !h.failed && !h.quiet // clause 14
+		p.Aside = p.Aside && !h.failed // clause 14
 	case p.Done && !p.Soaking:
 		p.Aside = true // a host with a result does not count, even if it has failed since
 		if f.isAtMostOnce() {

@@ -25,9 +25,6 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// QuietAfter is the minimum silence after which a host counts as quiet. Updates do not rely on quiet hosts.
-const QuietAfter = 2 * time.Second
-
 // announceTimeout is how long a leaving host may take to announce it.
 const announceTimeout = 5 * time.Second
 
@@ -215,21 +212,6 @@ func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
 		list = []cluster.Standing{{Node: f.Settings.Node, Entry: 1}}
 	}
 	return version, list
-}
-
-// QuietHosts returns the hosts that are alive but have been silent for too long, see QuietAfter.
-func (f *Connection) QuietHosts() map[string]bool {
-	if f.Membership == nil {
-		return nil
-	}
-	return f.Membership.Quiet(QuietAfter)
-}
-
-// PingThen pings a host and calls then if it answers.
-func (f *Connection) PingThen(node string, then func()) {
-	if f.Membership != nil {
-		f.Membership.Ask(node, then)
-	}
 }
 
 // Ping pings a host, and reports whether it answers.

@@ -24,6 +24,14 @@ func (f *Connection) ReportHealth(set func(row condition.Row, reason, message st
 	set(condition.ClockSkewed, "ClockDiffers", describeOffset(h.ClockOffset))
 }
 
+// Patience returns how much longer than usual other hosts may take, because of overload.
+func (f *Connection) Patience() time.Duration {
+	if f.Replication == nil {
+		return 0
+	}
+	return f.Membership.Patience()
+}
+
 // ClockOffset returns how far this host's clock is ahead of the fleet's.
 func (f *Connection) ClockOffset() time.Duration {
 	if f.Replication == nil {

@@ -28,6 +28,13 @@ func (m *Manager) InFleet(name string) bool {
 	return name == m.Node.Name || ok && member.Listed && member.State <= cluster.RosterReaped
 }
 
+// StorageErrorOf returns why another host cannot save, according to its last status; "" if it can.
+func (m *Manager) StorageErrorOf(name string) string {
+	st, _ := m.Fleet.Statuses.Get(name, nodes.StatusUnit)
+	status, _ := nodes.DecodeStatus(st.Body) // a missing or unreadable status reports no error
+	return status.StorageError
+}
+
 // HasLeft reports whether a host has run picket leave, or is ephemeral and gone. Such a host is not shown, and rejoins when it is started.
 func (m *Manager) HasLeft(name string) bool {
 	s, ok := m.Fleet.Roster.Standing(name)
@@ -105,6 +112,7 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 	if n != m.Node && m.InFleet(n.Name) {
 		switch {
+		case !was.Listed: // gossip's verdicts about a host are not checked before the roster has it
 		case was.Alive && !is.Alive && n.IsRebooting():
 			m.Log.Info("host is rebooting", "host", n.Name)
 			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "Rebooting", fmt.Sprintf("%s has gone down for its reboot, as seen from %s", n.Name, m.Node.Name))
@@ -112,7 +120,7 @@ func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 			m.Log.Warn("host is unreachable", "host", n.Name)
 			_, why := whyUnreachable(m.Fleet.Statuses, n.Name, is)
 			m.Events.Record(n.Reference(), corev1.EventTypeWarning, "NodeNotReady", fmt.Sprintf("%s cannot reach %s: %s", m.Node.Name, n.Name, why))
-		case !was.Alive && is.Alive && was.Listed:
+		case !was.Alive && is.Alive:
 			m.Log.Info("host is reachable again", "host", n.Name)
 			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s can reach %s again", m.Node.Name, n.Name))
 		}

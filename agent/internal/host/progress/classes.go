@@ -74,7 +74,7 @@ func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, repor
 	case d.Job != nil:
 		return d.Job.ClassOf(s), s.Since
 	}
-	s = m.withLiveness(s, node)
+	s = m.withLiveness(d, s, node)
 	s.Unheard = !reported || s.Generation < d.Object.Generation
 	if class = s.Class(d.Object, specs.CurrentRevision(d.Revisions)); d.LacksConfig(&s) {
 		class = max(class, daemonset.ClassTroubled)

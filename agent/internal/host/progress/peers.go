@@ -11,13 +11,6 @@ import (
 // PeersOf returns the statuses of the other members of the fleet, and the part of them that the update rule reads. With waves and for a Job,
 // it includes reaped hosts.
 func (m *Manager) PeersOf(d *specs.Entry) (map[string]daemonset.PeerStatus, map[string]daemonset.Peer) {
-	quiet := m.Fleet.QuietHosts()
-	for _, changed := range []map[string]bool{d.Peers.Quiet, quiet} {
-		for node := range changed {
-			d.Peers.Invalidate(node)
-		}
-	}
-	d.Peers.Quiet = quiet
 	m.refreshPeers(d)
 	all, peers := d.Peers.ByHost, d.Peers.Peers
 	if d.Classes.Count[daemonset.ClassPending] == 0 {
@@ -52,8 +45,8 @@ func (m *Manager) refreshPeer(d *specs.Entry, node string) {
 		return
 	}
 	status, reported := m.peerStatus(d, node)
-	peer := daemonset.PeerStatus{Status: status, Told: reported, Failed: reaped || !m.hosts.Members[node].Alive, Quiet: d.Peers.Quiet[node], Reaped: reaped}
-	peer.Failed = peer.Failed || status.Unheard && m.isLongNotReady(node, d)
+	peer := daemonset.PeerStatus{Status: status, Told: reported, Failed: reaped || !m.hosts.Members[node].Alive, Reaped: reaped}
+	peer.Failed = peer.Failed || m.IsUnresponsive(d, node) || status.Unheard && m.isLongNotReady(node, d)
 	if len(d.Waves) > 0 {
 		if d.Peers.Waves[node] == 0 {
 			d.Peers.Waves[node] = m.WaveOf(d, node)

@@ -68,6 +68,7 @@ func (m *Manager) applyStatus(st cluster.Status) error {
 	}
 	s.Node = st.Node
 	d = m.specs.EntryOf(unit)
+	endAwait(d, s)
 	m.classifyAs(d, st.Node, s, true)
 	if s.View == d.OwnStatus.View {
 		d.ScheduleConfirmation(m.Now())
@@ -171,7 +172,7 @@ func (m *Manager) lastStatus(d *specs.Entry, name string) daemonset.Status {
 // readable status.
 func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Status, reported bool) {
 	status, reported = m.ReportedStatus(d, name)
-	status = m.withLiveness(status, name)
+	status = m.withLiveness(d, status, name)
 	status.Unheard = status.Generation < d.Object.Generation
 	if n, ok := m.hosts.Nodes[name]; ok && status.Unheard && status.Silent == "" && n.Ready().Status == corev1.ConditionFalse {
 		status.Silent, status.SilentSince = n.Ready().Message, n.Ready().LastTransitionTime.Time // it plans nothing until it has listed its containers
@@ -193,11 +194,13 @@ func (m *Manager) isLate(d *specs.Entry, status daemonset.Status) bool {
 	return true
 }
 
-// withLiveness adds to a status since when its host has been unreachable, if it is.
-func (m *Manager) withLiveness(status daemonset.Status, name string) daemonset.Status {
+// withLiveness adds to a status since when its host has been unreachable or unresponsive, if it is.
+func (m *Manager) withLiveness(d *specs.Entry, status daemonset.Status, name string) daemonset.Status {
 	status.Node = name
 	if member := m.hosts.Members[name]; !member.Alive {
 		status.Silent, status.SilentSince = hosts.UnreachableSince(member), member.Since
+	} else if since := d.Awaited[name].Since; m.IsUnresponsive(d, name) {
+		status.Silent, status.SilentSince = m.describeUnresponsive(name, since), since
 	}
 	return status
 }

@@ -60,6 +60,7 @@ type Entry struct {
 	ClassesStale bool    // all Classes must be recomputed
 	Classes      Classes // of the other hosts' statuses
 	Peers        PeerCache
+	Awaited      map[string]Awaited // by host
 	Doubts       Doubts
 	StatusStale  bool // a host's status has changed since Object.Status was computed
 

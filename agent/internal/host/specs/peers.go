@@ -29,14 +29,22 @@ func (c *Classes) Set(number int, now daemonset.Class, since time.Time) (before 
 	return before
 }
 
+// Awaited is the state of a live host whose acknowledgment is due.
+type Awaited struct {
+	Since        time.Time
+	Last         daemonset.Digest // the view in its status at that time
+	Entry        uint64           // its entry in the roster at that time
+	Interrupted  time.Time        // since when its acknowledgment is no longer due; zero if it is
+	Unresponsive bool             // it counts as failed until it acknowledges another view or raises its entry
+}
+
 // PeerCache has the decoded statuses of other hosts for one DaemonSet. It exists only during an update, when every plan and every status
 // computation reads all of it, because it takes megabytes in a large fleet.
 type PeerCache struct {
 	ByHost map[string]daemonset.PeerStatus // nil if the cache is not in use
 	Peers  map[string]daemonset.Peer       // the input of the update rule
 	Stale  map[string]bool                 // the hosts whose entries must be recomputed
-	Quiet  map[string]bool
-	Waves  map[string]uint // the wave of each host by its labels, which are expensive to read
+	Waves  map[string]uint                 // the wave of each host by its labels, which are expensive to read
 }
 
 // Invalidate marks the entries of a host as stale.

@@ -47,7 +47,7 @@ func checkJob(env *core.Env, object manifest.Object) error {
 }
 
 // prepareJob returns a copy of a Job as it is stored, and sets its uid and scope in b. previous is the stored version, if any.
-func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *objects.Body) (*batchv1.Job, error) {
+func (m *Manager) prepareJob(j *batchv1.Job, previous cluster.Object, b *objects.Body) (*batchv1.Job, error) {
 	if objects.IsUserObject(previous) {
 		stored, old, err := objects.Read(previous)
 		if err != nil {
@@ -55,10 +55,10 @@ func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *ob
 		}
 		b.UID, b.Scope = stored.GetUID(), old.Scope
 		if was, ok := stored.(*batchv1.Job); ok && job.OptionsOf(was).Suspended && !job.OptionsOf(j).Suspended {
-			b.Scope.Resumed = h.FleetNow().UTC()
+			b.Scope.Resumed = m.FleetNow().UTC()
 		}
 	} else {
-		b.UID, b.Scope = types.UID(uuid.NewString()), job.NewScope(j, jobCandidates(h))
+		b.UID, b.Scope = types.UID(uuid.NewString()), job.NewScope(j, jobCandidates(m.hosts, m.progress.HalfBroken()))
 	}
 	j = j.DeepCopy()
 	manifest.CopyJobStatus(j, nil)
@@ -67,7 +67,7 @@ func prepareJob(h *hosts.Manager, j *batchv1.Job, previous cluster.Object, b *ob
 }
 
 // jobCandidates returns the members of the fleet, including reaped ones. A reachable host whose status has not arrived yet is not absent.
-func jobCandidates(h *hosts.Manager) (members []job.Candidate) {
+func jobCandidates(h *hosts.Manager, halfBroken map[string]bool) (members []job.Candidate) {
 	for name, entry := range h.Roster {
 		if entry.Out && !h.InFleet(name) {
 			continue
@@ -77,7 +77,7 @@ func jobCandidates(h *hosts.Manager) (members []job.Candidate) {
 			members = append(members, job.Candidate{Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, Entry: entry.Number, Absent: true})
 			continue
 		}
-		isAway := entry.Out || name != h.Node.Name && (!h.Members[name].Alive || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
+		isAway := entry.Out || name != h.Node.Name && (!h.Members[name].Alive || halfBroken[name] || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name))
 		members = append(members, job.Candidate{
 			Node: nodes.ForPlacement(node), Entry: entry.Number, Absent: isAway || n.Ready().Status == corev1.ConditionFalse,
 		})

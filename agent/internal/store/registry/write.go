@@ -176,7 +176,7 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.FleetNow())}, error(nil)
 	if j, ok := object.(*batchv1.Job); ok {
-		if object, err = prepareJob(m.hosts, j, previous, &b); err != nil {
+		if object, err = m.prepareJob(j, previous, &b); err != nil {
 			return cluster.Write{}, err
 		}
 	}

@@ -135,7 +135,6 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 		r.releasePods()
 	}
 	m.reboots.execute(r, decision)
-	m.rollout.PingBlockers(ctx, r.Entry, decision.Blockers)
 	if decision.Raise {
 		m.rollout.BumpRosterEntry(r.Entry, now)
 	}

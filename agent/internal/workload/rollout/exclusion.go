@@ -36,7 +36,11 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 			attempt = (e.Attempt() | 1) + 1 // the host that wrote it was deleted
 		}
 		writes = append(writes, objects.NewExclusion(d.Common, entry, attempt).Write(name, node))
-		m.Warn("Excluded", fmt.Errorf("%s is unreachable, so the update of DaemonSet %s continues without it; the host is updated when it returns", node, name))
+		state := "unreachable"
+		if m.progress.IsUnresponsive(d, node) {
+			state = "unresponsive"
+		}
+		m.Warn("Excluded", fmt.Errorf("%s is %s, so the update of DaemonSet %s continues without it; the host is updated when it returns", node, state, name))
 	}
 	if err := m.Commit(writes); err != nil {
 		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s is waiting, because unreachable hosts cannot be skipped: %w", name, err))

@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster"
@@ -64,16 +62,6 @@ func (m *Manager) mayHaveLostDisk(d *specs.Entry) bool {
 		m.otherBumps = entry - 1 - m.bumps
 	}
 	return d.OtherBumps < m.otherBumps
-}
-
-// PingBlockers pings the quiet blockers, and plans the DaemonSet again when they respond.
-func (m *Manager) PingBlockers(ctx context.Context, d *specs.Entry, blockers []daemonset.Blocker) {
-	for _, b := range blockers {
-		if b.Why == daemonset.CodeQuiet {
-			d.WakeUpBy(m.Now().Add(fleet.QuietAfter)) // the ping or its answer may be lost
-			m.Fleet.PingThen(b.Node, func() { _ = m.Do(ctx, func() error { d.MarkDirty(); return nil }) })
-		}
-	}
 }
 
 // rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same

@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -113,7 +114,8 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	observed.LostDisk = m.mayHaveLostDisk(d)
 	// With Count, an idle host records that a failed peer knew it, before joins push that peer's roster out of its memory.
 	counted := d.Object != nil && daemonset.CountsUnreachable(d.Object) && d.Classes.Count[daemonset.ClassTroubled] > 0
-	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
+	late := d.Object != nil && d.Object.Status.ObservedGeneration < d.Object.Generation && !now.Before(d.ChangedAt.Add(progress.LateAfter))
+	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || late || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
 	view.Ran = view.Ran && !m.hasNewSecrets(d, view, observed)
@@ -164,7 +166,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)
-	m.PingBlockers(ctx, d, decision.Blockers)
+	m.progress.Await(d, decision.Awaited, now)
 	if decision.Raise {
 		m.BumpRosterEntry(d, now)
 	}

@@ -1,0 +1,115 @@
+package progress
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/internal/condition"
+)
+
+// A host can answer gossip and still take no part in an update, because it cannot save, or because no connection to it works. Such a host is
+// unresponsive, and counts as failed: clause 16 of docs/design/rollouts.md.
+
+const (
+	// patiencePerHost is added to LateAfter, because every host verifies the acknowledgments of all hosts.
+	patiencePerHost = 5 * time.Millisecond
+	// maxInterruption is how long a timer keeps running while no acknowledgment is due, as after each change of the view.
+	maxInterruption = LateAfter / 2
+)
+
+// Await runs the timers of the hosts whose acknowledgment is due, and marks them as unresponsive when the time is over.
+func (m *Manager) Await(d *specs.Entry, due []string, now time.Time) {
+	slices.Sort(due)
+	m.interruptTimers(d, due, now)
+	if len(due) == 0 {
+		return
+	}
+	if d.Awaited == nil {
+		d.Awaited = map[string]specs.Awaited{}
+	}
+	patience := LateAfter + patiencePerHost*time.Duration(len(m.hosts.Roster)) + m.Fleet.Patience()
+	for _, node := range due {
+		a, running := d.Awaited[node]
+		if !running {
+			last, _ := m.ReportedStatus(d, node)
+			a = specs.Awaited{Since: now, Last: last.View, Entry: m.hosts.Roster[node].Number}
+		}
+		a.Interrupted, a.Unresponsive = time.Time{}, !now.Before(a.Since.Add(patience))
+		if d.Awaited[node] = a; !a.Unresponsive {
+			d.WakeUpBy(a.Since.Add(patience))
+			continue
+		}
+		m.Log.Warn("host is alive but does not acknowledge a change, so it is treated as unreachable", "host", node, "daemonset", d.StatusUnit)
+		m.refreshAwaited(d, node)
+	}
+}
+
+// interruptTimers notes which hosts are no longer due, and drops the timers that have ended. due is sorted.
+func (m *Manager) interruptTimers(d *specs.Entry, due []string, now time.Time) {
+	for node, a := range d.Awaited {
+		switch _, isDue := slices.BinarySearch(due, node); {
+		case a.Entry != m.hosts.Roster[node].Number:
+			delete(d.Awaited, node)
+			m.refreshAwaited(d, node)
+		case a.Unresponsive:
+		case a.Interrupted.IsZero() && !isDue:
+			a.Interrupted = now
+			d.Awaited[node] = a
+		case !a.Interrupted.IsZero() && now.Sub(a.Interrupted) > maxInterruption:
+			delete(d.Awaited, node)
+		}
+	}
+}
+
+func (m *Manager) refreshAwaited(d *specs.Entry, node string) {
+	d.Peers.InvalidateStatus(node)
+	m.classifyHost(d, node)
+	d.MarkDirty()
+}
+
+// endAwait stops the timer of a host whose status shows that it receives changes.
+func endAwait(d *specs.Entry, s daemonset.Status) {
+	if a, running := d.Awaited[s.Node]; running && a.Last != s.View {
+		if delete(d.Awaited, s.Node); len(d.Awaited) == 0 {
+			d.Awaited = nil // a map never releases its buckets, and half of the fleet may have been in it
+		}
+	}
+}
+
+// IsUnresponsive reports whether a host counts as failed for a DaemonSet, even if it is alive.
+func (m *Manager) IsUnresponsive(d *specs.Entry, node string) bool {
+	a := d.Awaited[node]
+	return a.Unresponsive && a.Entry == m.hosts.Roster[node].Number
+}
+
+// HalfBroken returns the hosts that probably cannot receive or save a new object: they are unresponsive, report that they cannot save, or
+// another host cannot connect to them. If only that link were broken, they would report it too.
+func (m *Manager) HalfBroken() map[string]bool {
+	broken := map[string]bool{}
+	for _, d := range m.specs.Entries {
+		for node := range d.Awaited {
+			broken[node] = broken[node] || m.IsUnresponsive(d, node)
+		}
+	}
+	for name, n := range m.hosts.Nodes {
+		for _, f := range n.Report.Problems[condition.PeerUnreachable.Type].Findings {
+			if blamed := m.hosts.Nodes[f.Host]; blamed != nil && blamed.Report.Problems[condition.PeerUnreachable.Type].Message == "" {
+				broken[f.Host] = true
+			}
+		}
+		broken[name] = broken[name] || m.hosts.StorageErrorOf(name) != ""
+	}
+	return broken
+}
+
+// describeUnresponsive returns daemonset.Status.Silent for an unresponsive host.
+func (m *Manager) describeUnresponsive(node string, since time.Time) string {
+	cause := "it is alive, so check its disk and its connections with picket status"
+	if text := m.hosts.StorageErrorOf(node); text != "" {
+		cause = "it cannot save: " + text
+	}
+	return fmt.Sprintf("unresponsive since %s: %s", since.UTC().Format(time.RFC3339), cause)
+}
