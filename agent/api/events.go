@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -12,8 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/shortlist"
 )
 
@@ -24,20 +27,25 @@ const (
 	maxParallelEvents = 8
 	// maxEvents bounds the events of one list: a fleet of a thousand hosts may have a million.
 	maxEvents = 5000
+	// maxAskedHosts bounds the hosts that are queried for the events of one object, such as a DaemonSet. Each costs a TLS handshake.
+	maxAskedHosts = 64
 )
 
 // fleetEvents lists and watches the events of all hosts.
 type fleetEvents struct {
 	*hostClient
-	lists eventLists
+	lists         eventLists
+	troubledHosts func(ctx context.Context, kind string, name types.NamespacedName) []string
 }
 
 // hostsFor returns the other hosts that may have selected events: the host of the involved pod or node and the keeper, or else all.
-func (e *fleetEvents) hostsFor(c *call, sel selection) []string {
+// For another object in a large fleet it returns only the most likely hosts, and warns about that.
+func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []string {
 	if e.fleet == nil || c.user.forwardedBy != "" || c.user.account != nil || sel.resource.GroupResource() != corev1.Resource("events") {
 		return nil
 	}
-	if name, one := sel.fields.RequiresExactMatch("involvedObject.name"); one {
+	name, one := sel.fields.RequiresExactMatch("involvedObject.name")
+	if one {
 		if node, known := e.involvedHost(sel, name); known {
 			nodes := slices.DeleteFunc([]string{node, e.eventKeeper()}, func(node string) bool { return node == e.node || node == "" })
 			return slices.Compact(nodes)
@@ -50,7 +58,36 @@ func (e *fleetEvents) hostsFor(c *call, sel selection) []string {
 		}
 		return true
 	})
-	return all
+	if !one || len(all) <= maxAskedHosts {
+		return all
+	}
+	likely := e.likelyHosts(c.Context(), sel, name)
+	response.Warn(w, []string{fmt.Sprintf("only the events of the doors and of hosts with problems are shown (%d of %d hosts); for another "+
+		"host, describe its pod", len(likely)+1, len(all)+1)})
+	return likely
+}
+
+// likelyHosts returns the other doors, and then the hosts that have a problem with the selected object or are not ready.
+func (e *fleetEvents) likelyHosts(ctx context.Context, sel selection, name string) []string {
+	kind, _ := sel.fields.RequiresExactMatch("involvedObject.kind")
+	troubled := e.troubledHosts(ctx, kind, types.NamespacedName{Namespace: sel.namespace, Name: name})
+	var doors, notReady []string
+	e.cache.snapshot(corev1.Resource("nodes")).entries.Ascend(func(entry entry) bool {
+		switch node := entry.object().(*corev1.Node); {
+		case node.Annotations[pki.AnnotationDoor] == "true":
+			doors = append(doors, node.Name)
+		case readyCondition(node).Status == corev1.ConditionFalse:
+			notReady = append(notReady, node.Name)
+		}
+		return true
+	})
+	var hosts []string
+	for _, node := range slices.Concat(doors, troubled, notReady) {
+		if node != e.node && len(hosts) < maxAskedHosts && !slices.Contains(hosts, node) {
+			hosts = append(hosts, node)
+		}
+	}
+	return hosts
 }
 
 // involvedHost returns the host of the pod or node with that name, if there is one.

@@ -63,7 +63,7 @@ type hostEvent struct {
 // watch returns a channel with the events of other hosts until ctx is done, or nil if no host needs to be watched. It fails as expired
 // unless the watch starts at a recorded list, because the other hosts' positions are unknown otherwise.
 func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call, sel selection, opts metav1.ListOptions) (<-chan hostEvent, error) {
-	nodes := e.hostsFor(c, sel)
+	nodes := e.hostsFor(w, c, sel)
 	if len(nodes) == 0 {
 		return nil, nil
 	}

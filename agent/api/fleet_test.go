@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 )
@@ -134,6 +135,29 @@ func TestEventsOfTheFleet(t *testing.T) {
 	}
 	h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02"}})
 	wantAll(t, k.Try("", "get", "events", "-o", "name").Err, "Warning: events from host-02, host-03 are not shown: there are more than 5000")
+}
+
+func TestEventsOfADaemonSetInALargeFleet(t *testing.T) {
+	f := startFleet(t)
+	h := f.Host("host-01")
+	h.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+		return &daemonset.Why{Hosts: []daemonset.WhyHost{
+			{Host: "host-03", Placed: true, State: daemonset.HostNotReady}, {Host: "other-7", Placed: true, State: daemonset.HostAvailable},
+		}}, nil
+	}
+	door := map[string]string{pki.AnnotationDoor: "true"}
+	h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-02", Annotations: door}})
+	for i := range 100 { // a request to one of these would fail, with a warning
+		h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("other-", i)}})
+	}
+	for _, at := range threeHosts {
+		f.Host(at.Node).Cache.Set(apitest.Events, eventOf("web", "DaemonSet", at.Node, "ds"))
+	}
+	r := h.Kubectl(t, "alice", apitest.Admins).Try("", "get", "events", "--field-selector", "involvedObject.kind=DaemonSet,involvedObject.name=web")
+	wantAll(t, r.Out, "web as host-01 saw it", "web as host-02 saw it", "web as host-03 saw it")
+	if wantAll(t, r.Err, "(3 of 103 hosts)"); strings.Contains(r.Err, "other-") {
+		t.Errorf("other hosts were asked: %s", r.Err)
+	}
 }
 
 // Who follows events follows those of all hosts, whichever is asked, and misses none since the list; of a pod, those of its host.

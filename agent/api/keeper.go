@@ -117,7 +117,7 @@ func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (Object, error)
 	one := *c
 	one.Request = c.Clone(c.Context())
 	one.URL.RawQuery = query.Encode()
-	others, keeper := o.events.hostsFor(&one, sel), o.eventKeeper()
+	others, keeper := o.events.hostsFor(w, &one, sel), o.eventKeeper()
 	var found []Object
 	if i := slices.Index(others, keeper); i >= 0 {
 		others = slices.Delete(others, i, i+1)

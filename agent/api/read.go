@@ -98,7 +98,7 @@ func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if others := o.events.hostsFor(c, sel); len(others) > 0 && opts.Continue == "" {
+	if others := o.events.hostsFor(w, c, sel); len(others) > 0 && opts.Continue == "" {
 		return o.events.list(w, c, sel, others)
 	}
 	state, from, err := o.snapshotForList(o.cache.sourceOf(sel), opts)

@@ -197,6 +197,7 @@ func New(o Options) (*Server, error) {
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return, recovery: o.Recovery, reset: o.Reset,
 	}
+	s.reader.events.troubledHosts = s.troubledHosts
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics}
 	s.podLeases = newPodLeases(s)
 	s.writer.pods = &podCreator{hostClient: h, pending: map[objectKey]pendingPod{}}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 
@@ -51,6 +52,29 @@ func (s *Server) serveJobReport(w http.ResponseWriter, c *call) error {
 	}
 	response.JSON(w, http.StatusOK, report)
 	return nil
+}
+
+// troubledHosts returns the hosts on which a DaemonSet or a Job has a problem. It returns none for other kinds, or if the object is unknown.
+func (s *Server) troubledHosts(ctx context.Context, kind string, name types.NamespacedName) (hosts []string) {
+	switch {
+	case kind == "DaemonSet":
+		if why, err := s.backend.Why(ctx, name); err == nil {
+			for _, h := range why.Hosts {
+				if h.Placed && (h.State != daemonset.HostAvailable || h.Reason == daemonset.CodeAside.String()) {
+					hosts = append(hosts, h.Host)
+				}
+			}
+		}
+	case kind == "Job" && s.jobReport != nil:
+		if report, err := s.jobReport(ctx, name); err == nil {
+			for _, h := range report.Hosts {
+				if h.State.IsFailure() {
+					hosts = append(hosts, h.Node)
+				}
+			}
+		}
+	}
+	return hosts
 }
 
 // rolloutWarnings returns why the rollout of a watched DaemonSet is paused, held or blocked. `kubectl rollout status` does not know these
