@@ -21,8 +21,14 @@ var errUnexpectedResponse = errors.New("the peer's response does not match the r
 // only their digests. differed reports that a set differed, gained the number of elements received.
 func (r *Replication) compareWith(ctx context.Context, node string) (differed bool, gained int, err error) {
 	r.stats.rounds.Add(1)
-	digest := r.sets.digest()
-	answer, err := r.call(ctx, node, pathCompare, digest[:], int64(setCount*(1+merkle.GroupCount*merkle.DigestLength)))
+	answer, err := r.requestGroups(ctx, node)
+	if err == nil && len(answer) > 0 {
+		waited, done := r.awaitBacklog(ctx)
+		defer done()
+		if waited {
+			answer, err = r.requestGroups(ctx, node)
+		}
+	}
 	if err != nil || len(answer) == 0 {
 		return false, 0, err
 	}
@@ -42,6 +48,11 @@ func (r *Replication) compareWith(ctx context.Context, node string) (differed bo
 		}
 	}
 	return true, gained, err
+}
+
+func (r *Replication) requestGroups(ctx context.Context, node string) ([]byte, error) {
+	digest := r.sets.digest()
+	return r.call(ctx, node, pathCompare, digest[:], int64(setCount*(1+merkle.GroupCount*merkle.DigestLength)))
 }
 
 // answerCompare returns the group digests of the sets that differ, and nothing if all are equal.
@@ -206,7 +217,9 @@ func (r *Replication) requestItems(ctx context.Context, node string, set int, bu
 	for _, bucket := range buckets {
 		request = binary.BigEndian.AppendUint16(request, bucket)
 	}
-	answer, err := r.call(ctx, node, pathItems, request, 1+maxPush+wire.MaxKey+int64(merkle.ItemOverhead))
+	answer, err := r.callChecked(ctx, node, peerRequest{
+		path: pathItems, body: request, limit: 1 + maxPush + wire.MaxKey + int64(merkle.ItemOverhead), compress: len(buckets) > manyElements,
+	})
 	if err != nil {
 		return nil, false, err
 	}
@@ -306,7 +319,7 @@ func (r *Replication) fetchElements(ctx context.Context, node string, set int, k
 		wanted[key] = true
 	}
 	for size, useless := maxPush, 0; len(keys) > 0; {
-		answer, err := r.call(ctx, node, pathFetch, wire.AppendKeys([]byte{byte(set)}, keys), maxMessage)
+		answer, err := r.callChecked(ctx, node, peerRequest{path: pathFetch, body: wire.AppendKeys([]byte{byte(set)}, keys), limit: maxMessage, compress: many})
 		if err != nil {
 			return gained, err
 		}

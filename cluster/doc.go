@@ -45,7 +45,7 @@
 //	News, then TakeNews                    of the Store and of the Statuses; for one reader
 //	Tell, TellStatus                       with the results of PutAll and Say
 //	ServeHTTP                              of the Replication, for PeerPath of the API's listener
-//	Heard, Ping                            signs of life besides gossip: Member.Quiet needs them in a fleet of more than five
+//	Heard, Ping                            signs of life besides gossip
 //	SetJoin, ReloadKeys                    when the configuration or its files have changed
 //	BumpRosterEntry, Delete, Admit         saved when they return; but see unsaved.go
 //	ConfirmObject, ConfirmDeletion         ask other hosts whether a revocation or a deletion is in effect there
@@ -62,7 +62,7 @@
 // With the gossip key an attacker can also fake overload or a mass join. That delays verdicts and changes of neighbours for a bounded time.
 //
 // Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, stateFile.writing, Roster.writing,
-// memberlist's, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu,
+// memberlist's, noticePusher.mu, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu,
 // objectIndex.mu, Roster.mu; overloadTracker.mu and connectionPools.mu come last. No lock is held while another package is called, but
 // memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block, write or call back; one loop does the work.
 // Counter returns numbers that must survive a restart, such as incarnations and sequences.

@@ -84,7 +84,10 @@ func (m *Membership) run() {
 		case b := <-m.inbox:
 			m.handleMessage(b)
 		case b := <-m.largeInbox:
-			m.handleMessage(b)
+			awaited := m.backlog.isAwaited() && b[0] == kindNotices
+			if m.handleMessage(b); awaited {
+				m.backlog.awaitFor(awaitMoreNotices)
+			}
 		case e := <-m.events:
 			m.handleEvent(e)
 		case <-m.ctx.Done():
@@ -155,7 +158,7 @@ func (m *Membership) mergeNotices(b []byte) error {
 	}
 	if len(changed) <= maxRelayed {
 		for _, n := range changed {
-			if isFirst := n.Entry == 1 && n.source() == sourceSelf; !isFirst || len(changed)+m.queues.Roster.NumQueued() <= maxRelayedJoins {
+			if !n.isFirst() || len(changed)+m.queues.Roster.NumQueued() <= maxRelayedJoins {
 				m.gossipNotice(n)
 			}
 		}
@@ -167,8 +170,11 @@ func (m *Membership) mergeNotices(b []byte) error {
 	return nil
 }
 
-// gossipNotice gossips a notice. An oversized notice is counted, and left to push/pulls.
+// gossipNotice gossips a notice, and passes it to the Replication. An oversized notice is counted, and left to push/pulls.
 func (m *Membership) gossipNotice(n Notice) {
+	if c := m.replicaSync.Load(); c != nil {
+		c.noticed(n)
+	}
 	name := fmt.Sprintf("%d/%d/%s", n.source(), n.Issued, n.Node) // notices with an older certificate do not replace newer ones
 	if err := m.queues.Add(&m.queues.Roster, name, kindNotices, encodeNotice(n)); err != nil {
 		m.log.Warn("cannot gossip a member list update; it will spread with the periodic state exchange", "node", n.Node, "error", err)
@@ -240,8 +246,14 @@ func (m *Membership) handleRemoteState(h localState) {
 	}
 }
 
-// requestNotices asks a host for the notices that this host lacks.
+// requestNotices asks a host for the notices that this host lacks, unless another host is about to send many.
 func (m *Membership) requestNotices(node string, addr netip.AddrPort) {
+	if m.backlog.isAwaited() {
+		return
+	}
+	if m.members.unlistedCount() >= maxUnlisted {
+		m.backlog.awaitFor(awaitRoster + m.overload.patience())
+	}
 	b := encodeSummary(m.config.Node, m.members.ownAddress(), m.roster.encodeSummary())
 	m.sendAsync(node, addr, append([]byte{kindSummary}, b...))
 }
@@ -282,18 +294,23 @@ func (m *Membership) answerSummary(b []byte) error {
 	if err != nil {
 		return err
 	}
-	batch := []byte{kindNotices}
-	for _, n := range m.roster.missingFrom(ids) {
-		batch = appendNotice(batch, n)
-		if len(batch) > maxLargeMessage/2 {
-			m.sendAsync(node, addr, batch)
-			batch = []byte{kindNotices}
-		}
-	}
-	if len(batch) > 1 {
-		m.sendAsync(node, addr, batch)
+	for _, message := range noticeMessages(m.roster.missingFrom(ids)) {
+		m.sendAsync(node, addr, message)
 	}
 	return nil
+}
+
+// fullNoticeMessage is the size above which noticeMessages begins another message.
+const fullNoticeMessage = maxLargeMessage / 2
+
+func noticeMessages(notices []Notice) (messages [][]byte) {
+	for _, n := range notices {
+		if len(messages) == 0 || len(messages[len(messages)-1]) > fullNoticeMessage {
+			messages = append(messages, []byte{kindNotices})
+		}
+		messages[len(messages)-1] = appendNotice(messages[len(messages)-1], n)
+	}
+	return messages
 }
 
 // sendAsync sends a message to another host in the background. If that fails, the next push/pull finds the difference.

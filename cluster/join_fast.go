@@ -86,6 +86,8 @@ func (j *rejoiner) rejoinIfReachable(f hostState) (answered bool) {
 const (
 	// stableRounds is the number of consecutive push/pulls without new hosts or notices that end the initial sync.
 	stableRounds = 4
+	// hugeFleet is the number of hosts above which half as many rounds are enough: each carries more than 100 kB.
+	hugeFleet = 1000
 	// initialSyncTimeout ends the initial sync under constant churn, because each push/pull carries the state of the whole fleet.
 	initialSyncTimeout = time.Minute
 )
@@ -110,10 +112,10 @@ func (j *rejoiner) runInitialSync() {
 			roster, alive = version, max(alive, count)
 			quiet, wait = 0, soon
 		}
-		if quiet == stableRounds {
+		if quiet == stableRounds || count > hugeFleet && quiet == stableRounds/2 {
 			return
 		}
-		if !j.isDialingLiveHost() { // the hosts or the network are slow
+		if !j.isDialingLiveHost() && !j.m.backlog.isAwaited() { // otherwise the last exchange is not over
 			j.syncWithRandomPeer()
 		}
 	}

@@ -384,6 +384,9 @@ func decodeNotices(b []byte) (notices []Notice, unread uint64, err error) {
 	return notices, unread, nil
 }
 
+// isFirst reports whether a host has joined with this notice.
+func (n Notice) isFirst() bool { return n.Entry == 1 && n.source() == sourceSelf }
+
 // noticeID identifies a notice in the summary of a roster.
 type noticeID [8]byte
 

@@ -36,6 +36,9 @@ type overloadTracker struct {
 	stalledAt time.Time
 }
 
+// Patience returns how much longer than usual this host waits for other hosts, because of overload.
+func (m *Membership) Patience() time.Duration { return m.overload.patience() }
+
 // patience returns how much longer than usual other hosts may take to answer. It is 0 in a quiet fleet.
 func (o *overloadTracker) patience() time.Duration {
 	patience := o.fleetPatience()

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -236,6 +237,8 @@ type peerRequest struct {
 	body   []byte
 	limit  int64         // of the response body, in bytes
 	wait   time.Duration // how long the request may wait for a connection that is in use
+	// compress asks for a compressed response. It is only for bulk fetches: sizes that an observer can provoke at will could reveal Secrets.
+	compress bool
 }
 
 // doRequest is post with headers.
@@ -252,12 +255,15 @@ func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]
 	}
 	maps.Copy(r.Header, req.header)
 	r.Header["User-Agent"] = nil // saves bytes
+	if req.compress {
+		r.Header.Set("Accept-Encoding", "gzip")
+	}
 	res, err := t.RoundTrip(r)
 	if err != nil {
 		return nil, nil, fmt.Errorf("request to %s failed: %w", node, err)
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(res.Body, req.limit+1))
+	answer, err := readResponse(res, req.limit+1)
 	switch {
 	case err != nil:
 		return nil, nil, fmt.Errorf("cannot read the response from %s: %w", node, err)
@@ -267,6 +273,17 @@ func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]
 		return nil, nil, fmt.Errorf("the response from %s is larger than %d bytes", node, req.limit)
 	}
 	return answer, res.Header, nil
+}
+
+// readResponse returns at most limit bytes of a response's body, after decompression.
+func readResponse(res *http.Response, limit int64) (_ []byte, err error) {
+	body := io.LimitReader(res.Body, limit)
+	if res.Header.Get("Content-Encoding") == "gzip" {
+		if body, err = gzip.NewReader(body); err != nil {
+			return nil, err
+		}
+	}
+	return io.ReadAll(io.LimitReader(body, limit))
 }
 
 // PathRenew is where a host requests the renewal of the connection's client certificate. The agent serves it, not the Replication.

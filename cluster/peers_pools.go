@@ -26,7 +26,7 @@ var (
 	occasionalLimits = poolLimits{perHost: 1, total: 4, idleTimeout: 2 * time.Second, handshakeTimeout: callTimeout + maxPatience, shortCalls: true}
 	// Plain hosts fetch images and call doors. Doors also forward users' requests, some of them to all hosts.
 	plainAPILimits = poolLimits{perHost: 3, total: 6, idleTimeout: time.Minute, handshakeTimeout: peerDialTimeout}
-	doorAPILimits  = poolLimits{perHost: 3, idleTimeout: time.Minute, handshakeTimeout: peerDialTimeout}
+	doorAPILimits  = poolLimits{perHost: 3, total: 128, idleTimeout: time.Minute, handshakeTimeout: peerDialTimeout}
 )
 
 // pool is a set of connections.

@@ -59,6 +59,7 @@ type Replication struct {
 	monitor   monitor
 
 	bulkFetch     chan struct{}  // holds a value while a comparison fetches many elements
+	backlog       chan struct{}  // holds a value during a comparison that may fetch the statuses of many hosts
 	limiter       requestLimiter // limits the requests of other hosts
 	ahead         aheadObjects
 	rosterChanges *changedHosts // in the roster, since refreshSets
@@ -70,7 +71,7 @@ const rootsLength = setCount * merkle.DigestLength
 func StartReplication(config ReplicationConfig) *Replication {
 	r := &Replication{
 		replicationEnv: replicationEnv{config: config, log: config.Log, roster: config.Membership.roster},
-		bulkFetch:      make(chan struct{}, 1), rosterChanges: config.Membership.roster.watch(),
+		bulkFetch:      make(chan struct{}, 1), backlog: make(chan struct{}, 1), rosterChanges: config.Membership.roster.watch(),
 	}
 	r.limiter.hosts, r.ahead.versions, r.suspects = map[string]requestLoad{}, map[string]aheadVersion{}, &r.monitor.links.suspects
 	env := &r.replicationEnv
@@ -90,7 +91,8 @@ func StartReplication(config ReplicationConfig) *Replication {
 	config.Statuses.refreshTree(slices.Values([]string{config.Node})) // it may have set statuses before it was in the roster
 	r.refreshSets(true)
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.scheduler.compareOnHint, changed: r.scheduler.wake})
+	notices := &noticePusher{replicationEnv: env, scheduler: r.scheduler}
+	config.Membership.replicaSync.Store(&replicaSync{digest: r.sets.digest, differs: r.scheduler.compareOnHint, noticed: notices.push, changed: r.scheduler.wake})
 	r.start(r.run)
 	r.start(func() { r.monitor.run(r.ctx, config.Membership) })
 	return r

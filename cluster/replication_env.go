@@ -41,7 +41,11 @@ func (e *replicationEnv) broadcastDigests() {
 
 // call posts a message to another host's replication. If that fails, the paths to the host are checked.
 func (e *replicationEnv) call(ctx context.Context, node, path string, body []byte, limit int64) ([]byte, error) {
-	answer, err := e.callWith(ctx, node, peerRequest{path: path, body: body, limit: limit})
+	return e.callChecked(ctx, node, peerRequest{path: path, body: body, limit: limit})
+}
+
+func (e *replicationEnv) callChecked(ctx context.Context, node string, req peerRequest) ([]byte, error) {
+	answer, err := e.callWith(ctx, node, req)
 	if err != nil && !isBusy(err) && !errors.Is(err, context.Canceled) {
 		e.suspects.Fail(node, "", time.Now())
 		wake(e.config.Membership.reviewHealth)

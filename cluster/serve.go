@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +22,7 @@ const (
 	pathItems   = PeerPath + "items"
 	pathFetch   = PeerPath + "fetch"
 	pathRoster  = PeerPath + "roster"
+	pathNotices = PeerPath + "notices"
 	pathConfirm = PeerPath + "confirm"
 	pathOrphans = PeerPath + "orphans"
 )
@@ -68,7 +71,22 @@ func (r *Replication) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	r.addHealthHeaders(w.Header(), req, from.Node)
-	writeResponse(w, answer)
+	writeResponse(w, compressFor(req, w.Header(), answer))
+}
+
+// compressFor compresses an answer if the request asks for that and it saves bytes.
+func compressFor(req *http.Request, header http.Header, answer []byte) []byte {
+	if req.Header.Get("Accept-Encoding") != "gzip" {
+		return answer
+	}
+	var packed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // the level is valid, and a buffer does not fail
+	_, _ = w.Write(answer)
+	if w.Close() != nil || packed.Len() >= len(answer) {
+		return answer
+	}
+	header.Set("Content-Encoding", "gzip")
+	return packed.Bytes()
 }
 
 // writeError answers with an error and closes the connection instead of reading the rest of the body.
@@ -123,6 +141,8 @@ func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]
 		return nil, nil
 	case pathRoster:
 		return r.roster.answerRoster(body)
+	case pathNotices:
+		return nil, r.config.Membership.mergeNotices(body)
 	case pathOrphans:
 		return r.config.Store.answerOrphans(from, string(body))
 	case pathConfirm:
