@@ -56,6 +56,7 @@ var (
 	ManifestsInvalid     = define(Row{Type: manifest.ConditionInvalid, Title: "Manifests invalid"})
 	ManifestsOutdated    = define(Row{Type: manifest.ConditionOutdated, Title: "Manifests outdated"})
 	NameTakenTwice       = define(Row{Type: "NameTakenTwice", Title: "Name taken twice"})
+	NeighborTableSmall   = define(Row{Type: "NeighborTableSmall", Title: "Neighbor table too small"})
 	NotJoined            = define(Row{
 		Type: "NotJoined", Title: "Not joined", DuringReboot: true,
 		Command: "picketd check  # on HOST, after you fix the firewall or picketd.yaml",
@@ -67,6 +68,10 @@ var (
 	OperationFailing = define(Row{
 		Type: "OperationFailing", Title: "Operation failing",
 		Command: "journalctl -u picketd -p warning  # on HOST",
+	})
+	Overloaded = define(Row{
+		Type: "Overloaded", Title: "Fleet overloaded", DuringReboot: true,
+		Command: "picket top nodes --sort-by=cpu",
 	})
 	PeerCannotJoin = define(Row{
 		Type: "PeerCannotJoin", Title: "Peer cannot join", DuringReboot: true,
