@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [ansible, packages, realhost, upgrade, vm]
+  build-tags: [ansible, hollow, packages, realhost, upgrade, vm]
 
 linters:
   default: none

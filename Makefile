@@ -195,9 +195,9 @@ reference:
 bench: deps build
 	PICKET_LONG=1 go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
 
-# scale measures a fleet of 100 real hosts, which takes half an hour. SCALEFLAGS=-help lists the options.
+# scale measures a fleet of 100 real hosts, and real hosts among light peers, which takes half an hour. SCALEFLAGS=-help lists the options.
 scale: deps build
-	@go build -o bin/scale/ ./scripts/scale/...
+	@go build -tags hollow -o bin/scale/ ./scripts/scale/...
 	bin/scale/scale -binaries bin $(SCALEFLAGS)
 
 # compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each (docs/measurements.md). It needs micromamba and cgroup v1.

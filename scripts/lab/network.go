@@ -157,6 +157,15 @@ func (h *Host) connectToBridge() error {
 	return h.lab.awaitForwarding(h.Name)
 }
 
+// RouteToBridge makes all addresses of a network local to the bridge's namespace, where RunIsolated can serve them. The hosts must be booted.
+func (l *Lab) RouteToBridge(network netip.Prefix) error {
+	errs := []error{runIP(l.bridgeNamespace(), fmt.Sprintf("route add local %s dev lo", network))}
+	for _, h := range l.Hosts {
+		errs = append(errs, runIP(h.Namespace, fmt.Sprintf("route add %s via %s", network, l.bridgeAddress())))
+	}
+	return errors.Join(errs...)
+}
+
 // RoutePods gives each host routes to the default pod ranges of the others. The hosts must be running.
 func (l *Lab) RoutePods() error {
 	return forEachHost(l.Hosts, func(h *Host) error {

@@ -74,8 +74,8 @@ func measureAgents(ctx context.Context, l *lab.Lab, f *fleet) (err error) {
 	f.missing = a.whyNotReady
 	defer raisePriority()()
 	go f.sampleConnections(ctx)
-	if f.start(ctx, began) && a.createDaemonSet(ctx) {
-		err = a.runPhases(ctx)
+	if f.start(ctx, began) && a.printStartCounters(ctx) && a.createDaemonSet(ctx) {
+		err = a.runPhases(ctx, l)
 	} else {
 		f.report.logf("skipping the remaining phases of the agents")
 	}
@@ -95,7 +95,7 @@ func killAgents(l *lab.Lab) {
 }
 
 // runPhases runs the selected phases on a fleet that is ready and runs the DaemonSet.
-func (a *agents) runPhases(ctx context.Context) (err error) {
+func (a *agents) runPhases(ctx context.Context, l *lab.Lab) (err error) {
 	f := a.fleet
 	if f.has("idle") && ctx.Err() == nil {
 		a.withCounters(ctx, "idle", f.measureIdle)
@@ -110,6 +110,9 @@ func (a *agents) runPhases(ctx context.Context) (err error) {
 		f.add("starve: containers that restarted or did not run", float64(len(f.processes)-len(slices.DeleteFunc(running, hasExited))), "", 0)
 		clear(a.confirmed)
 		f.add("starve: all hosts confirm that they see all members", f.await(ctx, time.Now(), f.missing), "s", barCalm)
+	}
+	if f.has("faults") && ctx.Err() == nil {
+		err = errors.Join(err, a.measureHalfBroken(ctx, l))
 	}
 	return err
 }

@@ -41,6 +41,22 @@ func (a *agents) withCounters(ctx context.Context, phase string, run func(contex
 	a.report.printTable("\tCOUNTER\tBEFORE\tAFTER\tINCREASE", rows)
 }
 
+// printStartCounters prints the counters since the agents' start, and reports whether the measurement continues.
+func (a *agents) printStartCounters(ctx context.Context) bool {
+	totals, used := map[string]float64{}, readUsage(a.processes)
+	for i, text := range scrape(ctx, a.processes) {
+		addCounters(totals, text, used.bytes[i])
+	}
+	var rows []string
+	for _, name := range slices.Sorted(maps.Keys(totals)) {
+		if totals[name] != 0 {
+			rows = append(rows, fmt.Sprintf("\t%s\t%s", name, format(totals[name]/float64(len(a.processes)))))
+		}
+	}
+	a.report.printTable("\tCOUNTER\tMEAN AFTER THE START", rows)
+	return ctx.Err() == nil
+}
+
 // addCounters adds the counters of a host. The kernel does not count bytes by protocol, so those of UDP come from the agent's metrics.
 func addCounters(totals map[string]float64, metrics string, wireBytes float64) {
 	const headers = 14 + 20 + 8 + 5 // Ethernet, IPv4, UDP, and memberlist's label with the name of the lab's fleet

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
+
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -35,6 +37,20 @@ func (d door) get(ctx context.Context, path string, into any) error {
 		return err
 	}
 	return json.Unmarshal(body, into)
+}
+
+// whyNotComplete describes a DaemonSet that is not available and up to date on at least that many hosts. It is empty if there is none.
+func (d door) whyNotComplete(ctx context.Context, hosts int) string {
+	var list appsv1.DaemonSetList
+	if err := d.get(ctx, "/apis/apps/v1/daemonsets", &list); err != nil {
+		return err.Error()
+	}
+	for _, ds := range list.Items {
+		if s := ds.Status; s.ObservedGeneration < ds.Generation || int(min(s.UpdatedNumberScheduled, s.NumberAvailable)) < hosts {
+			return fmt.Sprintf("%s shows %d pods of %s as updated, and %d as available", d.name, s.UpdatedNumberScheduled, ds.Name, s.NumberAvailable)
+		}
+	}
+	return ""
 }
 
 // apply is a server-side apply, which can be repeated after a timeout.

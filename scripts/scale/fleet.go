@@ -14,6 +14,7 @@ import (
 const (
 	barHosts       = 100
 	barReady       = 60   // seconds
+	barStartCPU    = 0.5  // seconds
 	barCalm        = 60   // seconds
 	barIdleTraffic = 1000 // bytes per second
 	barUpdateKB    = 5    // per host of the fleet
@@ -165,8 +166,19 @@ func (f *fleet) start(ctx context.Context, began time.Time) bool {
 	f.add("start: all hosts Ready everywhere", took, "s", barReady)
 	used := readUsage(f.processes)
 	f.cost("start: CPU", used.cpu, "s")
-	f.endPhase("start", used, noBar)
+	f.addPerHost("start: CPU", used.cpu, "s", barStartCPU)
+	f.describe("start: TCP connections", f.connectionsOpened(), "in total")
+	f.endPhase("start", used, 0)
 	return took != never
+}
+
+// connectionsOpened returns how many connections each host has opened or accepted.
+func (f *fleet) connectionsOpened() (counts []float64) {
+	for _, p := range f.processes {
+		snmp := p.read("net/snmp")
+		counts = append(counts, snmpValue(snmp, "Tcp:", "ActiveOpens")+snmpValue(snmp, "Tcp:", "PassiveOpens"))
+	}
+	return counts
 }
 
 func (f *fleet) measureIdle(ctx context.Context) {

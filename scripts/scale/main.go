@@ -1,5 +1,5 @@
-// Command scale measures a fleet of real agents on this machine: its start, its idle cost, a rolling update, and its recovery from CPU
-// starvation. It exits with status 1 if a result misses its bar. See docs/design/testing.md.
+// Command scale measures a fleet of real agents on this machine: its start, its idle cost, rolling updates, and its recovery from CPU
+// starvation. It also measures real agents among thousands of light peers. It exits with status 1 if a result misses its bar. See docs/design/testing.md.
 package main
 
 import (
@@ -19,12 +19,12 @@ import (
 
 const (
 	doorCount = 3
-	allPhases = "start,idle,update,starve,floor"
+	allPhases = "start,idle,update,starve,faults,floor,light"
 )
 
 // options are the command's flags.
 type options struct {
-	sizes        []int
+	sizes, peers []int
 	phases       []string
 	binaries     string
 	logs         string
@@ -39,7 +39,8 @@ func (o options) has(phase string) bool { return slices.Contains(o.phases, phase
 func parseOptions(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("scale", flag.ExitOnError)
 	sizes := flags.String("hosts", "100", "number of hosts; a list such as 10,30,100 also compares the cost per host")
-	phases := flags.String("phases", allPhases, "phases to run; idle, update and starve imply start")
+	peers := flags.String("peers", "1000,5000", "numbers of light peers")
+	phases := flags.String("phases", allPhases, "phases to run; idle, update, starve and faults imply start")
 	flags.StringVar(&o.binaries, "binaries", "bin", "directory of picketd and picket-logger")
 	flags.StringVar(&o.logs, "logs", "", "directory in which to keep the logs and last metrics of all hosts")
 	flags.DurationVar(&o.idle, "idle", 10*time.Minute, "duration of the idle phase")
@@ -53,14 +54,12 @@ func parseOptions(args []string) (o options, err error) {
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unexpected argument %q; -help lists the flags", flags.Arg(0))
 	}
-	for text := range strings.SplitSeq(*sizes, ",") {
-		n, err := strconv.Atoi(text)
-		if err != nil || n <= doorCount {
-			return o, fmt.Errorf("-hosts: %q is not a number above %d", text, doorCount)
-		}
-		o.sizes = append(o.sizes, n)
+	if o.sizes, err = parseSizes("-hosts", *sizes, doorCount); err != nil {
+		return o, err
 	}
-	o.sizes = slices.Compact(slices.Sorted(slices.Values(o.sizes)))
+	if o.peers, err = parseSizes("-peers", *peers, 99); err != nil {
+		return o, err
+	}
 	o.phases = strings.Split(*phases, ",")
 	for _, phase := range o.phases {
 		if !slices.Contains(strings.Split(allPhases, ","), phase) {
@@ -72,6 +71,17 @@ func parseOptions(args []string) (o options, err error) {
 	}
 	o.binaries, err = filepath.Abs(o.binaries)
 	return o, err
+}
+
+func parseSizes(flag, list string, above int) (sizes []int, err error) {
+	for text := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(text)
+		if err != nil || n <= above {
+			return nil, fmt.Errorf("%s: %q is not a number above %d", flag, text, above)
+		}
+		sizes = append(sizes, n)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(sizes))), nil
 }
 
 func main() {
@@ -92,8 +102,13 @@ func run() error {
 	r := &report{out: os.Stdout, interrupted: func() bool { return ctx.Err() != nil }}
 	var errs []error
 	for _, n := range o.sizes {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !slices.Equal(o.phases, []string{"light"}) {
 			errs = append(errs, measure(ctx, o, n, r))
+		}
+	}
+	for _, n := range o.peers {
+		if ctx.Err() == nil && o.has("light") {
+			errs = append(errs, measureLight(ctx, o, n, r))
 		}
 	}
 	r.printGrowth()

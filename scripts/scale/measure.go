@@ -42,7 +42,7 @@ func measure(ctx context.Context, o options, n int, r *report) (err error) {
 		return err
 	}
 	r.logf("setting up networks, containerds and images in %s took %.1f s", l.Dir, time.Since(began).Seconds())
-	if slices.ContainsFunc(o.phases, func(phase string) bool { return phase != "floor" }) {
+	if slices.ContainsFunc(o.phases, func(phase string) bool { return phase != "floor" && phase != "light" }) {
 		err = measureAgents(ctx, l, &fleet{options: o, report: r})
 	}
 	if o.has("floor") && ctx.Err() == nil {

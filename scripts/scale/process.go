@@ -63,6 +63,8 @@ func (p *process) sent() (size, packets float64) {
 	return number(fields, 8), number(fields, 9)
 }
 
+func (p *process) received() float64 { return number(fieldsAfter(p.read("net/dev"), "eth0:"), 0) }
+
 func (p *process) privateMB() float64 {
 	return number(fieldsAfter(p.read("status"), "RssAnon:"), 0) / 1024
 }
