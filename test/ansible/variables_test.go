@@ -74,6 +74,7 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_firewall_ports": "9745/udp,9747/tcp", "picket_firewall_zone": "internal",
 		"picket_manifests_exclusive": "true", "picket_prune": "true", "picket_allow_empty": "false", "picket_wait": "false", "picket_settle_seconds": "1",
 		"picket_reboot_if_required": "true", "picket_reboot_parallel": "2", "picket_reboot_timeout": "1h", "picket_reboot_via": "b",
+		"picket_reboot_window": "Sat 22:00-04:00 UTC", "picket_reboot_timer": "true",
 		"picket_reboot_settle": "5m", "picket_reboot_before": "is-drained", "picket_reboot_after": "is-current --max-lag=5",
 		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}}`,
 	}
@@ -109,6 +110,7 @@ func TestVariablesWithBadValues(t *testing.T) {
 		{"show.yml", "picket_labels=disktype=ssd", "picket_labels must be a mapping"},
 		{"show.yml", "picket_config={log:{level:debug}}", "'picket_config'"},
 		{"show.yml", `picket_group_labels='{"ssd": "disktype"}'`, "picket_group_labels must have a mapping for each group"},
+		{"show.yml", "picket_reboot_timer=true", "picket_reboot_timer needs picket_reboot_window"},
 		{"show.yml", "picket_doors=a,typo", "picket_doors must list hosts of the group picket"},
 		{"show.yml", "picket_firewall_ports=9745", "picket_firewall_ports must list ports such as 9745/tcp"},
 		{"show.yml", "picket_repository=http://localhost/picket", "picket_repository needs https, or picket_repository_key"},

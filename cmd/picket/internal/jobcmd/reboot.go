@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/window"
 )
 
 // rebootTTL is how long the Job of picket reboot is kept after it has finished.
@@ -37,9 +38,10 @@ const rebootTTL = 24 * time.Hour
 type rebootCommand struct {
 	hosts                                 hostSelection
 	ifRequired, yes, dryRun, wait, follow bool
+	unattended                            bool
 	parallel                              int32
 	timeout, settle                       time.Duration
-	before, after                         string
+	before, after, window                 string
 	output                                *genericclioptions.PrintFlags
 
 	streams   genericiooptions.IOStreams
@@ -79,6 +81,9 @@ func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericio
 			# Go on only when the replica on the rebooted host has caught up
 			picket reboot -l role=db --after=/usr/local/bin/replica-is-current
 
+			# Reboot only at night on weekends, however many weekends that takes
+			picket reboot --all --window="Sat,Sun 01:00-05:00 Europe/Berlin" --wait=false
+
 			# Follow a reboot that is in progress
 			picket reboot --follow`),
 		ValidArgsFunction: completion.ResourceNameCompletionFunc(f, "node"),
@@ -88,6 +93,9 @@ func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericio
 			}
 			if c.follow {
 				return c.followExisting(cmd.Context(), args)
+			}
+			if c.unattended {
+				return c.runUnattended(cmd.Context())
 			}
 			return c.run(cmd.Context())
 		},
@@ -105,12 +113,15 @@ func (c *rebootCommand) addFlags(cmd *cobra.Command) {
 	flags.DurationVar(&c.settle, "settle", job.DefaultSettle, "How long each host must stay healthy after its reboot.")
 	flags.StringVar(&c.before, "before", "", "A shell command that must succeed on each host before it reboots. It is repeated until it does.")
 	flags.StringVar(&c.after, "after", "", "A shell command that must succeed on each host after the settle time. It is repeated until it does.")
+	flags.StringVar(&c.window, "window", "", `The times at which hosts may begin to reboot, such as "Sat 22:00-04:00 UTC".`)
 	flags.BoolVarP(&c.yes, "yes", "y", false, "If true, do not ask for confirmation.")
+	flags.BoolVar(&c.unattended, "unattended", false,
+		"For timers: do not ask or wait, do nothing if no host needs a reboot or another reboot is unfinished, and refuse while the last one has failed.")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "If true, only show the plan.")
 	flags.BoolVar(&c.wait, "wait", true, "If false, exit as soon as the Job is created.")
 	flags.BoolVar(&c.follow, "follow", false, "If true, start no reboot, and follow the given Job or the latest Job that reboots hosts.")
 	cli.AddOutput(cmd, c.output)
-	for _, other := range []string{"selector", "all", "if-required", "parallel", "timeout", "settle", "before", "after", "dry-run", "wait"} {
+	for _, other := range []string{"selector", "all", "if-required", "parallel", "timeout", "settle", "before", "after", "window", "unattended", "dry-run", "wait"} {
 		cmd.MarkFlagsMutuallyExclusive("follow", other)
 	}
 }
@@ -118,7 +129,10 @@ func (c *rebootCommand) addFlags(cmd *cobra.Command) {
 // prepare checks the command line, and connects.
 func (c *rebootCommand) prepare(f cmdutil.Factory, cmd *cobra.Command, args []string) (err error) {
 	_, badSettle := job.ParseSettle(c.settle.String())
+	_, badWindow := window.Parse(c.window)
 	switch {
+	case badWindow != nil && cmd.Flags().Changed("window"):
+		return cmdutil.UsageErrorf(cmd, "--window %q: %v", c.window, badWindow)
 	case badSettle != nil:
 		return cmdutil.UsageErrorf(cmd, "--settle %v", badSettle)
 	case cmd.Flags().Changed("before") && c.before == "", cmd.Flags().Changed("after") && c.after == "": // an unset variable in a script
@@ -161,6 +175,11 @@ func (c *rebootCommand) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return c.start(ctx, j, plan)
+}
+
+// start shows the plan, and creates the Job if the user agrees.
+func (c *rebootCommand) start(ctx context.Context, j *batchv1.Job, plan *rebootPlan) error {
 	if err := errors.Join(plan.print(c.text), plan.obstacle()); err != nil {
 		return err
 	}
@@ -209,9 +228,9 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 	if c.settle != job.DefaultSettle { // a fleet accepts these annotations only after its upgrade is finished
 		j.Annotations[job.AnnotationSettle] = c.settle.String()
 	}
-	for key, command := range map[string]string{job.AnnotationBefore: c.before, job.AnnotationAfter: c.after} {
-		if command != "" {
-			j.Annotations[key] = command
+	for key, value := range map[string]string{job.AnnotationBefore: c.before, job.AnnotationAfter: c.after, window.Annotation: c.window} {
+		if value != "" {
+			j.Annotations[key] = value
 		}
 	}
 	return j
@@ -245,6 +264,7 @@ func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPl
 	}
 	plan := newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(info))
 	plan.addHalted(daemonSets.Items)
+	plan.window = window.Of(j.Annotations).At(time.Now())
 	return plan, nil
 }
 

@@ -18,6 +18,8 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // rebootPlan is what picket reboot expects to happen. The hosts decide by themselves, when their turn comes.
@@ -27,6 +29,7 @@ type rebootPlan struct {
 	doors   []plannedHost // all doors of the fleet
 	local   string        // the host on which the command runs
 	halted  []string      // the DaemonSets whose update has failed and was not rolled back
+	window  window.State
 }
 
 type plannedHost struct {
@@ -51,9 +54,11 @@ func newRebootPlan(selected, all []corev1.Node, options job.Options, local strin
 	return p
 }
 
+var haltedReasons = []string{daemonset.BlockedByStuckHost, daemonset.BlockedByStuckWave, wavecheck.ReasonFailed}
+
 func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 	for i := range all {
-		if reason, _ := report.BlockedReason(&all[i]); reason == daemonset.BlockedByStuckHost || reason == daemonset.BlockedByStuckWave {
+		if reason, _ := report.BlockedReason(&all[i]); slices.Contains(haltedReasons, reason) {
 			p.halted = append(p.halted, all[i].Namespace+"/"+all[i].Name)
 		}
 	}
@@ -126,13 +131,18 @@ func (p *rebootPlan) print(out io.Writer) error {
 	return err
 }
 
+// rebooting returns the hosts that are expected to reboot.
+func (p *rebootPlan) rebooting() []string {
+	return plannedNames(p.hosts, func(h plannedHost) bool { return !h.down && h.need != fleetinfo.RebootNotRequired })
+}
+
 // notes explains the plan. The playbook reboot matches "No host requires a reboot".
 func (p *rebootPlan) notes() (notes []string) {
 	pace := "one at a time"
 	if p.options.Parallelism > 1 {
 		pace = fmt.Sprintf("up to %d at a time, but never two doors", p.options.Parallelism)
 	}
-	rebooting := plannedNames(p.hosts, func(h plannedHost) bool { return !h.down && h.need != fleetinfo.RebootNotRequired })
+	rebooting := p.rebooting()
 	switch count := cli.Pluralize(len(rebooting), "host"); {
 	case p.options.Reboot == job.RebootAlways:
 		notes = append(notes, fmt.Sprintf("%s will reboot in this order, %s.", count, pace))
@@ -144,6 +154,9 @@ func (p *rebootPlan) notes() (notes []string) {
 	notes = append(notes, fmt.Sprintf("If a host and its daemons are not back after %s, no further host reboots.", duration.HumanDuration(p.options.Deadline)))
 	if p.options.Settle > 0 {
 		notes = append(notes, fmt.Sprintf("Each host must then stay healthy for %s.", duration.HumanDuration(p.options.Settle)))
+	}
+	if p.window.Message != "" {
+		notes = append(notes, "Hosts begin to reboot only within the window: "+p.window.Message+".")
 	}
 	if len(p.halted) > 0 {
 		notes = append(notes, "Warning: the update of "+daemonset.Named(p.halted)+" is halted. A reboot does not repair it, and does not wait for "+

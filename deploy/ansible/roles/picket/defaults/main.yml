@@ -34,3 +34,5 @@ picket_reboot_settle: ""
 picket_reboot_before: ""
 picket_reboot_after: ""
 picket_reboot_via: ""
+picket_reboot_window: ""
+picket_reboot_timer: false

@@ -126,6 +126,14 @@ argument_specs:
         type: str
         default: ""
         description: A shell command that must succeed on each host after its reboot, before the next host reboots.
+      picket_reboot_window:
+        type: str
+        default: ""
+        description: When hosts may begin to reboot, such as C(Sat 22:00-04:00 UTC). The playbook C(reboot) then starts the Job, and does not wait for it.
+      picket_reboot_timer:
+        type: bool
+        default: false
+        description: Whether the first door regularly reboots the hosts that require it, within C(picket_reboot_window) and with the other reboot variables.
       picket_reboot_via:
         type: str
         default: ""

@@ -61,6 +61,10 @@
   ansible.builtin.import_tasks: join.yml
   when: picket_by_token | bool and not picket_has_joined | bool
 
+- name: Set up the reboot timer
+  ansible.builtin.import_tasks: reboot_timer.yml
+  when: inventory_hostname in picket_door_list
+
 - name: Publish the host's name to the other hosts of this run
   ansible.builtin.set_fact:
     picket_resolved_node: "{{ picket_configured_node }}"

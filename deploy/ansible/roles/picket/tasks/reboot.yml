@@ -12,7 +12,7 @@
   block:
     - name: Check that another host can follow the reboot of the door
       ansible.builtin.assert:
-        that: groups['picket'] | length > 1
+        that: groups['picket'] | length > 1 or picket_reboot_window | length > 0
         fail_msg: The fleet has only one host. Reboot it with the module ansible.builtin.reboot
         quiet: true
 
@@ -34,16 +34,23 @@
       ansible.builtin.debug:
         var: picket_reboot_plan.stdout_lines
 
+    - name: Start the reboots, which the hosts do within their window
+      ansible.builtin.command:
+        argv: "{{ picket_reboot_command + ['--wait=false'] + picket_reboot_nodes }}"
+      delegate_to: "{{ picket_reboot_door }}"
+      when: picket_reboot_window | length > 0 and not ansible_check_mode
+      changed_when: true
+
     - name: Reboot all hosts except one door
       ansible.builtin.command:
         argv: "{{ picket_reboot_command + picket_reboot_first_nodes }}"
       delegate_to: "{{ picket_reboot_door }}"
-      when: picket_reboot_first_nodes | length > 0 and not ansible_check_mode
+      when: picket_reboot_window | length == 0 and picket_reboot_first_nodes | length > 0 and not ansible_check_mode
       register: picket_rebooted
       changed_when: "'Rebooted 0 hosts' not in picket_rebooted.stdout"
 
     - name: Reboot that door
-      when: picket_reboot_door in ansible_play_hosts and not ansible_check_mode
+      when: picket_reboot_window | length == 0 and picket_reboot_door in ansible_play_hosts and not ansible_check_mode
       block:
         - name: Start the reboot of the door
           ansible.builtin.command:

@@ -43,6 +43,9 @@ picket_problems: >-
   {%- if picket_repository and not picket_repository_key and picket_repository is not match('(https|file):') -%}
   {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: otherwise the packages cannot be authenticated') -%}
   {%- endif -%}
+  {%- if picket_reboot_timer | bool and not picket_reboot_window -%}
+  {%-   set _ = problems.append('picket_reboot_timer needs picket_reboot_window, such as Sat 22:00-04:00 UTC') -%}
+  {%- endif -%}
   {{ problems }}
 
 # The labels of the host's groups, in the order of the groups' names; the host's own come last.
@@ -129,6 +132,11 @@ picket_reboot_checks: # empty flags are left out, because earlier releases lack 
   - --settle={{ picket_reboot_settle }}
   - --before={{ picket_reboot_before }}
   - --after={{ picket_reboot_after }}
+  - --window={{ picket_reboot_window }}
+picket_timer_options: >-
+  {{ (['--parallel=' ~ picket_reboot_parallel, '--timeout=' ~ picket_reboot_timeout] + picket_reboot_checks)
+  | reject('regex', '^--([a-z]+=$|window=)') | map('to_json', ensure_ascii=false) | join(' ') }}
+picket_has_timer: "{{ picket_reboot_timer | bool and picket_door_list[:1] == [inventory_hostname] }}"
 picket_reboot_arguments:
   - picket
   - reboot

@@ -1,0 +1,36 @@
+# The role stops only a timer that it has configured.
+- name: Look for the settings of the reboot timer
+  ansible.builtin.command:
+    argv: [grep, -qs, Managed by Ansible, /etc/picket/reboot.env]
+  register: picket_timer_settings
+  check_mode: false
+  changed_when: false
+  failed_when: false
+
+- name: Check the settings of the reboot timer
+  ansible.builtin.command:
+    argv: "{{ picket_reboot_command + ['--dry-run', picket_configured_node] }}"
+  environment: "{{ picket_environment }}"
+  when: picket_has_timer | bool
+  register: picket_timer_check
+  changed_when: false
+  failed_when: picket_timer_check.stderr | default('') is search('for (help|usage)') # other errors are about the fleet's present state
+
+- name: Configure the reboot timer
+  ansible.builtin.copy:
+    content: |
+      # Managed by Ansible. The next run overwrites manual changes.
+      WINDOW={{ picket_reboot_window | to_json }}
+      OPTIONS={{ picket_timer_options | to_json(ensure_ascii=false) }}
+    dest: /etc/picket/reboot.env
+    mode: "0600"
+  when: picket_has_timer | bool
+
+- name: Start or stop the reboot timer
+  ansible.builtin.systemd:
+    name: picket-reboot.timer
+    state: "{{ picket_has_timer | bool | ternary('started', 'stopped') }}"
+    enabled: "{{ picket_has_timer | bool }}"
+  when: picket_has_timer | bool or picket_timer_settings.rc == 0
+  register: picket_timer
+  failed_when: picket_timer is failed and not ansible_check_mode
