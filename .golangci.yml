@@ -43,6 +43,8 @@ linters:
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/internal/revisionmeta$
             - github.com/picketd/picket/internal/shortlist$
+            - github.com/picketd/picket/internal/wavecheck$
+            - github.com/picketd/picket/internal/window$
         job: # the planner of Jobs
           list-mode: lax
           files: ["**/internal/job/*.go", "!$test"]
@@ -50,6 +52,7 @@ linters:
           allow:
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/agent/daemonset$
+            - github.com/picketd/picket/internal/window$
         fleetlevel: # agents and clients share it
           list-mode: lax
           files: ["**/agent/fleetlevel/*.go", "!$test"]
@@ -103,6 +106,8 @@ linters:
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/typo$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/wavecheck$
+            - github.com/picketd/picket/internal/window$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
           files: ["**/agent/pod/*.go", "!$test"]
@@ -143,6 +148,8 @@ linters:
             - github.com/picketd/picket/internal/release$
             - github.com/picketd/picket/internal/revisionmeta$
             - github.com/picketd/picket/internal/shortlist$
+            - github.com/picketd/picket/internal/wavecheck$
+            - github.com/picketd/picket/internal/window$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
@@ -183,6 +190,8 @@ linters:
             - github.com/picketd/picket/runtime$
             - github.com/picketd/picket/internal/revisionmeta$
             - github.com/picketd/picket/internal/shortlist$
+            - github.com/picketd/picket/internal/wavecheck$
+            - github.com/picketd/picket/internal/window$
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
         before-metrics:
           files: ["**/agent/internal/model/**.go", "!$test"]

@@ -30,11 +30,13 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/leases"
+	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/prunedlog"
+	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -222,6 +224,15 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	why.Generation = d.ShownGeneration
 	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
+}
+
+// runQuery implements api.Options.RunQuery.
+func (b *backend) runQuery(ctx context.Context, query string, targets []wavecheck.Target) ([]wavecheck.Result, error) {
+	var prometheus promql.Client
+	if err := b.loop.Do(ctx, func() error { prometheus = b.loop.rollout.Prometheus; return nil }); err != nil {
+		return nil, err
+	}
+	return prometheus.Run(ctx, query, targets)
 }
 
 // jobReport implements api.Options.JobReport.

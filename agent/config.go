@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/podapi"
+	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime"
@@ -43,6 +44,8 @@ type Config struct {
 	RunDir    string          `yaml:"runDir" help:"directory of files that last only until a reboot, such as sockets and the pods' namespaces"`
 	Log       LogConfig       `yaml:"log"`
 	Audit     AuditConfig     `yaml:"audit"`
+
+	Prometheus PrometheusConfig `yaml:"prometheus"`
 
 	ManifestsRecursive bool `yaml:"manifestsRecursive" help:"also apply the manifests in subdirectories of manifests"`
 	ManifestsPrune     bool `yaml:"manifestsPrune" help:"on a door: delete the objects that are in no manifest file any more, as picket prune does"`
@@ -114,6 +117,16 @@ type PodAPIConfig struct {
 type MetricsConfig struct {
 	Listen    string `yaml:"listen" help:"IP:port of /metrics, /healthz and /readyz"`
 	WebConfig string `yaml:"webConfig" help:"file with TLS and users for metrics.listen, as Prometheus' --web.config.file; empty: plain HTTP without authentication"`
+}
+
+// PrometheusConfig sets where a door runs the queries of the annotation picket.io/wave-check.
+type PrometheusConfig struct {
+	URL        string `yaml:"url" help:"on a door: address of Prometheus for picket.io/wave-check, such as http://prometheus.lan:9090"`
+	HTTPConfig string `yaml:"httpConfig" help:"file with TLS and credentials for prometheus.url, as Prometheus' http_config"`
+}
+
+func (c Config) prometheus() promql.Client {
+	return promql.Client{Host: c.Node.Name, URL: c.Prometheus.URL, HTTPConfig: c.Prometheus.HTTPConfig, Dial: c.platform().dial}
 }
 
 // DashboardConfig sets how a reverse proxy, and browsers with a user's certificate, reach the dashboard that this host serves.

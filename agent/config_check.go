@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -44,6 +45,7 @@ func (c Config) Check() []Problem {
 	}
 	f.checkListen("metrics.listen", c.Metrics.Listen, "0.0.0.0:9747")
 	f.checkDashboard(c.Dashboard)
+	f.checkPrometheus(c.Prometheus)
 	f.checkPodAPI(c)
 	f.checkRuntime(c.Runtime)
 	f.checkPaths(c)
@@ -141,6 +143,17 @@ func (f *validator) addAll(key, value string, texts []string) {
 func (f *validator) checkOneOf(key, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
 		f.add(key, "%q is not one of %s", value, strings.Join(allowed, ", "))
+	}
+}
+
+func (f *validator) checkPrometheus(p PrometheusConfig) {
+	f.checkOptionalPath("prometheus.httpConfig", p.HTTPConfig)
+	switch u, err := url.Parse(p.URL); {
+	case p.URL == "":
+	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+		f.add("prometheus.url", "must be a URL, such as http://prometheus.lan:9090")
+	case u.User != nil:
+		f.add("prometheus.url", "must have no credentials, because messages show the URL: move them to the file prometheus.httpConfig")
 	}
 }
 

@@ -80,7 +80,7 @@ func (l *loop) removeDaemonSet(ref manifest.Ref) {
 		l.Cache.Delete(objects.ResourceRevisions, r.Namespace, r.Name)
 	}
 	l.secrets.InvalidateNeeds()
-	l.progress.WavePositions.Set(name, daemonset.Position{})
+	l.progress.WavePositions.Set(name, daemonset.Position{}, nil)
 	l.tags.Digests.Set(name, objects.Images{})
 	d.SetDeleted() // progress.Manager.OtherPods keeps its copy: other hosts may still have pods
 }

@@ -163,6 +163,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.signer = signer.New(env, l.hosts, l.secrets)
 	l.levels = levels.New(env, l.hosts, l.registry, l.signer)
 	l.rollout = rollout.New(env, l.specs, l.hosts, l.localPods, l.progress, l.secrets, l.registry, l.conflicts, l.tags)
+	l.rollout.Prometheus = cfg.prometheus()
 	if l.jobs, err = jobs.New(env, l.specs, l.hosts, l.reboot, l.localPods, l.progress, l.secrets, l.tags, l.rollout); err != nil {
 		return err
 	}

@@ -164,6 +164,8 @@ func (q modelSequence) addPolicy(annotations, spec jsonMap) {
 			annotations["picket.io/waves"], annotations["picket.io/wave-soak"] = "canary=true", q.deadline().String()
 		case policyHold:
 			annotations["picket.io/waves"], annotations["picket.io/wave-soak"] = "canary=true", "Hold"
+		case policyCheck:
+			annotations["picket.io/wave-check"] = checkQuery
 		case policyRollback:
 			annotations["picket.io/on-failure"] = "Rollback"
 		case policyConfig:

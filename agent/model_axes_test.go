@@ -52,6 +52,8 @@ const (
 	policyRollback axisValue = "Rollback"
 	policySurge    axisValue = "maxSurge"
 	policyConfig   axisValue = "restart-on-config"
+	policyWindow   axisValue = "window"     // it is closed when the change is written
+	policyCheck    axisValue = "wave-check" // a daemon with failsAtOnce then stays Ready, and only Prometheus shows its failure
 
 	amidNothing      axisValue = "nothing"
 	amidRestart      axisValue = "container restart"
@@ -70,7 +72,7 @@ var (
 		renamedKey, removedKey, renamedAccount, removedAccount, renamedObject, removedObject,
 	}
 	modelFailures   = []axisValue{failsNever, failsToPull, failsAtOnce, failsLate, failsProbe}
-	modelPolicies   = []axisValue{policyDefault, policySoak, policyHold, policyPause, policyRollback, policySurge, policyConfig}
+	modelPolicies   = []axisValue{policyDefault, policySoak, policyHold, policyPause, policyRollback, policySurge, policyConfig, policyWindow, policyCheck}
 	modelMeanwhiles = []axisValue{amidNothing, amidRestart, amidReboot, amidNewHost, amidAgentRestart, amidPartition, amidCorrection}
 
 	modelAxes = [][]axisValue{slices.Concat(modelWriters, []axisValue{viaNewOwner}), modelChanges, modelFailures, modelPolicies, modelMeanwhiles}
@@ -154,6 +156,15 @@ func drawSequence(seed uint64) modelSequence {
 		q.installer = q.steps[0].owner
 	}
 	q.slowJoin = r.IntN(2) == 0
+	if slices.Contains(pinnedSeeds, seed) || q.policy.has(policyDefault) {
+		return q
+	}
+	if r.IntN(4) == 0 {
+		q.policy = append(q.policy, policyWindow)
+	}
+	if r.IntN(2) == 0 && q.policy.has(policySoak) {
+		q.policy = append(q.policy, policyCheck)
+	}
 	return q
 }
 
@@ -227,6 +238,9 @@ func (q modelSequence) combinations() (all []string) {
 		if q.policy.has(policyConfig) && q.hasWaves() && (s.change == editConfigMap || s.change == editBoth) {
 			add("snapshot", s.change, rollsBack, s.writer == viaUndo)
 			add("snapshot", s.meanwhile, q.mounts && s.victim != q.canary)
+		}
+		if q.policy.has(policyCheck) && s.failure == failsAtOnce {
+			add("silent", rollsBack, q.twoDoors)
 		}
 		if s.writer == viaFile && s.change == removedKey {
 			add("key", s.inSecret)

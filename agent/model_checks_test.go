@@ -33,8 +33,9 @@ type modelExpectation struct {
 	wanted       *modelVersion                  // the version for which clients wait; nil if none waits
 	secretSince  time.Time                      // when the canary first ran the good revision with a changed, working Secret
 	paused       bool
-	deleted      []string // the objects that the user has deleted although pods use them
-	down         []string // the hosts that a bad version has taken down
+	opens        time.Time // the window
+	deleted      []string  // the objects that the user has deleted although pods use them
+	down         []string  // the hosts that a bad version has taken down
 }
 
 func (m *modelRun) newVersion(a modelApp, failure axisValue) *modelVersion {
@@ -150,9 +151,10 @@ func (m *modelRun) updateSoak() {
 	}
 }
 
-// isOpen reports whether a host may run a version. A pause protects only healthy pods.
+// isOpen reports whether a host may run a version. A pause protects only healthy pods, and a closed window all pods.
 func (m *modelRun) isOpen(v *modelVersion, h *modelHost) bool {
-	return v == m.good || (v.released || h.canary || !m.hasWaves()) && (!m.paused || h.disturbed || m.failureEscapes())
+	return v == m.good || (v.released || h.canary || !m.hasWaves()) && (!m.paused || h.disturbed || m.failureEscapes()) &&
+		!time.Now().Before(m.opens)
 }
 
 // maySkipGood reports whether a rollback may go further back, because contents that are part of no revision have crashed most pods of the
@@ -171,7 +173,7 @@ func (m *modelRun) checkContained(h *modelHost) {
 		case len(matches) == 0:
 			m.failf("Contained: %s sees a mixture that the user has never written: %+v", h.name, p.view)
 		case !slices.ContainsFunc(matches, func(v *modelVersion) bool { return m.isOpen(v, h) }):
-			m.failf("Contained: %s sees the change before its wave, or in a pause: %+v", h.name, p.view)
+			m.failf("Contained: %s sees the change before its wave, in a pause or outside the window: %+v", h.name, p.view)
 		case !slices.ContainsFunc(matches, func(v *modelVersion) bool { return !v.retired }):
 			m.failf("Undone: %s sees the reverted change again: %+v", h.name, p.view)
 		}
@@ -203,6 +205,9 @@ func (m *modelRun) checkUnavailable() {
 	}
 	grew := slices.ContainsFunc(m.down, func(name string) bool { return !slices.Contains(before, name) })
 	unnoticed := slices.ContainsFunc(m.versions, func(v *modelVersion) bool { return v.failure == failsLate && !m.failureKnown(v) })
+	if m.policy.has(policyCheck) && slices.Equal(m.down, []string{m.machines[m.canary].name}) {
+		unnoticed = unnoticed || m.hasFailure(failsAtOnce) // the new pod is Ready, so a surge does not save the canary
+	}
 	if grew && len(m.down) > m.maxUnavailable() && !unnoticed && !m.failureEscapes() {
 		m.failf("Contained: %v are down, and maxUnavailable is %d", m.down, m.maxUnavailable())
 	}

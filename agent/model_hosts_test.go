@@ -40,6 +40,7 @@ type modelHost struct {
 type modelProcess struct {
 	config  runtime.ContainerConfig
 	unready bool // never changes
+	silent  bool // the same; see policyCheck
 	view    containerView
 	links   map[string]string // the target of each volume's link "..data" when the volume was read
 	failure axisValue
@@ -56,7 +57,7 @@ func (m *modelRun) addHost(door bool) {
 	h.gitHost = &gitHost{fleetHost: m.prepare(h.name, door)}
 	m.t.Cleanup(func() { m.must(pod.RemoveTree(h.dir)) })
 	h.cfg.Manifests, h.cfg.Node.Labels["canary"] = m.t.TempDir(), fmt.Sprint(h.canary)
-	if h.database {
+	if h.cfg.Prometheus.URL = m.prometheus; h.database {
 		h.cfg.Node.Labels["role"] = "db"
 	}
 	h.peerHandler = func(a *Agent) http.Handler {
@@ -67,7 +68,12 @@ func (m *modelRun) addHost(door bool) {
 	h.fake.UseTags(&m.registry)
 	h.fake.SetSend(func(runtime.Event) { m.wake() })
 	h.fake.SetOnStart(func(c runtime.ContainerConfig) {
-		h.started.Store(c.ID, startProcess(c))
+		p := startProcess(c)
+		p.silent = p.failure == failsAtOnce && m.policy.has(policyCheck) && c.Name != taskName
+		h.started.Store(c.ID, p)
+		if c.Name != "sidecar" {
+			m.silent.Store(h.name, p.silent)
+		}
 		m.wake()
 	})
 	h.fake.SetExec(func(id string, _ runtime.ExecConfig) (int, error) {
@@ -201,7 +207,9 @@ func (m *modelRun) crashTime(h *modelHost, p *modelProcess) time.Time {
 	soon := time.Now().Add(10 * time.Millisecond)
 	switch key := fmt.Sprint(p.view); p.failure {
 	case failsAtOnce:
-		return soon
+		if !p.silent {
+			return soon
+		}
 	case failsLate:
 		if h.brokenAt[key].IsZero() || m.recovers {
 			h.brokenAt[key] = time.Now().Add(lateCrash)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf and joining.
+// modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf, joining and silent.
 type modelRun struct {
 	*testFleet
 	modelSequence
@@ -26,6 +27,9 @@ type modelRun struct {
 	woken    chan struct{}
 	began    time.Time
 	joining  atomic.Pointer[string] // the name of the host, during a slow join
+
+	prometheus string   // its URL
+	silent     sync.Map // by host, whether its last daemon fails silently
 
 	beforeGood *modelVersion // the good version of the previous step
 
@@ -46,6 +50,12 @@ type modelRun struct {
 func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
 	m := &modelRun{testFleet: f, modelSequence: q, woken: make(chan struct{}, 1), began: time.Now(), owner: q.installer, written: map[string]bool{}}
 	m.logf("%+v", q)
+	m.prometheus = f.servePrometheus(func(host string) string {
+		if silent, _ := m.silent.Load(host); silent == true {
+			return "0"
+		}
+		return "1"
+	})
 	for _, door := range []bool{true, q.twoDoors, false} {
 		m.addHost(door)
 	}
@@ -140,6 +150,9 @@ func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion
 	if m.policy.has(policyPause) {
 		m.setPaused(true)
 	}
+	if m.policy.has(policyWindow) {
+		defer m.closeWindow(step.delay + step.outage)()
+	}
 	if v.failure == failsToPull {
 		for _, image := range []string{v.app.image, v.app.override} {
 			if strings.HasSuffix(image, string(failsToPull)) {
@@ -166,6 +179,17 @@ func (m *modelRun) beginChange(client axisValue, step modelStep, v *modelVersion
 	if m.paused {
 		m.pass(3 * time.Second)
 		m.setPaused(false)
+	}
+}
+
+// closeWindow gives the DaemonSet a window that opens after a delay. The result waits for the opening, and then removes the window.
+func (m *modelRun) closeWindow(delay time.Duration) (await func()) {
+	var text string
+	text, m.opens = windowIn(delay, time.Hour)
+	m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/window": text}})
+	return func() {
+		m.pass(time.Until(m.opens) + time.Second)
+		m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/window": nil}})
 	}
 }
 

@@ -25,7 +25,7 @@ type platform struct {
 	newRedirect func(runtime.Config) podapi.Redirect
 
 	listen       podapi.ListenFunc
-	dial         func(ctx context.Context, network, address string) (net.Conn, error) // to other hosts; nil is TCP
+	dial         func(ctx context.Context, network, address string) (net.Conn, error) // to other hosts and Prometheus; nil is TCP
 	newTransport func() memberlist.NodeAwareTransport                                 // for gossip; a nil result is UDP and TCP
 	peerHandler  func(*Agent) http.Handler                                            // simulations inject faults here
 

@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/internal/file"
 )
 
-// Reload applies the settings that may change while the agent runs: the host's labels and taints, and cluster.join. It also reloads the
-// gossip keys, whose file is watched too. It returns the keys of all other changed settings, which keep their old values until a restart.
+// Reload applies the settings that may change while the agent runs: the host's labels and taints, cluster.join and prometheus. It also
+// reloads the gossip keys, whose file is watched too. It returns the keys of all other changed settings, which keep their old values until a restart.
 func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	taints, err := nodes.ParseTaints(cfg.Node.Taints)
 	if err != nil {
@@ -43,6 +43,8 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	}
 	return restart, a.loop.Do(ctx, func() error {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
+		a.cfg.Prometheus = cfg.Prometheus
+		a.loop.rollout.Prometheus = a.cfg.prometheus()
 		a.loop.Node.Report.Labels, a.loop.Node.Report.Taints = cfg.Node.Labels, taints
 		if cfg.Cluster.Name == a.cfg.Cluster.Name {
 			a.loop.hosts.SetProblem(condition.FleetNameChanged, "", "")
@@ -140,7 +142,7 @@ func (a *Agent) reportIgnoredKeys() {
 }
 
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.
-var reloadable = []string{"node.labels", "node.taints", "cluster.join", "log."}
+var reloadable = []string{"node.labels", "node.taints", "cluster.join", "prometheus.", "log."}
 
 // keysNeedingRestart returns the keys that differ in other and are not reloadable. If cluster.name changes, cluster.join is not reloadable.
 func (c Config) keysNeedingRestart(other Config) []string {

@@ -5,7 +5,7 @@
 # environment overrides this file.
 #
 # Run `picketd check` to validate this file and the manifests. picketd reloads this file when it changes and on SIGHUP
-# (systemctl reload picketd). Changes to node.labels, node.taints, cluster.join and log take effect immediately. All other keys need a
+# (systemctl reload picketd). Changes to node.labels, node.taints, cluster.join, prometheus and log take effect immediately. Other keys need a
 # restart, which does not stop any container. New certificates and gossip keys are reloaded automatically.
 #
 # If this file becomes invalid or empty, or is removed, picketd keeps the last valid configuration, even after a restart or a reboot.
@@ -68,6 +68,13 @@ metrics:
   # A file that enables TLS, client certificates or passwords, in the format of Prometheus' --web.config.file. If it is "", the
   # listener serves plain HTTP without authentication.
   #webConfig: ""       # such as /etc/picket/metrics-web.yaml
+
+# Where a door runs the queries of the annotation picket.io/wave-check. Other hosts ignore it. Changes need no restart.
+prometheus:
+  # The address of Prometheus, or of a server with the same API.
+  #url: ""             # such as http://prometheus.lan:9090
+  # A file with TLS settings and credentials, in the format of Prometheus' http_config.
+  #httpConfig: ""      # such as /etc/picket/prometheus-client.yaml
 
 # The API for the pods of this host, with tokens, RBAC and the name kubernetes.default.svc. See docs/pod-api.md.
 podAPI:

@@ -19,6 +19,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/window"
 )
 
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
@@ -158,7 +159,17 @@ func (c *call) targetAttrs() []any {
 			attrs = append(attrs, a[0], a[1])
 		}
 	}
+	if c.liftsWindow {
+		attrs = append(attrs, "window", "ignored")
+	}
 	return append(attrs, jobAttrs(c.created)...)
+}
+
+// liftsWindow reports whether an update lets hosts take their turns outside the maintenance window.
+func liftsWindow(before, after Object) bool {
+	was, is := before.GetAnnotations(), after.GetAnnotations()
+	ignored := is[window.AnnotationIgnore] != "" && is[window.AnnotationIgnore] != was[window.AnnotationIgnore]
+	return was[window.Annotation] != "" && (is[window.Annotation] == "" || ignored)
 }
 
 // sourceAttr returns the log attribute for the origin of the request.

@@ -36,6 +36,8 @@ const anyMethod = "*"
 var ownRoutes = routeTable{
 	{method: "GET", pattern: route.DaemonSetWhy, role: viewer, serve: (*Server).serveWhy},
 	{method: "POST", pattern: route.DaemonSetPromote, role: operator, enabled: hasPromoter, serve: (*Server).promoteDaemonSet},
+	// The query runs with this host's credentials for Prometheus. Operators can put any query into the annotation anyway.
+	{method: "GET", pattern: route.DaemonSetCheck, role: operator, enabled: hasQueries, serve: (*Server).serveWaveCheck},
 	{method: "GET", pattern: route.JobWhy, role: viewer, enabled: hasJobReport, serve: (*Server).serveJobReport},
 	// Promoting a Job runs a command on more hosts, or reboots them.
 	{method: "POST", pattern: route.JobPromote, role: admin, enabled: hasPromoter, serve: (*Server).promoteJob},
@@ -89,6 +91,7 @@ func hasJoins(s *Server) bool       { return s.joins != nil }
 func hasLevels(s *Server) bool      { return s.levels != nil }
 func hasPromoter(s *Server) bool    { return s.promoter != nil }
 func hasPruner(s *Server) bool      { return s.pruner != nil }
+func hasQueries(s *Server) bool     { return s.runQuery != nil }
 func hasRecovery(s *Server) bool    { return s.recovery != nil }
 func hasReset(s *Server) bool       { return s.reset != nil }
 func hasReturn(s *Server) bool      { return s.returns != nil }

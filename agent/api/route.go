@@ -37,7 +37,8 @@ type call struct {
 	container string
 	exitCode  *int
 	// created is the object that the request creates, for the audit log.
-	created Object
+	created     Object
+	liftsWindow bool // for the audit log
 	// memory accounts for the body. objectSize is the size of the object that the body changes.
 	memory     *limit.Body
 	objectSize int

@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/release"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 const (
@@ -77,6 +78,8 @@ type Options struct {
 	Promoter Promoter
 	// JobReport returns the state of a Job on each of its hosts, or NotFound; nil disables its path.
 	JobReport func(ctx context.Context, name types.NamespacedName) (*job.Report, error)
+	// RunQuery runs the query of a wave check on Prometheus; nil disables its path.
+	RunQuery func(ctx context.Context, query string, targets []wavecheck.Target) ([]wavecheck.Result, error)
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -131,6 +134,7 @@ type Server struct {
 	describe  describer
 	promoter  Promoter
 	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
+	runQuery  func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error)
 	joiner    Joiner
 	recovery  losses.Service
 	reset     func() error
@@ -187,7 +191,8 @@ func New(o Options) (*Server, error) {
 	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, podHosts: o.PodHosts, node: o.NodeName, log: o.Logger}
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
-		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport, backups: o.Backups, node: o.NodeName,
+		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport,
+		runQuery: o.RunQuery, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		fleetKnown: o.FleetKnown,
 		hosts:      h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/window"
 )
 
 // workloadName returns the DaemonSet or Job in the path of one of ownRoutes.
@@ -91,7 +92,7 @@ func (o *objectReader) rolloutWarnings(sel selection) []string {
 		switch {
 		case c.Type == daemonset.ConditionProgressing && c.Reason == "RolloutPaused":
 			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.name, c.Message, sel.name)}
-		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && c.Reason == daemonset.BlockedByWave:
+		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == daemonset.BlockedByWave || c.Reason == window.Reason):
 			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.name, c.Message)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.name, c.Message)}

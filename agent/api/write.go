@@ -257,6 +257,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 				return c.errForbidden(refused)
 			}
 		}
+		c.liftsWindow = liftsWindow(before, after)
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
 			overrideWarnings(o.cache, before, after))
 		if isNoOpUpdate(before, after) {

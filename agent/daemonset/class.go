@@ -46,7 +46,7 @@ func Concerns(settled bool, before, now Class) bool {
 func (v *View) NeedsOthers(o Observed) bool {
 	isOld := func(pod Pod) bool { return !v.isCurrent(pod) }
 	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || o.Memory.Watch.Revision != "" ||
-		o.Memory.Halted != "" || slices.ContainsFunc(o.Pods, isOld)
+		o.Memory.Halted != "" || v.Window.Closed && o.Memory.Last == "" && len(o.Pods) == 0 || slices.ContainsFunc(o.Pods, isOld)
 }
 
 // Rest summarizes the hosts in ClassDone and ClassAway for SumWith.

@@ -66,6 +66,9 @@ const (
 	// The pod is available and up to date, but its wave is still soaking.
 	CodeSoaking Code = 61
 
+	// CodeWindow is never sent: receivers derive that the host waits for the maintenance window.
+	CodeWindow Code = 62
+
 	// Why a container waits.
 	CodeContainerCreating          Code = 64
 	CodePodInitializing            Code = 65
@@ -174,6 +177,7 @@ var codeInfos = [...]codeInfo{
 		return w.delayedMessage("picketd on " + w.detail + " " + wavesUnsupported)
 	}},
 	CodeSoaking: {"Soaking", detailText("this host's wave lasts at least until ", "")},
+	CodeWindow:  {"Window", func(w messageArgs) string { return w.delayedMessage(w.detail) }},
 
 	CodeContainerCreating:          containerCode("ContainerCreating"),
 	CodePodInitializing:            containerCode("PodInitializing"),

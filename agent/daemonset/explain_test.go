@@ -172,7 +172,7 @@ func TestCodesAreForEver(t *testing.T) {
 	const want = "Deleted NodeName OS NodeSelector NodeAffinity NodeAffinityUnreadable Taint Evicted - " +
 		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate - Replacing Paused OnDelete Surging OthersHere NoRevision " +
 		"SurgePodFails - " +
-		"Unheard Failed Quiet Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave NoWaves Soaking - " +
+		"Unheard Failed Quiet Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave NoWaves Soaking Window - " +
 		"ContainerCreating PodInitializing CrashLoopBackOff ErrImagePull ImagePullBackOff ErrImageNeverPull InvalidImageName " +
 		"CreateContainerConfigError CreateContainerError RunContainerError PostStartHookError - " +
 		"Completed Error OOMKilled StartError Unknown LogWriterLost"

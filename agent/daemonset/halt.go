@@ -11,6 +11,10 @@ func (p *planner) recordHalt() {
 	if p.view.Common.Level < watchLevel || !p.isUntouchedByUpdates() {
 		return
 	}
+	if p.view.Common.Stage.Failed {
+		m.Halted = update
+		return
+	}
 	for node, peer := range p.rule.Peers {
 		current := peer.Told && peer.Version == p.view.Common.Version()
 		// A new version restarts the deadline, so a host that was stuck is then only in its turn.

@@ -34,6 +34,7 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 		p.deleteAll(eventReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
+	case p.Placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():
 	case p.Placement.ShouldRun && len(p.pods) == 0:
 		p.createPod(p.createMessage(o.Pods))
 	default:

@@ -14,7 +14,7 @@ func (p *planner) prepareNextPod() {
 	// The old pod is terminating, and the version may have changed since: prepare the next pod while waiting for the exit.
 	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(live) == 0 && p.revisionToCreate() == p.view.Revision
 	p.turnIsNear = p.turnIsNear || ends
-	p.discardWarm(next || ends || p.Memory.Updating)
+	p.discardWarm(next && !p.awaitsWindow() || ends || p.Memory.Updating)
 	ahead := ends || next && !p.Memory.Updating && !Paused(ds)
 	if kind := p.missingPreparation(); ahead && kind != "" {
 		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: ReasonPrepare, Message: fmt.Sprintf("preparing revision %s before this host is updated", p.view.Revision)})

@@ -46,6 +46,8 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 	forConfig := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig && !s.Updated && s.Silent == "" })
 	inWaves := !stage.isReleased() && (stage.Number > 0 && !forConfig || missing > 0)
 	switch {
+	case stage.Failed && !forConfig:
+		return outcomeFailed
 	case missing >= reachable:
 	case (available > 0 || kept > 0 && missing == 0) && everywhere && !inWaves:
 		return outcomeAvailable

@@ -50,12 +50,12 @@ func (p *planner) applyRule() {
 	}
 	if p.ruling.Pending {
 		p.Next = t.nextHosts(p.own.Old)
-		p.turnIsNear = p.own.Old && !p.heldByWave && slices.Contains(p.Next, t.Self)
+		p.turnIsNear = p.own.Old && !p.heldByWave && !p.awaitsWindow() && slices.Contains(p.Next, t.Self)
 		p.Next = slices.DeleteFunc(p.Next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
 		p.Next = p.Next[:min(len(p.Next), maxDirectRecipients)]
 	}
 	p.recordOthersUnable()
-	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable())
+	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable() || p.hasFailedCheck())
 }
 
 // settleTurn ends the host's turn when one available pod is left or no pod is wanted. A crash within probationTime belongs to the turn.
@@ -140,7 +140,7 @@ func (p *planner) ownState() SelfState {
 	ds := p.view.DaemonSet
 	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate())
 	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
-	if turn && !p.Memory.Updating && !live[0].Undecided {
+	if turn && !p.Memory.Updating && !live[0].Undecided && !p.awaitsWindow() {
 		own.Aside = p.prepareFailure().code != CodeNone
 		own.Wants = !own.Aside && !Paused(ds) && p.isPrepared()
 	}
@@ -265,7 +265,7 @@ func (p *planner) blockingCause() cause {
 	switch {
 	case p.heldByWave:
 		return p.waveReason()
-	case p.own.Aside:
+	case p.own.Aside, p.awaitsWindow() && p.prepareFailure().code != CodeNone:
 		return p.prepareFailure()
 	case Paused(p.view.DaemonSet):
 		return cause{code: CodePaused}
@@ -343,6 +343,11 @@ func (p *planner) hasStuckHost() bool {
 		p.wakeAt(at)
 	}
 	return false
+}
+
+// hasFailedCheck reports whether a door has to roll back because the open wave has failed its check.
+func (p *planner) hasFailedCheck() bool {
+	return p.view.Common.Stage.Failed && p.ruling.Pending && !Paused(p.view.DaemonSet)
 }
 
 // recordOthersUnable maintains Memory.OthersUnable. It ignores views, so that hosts that join or leave do not restart the deadline.

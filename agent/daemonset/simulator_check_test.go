@@ -105,8 +105,8 @@ func (s *simulation) heal(revive bool) {
 			h.down, h.common.blind = false, false
 			s.restart(i)
 		}
-		stirred := h.aside || h.stuck || h.lookingUp
-		h.aside, h.permit, h.stuck, h.lookingUp = false, nil, false, false
+		stirred := h.aside || h.stuck || h.lookingUp || h.closed
+		h.aside, h.permit, h.stuck, h.lookingUp, h.closed = false, nil, false, false, false
 		stirred, h.unresponsive = stirred || h.unresponsive != [maxSimHosts]bool{}, [maxSimHosts]bool{}
 		for j, o := range s.hosts {
 			dead := o.down && !revive

@@ -72,6 +72,9 @@ func (s *simulation) empower() {
 	if s.waved && s.chance(2) {
 		s.powers = append(s.powers, (*simulation).cutInWave)
 	}
+	if s.without == intact && s.chance(4) {
+		s.powers = append(s.powers, (*simulation).toggleWindow)
+	}
 	alone := s.without != intact && s.chance(2)
 	if alone {
 		s.storm = 80

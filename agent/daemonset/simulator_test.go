@@ -159,6 +159,7 @@ const noPod = -1
 type simHost struct {
 	simState // common is on disk, words are in memory
 	simOverride
+	closed bool // the maintenance window, by its clock
 	// On disk.
 	disk     simCommon // what noPersist falls back to
 	sequence uint64
@@ -421,6 +422,7 @@ func (s *simulation) ask(i int) Ruling {
 	aside := h.aside || s.isEarly(i) && s.without != noGate
 	old := h.runs != s.current(h.common) && h.runs != noPod
 	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot) && !s.isUndecided(i), Stuck: h.stuck}
+	own.Wants = own.Wants && !h.closed
 	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
 	own.LostDisk = h.lostDisk && h.outbid
 	memory, said := h.memory, s.mutateAcks(t, h.said)

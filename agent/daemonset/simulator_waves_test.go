@@ -16,6 +16,9 @@ var simWaves = [...][simZones]uint{{}, {1, 2, 3}, {3, 2, 1}, {1, 2, 2}, {1, 1, 3
 
 const simLastWave = 3
 
+// simFailed is the bit of simStage.number for a wave that has failed its check.
+const simFailed = 0x80
+
 // simStage is the stored stage: the version and config that it was written under, and its number.
 type simStage struct {
 	version, config uint8
@@ -47,7 +50,7 @@ func (s *simulation) stageOf(c simCommon) Stage {
 	}
 	stage := Stage{Waves: simLastWave, Stored: fmt.Sprint(c.stage)}
 	if s.isOf(c.stage, c) {
-		stage.Number = uint(c.stage.number)
+		stage.Number, stage.Failed = uint(c.stage.number&^simFailed), c.stage.number&simFailed != 0
 		stage.Inherited = c.stage.version != c.version && s.without != noInherit
 	}
 	return stage
@@ -219,7 +222,7 @@ func (s *simulation) follow(i int) {
 	}
 	s.ahead(i)
 	s.checkReleased(i)
-	if !stage.isOpen(s.waveOf(i)) {
+	if !stage.isOpen(s.waveOf(i)) || stage.Failed {
 		s.flaw = fmt.Sprintf("%s starts, and its wave is not open", simNames[i])
 	}
 	for j, o := range s.hosts {
@@ -280,6 +283,28 @@ func (s *simulation) promote(i int) {
 	}
 }
 
+// failCheck is a door whose queries have failed for the open wave.
+func (s *simulation) failCheck(i int) {
+	h := s.hosts[i]
+	if stage := s.view(h.common).common.Stage; s.up(i) && h.common.roster[i] > 0 && !h.common.isOut(i) && stage.Number%2 == 1 && !stage.isLast() {
+		s.late = true
+		s.open(i, stage.Number|simFailed)
+	}
+}
+
+// toggleWindow opens or closes the maintenance window, by the clock of one host or of all.
+func (s *simulation) toggleWindow(i int) {
+	closed, all := !s.hosts[i].closed, s.chance(2)
+	for j, h := range s.hosts {
+		if all || j == i {
+			s.note("the window of %s is closed: %t", simNames[j], closed)
+			if h.closed, h.permit = closed, nil; s.up(j) {
+				s.settle(j)
+			}
+		}
+	}
+}
+
 // setBack gives a host an agent that knows no waves, or one that does.
 func (s *simulation) setBack(i int) {
 	if h := s.hosts[i]; s.up(i) {
@@ -291,13 +316,13 @@ func (s *simulation) setBack(i int) {
 }
 
 // wavePowers are what else may happen in an update in waves.
-var wavePowers = []func(*simulation, int){(*simulation).relabel, (*simulation).promote, (*simulation).setBack}
+var wavePowers = []func(*simulation, int){(*simulation).relabel, (*simulation).promote, (*simulation).setBack, (*simulation).failCheck}
 
 // askUser lets a user go on where the update asks for one.
 func (s *simulation) askUser() (asked bool) {
 	for i, h := range s.hosts {
 		stage := s.view(h.common).common.Stage
-		if s.up(i) && s.places(i) && stage.Waves > 0 && (stage.Number == 1 || stage.Number == 3 && s.versions[h.common.version].holdSecond) {
+		if s.up(i) && s.places(i) && stage.Waves > 0 && (stage.Failed || stage.Number == 1 || stage.Number == 3 && s.versions[h.common.version].holdSecond) {
 			s.release(i, stage.Number+1)
 			s.open(i, stage.Number+1)
 			return true

@@ -15,10 +15,14 @@ type Stage struct {
 	Stored string
 	// Inherited is set if Number was written for another version with the same revision and waves. It follows from Stored.
 	Inherited bool
+	// Failed is set if the wave of Number has failed its check. The wave is closed, and only a promotion ends it. It follows from Stored.
+	Failed bool
 }
 
 // isOpen reports whether hosts of a wave may start.
-func (s Stage) isOpen(wave uint) bool { return s.Waves == 0 || s.Number == 2*wave-1 || s.isLast() }
+func (s Stage) isOpen(wave uint) bool {
+	return s.Waves == 0 || s.Number == 2*wave-1 && !s.Failed || s.isLast()
+}
 
 // isLast reports whether the last wave has begun, in which all hosts may start.
 func (s Stage) isLast() bool { return s.Waves > 0 && s.Number >= 2*s.Waves-1 }
@@ -53,7 +57,7 @@ func (s Stage) isReleased() bool { return s.Waves == 0 || s.Number >= 2*s.Waves-
 // self is this host's last status. ran is whether the revision has been available on all hosts before, so that no wave has to try it.
 func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
-	if s.Waves == 0 || s.isLast() || !t.View.isCounted(t.Self) {
+	if s.Waves == 0 || s.isLast() || s.Failed || !t.View.isCounted(t.Self) {
 		return 0, false
 	}
 	wave, open := s.currentWave()

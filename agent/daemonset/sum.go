@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // These are the conditions of a DaemonSet. Kubernetes defines none for it; the first two have the same meaning as a Deployment's.
@@ -62,6 +64,7 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 		current = rest.Revision
 	}
 	normalizeStatuses(ds, statuses, current)
+	rest.Course.addWindow(statuses)
 	sum := appsv1.DaemonSetStatus{
 		CollisionCount: ds.Status.CollisionCount, ObservedGeneration: observedGeneration(ds, statuses, rest),
 		DesiredNumberScheduled: rest.Done, CurrentNumberScheduled: rest.Done, NumberReady: rest.Done, NumberAvailable: rest.Done, UpdatedNumberScheduled: rest.Done,
@@ -84,7 +87,7 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 	sum.Conditions = []appsv1.DaemonSetCondition{
 		withTransitionTime(ds, statuses, rest, availableCondition(ds, sum, statuses)),
 		withTransitionTime(ds, statuses, rest, progressingCondition(ds, sum, statuses, wave)),
-		withTransitionTime(ds, statuses, rest, blockedCondition(ds, sum, statuses, at.State, wave)),
+		withTransitionTime(ds, statuses, rest, blockedCondition(ds, sum, statuses, rest.Course, at)),
 	}
 	sum.Conditions = append(sum.Conditions, unstableCondition(ds, statuses, rest)...)
 	return sum, at
@@ -204,7 +207,10 @@ func (s *Status) isHeldByWave() bool {
 }
 
 // cannotUpdate reports whether a host keeps its older pod because it cannot create the next pod.
-func (s *Status) cannotUpdate() bool { return s.Aside && s.Placed && !s.Updated && !s.isHeldByWave() }
+// Outside the maintenance window it does not abstain.
+func (s *Status) cannotUpdate() bool {
+	return (s.Aside || s.Code == CodeAside) && s.Placed && !s.Updated && !s.isHeldByWave()
+}
 
 // onlyConfig reports whether only ConfigMaps and Secrets have changed for the matching hosts. A rollback does not restore those.
 func onlyConfig(statuses []Status, match func(*Status) bool) bool {
@@ -245,8 +251,8 @@ func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Stat
 	}
 }
 
-// blockedCondition returns ConditionBlocked with the hosts that need attention. state and wave are the current wave's state and text.
-func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, state, wave string) appsv1.DaemonSetCondition {
+// blockedCondition returns ConditionBlocked with the hosts that need attention.
+func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, course WaveProgress, at Position) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "the rollout is not blocked"}
 	explain := func(s *Status) string {
 		if isLate(s) {
@@ -254,27 +260,29 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		}
 		return cmp.Or(s.Silent, s.Explain(ds.Name))
 	}
-	isWave := func(is string) func(*Status) bool {
-		return func(*Status) bool { return state == is && !Paused(ds) }
-	}
+	wave, running := course.describePosition(at), !Paused(ds)
 	stuck := func(s *Status) bool { return isStuck(ds, s) }
 	for _, blocker := range []struct {
 		reason, message string
-		match           func(*Status) bool
+		hosts           func(*Status) bool // or nil, if the whole update waits
+		whole           bool
 	}{
-		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck},
-		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses)},
-		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses)},
-		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate},
-		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), isWave(WaveHeld)},
-		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate},
-		{BlockedByStuckWave, wave, isWave(WaveStuck)},
-		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return Paused(ds) && s.Placed && !s.Updated }},
+		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
+		{wavecheck.ReasonFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
+		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
+		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses), false},
+		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
+		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == WaveHeld},
+		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
+		{BlockedByStuckWave, wave, nil, running && at.State == WaveStuck},
+		{wavecheck.ReasonNotPassed, wave, nil, running && course.isCheckBlocking(at)},
+		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
+		{window.Reason, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
 	} {
-		if anyStatus(statuses, blocker.match) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
+		if (blocker.whole || blocker.hosts != nil && anyStatus(statuses, blocker.hosts)) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
 			c.Status, c.Reason, c.Message = corev1.ConditionTrue, blocker.reason, blocker.message
-			if blocker.reason != BlockedByWave && blocker.reason != BlockedByStuckWave {
-				c.Message += describeHosts(statuses, blocker.match, explain)
+			if blocker.hosts != nil {
+				c.Message += describeHosts(statuses, blocker.hosts, explain)
 			}
 			break
 		}

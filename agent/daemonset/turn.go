@@ -84,7 +84,7 @@ type Memory struct {
 	OnlyConfig bool
 	// Anew: the host's pod did not recover, so the host gets the new revision although its wave, which is next, is not open yet.
 	Anew bool `json:",omitempty"`
-	// Last is the revision of the host's last available pod that was not relabeled, if the DaemonSet has waves.
+	// Last is the revision of the host's last available pod that was not relabeled, if the DaemonSet has waves or a window.
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`

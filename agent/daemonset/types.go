@@ -7,6 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/window"
 )
 
 // View is what this host knows about one DaemonSet.
@@ -35,6 +37,8 @@ type View struct {
 	Fallback string
 	// RolledBackFrom is the result of the function RolledBackFrom.
 	RolledBackFrom string
+	// Window is the state of the maintenance window by this host's clock. The caller plans again when it changes.
+	Window window.State
 	// Others are the other hosts, by name. Peers is an optional cache of PeerStatus.Peer for each of them.
 	Others map[string]PeerStatus
 	Peers  map[string]Peer

@@ -66,10 +66,10 @@ func (i Isolation) totalAt(now time.Time) time.Duration {
 	return i.Total + max(now.Sub(i.Since), 0).Truncate(isolationStep) + isolationStep
 }
 
-// recordSoakState records the revision of the host's available pod and its time in isolation, for updates in waves.
+// recordSoakState records the revision of the host's available pod and its time in isolation, for waves and windows.
 func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
-	if stage.Waves == 0 {
+	if windowed := hasWindow(p.view.DaemonSet); stage.Waves == 0 && !windowed || windowed && !p.Placement.ShouldRun {
 		m.Last, m.Isolation = "", Isolation{}
 		return
 	}
@@ -78,7 +78,7 @@ func (p *planner) recordSoakState() {
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
-	case !alone || !p.isCurrent(pod) || stage.isLast():
+	case !alone || !p.isCurrent(pod) || stage.isLast() || stage.Waves == 0:
 		*i = Isolation{}
 	case p.rule.isIsolated():
 		if i.Since.IsZero() && p.isSoaking(pod) {
@@ -127,9 +127,11 @@ func (p *planner) awaitsWave() bool {
 // revisionToCreate returns the revision for a new pod. If the host's wave is next, an old pod that did not recover is replaced by the new
 // revision: see replacePod.
 func (p *planner) revisionToCreate() string {
-	switch {
+	switch held := p.windowRevision(); {
 	case p.isGated():
 		return p.gatedRevision()
+	case held != "":
+		return held
 	case p.Memory.Halted != "":
 		return cmp.Or(p.mostCommonRevision(0), p.view.Fallback, p.view.Revision)
 	case p.awaitsWave() && !p.Memory.Anew:
@@ -182,10 +184,11 @@ func (p *planner) mostCommonRevision(wave uint) (most string) {
 	return most
 }
 
-// awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated or the update is halted, or for
-// the progress deadline if the host's wave is next. A pod that an update has just created and that is not ready is not kept.
+// awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated, the update is halted or the
+// window is closed, or for the progress deadline if the host's wave is next.
+// A pod that an update has just created and that is not ready is not kept.
 func (p *planner) awaitsRecovery(old Pod) bool {
-	if p.Memory.Halted != "" {
+	if p.Memory.Halted != "" || p.awaitsWindow() {
 		return true
 	}
 	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.revisionToCreate() {

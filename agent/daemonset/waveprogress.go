@@ -5,14 +5,19 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
-// WaveProgress is the state of an update in waves, for messages to users. It is zero if there are no waves.
+// WaveProgress is the state of an update in waves and of its gates, for messages to users.
 type WaveProgress struct {
 	Waves   []Wave
 	Stage   Stage
 	TooOld  string // see View
 	Untried bool   // see Decision
+	Window  window.State
+	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
 }
 
 const wavesUnsupported = "does not support waves: upgrade it, or remove the annotation " + AnnotationWaves
@@ -120,6 +125,8 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		return Position{}
 	case c.TooOld != "":
 		p.State = WaveStuck
+	case c.Stage.Failed:
+		p.State, p.WaitsFor = WaveStuck, nil
 	case !open:
 		p.State = WaveWaiting
 	case len(p.WaitsFor) > 0:
@@ -168,11 +175,32 @@ func (c WaveProgress) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
 
 // describePosition returns a position as text, or "" for the zero Position.
 func (c WaveProgress) describePosition(p Position) string {
-	if p.Wave == 0 {
+	switch {
+	case p.Wave == 0:
 		return ""
+	case c.Check == nil || c.Check.At.IsZero() || c.Stage.Failed && c.Check.Outcome != wavecheck.Failed:
+		return c.describeWave(p)
 	}
+	return c.describeWave(p) + "; " + c.Check.Message
+}
+
+// awaitsCheck reports whether only its check keeps the open wave from ending.
+func (c WaveProgress) awaitsCheck(p Position) bool {
+	return c.Check != nil && p.State == WaveOpen && len(p.WaitsFor) == 0
+}
+
+// isCheckBlocking reports whether this door knows that the check keeps the open wave from ending.
+func (c WaveProgress) isCheckBlocking(p Position) bool {
+	return c.awaitsCheck(p) && !c.Check.At.IsZero() && c.Check.Outcome != wavecheck.Passed
+}
+
+func (c WaveProgress) describeWave(p Position) string {
 	title := c.waveTitle(p.Wave)
 	switch {
+	case c.Stage.Failed:
+		return title + " has failed its check"
+	case c.awaitsCheck(p):
+		return title + " ends when its check passes on a door"
 	case c.TooOld != "":
 		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case p.State == WaveWaiting && len(p.WaitsFor) > 0:

@@ -9,6 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // Why describes a DaemonSet's rollout and the state of each host, as the responding host knows them. `picket why` prints it.
@@ -18,6 +20,9 @@ type Why struct {
 	Rollout           WhyRollout        `json:"rollout"`
 	// Waves are those of the annotation picket.io/waves; none if the DaemonSet has no such annotation.
 	Waves []WhyWave `json:"waves,omitempty"`
+	// Window is the maintenance window. Check is the responding host's last result of the open wave's check.
+	Window window.State     `json:"window,omitzero"`
+	Check  *wavecheck.Round `json:"check,omitempty"`
 	// Images are the tagged images of the current revision.
 	Images []WhyImage `json:"images,omitempty"`
 	Hosts  []WhyHost  `json:"hosts"` // in the order of their turns
@@ -56,6 +61,7 @@ const (
 	RolloutPaused      = "Paused"
 	RolloutOnDelete    = "WaitingForDelete"
 	RolloutNoHosts     = "NoHosts"          // no host runs the DaemonSet; that is not a failure
+	RolloutWindow      = "WaitingForWindow" // the maintenance window is closed
 	RolloutRebooting   = "WaitingForReboot" // it is complete on all hosts except those that reboot on purpose
 )
 
@@ -119,8 +125,13 @@ func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses
 
 // NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
 func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
+	if course.Window.Closed {
+		statuses = slices.Clone(statuses)
+		course.addWindow(statuses)
+	}
 	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
+	why.Window, why.Check = course.Window, course.Check
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))

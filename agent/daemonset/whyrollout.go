@@ -9,6 +9,8 @@ import (
 
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // maxHostsNamed limits how many hosts one sentence lists.
@@ -31,6 +33,9 @@ func (b whyBuilder) describeRollout() WhyRollout {
 		r.State, r.Message, r.Command = RolloutPaused, "paused: "+counted, rolloutCommand(b.ds, "resume")
 	case why != "" && reasonOf(s, ConditionBlocked) == BlockedByWave:
 		r.State, r.Message, r.Command = RolloutHeld, "held: "+counted+"; "+why, command
+	case reasonOf(s, ConditionBlocked) == window.Reason && b.course.Window.Closed:
+		r.State, r.Message = RolloutWindow, "waiting: "+counted+"; "+b.course.Window.Message
+		r.Command = rolloutCommand(b.ds, "resume") + " --ignore-window  # only if the update cannot wait"
 	case why != "":
 		r.State, r.Message, r.Command = RolloutBlocked, "blocked: "+counted+"; "+why, command
 	case b.waitsOnlyForReboots():
@@ -122,7 +127,12 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 			failure = " did not stay available"
 		}
 		return Named(b.matchingHosts(stuck)) + failure + b.notRolledBack() + hint, command
+	case reason == wavecheck.ReasonFailed:
+		hint, command := b.undoAdvice((*Status).isOld)
+		return wave + b.notRolledBack() + hint, command
 	case len(b.updatingHosts()) > 0:
+	case reason == wavecheck.ReasonNotPassed:
+		return wave, promoteCommand(b.ds) + "  # ends the wave without its check"
 	case reason == BlockedByLostHost:
 		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
 			return "waiting for unreachable hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only if the host is permanently gone"

@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // WhyWave describes one wave of a rollout. WhyHost.Wave assigns the hosts to it.
@@ -130,6 +132,9 @@ func (w *Why) PromotionWarning() string {
 	add("picket cannot reach ", unreachable)
 	if len(problems) == 0 && state != WaveWaiting && w.Waves[wave-1].Available == 0 {
 		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", wave))
+	}
+	if w.Check != nil && (w.Check.Outcome != wavecheck.Passed || state == WaveStuck) {
+		problems = append(problems, fmt.Sprintf("wave %d has not passed its check", wave))
 	}
 	if len(problems) == 0 {
 		return ""

@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/typo"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 const annotationPrefix = "picket.io/"
@@ -63,6 +65,9 @@ var rolloutAnnotations = map[string][]string{
 var waveAnnotations = map[string]func(string) error{
 	daemonset.AnnotationWaves:    validateWaves,
 	daemonset.AnnotationWaveSoak: func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
+	wavecheck.Annotation:         wavecheck.Validate,
+	window.Annotation:            func(text string) error { _, err := window.Parse(text); return err },
+	window.AnnotationIgnore:      func(string) error { return nil },
 }
 
 func validateWaves(text string) error {
@@ -137,7 +142,7 @@ func validateWaveAnnotations(annotations map[string]string, path *field.Path) (e
 	return errs
 }
 
-// checkWaves adds warnings about waves that have no effect.
+// checkWaves adds warnings about waves and gates that have no effect.
 func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	_, waves := ds.Annotations[daemonset.AnnotationWaves]
 	_, soak := ds.Annotations[daemonset.AnnotationWaveSoak]
@@ -146,6 +151,13 @@ func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 		d.warn(path.Key(daemonset.AnnotationWaveSoak), "has no effect without "+daemonset.AnnotationWaves)
 	case waves && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
 		d.warn(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
+	}
+	soaks := slices.ContainsFunc(daemonset.WavesOf(ds), func(w daemonset.Wave) bool { return w.Hold || w.Soak > 0 })
+	if _, check := ds.Annotations[wavecheck.Annotation]; check && !soaks {
+		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s", daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak)
+	}
+	if _, given := ds.Annotations[window.Annotation]; given && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType {
+		d.warn(path.Key(window.Annotation), "has no effect with the update strategy OnDelete")
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // jobAnnotations maps the annotations that control Jobs to their allowed values, like rolloutAnnotations.
@@ -31,6 +33,8 @@ var daemonSetOnlyAnnotations = map[string]string{
 	daemonset.AnnotationPaused:          "to pause a Job, set spec.suspend",
 	daemonset.AnnotationUnreachable:     "a Job skips only the hosts that are unreachable when it is created",
 	daemonset.AnnotationRestartOnConfig: "a Job never runs again when a ConfigMap or Secret changes",
+	wavecheck.Annotation:                "a Job is judged by its exit codes, and a reboot by " + job.AnnotationAfter,
+	window.AnnotationIgnore:             "to run a Job now, remove " + window.Annotation,
 	AnnotationImageSource:               "set it in spec.template.metadata.annotations",
 }
 

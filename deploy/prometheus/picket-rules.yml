@@ -98,7 +98,7 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketpodunstable
 
       - alert: PicketRolloutBlocked
-        expr: max by (job, namespace, daemonset, reason) (picket_rollout_blocked{reason!~"Paused|WaveHeld"}) == 1
+        expr: max by (job, namespace, daemonset, reason) (picket_rollout_blocked{reason!~"Paused|WaveHeld|WindowClosed"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:

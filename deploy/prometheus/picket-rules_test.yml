@@ -153,6 +153,7 @@ tests:
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="log", reason="RolledBack"}', values: '0x9 1x20'}
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="db", reason="Paused"}', values: '1x30'}
       - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="db", reason="WaveHeld"}', values: '1x30'}
+      - {series: 'picket_rollout_blocked{job="picket", instance="host-01", namespace="default", daemonset="dns", reason="WindowClosed"}', values: '1x30'}
     promql_expr_test:
       - expr: count by (daemonset, reason) (ALERTS{alertname="PicketRolloutBlocked", alertstate="firing"})
         eval_time: 14m

@@ -28,7 +28,7 @@ func notesOf(status *report.Status) []note {
 		notes = append(notes, note{Message: rebooting})
 	}
 	for _, d := range status.DaemonSets {
-		if d.Message != "" && d.Rollout != daemonset.RolloutHeld && d.Rollout != daemonset.RolloutNoHosts {
+		if d.Message != "" && !report.IsNote(d.Rollout) {
 			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})
 		}
 	}

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"slices"
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -192,7 +193,14 @@ func (f *fleet) unresponsive() (nodes []string) {
 }
 
 // isPaused reports whether the Job waits on purpose.
-func (f *fleet) isPaused() bool { return f.Suspended || f.Reboots() && f.Older != "" || f.isHeld() }
+func (f *fleet) isPaused() bool {
+	return f.Suspended || f.Reboots() && f.Older != "" || f.Window.Closed || f.isHeld()
+}
+
+// awaitsWindow reports whether no host is in its turn, and the next turn waits for the maintenance window.
+func (f *fleet) awaitsWindow() bool {
+	return f.Window.Closed && !slices.ContainsFunc(f.hosts, func(h host) bool { return h.state.isInTurn() })
+}
 
 // names returns the hosts that match.
 func (f *fleet) names(match func(*host) bool) (nodes []string) {

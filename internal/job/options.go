@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/window"
 )
 
 // These are the annotations that only Jobs have. Jobs also have those of package daemonset for waves, failures and the progress deadline.
@@ -140,7 +141,7 @@ func AsDaemonSet(j *batchv1.Job) *appsv1.DaemonSet {
 		Namespace: j.Namespace, Name: daemonset.NameForJob(j.Name), UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp,
 		Annotations: map[string]string{},
 	}}
-	for _, key := range []string{daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak} {
+	for _, key := range []string{daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak, window.Annotation} {
 		if value, ok := j.Annotations[key]; ok {
 			ds.Annotations[key] = value
 		}

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/window"
 )
 
 // Report is the state of a Job on all its hosts, for users.
@@ -38,7 +39,7 @@ type Report struct {
 const (
 	JobRunning   = "Running"
 	JobSuspended = "Suspended"
-	JobHeld      = "Held"    // a wave waits for a promotion
+	JobHeld      = "Held"    // a wave waits for a promotion, or the Job for its maintenance window
 	JobBlocked   = "Blocked" // it waits for a host or another Job
 	JobFailing   = "Failing" // a host has failed, and no door has written the finish yet
 	JobComplete  = "Complete"
@@ -158,9 +159,19 @@ func (f *fleet) setState(r *Report) {
 		if !f.Waves[wave].Hold {
 			r.Message = "no host in " + title + " has run the Job"
 		}
+	case f.awaitsWindow():
+		r.State, r.Reason, r.Message, r.Command = JobHeld, window.Reason, r.Message+"; "+f.Window.Message, IgnoreWindowCommand(target)
+		if why.reason != "" {
+			r.Message += "; " + why.message
+		}
 	case why.reason != "":
 		r.State, r.Reason, r.Message = JobBlocked, why.reason, why.message
 	}
+}
+
+// IgnoreWindowCommand returns the command that lets a Job run outside its maintenance window. target is the Job's arguments.
+func IgnoreWindowCommand(target string) string {
+	return "picket annotate " + target + " " + window.Annotation + "-  # only if the Job cannot wait"
 }
 
 // obstacle is what keeps a Job from continuing. Without a reason, it is usually over within moments.
@@ -211,6 +222,8 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 		case stage.Number > open, r.State == JobComplete:
 			wave.State = daemonset.WaveDone
 		case stage.Number < open:
+			wave.State = daemonset.WaveWaiting
+		case r.Reason == window.Reason:
 			wave.State = daemonset.WaveWaiting
 		case r.State == JobHeld && w.Hold:
 			wave.State = daemonset.WaveHeld
@@ -289,7 +302,7 @@ func StateOf(j *batchv1.Job) (string, batchv1.JobCondition) {
 		case batchv1.JobSuspended:
 			return JobSuspended, c
 		case ConditionBlocked:
-			if c.Reason == ReasonHeld {
+			if c.Reason == ReasonHeld || c.Reason == window.Reason {
 				return JobHeld, c
 			}
 			return JobBlocked, c

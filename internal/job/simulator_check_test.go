@@ -132,7 +132,7 @@ func (s *simulation) watchDeadlines(h *simHost, j *simJob, v View, own State) {
 		return j.scope.Has(node) && !absent
 	}
 	run, waits := &j.on[h.index], j.reboot != "" && v.Finish == nil && counts(h.node.Name) && (own == Waiting || own == Running)
-	mayPause := h.jobs[j.index].version.suspend || v.Older != "" || j.soak != ""
+	mayPause := h.jobs[j.index].version.suspend || v.Older != "" || j.soak != "" || !s.window.IsZero()
 	for i, other := range s.hosts {
 		switch since, state := &run.unreachable[i], stateOf(h.known(j, other)); {
 		case !waits || !h.failed[i] || !counts(other.node.Name) || state == NotPlaced:

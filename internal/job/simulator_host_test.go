@@ -252,6 +252,7 @@ func (s *simulation) viewOf(h *simHost, j *simJob) View {
 	version := stored.version
 	v := View{
 		Job: version.object, Scope: version.scope, DaemonSet: j.derived, Waves: j.waves, Revision: "rev", Others: s.others, Finish: stored.finish,
+		Window: s.window.At(h.clock(s.now)),
 		Common: daemonset.Common{
 			Generation: version.generation, Hash: [32]byte{byte(version.hash), byte(version.hash >> 8)}, Roster: s.roster,
 			Stage: daemonset.Stage{Waves: uint(len(j.waves)), Number: stored.stage, Inherited: version.generation > 1},
@@ -329,6 +330,14 @@ func (s *simulation) execute(h *simHost, j *simJob, d Decision) {
 		s.checkInTime(h, h.state[k], d.Record)
 		if d.Record.State.isFinal() && run.ended.IsZero() {
 			run.ended = s.now
+		}
+	}
+	if w := s.window.At(h.clock(s.now)); w.Closed && h.jobs[k].finish == nil {
+		if d.WakeUp.IsZero() || w.Opens.Before(d.WakeUp) {
+			d.WakeUp = w.Opens
+		}
+		if h.state[k].forJob(j.object.UID).State == "" && d.Record.State.isInTurn() && !d.Record.Adopted {
+			s.fail("%s begins its turn outside the window", h.node.Name)
 		}
 	}
 	if h.state[k] = d.Record; d.Save {

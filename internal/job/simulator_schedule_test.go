@@ -2,6 +2,7 @@ package job
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/window"
 )
 
 // This file has the random schedules.
@@ -137,10 +139,22 @@ func (s *simulation) disturb(h *simHost) {
 	}
 }
 
+// simWindow is open in the first half of each hour.
+var simWindow = func() window.Window {
+	var text string
+	for hour := range 24 {
+		text += fmt.Sprintf("%d:00-%[1]d:30 UTC;", hour)
+	}
+	return window.Of(map[string]string{window.Annotation: text})
+}()
+
 // runSchedule runs one random schedule to its end.
 func runSchedule(seed uint64, without mutant, tracing bool) *simulation {
 	s := newSimulation(seed, without, 3+int(seed%3), 1+int(seed/3%3))
 	s.tracing, s.restless = tracing, s.chance(8)
+	if seed%5 == 4 && without == intact {
+		s.window, s.now = simWindow, s.now.Truncate(time.Hour).Add(time.Duration(s.random.Int64N(int64(time.Hour))))
+	}
 	doors := slices.DeleteFunc(slices.Clone(s.hosts), func(h *simHost) bool { return !h.door })
 	for _, h := range s.hosts {
 		s.disturb(h)

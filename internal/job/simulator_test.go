@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/window"
 )
 
 // The simulator runs Plan and the status codec on a few hosts. This file has its model of the fleet: replicated data and the network.
@@ -155,6 +156,7 @@ type simMessage struct {
 }
 
 type simulation struct {
+	window   window.Window // of all Jobs
 	random   *rand.Rand
 	without  mutant
 	now      time.Time

@@ -92,13 +92,13 @@ func (p *planner) rememberedOverdue() []string {
 	return nil
 }
 
-// lostHosts returns the next value of Timers.Lost.
+// lostHosts returns the next value of Timers.Lost. A host that is not in its turn has the whole deadline in each maintenance window.
 func (p *planner) lostHosts(before map[string]time.Time) (lost map[string]time.Time) {
 	room := maxLost - len(before)
 	for i := range p.hosts {
 		h := &p.hosts[i]
 		since, listed := before[h.name]
-		if !p.isLost(h) || !listed && room == 0 {
+		if !p.isLost(h) || p.Window.Closed && !h.state.isInTurn() || !listed && room == 0 {
 			continue
 		}
 		if !listed {

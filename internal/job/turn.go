@@ -16,7 +16,7 @@ func (p *planner) awaitTurn() {
 		r.Stale, p.Save = entry, true // clause 17
 	}
 	own := daemonset.SelfState{Placed: p.placement.ShouldRun, Aside: !p.Common.Stage.Admits(p.wave), Old: true, Unsure: entry <= r.Stale}
-	own.Wants = own.Placed && !own.Aside && !p.yields() && p.mayStart() && p.isConfirmed() && p.doorsAllow()
+	own.Wants = own.Placed && !own.Aside && !p.yields() && p.mayStart() && p.isConfirmed() && p.doorsAllow() && !p.Window.Closed
 	ruling := applyRule(p.newTurn(), own, r.Away)
 	if ruling.Memory.Away != r.Away {
 		r.Away, p.Save = ruling.Memory.Away, true

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/window"
 )
 
 // View is what this host knows about one Job.
@@ -29,6 +30,8 @@ type View struct {
 	Doors []string
 	// Finish is the stored finish of the Job with this uid; nil if there is none.
 	Finish *Finish
+	// Window is the state of the maintenance window by this host's clock. The caller plans again when it changes.
+	Window window.State
 	// Older is the namespace and name of an unfinished Job that reboots and is older (see Compare); "" if there is none.
 	Older string
 }

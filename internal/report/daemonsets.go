@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/window"
 )
 
 // IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
@@ -36,6 +37,11 @@ func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv
 	return appsv1.DaemonSetCondition{}
 }
 
+// IsNote reports whether the state of a rollout is no problem, but needs an explanation.
+func IsNote(state string) bool {
+	return state == daemonset.RolloutHeld || state == daemonset.RolloutWindow || state == daemonset.RolloutNoHosts
+}
+
 // addDaemonSet adds the line and the problems of a daemon set. why may be nil.
 func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	line := DaemonSetLine{
@@ -47,7 +53,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.
 		line.Rollout, line.Desired, line.Updated, line.Available = why.Rollout.State, why.Rollout.Desired, why.Rollout.Updated, why.Rollout.Available
-		if why.Rollout.State == daemonset.RolloutHeld || why.Rollout.State == daemonset.RolloutNoHosts {
+		if IsNote(why.Rollout.State) {
 			line.Message, line.Command = why.Rollout.Message, why.Rollout.Command
 		}
 		s.addWhy(why)
@@ -79,6 +85,8 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 		state, waits = daemonset.RolloutPaused, true
 	case blocked.Reason == daemonset.BlockedByWave:
 		state, waits = daemonset.RolloutHeld, true
+	case blocked.Reason == window.Reason:
+		state, waits = daemonset.RolloutWindow, true
 	case blocked.Status == corev1.ConditionTrue:
 		state, p.Reason, p.Message = daemonset.RolloutBlocked, daemonset.RolloutBlocked, blocked.Message
 	case progress.Reason == "WaitingForDelete":

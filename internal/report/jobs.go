@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/window"
 )
 
 // The Jobs of `picket each` have the label LabelManagedBy with the value ManagedByEach.
@@ -34,7 +35,7 @@ type JobLine struct {
 	Succeeded int32       `json:"succeeded"`
 	Failed    int32       `json:"failed"`
 	Missed    int32       `json:"missed"`
-	// Message and Command are a note, not a problem: the Job is suspended, or waits for a promotion.
+	// Message and Command are a note, not a problem: the Job is suspended, or waits for a promotion or its window.
 	Message string `json:"message,omitempty"`
 	Command string `json:"command,omitempty"`
 }
@@ -50,7 +51,7 @@ func (s *Status) addJob(j *batchv1.Job) {
 		Running: j.Status.Active, Succeeded: j.Status.Succeeded, Failed: j.Status.Failed, Missed: int32(job.MissedHosts(j)),
 	}
 	key, target := j.Namespace+"/"+j.Name, "job/"+j.Name+NamespaceFlag(j.Namespace)
-	if line.Command = resumeCommand(j, state, target); line.Command != "" {
+	if line.Command = resumeCommand(j, state, c.Reason, target); line.Command != "" {
 		line.Message = c.Message
 	}
 	s.Jobs = append(s.Jobs, line)
@@ -73,8 +74,10 @@ func (s *Status) addJob(j *batchv1.Job) {
 }
 
 // resumeCommand returns the command that continues a Job that waits for a user; "" for another Job.
-func resumeCommand(j *batchv1.Job, state, target string) string {
+func resumeCommand(j *batchv1.Job, state, reason, target string) string {
 	switch {
+	case reason == window.Reason:
+		return job.IgnoreWindowCommand(target)
 	case state == job.JobHeld:
 		return "picket rollout promote " + target
 	case state != job.JobSuspended:

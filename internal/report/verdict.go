@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // RolloutError returns why waiting for a rollout is pointless: the update was rolled back, or has halted.
@@ -18,7 +19,7 @@ func RolloutError(ds *appsv1.DaemonSet) error {
 	switch reason, message := BlockedReason(ds); reason {
 	case daemonset.BlockedByStuckHost:
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave:
+	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	}
 	return nil

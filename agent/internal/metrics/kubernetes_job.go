@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/window"
 )
 
 // jobLabels identify a Job. Prometheus reserves the label job.
@@ -39,11 +42,17 @@ var jobFamilies = []family[*batchv1.Job]{
 
 	jobGauge("picket_job_hosts", "Hosts that should run the Job.", job.Desired),
 	jobGauge("picket_job_missed_hosts", "Hosts that did not run the Job, and will not.", job.MissedHosts),
-	jobFamily("picket_job_blocked", "A Job that cannot continue, by reason: HostUnreachable, HostNotReady, OtherReboot or WaveHeld; always 1.", func(j *batchv1.Job, put func(float64, ...string)) {
+	jobFamily("picket_job_blocked", "A Job that cannot continue, by reason: HostUnreachable, HostNotReady, OtherReboot, WaveHeld or WindowClosed; always 1.", func(j *batchv1.Job, put func(float64, ...string)) {
 		if c := jobCondition(j, job.ConditionBlocked); c.Status == corev1.ConditionTrue {
 			put(1, c.Reason)
 		}
 	}, "reason"),
+	jobTime("picket_job_window_opens_timestamp_seconds", windowHelp, func(j *batchv1.Job) *metav1.Time {
+		if opens := window.Of(j.Annotations).At(time.Now()).Opens; !opens.IsZero() {
+			return &metav1.Time{Time: opens}
+		}
+		return nil
+	}),
 }
 
 func collectJobs(out sender, all []*batchv1.Job) {

@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -215,12 +217,18 @@ func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedIm
 // blockedFamily is picket's own, like restartsFamily and unstableFamily.
 var blockedFamily = family[*appsv1.DaemonSet]{
 	"picket_rollout_blocked", "Whether a rollout is blocked, by reason: HostStuck, HostLost, HostUnavailable, HostBehind, CannotMakePod, Paused, " +
-		"RolledBack, WaveHeld or WaveStuck. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
+		"RolledBack, WaveHeld, WaveStuck, CheckFailed, CheckNotPassed or WindowClosed. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		reasons := daemonset.BlockedReasons[:]
 		if ds.Annotations[daemonset.AnnotationWaves] != "" {
 			reasons = slices.Concat(reasons, daemonset.WaveReasons[:])
+		}
+		if ds.Annotations[wavecheck.Annotation] != "" {
+			reasons = slices.Concat(reasons, []string{wavecheck.ReasonFailed, wavecheck.ReasonNotPassed})
+		}
+		if ds.Annotations[window.Annotation] != "" {
+			reasons = slices.Concat(reasons, []string{window.Reason})
 		}
 		if ds.Annotations[daemonset.AnnotationOnFailure] == "Rollback" || revisionmeta.HasFailed(ds) {
 			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, revisionmeta.ReasonRolledBack)

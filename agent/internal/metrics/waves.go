@@ -1,15 +1,23 @@
 package metrics
 
 import (
+	"cmp"
+	"strconv"
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
+	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // Wave is the wave of a DaemonSet's update that is open or comes next.
 type Wave struct {
 	Namespace, DaemonSet string
 	daemonset.Position
+	Check *wavecheck.Round // nil if the wave has no check
 }
 
 // maxAwaitedHosts limits the series of picket_rollout_wave_waits_for for each DaemonSet.
@@ -49,5 +57,26 @@ var waveFamilies = []family[Wave]{
 				put(1, w.Namespace, w.DaemonSet, host)
 			}
 		},
+	},
+	{
+		"picket_rollout_check_value", "Last value of picket.io/wave-check for a host of the open wave; NaN if there is none. Only doors have it.",
+		prometheus.GaugeValue, []string{"namespace", "daemonset", "host"},
+		func(w Wave, put func(float64, ...string)) {
+			for _, h := range cmp.Or(w.Check, &wavecheck.Round{}).Hosts {
+				value, _ := strconv.ParseFloat(cmp.Or(h.Value, "NaN"), 64)
+				put(value, w.Namespace, w.DaemonSet, h.Host)
+			}
+		},
+	},
+}
+
+const windowHelp = "Unix time at which the maintenance window opens; absent unless it is closed."
+
+var windowFamily = family[*appsv1.DaemonSet]{
+	"picket_rollout_window_opens_timestamp_seconds", windowHelp + fleetWide, prometheus.GaugeValue, daemonSetLabels,
+	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
+		if opens := window.Of(ds.Annotations).At(time.Now()).Opens; !opens.IsZero() {
+			put(float64(opens.Unix()), ds.Namespace, ds.Name)
+		}
 	},
 }

@@ -151,13 +151,24 @@ export function daemonSetView(main, namespace, name) {
       ], [namespace]),
       r.command && command(r.command),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
+      why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, `Window: ${why.window.message}`),
       why.waves?.length > 0 && h("section", {}, h("h2", {}, "Waves"), waveTable(why.waves)),
+      why.check && checkResults(why.check),
       h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, overrides, namespace, key) : groupTable(groups)),
       revisionList(revisions, revisions.length > 1 && act("undo", "Undo")),
       events(happened),
       yaml("daemonset", namespace, name),
     ];
   }, seen);
+}
+
+/**
+ * checkResults shows the last values of a wave's check.
+ * @param {{message: string, hosts?: {host: string, outcome: string, value?: string, message?: string}[]}} check
+ */
+function checkResults({ message, hosts }) {
+  return h("section", {}, h("h2", {}, "Check"), h("p", {}, message),
+    hosts && table(["Host", "Result", "Value", "Message"], hosts.map((r) => ({ cells: [r.host, r.outcome, r.value, r.message] }))));
 }
 
 export function waveTable(all, counted = ["Updated", "Available"]) {

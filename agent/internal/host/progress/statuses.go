@@ -98,7 +98,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
 	}
 	status, at := daemonset.SumWith(d.Object, statuses, rest)
-	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at)
+	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	if doubts := d.DoubtsOf(statuses); doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
 		d.Object.Status, d.Doubts = status, doubts
 		m.specs.PublishDaemonSet(d)

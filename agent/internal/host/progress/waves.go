@@ -1,6 +1,8 @@
 package progress
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -11,13 +13,14 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {
 	s := daemonset.Stage{Waves: uint(len(d.Waves))}
 	if o, ok := m.Store.Get(objects.StageKey(name)); s.Waves > 0 && ok {
 		stored := objects.Stage(o.Version)
-		s.Number, s.Stored = stored.Number(d.PlanOf()), stored.Identity()
+		s.Number, s.Failed, s.Stored = stored.Number(d.PlanOf()), stored.HasFailed(d.PlanOf()), stored.Identity()
 		s.Inherited = s.Number > 0 && !objects.Exclusion(stored).IsFrom(d.Common)
 	}
 	return s
@@ -32,9 +35,11 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 	return daemonset.WaveOf(d.Waves, n.GetLabels())
 }
 
-// CourseOf returns the waves of a DaemonSet's update, and its stage.
+// CourseOf returns the waves of a DaemonSet's update, its stage and its gates.
 func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
-	return daemonset.WaveProgress{Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried}
+	return daemonset.WaveProgress{
+		Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
+	}
 }
 
 // HostsWithoutWaves lists the reachable hosts whose release does not support waves; "" if there are none. They block updates in waves,
@@ -66,10 +71,10 @@ func (m *Manager) ApplyStage(name types.NamespacedName) {
 // wavePositions has the positions of the current updates in waves. Scrapes read it without waiting for the loop.
 type wavePositions struct {
 	mu  sync.Mutex
-	all map[types.NamespacedName]daemonset.Position
+	all map[types.NamespacedName]metrics.Wave
 }
 
-func (w *wavePositions) Set(name types.NamespacedName, at daemonset.Position) {
+func (w *wavePositions) Set(name types.NamespacedName, at daemonset.Position, check *wavecheck.Round) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if at.Wave == 0 {
@@ -77,16 +82,13 @@ func (w *wavePositions) Set(name types.NamespacedName, at daemonset.Position) {
 		return
 	}
 	if w.all == nil {
-		w.all = map[types.NamespacedName]daemonset.Position{}
+		w.all = map[types.NamespacedName]metrics.Wave{}
 	}
-	w.all[name] = at
+	w.all[name] = metrics.Wave{Namespace: name.Namespace, DaemonSet: name.Name, Position: at, Check: check}
 }
 
-func (w *wavePositions) List() (waves []metrics.Wave) {
+func (w *wavePositions) List() []metrics.Wave {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for name, at := range w.all {
-		waves = append(waves, metrics.Wave{Namespace: name.Namespace, DaemonSet: name.Name, Position: at})
-	}
-	return waves
+	return slices.Collect(maps.Values(w.all))
 }

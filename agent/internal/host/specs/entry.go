@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/internal/window"
 )
 
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
@@ -35,6 +36,7 @@ type Entry struct {
 	sender          statusSender
 	variants        variants
 	tentative       tentative
+	window          window.Window
 
 	// Written by package rollout:
 	Memory         state.Memory
@@ -44,7 +46,8 @@ type Entry struct {
 	OwnStatus      daemonset.Status // this host's status, as last decided
 	Failed         FailedStart
 	Probe          runtimeProbe
-	Stage          stageCheck        // package progress calls Record
+	Stage          stageCheck // package progress calls Record
+	Check          WaveCheck
 	LoadedVersion  daemonset.Version // the version when the agent started
 	ReturnedSince  time.Time         // since when excluded hosts are back; zero if there are none
 	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not
@@ -82,11 +85,13 @@ func (d *Entry) SetObject(object *appsv1.DaemonSet, revisions []*appsv1.Controll
 		object.Status = d.Object.Status
 	}
 	d.Object, d.Revisions, d.ShownGeneration, d.ChangedAt, d.Known = object, revisions, generation, now, true
+	d.window = window.Of(object.Annotations)
 	d.dirty, d.ViewStale, d.ClassesStale, d.ContentsMissingReported, d.variants = true, true, true, false, variants{}
 }
 
 // SetDeleted records that the DaemonSet was deleted.
 func (d *Entry) SetDeleted() {
+	d.window = window.Window{}
 	d.Object, d.Revisions, d.Job, d.Known, d.dirty, d.ClassesStale = nil, nil, nil, true, true, true
 }
 
@@ -180,7 +185,7 @@ func (d *Entry) WakeUpBy(t time.Time) {
 	}
 }
 
-// PlanOf identifies the current revision of a DaemonSet, with its waves.
+// PlanOf identifies the current revision of a DaemonSet, with its waves and their check.
 func (d *Entry) PlanOf() objects.Plan {
-	return objects.NewPlan(d.Object.UID, CurrentRevision(d.Revisions), d.RestartConfig(), d.Object.Annotations[daemonset.AnnotationWaves])
+	return objects.NewPlan(d.Object.UID, CurrentRevision(d.Revisions), d.RestartConfig(), d.Object.Annotations[daemonset.AnnotationWaves]+d.CheckQuery())
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/window"
 )
 
 // kubectl and Helm judge an update by the counts and the observed generation alone. This file keeps these fields of a published DaemonSet
@@ -88,5 +89,5 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 }
 
 func isFault(blocked appsv1.DaemonSetCondition) bool {
-	return blocked.Status == corev1.ConditionTrue && blocked.Reason != daemonset.BlockedByWave && blocked.Reason != daemonset.BlockedByPause
+	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, window.Reason}, blocked.Reason)
 }

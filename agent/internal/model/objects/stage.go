@@ -17,6 +17,7 @@ import (
 //
 //	generation: the DaemonSet's; hash: the first 16 bytes of the DaemonSet's | daemonset.Common.Changes 4 | epoch 2 | number 2 | plan 8
 //
+// The highest bit of the number is set if the wave has failed its check, so that a failure wins over a concurrent end of the wave.
 // The epoch is incremented when a stage must replace a higher stage that belongs to a lost write, or whose signature is refused.
 type Stage cluster.Version
 
@@ -24,12 +25,14 @@ const (
 	stageKind  = "Stage"
 	stageEpoch = excludedFrom
 	stagePlan  = stageEpoch + 4
+	bitFailed  = 0x8000
 )
 
 // Plan identifies the revision, the config and the waves of an update.
 type Plan [8]byte
 
-// NewPlan returns the plan of a revision. waves is the value of daemonset.AnnotationWaves, config is daemonset.View.Config.
+// NewPlan returns the plan of a revision. waves is the value of daemonset.AnnotationWaves, followed by the query of their check;
+// config is daemonset.View.Config.
 func NewPlan(ds types.UID, revision, config, waves string) Plan {
 	sum := sha256.Sum256([]byte(strings.Join([]string{string(ds), revision, config, waves}, "\x00")))
 	return Plan(sum[:8])
@@ -62,6 +65,11 @@ func NewStage(c daemonset.Common, plan Plan, number uint, stored Stage) (s Stage
 	return s, cluster.Version(s).Compare(cluster.Version(stored)) > 0
 }
 
+// NewFailedStage is NewStage for a wave that has failed its check.
+func NewFailedStage(c daemonset.Common, plan Plan, number uint, stored Stage) (s Stage, ok bool) {
+	return NewStage(c, plan, number|bitFailed, stored)
+}
+
 // Renewed returns the same stage with the next epoch, which replaces s.
 func (s Stage) Renewed() Stage {
 	binary.BigEndian.PutUint16(s.Hash[stageEpoch:], binary.BigEndian.Uint16(s.Hash[stageEpoch:])+1)
@@ -73,7 +81,12 @@ func (s Stage) Write(ds types.NamespacedName) cluster.Write {
 }
 
 // Number returns the number of the stage, or 0 if the stage belongs to another plan: the update has then not begun.
-func (s Stage) Number(plan Plan) uint {
+func (s Stage) Number(plan Plan) uint { return s.numberBits(plan) &^ bitFailed }
+
+// HasFailed reports whether the wave of the stage has failed its check.
+func (s Stage) HasFailed(plan Plan) bool { return s.numberBits(plan)&bitFailed != 0 }
+
+func (s Stage) numberBits(plan Plan) uint {
 	if Plan(s.Hash[stagePlan:]) != plan {
 		return 0
 	}

@@ -14,14 +14,16 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses
 // from a ServiceCIDR or ClusterCIDR, and hosts would not run a Job, would apply the pod's restart policy to all containers, or would
 // run a template without its overrides.
 func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
-	if fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		return m.checkRebootChecks(ref, object)
+	if err := m.checkGates(ref, object); err != nil || fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+		return err
 	}
 	var subject string
 	switch ds, ok := object.(*appsv1.DaemonSet); {
@@ -40,13 +42,19 @@ func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 	return m.errUnfinished(ref, subject)
 }
 
-// checkRebootChecks rejects a Job with checks that a host of an earlier release would reboot without.
-func (m *Manager) checkRebootChecks(ref manifest.Ref, object manifest.Object) error {
-	if ref.Kind != manifest.KindJob || fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+// checkGates rejects the annotations without which a host of an earlier release would update or reboot. An older door stores any annotation,
+// so a value that is already stored may stay.
+func (m *Manager) checkGates(ref manifest.Ref, object manifest.Object) error {
+	if _, ok := manifest.Workload(object); !ok || fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
 		return nil
 	}
-	for _, key := range job.RebootChecks {
-		if _, given := object.GetAnnotations()[key]; given {
+	keys := []string{window.Annotation, wavecheck.Annotation}
+	if ref.Kind == manifest.KindJob {
+		keys = append(keys, job.RebootChecks...)
+	}
+	stored, exists := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
+	for _, key := range keys {
+		if value, given := object.GetAnnotations()[key]; given && (!exists || stored.GetAnnotations()[key] != value) {
 			return m.errUnfinished(ref, fmt.Sprintf("the annotation %s cannot be used, because ", key))
 		}
 	}

@@ -80,7 +80,7 @@ func (r *run) view() job.View {
 	m.progress.RefreshView(r.name, r.Entry)
 	v := job.View{
 		Job: r.Job.Object, Scope: r.Job.Scope, Finish: r.Job.Finish, Older: m.reboots.olderThan(r),
-		DaemonSet: r.Object, Waves: r.Waves, Revision: specs.CurrentRevision(r.Revisions), Common: r.Common,
+		DaemonSet: r.Object, Waves: r.Waves, Revision: specs.CurrentRevision(r.Revisions), Common: r.Common, Window: r.Window(m.Now()),
 	}
 	v.Others, _ = m.progress.PeersOf(r.Entry)
 	for _, door := range m.hosts.Doors {
@@ -139,6 +139,7 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 		m.rollout.BumpRosterEntry(r.Entry, now)
 	}
 	m.rollout.AdvanceStage(r.name, r.Entry, decision.Stage, now)
+	r.FollowWindow(now)
 	r.conclude(decision, now)
 }
 

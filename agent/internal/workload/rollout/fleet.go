@@ -35,7 +35,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	v.Fallback = daemonset.Fallback(d.Revisions)
 	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
 	v.Generation, v.Revision, v.Received = d.Object.Generation, specs.CurrentRevision(d.Revisions), d.ChangedAt
-	v.Config, v.Common, v.Digest = d.RestartConfig(), d.Common, d.Digest
+	v.Config, v.Common, v.Digest, v.Window = d.RestartConfig(), d.Common, d.Digest, d.Window(m.Now())
 	return v
 }
 

@@ -172,7 +172,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	}
 	m.excludeHosts(name, d, decision.Exclude)
 	m.liftExclusions(name, d, decision.Returned, now)
-	m.AdvanceStage(name, d, decision.Stage, now)
+	m.AdvanceStage(name, d, m.checkWave(ctx, name, d, decision.Stage, now), now)
+	d.FollowWindow(now)
 	if d.Tentative(now) == nil {
 		m.tags.ResolveImages(ctx, name, d, now)
 	}

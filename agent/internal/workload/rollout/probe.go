@@ -17,9 +17,10 @@ const (
 	probeTimeout  = 10 * time.Second
 )
 
-// needsProbe reports whether the host has a next pod and its wave is open. At other times no host waits for its containerd.
+// needsProbe reports whether the host has a next pod and its wave and the window are open. At other times no host waits for its containerd.
 func (m *Manager) needsProbe(name types.NamespacedName, d *specs.Entry) bool {
-	return d.Object != nil && d.OwnStatus.HasPod && !d.OwnStatus.Updated && d.OwnStatus.Code != daemonset.CodeWave && len(m.localPods.Pods.Observed(name).Warm) > 0
+	return d.Object != nil && d.OwnStatus.HasPod && !d.OwnStatus.Updated && d.OwnStatus.Code != daemonset.CodeWave &&
+		!d.Window(m.Now()).Holds(d.OwnStatus.Revision) && len(m.localPods.Pods.Observed(name).Warm) > 0
 }
 
 // startProbe probes containerd in the background for as long as that is needed. It is called in the loop.

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/internal/store/registry"
+	"github.com/picketd/picket/agent/internal/workload/promql"
 )
 
 // Manager plans the DaemonSets that are due. Its methods run in the agent's loop.
@@ -27,6 +28,7 @@ type Manager struct {
 	conflicts *conflicts.Manager
 	tags      *tags.Manager
 
+	Prometheus   promql.Client            // for the checks of waves
 	ObservePlan  func(took time.Duration) // called after each plan of a DaemonSet, for metrics
 	initialEntry uint64                   // this host's entry in the roster when the agent started; 0 is none
 	bumps        uint64                   // how often rolling updates have bumped that entry since then

@@ -64,7 +64,7 @@ func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Ob
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))
 	plan, stored := d.PlanOf(), objects.Stage(before.Version)
-	if exists && stored.Number(plan) >= number {
+	if exists && (stored.Number(plan) >= number || stored.HasFailed(plan) && !d.Common.Stage.Failed) {
 		return nil // another door was faster, and the loop is about to apply its write
 	}
 	stage, ok := objects.NewStage(d.Common, plan, number, stored)

@@ -98,7 +98,7 @@ func (p placement) String() string {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}
 	}
-	return text
+	return text + p.formatGates()
 }
 
 // String returns "canary=true: 3 hosts (host-01, host-02, host-03), until picket rollout promote".

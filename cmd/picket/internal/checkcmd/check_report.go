@@ -7,6 +7,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // checkReport is the result of `picket check`, and the schema of its -o json and yaml.
@@ -48,6 +50,9 @@ type placement struct {
 	Others []excludedHosts `json:"others,omitempty"`
 	// Waves are the groups of hosts in update order; empty without the annotation picket.io/waves.
 	Waves []checkedWave `json:"waves,omitempty"`
+	// Window is the state of picket.io/window. Check has the results of picket.io/wave-check for the current pods.
+	Window *window.State    `json:"window,omitempty"`
+	Check  *wavecheck.Round `json:"check,omitempty"`
 	// Overrides groups Hosts by their override; empty without the annotation picket.io/overrides.
 	Overrides []checkedOverride `json:"overrides,omitempty"`
 }

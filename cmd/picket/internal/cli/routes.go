@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // This file has the requests for picket's own routes.
@@ -163,6 +164,12 @@ func DecodeWhy(answer []byte, err error) (*daemonset.Why, error) {
 		return nil, fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return &why, nil
+}
+
+// RunWaveCheck returns the results of a query for the current pods of a DaemonSet.
+func RunWaveCheck(ctx context.Context, client rest.Interface, name types.NamespacedName, query string) (round wavecheck.Round, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.DaemonSetCheck.Path(name.Namespace, name.Name)).Param("query", query).Do(ctx), &round)
+	return round, err
 }
 
 // FetchJobReport returns the state of a Job on each of its hosts.

@@ -1,12 +1,14 @@
 package kubectlcmd
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 	"k8s.io/kubectl/pkg/scheme"
@@ -15,12 +17,22 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/window"
 )
 
 // PauseDaemonSets makes kubectl's rollout pause and resume, which support only Deployments, work on DaemonSets. The flags and
 // messages stay kubectl's.
 func PauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
-	polymorphichelpers.ObjectPauserFn, polymorphichelpers.ObjectResumerFn = pauseObject, resumeObject
+	ignoreWindow := cli.MustFind(root, "rollout", "resume").Flags().Bool("ignore-window", false,
+		"If true, also let the current revision roll out while its maintenance window is closed.")
+	polymorphichelpers.ObjectPauserFn = pauseObject
+	polymorphichelpers.ObjectResumerFn = func(obj runtime.Object) ([]byte, error) {
+		if ds, ok := obj.(*appsv1.DaemonSet); ok && *ignoreWindow {
+			return resumeOutsideWindow(f, ds)
+		}
+		return resumeObject(obj)
+	}
 	texts := map[string]struct{ short, long, example string }{
 		"pause": {"Pause the rollout of a DaemonSet", `
 			Pause the rollout of a DaemonSet.
@@ -32,7 +44,10 @@ func PauseDaemonSets(root *cobra.Command, f cmdutil.Factory) {
 		"resume": {"Resume a paused rollout", `
 			Resume the paused rollout of a DaemonSet.`, `
 			# Resume the rollout of the DaemonSet web
-			picket rollout resume daemonset/web`},
+			picket rollout resume daemonset/web
+
+			# Roll out an urgent fix before the maintenance window opens
+			picket rollout resume daemonset/web --ignore-window`},
 	}
 	for name, text := range texts {
 		c := cli.MustFind(root, "rollout", name)
@@ -60,10 +75,26 @@ func resumeObject(obj runtime.Object) ([]byte, error) {
 	switch {
 	case !ok:
 		return nil, errors.New("resuming is not supported")
+	case !daemonset.Paused(ds) && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == window.Reason:
+		return nil, errors.New("is not paused, but waits for its maintenance window; to start now, add --ignore-window")
 	case !daemonset.Paused(ds):
 		return nil, errors.New("is not paused")
 	}
 	delete(ds.Annotations, daemonset.AnnotationPaused)
+	return encodeDaemonSet(ds)
+}
+
+// resumeOutsideWindow also returns the object with the annotation that lifts the window for the current update.
+func resumeOutsideWindow(f cmdutil.Factory, ds *appsv1.DaemonSet) ([]byte, error) {
+	why, err := cli.FetchWhy(context.Background(), f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+	switch {
+	case err != nil:
+		return nil, err
+	case why.Window.Update == "":
+		return nil, errors.New("has no maintenance window")
+	}
+	delete(ds.Annotations, daemonset.AnnotationPaused)
+	metav1.SetMetaDataAnnotation(&ds.ObjectMeta, window.AnnotationIgnore, why.Window.Update)
 	return encodeDaemonSet(ds)
 }
 

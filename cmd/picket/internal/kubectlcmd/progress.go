@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/window"
 )
 
 // kubectlViewer is kubectl's original StatusViewerFn.
@@ -53,13 +54,13 @@ type progressViewer struct {
 	final   chan struct{} // closed to request the last refresh
 	done    chan struct{} // closed when refreshLoop has returned
 
-	heldMessage  string // the last status, if the rollout waits for a promotion
+	heldMessage  string // the last status, if the rollout waits for a promotion or its window
 	lastText     string
 	lastObserved appsv1.DaemonSet
 }
 
 // Status returns kubectl's text, or "" if the text has not changed. For a stalled rollout it returns an error, worded like kubectl's for a
-// Deployment. A rollout that waits for a promotion counts as done.
+// Deployment. A rollout that waits for a promotion or its window counts as done.
 func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (string, bool, error) {
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
@@ -79,10 +80,11 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	return cli.EscapeControls(text), done, err
 }
 
-// heldMessage returns a message if the rollout waits for a promotion, and "" otherwise. A wave that runs a fallback image is not done.
+// heldMessage returns a message if the rollout waits for a promotion or its window, and "" otherwise. A wave that runs a fallback image
+// is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
 	reason, message := report.BlockedReason(ds)
-	if reason != daemonset.BlockedByWave || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+	if reason != daemonset.BlockedByWave && reason != window.Reason || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
 	s := ds.Status

@@ -27,6 +27,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/window"
 )
 
 // jobResults maps the values of wait's --for that a finished Job either meets or can never meet.
@@ -147,21 +148,24 @@ func whyJob(j *batchv1.Job) string {
 
 // adviseOnJob returns what a user should know after applying a Job, or "". waits is the value of --wait.
 func adviseOnJob(j *batchv1.Job, waits bool) string {
+	w := window.Of(j.Annotations).At(time.Now())
 	switch state, _ := job.StateOf(j); {
 	case manifest.IsJobFinished(j):
 		return fmt.Sprintf("job.batch/%s has already finished (%s), and does not run again. To run it again, first run: picket delete job %s\n",
 			j.Name, state, j.Name+report.NamespaceFlag(j.Namespace))
 	case job.OptionsOf(j).Suspended:
 		return fmt.Sprintf("job.batch/%s is suspended, so no host starts it\n", j.Name)
+	case w.Closed:
+		return fmt.Sprintf("job.batch/%s is waiting: %s\n", j.Name, w.Message)
 	case waits:
 		return ""
 	}
 	return fmt.Sprintf("To follow job.batch/%s, run: %s\n", j.Name, whyJob(j))
 }
 
-// awaitAppliedJob waits until a Job is complete, unless it is suspended. A timeout of zero means no limit.
+// awaitAppliedJob waits until a Job is complete, unless it is suspended or its window is closed. A timeout of zero means no limit.
 func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, errOut io.Writer, j *batchv1.Job, timeout time.Duration) error {
-	if job.OptionsOf(j).Suspended && !manifest.IsJobFinished(j) {
+	if (job.OptionsOf(j).Suspended || window.Of(j.Annotations).At(time.Now()).Closed) && !manifest.IsJobFinished(j) {
 		return nil
 	}
 	ctx, cancel := watchtools.ContextWithOptionalTimeout(ctx, timeout)

@@ -29,6 +29,15 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	for _, i := range why.Images {
 		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
 	}
+	if why.Window.Message != "" && why.Rollout.State != daemonset.RolloutWindow {
+		text += "Window: " + why.Window.Message + "\n"
+	}
+	if c := why.Check; c != nil {
+		text += "Check: " + c.Message + "\n"
+		for _, h := range c.Hosts {
+			text += "  " + h.String() + "\n"
+		}
+	}
 	if _, err := fmt.Fprint(out, text, "\n"); err != nil {
 		return err
 	}

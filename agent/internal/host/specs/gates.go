@@ -1,0 +1,98 @@
+package specs
+
+import (
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
+)
+
+// This file has the two gates that withhold turns: the maintenance window, and the check of a wave.
+
+// clockCheck is how often a host that waits looks at its window, because timers do not follow a step of the clock.
+const clockCheck = time.Minute
+
+// Window returns the state of the maintenance window for the current update.
+func (d *Entry) Window(now time.Time) window.State {
+	if d.window.IsZero() || d.Job != nil {
+		return d.window.At(now)
+	}
+	s, update := d.window.At(now), CurrentRevision(d.Revisions)
+	if config := d.RestartConfig(); config != "" {
+		update += "-" + config
+	}
+	if d.Object.Annotations[window.AnnotationIgnore] == update {
+		s = window.State{Message: "the maintenance window is ignored for this revision"}
+	}
+	s.Update, s.Undone = update, d.undoneRevisions()
+	return s
+}
+
+// undoneRevisions returns the revisions from which the current revision is a step back: all of them if it has run on all hosts before, and
+// otherwise those that were created after it.
+func (d *Entry) undoneRevisions() (undone []string) {
+	earlier, ran := daemonset.Earlier(d.Object, d.Revisions)
+	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
+	for i, hash := range earlier {
+		if ran || hash == failed || d.Revisions[i].CreationTimestamp.After(d.Revisions[len(earlier)].CreationTimestamp.Time) {
+			undone = append(undone, hash)
+		}
+	}
+	return undone
+}
+
+// FollowWindow schedules a plan for when the window may have opened or closed.
+func (d *Entry) FollowWindow(now time.Time) {
+	if d.window.IsZero() || !d.IsPending() {
+		return
+	}
+	d.StatusStale = true
+	d.WakeUpBy(now.Add(clockCheck))
+	if opens := d.Window(now).Opens; !opens.IsZero() {
+		d.WakeUpBy(now.Add(opens.Sub(now)))
+	}
+}
+
+// WaveCheck is a door's state of the check of the open wave. It is not saved: a restarted door counts failures again.
+type WaveCheck struct {
+	Plan     objects.Plan
+	Stage    uint
+	Round    wavecheck.Round // the last one; zero if there was none
+	Failures int             // consecutive rounds that blame the revision
+	Soaked   time.Time       // since when only the check keeps the wave from ending; zero if that is not so
+	Running  bool
+}
+
+// CheckQuery returns the query that waves must pass, or "". An earlier release would end waves without it.
+func (d *Entry) CheckQuery() string {
+	if !fleetlevel.Level8.EnabledAt(d.Common.Level) {
+		return ""
+	}
+	return d.Object.Annotations[wavecheck.Annotation]
+}
+
+// CheckedWave returns the open wave if it must pass the check, or 0. A rollback is never checked.
+func (d *Entry) CheckedWave() uint {
+	number := d.Common.Stage.Number
+	if d.CheckQuery() == "" || number%2 == 0 || int(number/2) >= len(d.Waves) || daemonset.RolledBackFrom(d.Object, d.Revisions) != "" {
+		return 0
+	}
+	if w := d.Waves[number/2]; !w.Hold && w.Soak == 0 {
+		return 0
+	}
+	return number/2 + 1
+}
+
+// LastCheck returns this host's last round for the open wave; nil if the wave has no check.
+func (d *Entry) LastCheck() *wavecheck.Round {
+	switch c := d.Check; {
+	case d.CheckedWave() == 0:
+		return nil
+	case c.Plan == d.PlanOf() && c.Stage == d.Common.Stage.Number && !c.Round.At.IsZero():
+		return &c.Round
+	}
+	return &wavecheck.Round{Outcome: wavecheck.Unknown, Message: "this host has no result of the check, which doors run on the updated hosts"}
+}

@@ -1,0 +1,196 @@
+package agent
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
+)
+
+const checkQuery = `healthy{node="$(NODE)"}`
+
+// servePrometheus answers checkQuery in virtual time, and returns its URL. value returns a host's sample, "" for none, or an HTTP status.
+// TestRealWaveCheck in test/e2e uses a real Prometheus.
+func (f *testFleet) servePrometheus(value func(host string) string) string {
+	machine, node := f.net.Host("prometheus"), regexp.MustCompile(`node="(.*)"`)
+	listener, err := machine.Listen(9090)
+	mustSucceed(f.t, err)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		sample := value(node.FindStringSubmatch(r.FormValue("query"))[1])
+		if sample == "503" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		if sample != "" {
+			sample = fmt.Sprintf(`{"metric": {}, "value": [1, %q]}`, sample)
+		}
+		fmt.Fprintf(w, `{"status": "success", "data": {"resultType": "vector", "result": [%s]}}`, sample)
+	})}
+	go func() { _ = server.Serve(listener) }()
+	f.t.Cleanup(func() { _ = server.Close() })
+	return fmt.Sprintf("http://%s:9090", machine.Addr())
+}
+
+// checkedFleet has two doors and a plain host, which is the canary.
+type checkedFleet struct {
+	*jobFleet
+	door, canary *fleetHost
+	samples      atomic.Pointer[[2]string] // of the canary, and of the other hosts
+	queries      atomic.Int32
+}
+
+func withChecks(t *testing.T, test func(t *testing.T, f *checkedFleet)) {
+	t.Helper()
+	withJobs(t, 2, 1, func(t *testing.T, jobs *jobFleet) {
+		f := &checkedFleet{jobFleet: jobs, door: jobs.hosts[0], canary: jobs.hosts[2]}
+		f.report("1", "1")
+		url := f.servePrometheus(func(host string) string {
+			if f.queries.Add(1); host == "host-03" {
+				return f.samples.Load()[0]
+			}
+			return f.samples.Load()[1]
+		})
+		for _, h := range f.hosts[:2] {
+			h.cfg.Prometheus.URL = url
+			h.kill()
+			h.boot()
+		}
+		f.runWeb(3)
+		test(t, f)
+	})
+}
+
+func (f *checkedFleet) report(canary, others string) { f.samples.Store(&[2]string{canary, others}) }
+
+func (f *checkedFleet) update(image, soak, more string) {
+	f.door.apply(webUpdating(image, "1", fmt.Sprintf(`picket.io/waves: "kubernetes.io/hostname=host-03", picket.io/wave-soak: %s, %s: '%s', %s`,
+		soak, wavecheck.Annotation, checkQuery, more)))
+}
+
+// expectStay checks that the update is still at the canary after some time, and why.
+func (f *checkedFleet) expectStay(period time.Duration, reason, text string) {
+	f.t.Helper()
+	time.Sleep(period)
+	if !f.canary.runs("busybox:2") || !f.door.runs("busybox:1") || !f.hosts[1].runs("busybox:1") {
+		f.t.Fatalf("the update is not at the canary: %s", f.door.why().Rollout.Message)
+	}
+	if got, _ := report.BlockedReason(f.door.daemonSet("web")); got != reason || !strings.Contains(f.door.why().Rollout.Message, text) {
+		f.t.Fatalf("the rollout is blocked by %q: %s; want %q with %q", got, f.door.why().Rollout.Message, reason, text)
+	}
+}
+
+const rollsBack = "picket.io/on-failure: Rollback"
+
+func TestFailedCheckRollsBack(t *testing.T) {
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		before := f.containerIDs()[:2]
+		f.report("0", "1")
+		f.update("busybox:2", "4m", rollsBack)
+		f.expectStay(170*time.Second, "", "the check fails on host-03") // failures count only in the second half
+		if !strings.Contains(f.door.get("/metrics"), `picket_rollout_check_value{daemonset="web",host="host-03",namespace="default"} 0`) {
+			t.Error("the metrics lack the value")
+		}
+		f.rollsOut(time.Minute, "busybox:1", 1) // although the check still fails
+		if !slices.Equal(f.containerIDs()[:2], before) || report.RolloutError(f.door.daemonSet("web")) == nil {
+			t.Errorf("other hosts were restarted, or the failure is not reported: %s", f.door.why().Rollout.Message)
+		}
+
+		f.report("1", "1")
+		f.update("busybox:3", "20s", rollsBack)
+		if took, _ := f.rollsOut(30*time.Second, "busybox:3", 1); took < 20*time.Second {
+			t.Errorf("the update took %s, which is less than the soak time", took)
+		}
+		queries := f.queries.Load()
+		if time.Sleep(2 * time.Minute); f.queries.Load() != queries {
+			t.Error("doors query Prometheus outside an update")
+		}
+	})
+}
+
+func TestCheckWithoutAResult(t *testing.T) {
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		f.update("busybox:2", "10s", rollsBack)
+		time.Sleep(5 * time.Second) // a result from before the end of the soak time is not enough
+		for _, tt := range [][3]string{
+			{"503", "503", "cannot query http://"},
+			{"", "1", "no result on host-03: no data"},
+			{"NaN", "1", "the value is NaN"},
+			{"0", "0", "also on hosts that are not updated"},
+		} {
+			f.report(tt[0], tt[1])
+			f.expectStay(4*wavecheck.Interval, wavecheck.ReasonNotPassed, tt[2])
+			if f.door.fleetStatus().OK || f.canary.fleetStatus().OK {
+				t.Errorf("picket status reports no problem with %q", tt)
+			}
+		}
+		f.report("1", "1")
+		f.rollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+func TestFailedCheckHalts(t *testing.T) {
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		f.update("busybox:2", "Hold", "")
+		f.expectStay(time.Minute, daemonset.BlockedByWave, "the check passes on host-03")
+		f.report("0", "1")
+		f.expectStay(6*time.Minute, wavecheck.ReasonFailed, "has failed its check")
+
+		f.report("1", "1")
+		f.door.powerCut()
+		f.door.boot()
+		f.expectStay(2*time.Minute, wavecheck.ReasonFailed, "has failed its check") // the verdict is stored
+		if why := f.canary.why(); !strings.Contains(why.PromotionWarning(), "has not passed its check") || !strings.Contains(why.Rollout.Command, "undo") {
+			t.Errorf("the warning is %q, and the command %q", why.PromotionWarning(), why.Rollout.Command)
+		}
+		_, err := f.door.promote(false)
+		mustSucceed(t, err)
+		f.rollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+func TestCorrectedQueryEndsTheFailure(t *testing.T) {
+	withChecks(t, func(_ *testing.T, f *checkedFleet) {
+		f.report("0", "1")
+		f.update("busybox:2", "2s", "")
+		f.expectStay(2*time.Minute, wavecheck.ReasonFailed, "the check fails on host-03")
+		f.report("1", "1")
+		f.door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[wavecheck.Annotation] += " > bool 0" })
+		f.rollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+func TestFailedCheckRollsBackOutsideTheWindow(t *testing.T) {
+	withChecks(t, func(_ *testing.T, f *checkedFleet) {
+		text, opens := windowIn(0, time.Minute)
+		f.report("0", "1")
+		f.update("busybox:2", "2m", fmt.Sprintf("%s, %s: %q", rollsBack, window.Annotation, text))
+		f.expectStay(time.Until(opens)+70*time.Second, "", "the check fails")
+		f.rollsOut(2*time.Minute, "busybox:1", 1)
+	})
+}
+
+func TestGatesNeedAFinishedUpgrade(t *testing.T) {
+	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+		h := f.hosts[0]
+		for key, value := range map[string]string{window.Annotation: "Mon 09:00-10:00 UTC", wavecheck.Annotation: checkQuery} {
+			ds := h.objects(webUpdating("busybox:1", "1", fmt.Sprintf("%s: '%s'", key, value)))[0]
+			_, err := h.write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, Create: true})
+			if err == nil || !strings.Contains(err.Error(), key+" cannot be used") {
+				t.Errorf("%s: got %v", key, err)
+			}
+		}
+	})
+}

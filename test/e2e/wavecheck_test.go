@@ -1,0 +1,120 @@
+//go:build realhost
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
+)
+
+// checkedDaemon is always Ready. It serves a counter of errors, which rises if VERSION is bad.
+const checkedDaemon = `apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: shipper
+  annotations:
+    picket.io/waves: kubernetes.io/hostname=host-03
+    picket.io/wave-soak: 12s
+    picket.io/on-failure: Rollback
+    picket.io/wave-check: 'rate(errors_total{node="$(NODE)"}[5s]) == bool 0'
+    WINDOW
+spec:
+  selector: {matchLabels: {app: shipper}}
+  template:
+    metadata: {labels: {app: shipper}, annotations: {version: VERSION}}
+    spec:
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: main
+        image: shipper:1
+        command:
+        - sh
+        - -c
+        - |
+          mkdir /www; n=0; busybox httpd -p 9100 -h /www
+          while :; do echo "errors_total $n" >/www/new; mv /www/new /www/metrics; [ VERSION = bad ] && n=$$((n+1)); sleep 1; done
+`
+
+// startPrometheus runs Debian's Prometheus in the network of the first host, where it scrapes all hosts.
+func (f *realFleet) startPrometheus() (stop func()) {
+	debian, err := runtimetest.DebianDir()
+	f.Must(err)
+	dir, config := f.T.TempDir(), "global: {scrape_interval: 1s}\nscrape_configs:\n- job_name: shipper\n  static_configs:\n"
+	for _, h := range f.Hosts {
+		config += fmt.Sprintf("  - {targets: ['%s:9100'], labels: {node: %s}}\n", h.Address, h.Name)
+	}
+	f.Must(os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
+	cmd := exec.Command(filepath.Join(debian, "usr/bin/prometheus"), "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data",
+		"--web.listen-address=127.0.0.1:9090")
+	ended, err := runtimetest.Launch(cmd, f.Hosts[0].Namespace)
+	f.Must(err)
+	stop = func() {
+		_ = cmd.Process.Kill() // it may have ended already
+		<-ended
+	}
+	f.T.Cleanup(stop)
+	return stop
+}
+
+// A revision that is Ready but counts errors is rolled back from the canary. A good revision waits for its window and for Prometheus.
+func TestRealWaveCheck(t *testing.T) {
+	t.Parallel()
+	f := newRealFleet(t, 3, 0, lab.Options{
+		NoDoor: func(i int) bool { return i > 0 },
+		Config: func(_ int, config map[string]any) { config["prometheus.url"] = "http://127.0.0.1:9090" },
+	})
+	door := f.Hosts[0]
+	f.pushVersion("shipper:1", "")
+	stop := f.startPrometheus()
+	manifest := func(version, window string) string {
+		return strings.NewReplacer("VERSION", version, "WINDOW", window).Replace(checkedDaemon)
+	}
+	await := func(want, stdin string, args ...string) {
+		t.Helper()
+		f.Must(labtest.Poll(3*time.Minute, func() error {
+			if out := fmt.Sprint(f.Try(door, stdin, args...)); !strings.Contains(out, want) {
+				return fmt.Errorf("picket %v does not print %q: %s", args, want, out)
+			}
+			return nil
+		}))
+	}
+	f.Run(door, manifest("first", ""), "apply", "-f", "-", "--wait")
+	await("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
+	await("1:41: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
+	before := []map[string]uint32{f.containers(door), f.containers(f.Hosts[1])}
+
+	f.Run(door, manifest("bad", ""), "apply", "-f", "-")
+	await("host-03: Failed, value 0", "", "why", "ds/shipper")
+	await("3 of 3 pods run the restored revision", "", "why", "ds/shipper")
+	if _, err := f.Try(door, "", "rollout", "status", "ds/shipper"); err == nil || f.versions(door) != "first first first" {
+		t.Errorf("rollout status ends with %v, and the hosts run %s", err, f.versions(door))
+	}
+	if !maps.Equal(f.containers(door), before[0]) || !maps.Equal(f.containers(f.Hosts[1]), before[1]) {
+		t.Error("hosts other than the canary have lost their processes")
+	}
+
+	stop()
+	closed := "picket.io/window: " + time.Now().UTC().Add(72*time.Hour).Format("Monday") + " 00:00-24:00 UTC"
+	f.Run(door, manifest("good", closed), "apply", "-f", "-", "--wait")
+	f.matches(f.Run(door, "", "rollout", "status", "ds/shipper"), "0 of 3 pods are updated; the maintenance window opens on")
+	f.Run(door, "", "status")
+	f.Run(door, "", "rollout", "resume", "ds/shipper", "--ignore-window")
+	f.matches(door.Log(), "window=ignored")
+	await("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
+	if got := f.versions(door); got != "first first good" {
+		t.Errorf("without Prometheus, the hosts run %s", got)
+	}
+	f.startPrometheus()
+	f.Run(door, "", "rollout", "status", "ds/shipper", "--timeout=3m")
+}
