@@ -42,7 +42,7 @@ spec:
 `
 
 // fleet is the fleet of the manual's examples: prod, with the doors host-01 and host-02 and the plain host host-07. Its shell is in the
-// directory that has fleet, hosts and the kubeconfigs.
+// directory that has picket-fleet, hosts and the kubeconfigs.
 type fleet struct {
 	shell
 	lab         *labtest.Fleet
@@ -69,12 +69,12 @@ func newFleet(t *testing.T) *fleet {
 // create makes the certificates by hand and starts the hosts.
 func (f *fleet) create() (output string) {
 	f.t.Helper()
-	output = f.run(f.addressed(`picket pki init --dir=fleet --cluster=prod
-		picket pki host host-01 --address=10.0.0.1 --dir=fleet --out=hosts/host-01
-		picket pki host host-02 --address=10.0.0.2 --dir=fleet --out=hosts/host-02
-		picket pki host host-07 --address=10.0.0.7 --dir=fleet --out=hosts/host-07 --door=false
-		picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig
-		picket pki user admin --role=admin --server=10.0.0.1:9746 --dir=fleet --out=admin.kubeconfig`))
+	output = f.run(f.addressed(`picket pki init --dir=picket-fleet --cluster=prod
+		picket pki host host-01 --address=10.0.0.1 --dir=picket-fleet --out=hosts/host-01
+		picket pki host host-02 --address=10.0.0.2 --dir=picket-fleet --out=hosts/host-02
+		picket pki host host-07 --address=10.0.0.7 --dir=picket-fleet --out=hosts/host-07 --door=false
+		picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=picket-fleet --out=ana.kubeconfig
+		picket pki user admin --role=admin --server=10.0.0.1:9746 --dir=picket-fleet --out=admin.kubeconfig`))
 	f.start(f.hosts...)
 	return output
 }

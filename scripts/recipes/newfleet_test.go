@@ -42,7 +42,7 @@ func TestRealNewFleet(t *testing.T) {
 // certify writes what picket pki would have written at another time.
 func (f *fleet) certify(at time.Time) {
 	f.t.Helper()
-	authority, keys, err := pki.InitFleet(f.path("fleet"), "prod", fleetlevel.Known, at)
+	authority, keys, err := pki.InitFleet(f.path("picket-fleet"), "prod", fleetlevel.Known, at)
 	f.must(err)
 	for _, h := range f.hosts {
 		pair, err := authority.IssueHost(pki.Host{Node: h.Name, Addresses: []string{h.Address.String()}, Door: h != f.plain}, at)

@@ -49,7 +49,7 @@ func backUpAndRestore(r *reader) {
 // replaceDisk installs a host again on an empty disk.
 func replaceDisk(r *reader, h *lab.Host) {
 	r.wipe(h)
-	r.run(r.forHost(h, r.printedIn(recovery, "A failed disk with offline certificates", "pki host")))
+	r.run(r.forHost(h, r.printedIn(offline, "Issue a new host certificate", "pki host")))
 	r.start(h)
 }
 
@@ -68,15 +68,15 @@ func lostHost(r *reader) {
 
 // reinstallAll loses all hosts and restores the backup on new ones. certify makes the files of a host.
 func reinstallAll(r *reader, certify func(*lab.Host)) {
-	const heading = "All hosts are lost"
+	const heading = "Rebuild a lost fleet"
 	for _, h := range r.hosts {
 		r.wipe(h)
 		certify(h)
 	}
 	r.start(r.hosts[:2]...)
-	r.contains(r.run(r.printedIn(recovery, heading, "get nodes")), "host-01", "host-02")
-	r.run(r.printedIn(recovery, heading, "picket finish-upgrade"))
-	r.run(r.printedIn(recovery, heading, "picket restore"))
+	r.contains(r.run(r.printedIn(offline, heading, "get nodes")), "host-01", "host-02")
+	r.run(r.printedIn(offline, heading, "picket finish-upgrade"))
+	r.run(r.printedIn(offline, heading, "picket restore"))
 	r.start(r.plain)
 	r.webRuns()
 	r.until("picket get node host-07 --show-labels", "rack=r7")
@@ -86,7 +86,7 @@ func reinstallAll(r *reader, certify func(*lab.Host)) {
 func allHostsLost(r *reader) {
 	backUpWithKey(r)
 	old := r.identity(r.plain)
-	r.run("rm -r fleet hosts")
+	r.run("rm -r picket-fleet hosts")
 	r.run(r.printed("pki init"))
 	r.run(r.printed("pki user"))
 	r.env = append(r.env, "PICKET_KUBECONFIG=ana.kubeconfig")
@@ -101,7 +101,7 @@ func allHostsLost(r *reader) {
 
 func lostAuthority(r *reader) {
 	old := r.identity(r.plain)
-	r.run("rm -r fleet hosts && cp " + pkiDir(r.plain) + "/{ca.crt,gossip.keys} .")
+	r.run("rm -r picket-fleet hosts && cp " + pkiDir(r.plain) + "/{ca.crt,gossip.keys} .")
 	r.env = append(r.env, "PICKET_KUBECONFIG=ana.kubeconfig")
 	r.until(r.printed("picket status"), "Nothing is wrong")
 	r.run(r.printed("pki init"))

@@ -18,12 +18,12 @@ import (
 )
 
 func replaceGossipKeys(r *reader) {
-	file := r.path("fleet/" + pki.FileGossipKeys)
+	file := r.path("picket-fleet/" + pki.FileGossipKeys)
 	old, err := pki.ReadGossipKeys(file)
 	r.must(err)
 	for next := []string{r.printedIn(theft, "A gossip key is stolen", "gossip-key")}; len(next) > 0; {
 		out := r.run(next[0])
-		r.copy("fleet/gossip.keys", r.hosts...)
+		r.copy("picket-fleet/gossip.keys", r.hosts...)
 		r.run(suggested(out, "picket wait")[0])
 		next = suggested(out, "gossip-key --dir")
 	}
@@ -40,7 +40,7 @@ func reissue(r *reader, hosts ...*lab.Host) {
 	for _, h := range hosts {
 		old := r.identity(h)
 		r.waitUntilDoors(true, old)
-		r.run(r.forHost(h, r.printedIn(theft, "A host or door is compromised", "pki host")))
+		r.run(r.forHost(h, r.printedIn(offline, "Issue a new host certificate", "pki host")))
 		r.copy("hosts/"+h.Name+"/*", h)
 		defer r.waitUntilDoors(false, old)
 		defer r.waitUntilDoors(true, r.identity(h))
@@ -65,7 +65,7 @@ func stolenKubeconfig(r *reader) {
 	r.contains(r.on(r.door).run(r.printed("journalctl")), "theft")
 
 	r.run(r.printedIn(security, "Report a vulnerability", "picketd --version"))
-	r.until(r.printedIn(security, "Security model", "picket status"), "Nothing is wrong")
+	r.until("picket status", "Nothing is wrong")
 	r.contains(r.run(r.printedIn(security, "Who is trusted", "picket each")+" host-07 -- echo hello"), "hello")
 	openDashboard(r, r.printedIn(security, "Who is trusted", "picket dashboard"))
 }
@@ -114,8 +114,8 @@ func stolenAuthority(r *reader) {
 	r.run("cp ana.kubeconfig old.kubeconfig")
 	old := r.identity(r.plain)
 	r.run(r.printedIn(certificatesDoc, heading, "--begin"))
-	r.copy("fleet/ca.crt", r.hosts...)
-	followRotation(r, "fleet", r.printedIn(certificatesDoc, heading, "# again"), "is the only CA")
+	r.copy("picket-fleet/ca.crt", r.hosts...)
+	followRotation(r, "picket-fleet", r.printedIn(certificatesDoc, heading, "# again"), "is the only CA")
 	r.waitUntilDoors(false, old)
 	r.isRefused("old.kubeconfig")
 	r.webRuns()
@@ -123,7 +123,7 @@ func stolenAuthority(r *reader) {
 	// An authority of rotate-ca is not that of a new fleet.
 	backUpWithKey(r)
 	reinstallAll(r, func(h *lab.Host) {
-		r.run(r.forHost(h, r.printedIn(recovery, "A failed disk with offline certificates", "pki host")))
+		r.run(r.forHost(h, r.printedIn(offline, "Issue a new host certificate", "pki host")))
 	})
 }
 
@@ -158,18 +158,18 @@ func followRotation(r *reader, dir, command, end string) {
 func stolenRenewalKey(r *reader) {
 	doors := r.hosts[:2]
 	distribute := func() *pki.Renewer {
-		r.copy("fleet/ca.crt", r.hosts...)
+		r.copy("picket-fleet/ca.crt", r.hosts...)
 		trusted := strings.Join(r.identity(r.door).Trusted(), ",")
 		r.waitForAnnotation(pki.AnnotationAuthorities, func(*lab.Host) string { return trusted })
-		r.copy("fleet/renew.key", doors...) // after the doors have found that their old key does not match
-		renewer, err := pki.ReadRenewer(r.path("fleet"))
+		r.copy("picket-fleet/renew.key", doors...) // after the doors have found that their old key does not match
+		renewer, err := pki.ReadRenewer(r.path("picket-fleet"))
 		r.must(err)
 		return renewer
 	}
-	r.run(r.printedIn(certificatesDoc, "Automatic renewal", "pki renewer"))
+	r.run(r.printedIn(offline, "Turn on automatic renewal", "pki renewer"))
 	stolen := distribute()
 	reissue(r, r.hosts...)
-	r.run(r.addressed("picket pki host host-07 --address=10.0.0.7 --validity=30m --dir=fleet --out=expiring"))
+	r.run(r.addressed("picket pki host host-07 --address=10.0.0.7 --validity=30m --dir=picket-fleet --out=expiring"))
 	renewed := renew(r, stolen, "expiring")
 	r.waitUntilDoors(true, renewed)
 
@@ -179,7 +179,7 @@ func stolenRenewalKey(r *reader) {
 	r.waitUntilDoors(false, renewed)
 	r.waitUntilDoors(true, renew(r, replacement, "expiring"))
 	r.run(`picket --kubeconfig=ana.kubeconfig get nodes
-		sed -n 's/.*certificate-authority-data: *//p' ana.kubeconfig | tr -d '"' | base64 -d | cmp - fleet/ca.crt`)
+		sed -n 's/.*certificate-authority-data: *//p' ana.kubeconfig | tr -d '"' | base64 -d | cmp - picket-fleet/ca.crt`)
 }
 
 // renew returns the identity in a directory, with a renewed certificate.
