@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/window"
 )
 
 // Backup implements api.Backups. It returns all user objects; every door has all of them.
@@ -156,6 +158,9 @@ func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 		}
 		if why := l.progress.CourseOf(d).Refusal(p.All, d.IsPending()); why != "" {
 			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, errors.New(why))
+		}
+		if l.progress.AggregateStatus(d); !p.All && slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool { return c.Reason == window.Reason }) {
+			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, window.ErrUnfinishedWave)
 		}
 		number, _ := d.Common.Stage.Promoted(p.All)
 		done = l.progress.CourseOf(d).Entered(number)

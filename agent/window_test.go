@@ -149,6 +149,10 @@ func TestIgnoredWindowAppliesToTheNextRevision(t *testing.T) {
 		text, _ := windowIn(3*time.Hour, time.Hour)
 		door.apply(webInWindow("busybox:2", text, `picket.io/waves: "kubernetes.io/hostname=host-02", picket.io/wave-soak: 5s`))
 		f.awaitWindow()
+		time.Sleep(time.Second)
+		if _, err := door.promote(false); err == nil || !strings.Contains(err.Error(), "waits for the maintenance window") {
+			t.Errorf("a promotion that would skip the canary ends with %v", err)
+		}
 		door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[window.AnnotationIgnore] = door.why().Window.Update })
 		f.rollsOut(time.Minute, "busybox:2", 1)
 

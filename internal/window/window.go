@@ -2,6 +2,7 @@
 package window
 
 import (
+	"errors"
 	"slices"
 	"time"
 )
@@ -14,6 +15,9 @@ const (
 	// Reason is the reason of the condition that says that an update or a Job waits for its window.
 	Reason = "WindowClosed"
 )
+
+// ErrUnfinishedWave refuses a promotion. Clients return both at a hold and at a closed window, so a script may take one for the other.
+var ErrUnfinishedWave = errors.New("the current wave has not run yet, because it waits for the maintenance window; to skip all waves, use --all")
 
 const day = 24 * time.Hour
 

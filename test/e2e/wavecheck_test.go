@@ -91,7 +91,7 @@ func TestRealWaveCheck(t *testing.T) {
 	}
 	f.Run(door, manifest("first", ""), "apply", "-f", "-", "--wait")
 	await("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
-	await("1:41: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
+	await("1:42: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
 	before := []map[string]uint32{f.containers(door), f.containers(f.Hosts[1])}
 
 	f.Run(door, manifest("bad", ""), "apply", "-f", "-")

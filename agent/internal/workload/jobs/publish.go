@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/window"
 )
 
 func (r *run) report() *job.Report {
@@ -94,6 +95,8 @@ func (m *Manager) Promote(name types.NamespacedName, p api.Promotion, author str
 		why = "the Job has finished"
 	case len(r.Waves) == 0:
 		why = "the Job has no waves"
+	case why == "" && !p.All && r.report().Reason == window.Reason:
+		why = window.ErrUnfinishedWave.Error()
 	}
 	if why != "" {
 		return "", apierrors.NewConflict(objects.ResourceJobs, name.Name, errors.New(why))
