@@ -104,6 +104,11 @@ func (p *parser) parseDocument(d *document) {
 		p.addError(d, d.line, Ref{}, "", tooLarge("the document", len(d.text), maxDocument).Error())
 		return
 	}
+	if text := findEncryption(d.text); text != "" {
+		p.addError(d, d.line, Ref{}, "", text)
+		p.errs[len(p.errs)-1].Altered = true // kubectl would store the ciphertext
+		return
+	}
 	raw, duplicates := d.text, false
 	if !d.isJSON {
 		var err error
