@@ -10,6 +10,8 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // Warnings lists the fields that are set but not honoured. obj may be as its author wrote it, or defaulted.
@@ -27,6 +29,14 @@ func Warnings(obj Object) []Warning {
 		warnings = []Warning{{Ref: RefOf(obj), Field: "kind", Text: "a " + k.name + " has no effect in picket: " + hints[k.name]}}
 	}
 	return append(warnings, k.funcs.warningsOf(obj)...)
+}
+
+func configMapWarnings(c *corev1.ConfigMap) []Warning {
+	if c.Name != podspec.RootCAConfigMap {
+		return nil
+	}
+	return []Warning{{Ref: RefOf(c), Field: "metadata.name", Text: "this ConfigMap hides the CA of each host's pod API from the pods that mount it " +
+		"by name: delete it, unless they need its content"}}
 }
 
 func daemonSetWarnings(ds *appsv1.DaemonSet) []Warning {

@@ -45,7 +45,7 @@ func init() {
 			defaults: defaultJob, validate: validateJob, warnings: jobWarnings, ownMetadataWarnings: true,
 		}},
 		{KindConfigMap, corev1.SchemeGroupVersion, true, &corev1.ConfigMap{}, false, kindFuncs[*corev1.ConfigMap]{
-			validate: withUpdate(validateConfigMap, validateConfigMapUpdate),
+			validate: withUpdate(validateConfigMap, validateConfigMapUpdate), warnings: configMapWarnings,
 		}},
 		{KindSecret, corev1.SchemeGroupVersion, true, &corev1.Secret{}, false, kindFuncs[*corev1.Secret]{
 			defaults: defaultSecret, validate: withUpdate(validateSecret, validateSecretUpdate),

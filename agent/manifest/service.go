@@ -145,9 +145,12 @@ func keepByFamily[T comparable](list, was []T, single bool) []T {
 	return slices.Clone(was)
 }
 
-// serviceWarnings lists the parts of a Service that Kubernetes or a cloud provider would allocate.
+// serviceWarnings lists the parts of a Service that Kubernetes or a cloud provider would allocate, or refuse.
 func serviceWarnings(s *corev1.Service) []Warning {
 	d, spec := linter{ref: RefOf(s)}, field.NewPath("spec")
+	for _, e := range toleratedErrors(s) {
+		d.warnings = append(d.warnings, Warning{Ref: d.ref, Field: e.Field, Text: e.ErrorBody() + "; Kubernetes would refuse this Service, and proxies may ignore it"})
+	}
 	if len(s.Spec.Selector) == 0 && s.Spec.Type != corev1.ServiceTypeExternalName {
 		d.warn(spec.Child("selector"), "a Service without a selector has no endpoints, because Endpoints and EndpointSlices cannot be written: add a selector")
 	}

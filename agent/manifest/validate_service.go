@@ -17,16 +17,24 @@ import (
 const maxAffinitySeconds = 86400
 
 // validateService checks what does not depend on the fleet's ranges and other Services.
-func validateService(s, old *corev1.Service) field.ErrorList {
-	isNew := old == nil
+func validateService(s, _ *corev1.Service) field.ErrorList {
 	spec, path := &s.Spec, field.NewPath("spec")
 	errs := metavalidation.ValidateLabels(spec.Selector, path.Child("selector"))
-	if isNew && len(validation.IsDNS1123Subdomain(s.Name)) == 0 { // Validate reports other names
-		errs = append(errs, invalidErrors(field.NewPath("metadata", "name"), s.Name, validation.IsDNS1123Label(s.Name))...)
-	}
 	errs = append(errs, oneOf(spec.Type, path.Child("type"),
 		corev1.ServiceTypeClusterIP, corev1.ServiceTypeExternalName, corev1.ServiceTypeLoadBalancer, corev1.ServiceTypeNodePort)...)
 	errs = append(errs, oneOf(spec.SessionAffinity, path.Child("sessionAffinity"), corev1.ServiceAffinityClientIP, corev1.ServiceAffinityNone)...)
+	if spec.Type == corev1.ServiceTypeExternalName {
+		errs = append(errs, invalidErrors(path.Child("externalName"), spec.ExternalName, validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))...)
+	}
+	return append(errs, validateServicePorts(spec, path.Child("ports"))...)
+}
+
+// toleratedErrors returns what Kubernetes refuses, but a release of picket has accepted. These errors are only warnings.
+func toleratedErrors(s *corev1.Service) (errs field.ErrorList) {
+	spec, path := &s.Spec, field.NewPath("spec")
+	if len(validation.IsDNS1123Subdomain(s.Name)) == 0 { // Validate reports other names
+		errs = invalidErrors(field.NewPath("metadata", "name"), s.Name, validation.IsDNS1123Label(s.Name))
+	}
 	if c := spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
 		seconds := *c.ClientIP.TimeoutSeconds
 		errs = append(errs, invalidErrors(path.Child("sessionAffinityConfig", "clientIP", "timeoutSeconds"), seconds,
@@ -43,13 +51,26 @@ func validateService(s, old *corev1.Service) field.ErrorList {
 			errs = append(errs, field.Invalid(path.Child("externalIPs").Index(i), text, "must be an IP address that is not loopback, link-local or multicast"))
 		}
 	}
-	if spec.Type == corev1.ServiceTypeExternalName {
-		errs = append(errs, invalidErrors(path.Child("externalName"), spec.ExternalName, validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))...)
-		if spec.ClusterIP != "" {
-			errs = append(errs, field.Forbidden(path.Child("clusterIP"), "may not be set for ExternalName services"))
+	if spec.Type == corev1.ServiceTypeExternalName && spec.ClusterIP != "" {
+		errs = append(errs, field.Forbidden(path.Child("clusterIP"), "may not be set for ExternalName services"))
+	}
+	return slices.Concat(errs, validateNodePorts(spec, path.Child("ports")), validateClusterIPs(s, path), validateFamilies(spec, path))
+}
+
+func validateNodePorts(spec *corev1.ServiceSpec, path *field.Path) (errs field.ErrorList) {
+	used := map[corev1.ServicePort]bool{}
+	for i, port := range spec.Ports {
+		switch onNode := (corev1.ServicePort{NodePort: port.NodePort, Protocol: port.Protocol}); {
+		case port.NodePort == 0:
+		case spec.Type == corev1.ServiceTypeClusterIP:
+			errs = append(errs, field.Forbidden(path.Index(i).Child("nodePort"), "may not be used when `type` is 'ClusterIP'"))
+		case used[onNode]:
+			errs = append(errs, field.Duplicate(path.Index(i).Child("nodePort"), port.NodePort))
+		default:
+			used[onNode] = true
 		}
 	}
-	return slices.Concat(errs, validateServicePorts(spec, path.Child("ports")), validateClusterIPs(s, path), validateFamilies(spec, path))
+	return errs
 }
 
 func validateServicePorts(spec *corev1.ServiceSpec, path *field.Path) (errs field.ErrorList) {
@@ -64,18 +85,9 @@ func validateServicePorts(spec *corev1.ServiceSpec, path *field.Path) (errs fiel
 		case port.Name != "":
 			errs = append(errs, invalidErrors(at.Child("name"), port.Name, validation.IsDNS1123Label(port.Name))...)
 		}
-		number, onNode := corev1.ServicePort{Port: port.Port, Protocol: port.Protocol}, corev1.ServicePort{NodePort: port.NodePort, Protocol: port.Protocol}
+		number := corev1.ServicePort{Port: port.Port, Protocol: port.Protocol}
 		if numbers[number] {
 			errs = append(errs, field.Duplicate(at, number))
-		}
-		switch {
-		case port.NodePort == 0:
-		case spec.Type == corev1.ServiceTypeClusterIP:
-			errs = append(errs, field.Forbidden(at.Child("nodePort"), "may not be used when `type` is 'ClusterIP'"))
-		case numbers[onNode]:
-			errs = append(errs, field.Duplicate(at.Child("nodePort"), port.NodePort))
-		default:
-			numbers[onNode] = true
 		}
 		names[port.Name], numbers[number] = true, true
 		errs = append(errs, invalidErrors(at.Child("port"), port.Port, validation.IsValidPortNum(int(port.Port)))...)

@@ -12,6 +12,9 @@ import (
 // DefaultAccount is the ServiceAccount of a pod that specifies none. It exists in every namespace.
 const DefaultAccount = "default"
 
+// RootCAConfigMap is the ConfigMap with the CA of the pod API. It exists in every namespace.
+const RootCAConfigMap = "kube-root-ca.crt"
+
 const (
 	kindConfigMap = "ConfigMap"
 	kindSecret    = "Secret"

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // ImageAtRisk is an image that several hosts need, that only one host has, and that no registry serves. It does not affect Status.OK,
@@ -41,21 +42,34 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 	}
 }
 
-// addTagLookup reports a failed tag lookup. The failure is a problem while the rollout is incomplete, which it always is with a fallback
-// image. Pods that run images that the registry has not confirmed get only a note. why may be nil.
+// addTagLookup reports a failed tag lookup. The failure is a problem if it may be why the rollout is incomplete, which it always is with a
+// fallback image. Pods that run images that the registry has not confirmed get only a note. why may be nil.
 func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		// A host that reboots on purpose keeps its images. why is newer than ds, so that host may be back by now.
-		keepsImages := why != nil && (why.Rollout.State == daemonset.RolloutRebooting || why.Rollout.State == daemonset.RolloutComplete)
-		if !isComplete(ds) && (!keepsImages || c.Reason == daemonset.ImagesFallback) {
+		if !isComplete(ds) && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why)) {
 			command = cmp.Or(setImageCommand(ds, wrongImages(ds, why)), command)
 			s.add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}
 	}
+}
+
+// mayLackImages reports whether a rollout may be waiting for the registry. A fleet without a registry runs the images that its hosts have.
+func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
+	switch why.Rollout.State {
+	case daemonset.RolloutRebooting, daemonset.RolloutComplete: // why is newer than ds, so a host may be back by now
+		return false
+	case daemonset.RolloutProgressing, daemonset.RolloutBlocked:
+		for _, c := range podspec.Containers(&ds.Spec.Template.Spec) {
+			if c.ImagePullPolicy == corev1.PullAlways {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(why.Hosts, HasProblem)
 }
 
 // hostsFlag returns the --hosts flag that selects the hosts of a daemon set. The flag cannot express affinity or taints.

@@ -93,7 +93,11 @@ func TestRebootDoesNotMakeAFailedLookupAProblem(t *testing.T) {
 	ds := &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 2, Conditions: []appsv1.DaemonSetCondition{
 		{Type: daemonset.ConditionImages, Status: corev1.ConditionFalse, Reason: daemonset.ImagesUnreachable},
 	}}}
-	for state, want := range map[string]string{daemonset.RolloutRebooting: "", daemonset.RolloutProgressing: "RegistryUnreachable[] Progressing[]"} {
+	ds.Spec.Template.Spec.Containers = []corev1.Container{{ImagePullPolicy: corev1.PullAlways}}
+	for state, want := range map[string]string{
+		daemonset.RolloutRebooting: "", daemonset.RolloutHeld: "", daemonset.RolloutWindow: "", daemonset.RolloutPaused: "",
+		daemonset.RolloutProgressing: "RegistryUnreachable[] Progressing[]",
+	} {
 		why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: state}}
 		if got := reasonsAndHosts(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})); got != want {
 			t.Errorf("%s: got %q, want %q", state, got, want)

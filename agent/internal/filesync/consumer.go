@@ -51,6 +51,7 @@ func (f *Consumer) Applied(path string) (hash [sha256.Size]byte, known bool) {
 // compares the other files with the objects in effect.
 func (f *Consumer) Keep(paths []string) {
 	defer f.compareAll(paths)
+	f.listFiles(paths)
 	gone, err := f.forgetFiles(paths)
 	if err != nil {
 		f.manager.Log.Error("cannot record that manifest files were removed", "error", err)
@@ -126,6 +127,18 @@ func (f *Consumer) SetErrors(path string, errs manifest.Errors) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.errors[path] = errs
+}
+
+// listFiles gives each file an entry, also if it was applied before the agent started. It removes the empty entries of other paths.
+func (f *Consumer) listFiles(paths []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.errors, func(_ string, errs manifest.Errors) bool { return len(errs) == 0 })
+	for _, path := range paths {
+		if _, listed := f.errors[path]; !listed {
+			f.errors[path] = nil
+		}
+	}
 }
 
 func (f *Consumer) hasErrors(path string) bool {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -179,7 +179,7 @@ func (b *Binding) versionID(from objects.Getter, name string) string {
 // configMaps returns the ConfigMaps of a template and its overrides, except the CA bundle, which each host provides itself.
 func (b *Binding) configMaps(template *corev1.PodTemplateSpec) (names []string) {
 	for _, ref := range manifest.ConfigRefs(b.with(template)) {
-		if ref.Kind == manifest.KindConfigMap && ref.Name != podapi.RootCAConfigMap {
+		if ref.Kind == manifest.KindConfigMap && ref.Name != podspec.RootCAConfigMap {
 			names = append(names, ref.Name)
 		}
 	}

@@ -197,6 +197,9 @@ func checkImmutable(s, old *corev1.Service) *field.Error {
 
 // checkRequests checks the addresses and node ports that a Service did not have before.
 func (p *pool) checkRequests(s, old *corev1.Service) *field.Error {
+	if requested := manifest.ClusterIPs(s); len(addressesOf(s)) < len(requested) && !slices.Equal(requested, manifest.ClusterIPs(old)) {
+		return field.Invalid(clusterIPPath, s.Spec.ClusterIP, "must be an IP address of a ServiceCIDR: remove the field to get one")
+	}
 	for _, address := range addressesOf(s) {
 		if err := p.checkRequest(address); err != nil && !slices.Contains(addressesOf(old), address) {
 			return field.Invalid(clusterIPPath, address.String(), err.Error())

@@ -44,9 +44,6 @@ func (m *Manager) WriteObject(w api.Write) error {
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
-	if err := m.Defaults.CheckWrite(w); err != nil {
-		return err
-	}
 	if w.DryRun {
 		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
 			return err

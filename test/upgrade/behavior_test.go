@@ -1,0 +1,143 @@
+//go:build upgrade
+
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// scripted are commands whose exit codes scripts depend on.
+var scripted = []string{
+	"status", "why ds/held", "get pods", "describe ds/held", "rollout status ds/idle --timeout=10s", "rollout history ds/held", "logs ds/idle",
+	"get configmap missing", "rollout resume ds/idle", "version", "get events", "delete pod missing",
+}
+
+// ownCA is in every export of a Kubernetes namespace.
+const ownCA = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: kube-root-ca.crt}\ndata: {ca.crt: of the user}\n"
+
+// behavior is what a user's scripts and alerts see of a host.
+type behavior struct {
+	exitCodes map[string]int
+	series    map[string]bool
+	accepted  map[string]bool // by manifest
+}
+
+// A host without a registry is upgraded while an update is held. Exit codes, metric series and accepted manifests stay.
+func TestBehaviorStays(t *testing.T) {
+	this := thisSource(t)
+	t.Parallel()
+	for _, old := range releases(t) {
+		t.Run(old.name, func(t *testing.T) {
+			old := old.built(t)
+			t.Parallel()
+			f := newFleet(t, old)
+			f.raiseToOwnLevel()
+			door := f.Hosts[0]
+			f.write(door, "healthy.yaml", configMap("healthy", 0))
+			f.apply(door, others+daemon{name: "idle", spec: "hostNetwork: true"}.String()+withoutLookup(heldDaemon("held", 0, 0)))
+			for _, name := range []string{"idle", "held"} {
+				f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
+			}
+			_, err := f.Try(door, ownCA, "apply", "-f", "-")
+			storedCA := err == nil
+			f.Must(f.Registry.Refuse())
+			f.hold(old, 1)
+			before := f.observe(door)
+
+			for _, h := range f.Hosts {
+				f.install(h, this)
+			}
+			f.hold(old, 2)
+			f.Eventually("the behavior has changed", func() error { return f.observe(door).lacks(before) })
+			if got := f.Run(door, "", "get", "configmap", "kube-root-ca.crt", "-o", `jsonpath={.data.ca\.crt}`); storedCA && got != "of the user" {
+				t.Errorf("the user's kube-root-ca.crt has become %q", got)
+			}
+		})
+	}
+}
+
+func withoutLookup(manifest string) string {
+	return strings.Replace(manifest, "image: busybox", "image: busybox\n        imagePullPolicy: IfNotPresent", 1)
+}
+
+// hold updates the canary, if the fleet has waves with that build.
+func (f *fleet) hold(b build, step int) {
+	if b.has(fleetlevel.Level6) {
+		f.apply(f.Hosts[0], withoutLookup(heldDaemon("held", step, 0)))
+		f.Eventually("the update is not held", func() error {
+			_, err := f.Try(f.Hosts[0], "", "wait", "ds/held", `--for=jsonpath={.status.conditions[?(@.reason=="WaveHeld")].status}=True`, "--timeout=5s")
+			return err
+		})
+		time.Sleep(3 * time.Second) // the lookup of the tag fails meanwhile
+	}
+}
+
+func (f *fleet) observe(h *lab.Host) behavior {
+	b := behavior{map[string]int{}, map[string]bool{}, map[string]bool{}}
+	for _, command := range scripted {
+		cmd := h.Picket(f.T.Context(), strings.Fields(command)...)
+		_ = cmd.Run() // the exit code is the result
+		b.exitCodes[command] = cmd.ProcessState.ExitCode()
+	}
+	text, err := h.Metrics(f.T.Context())
+	f.Must(err)
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
+	f.Must(err)
+	for name, family := range families {
+		for _, m := range family.GetMetric() {
+			for _, label := range m.GetLabel() {
+				b.series[name+" with the label "+label.GetName()] = true
+				if label.GetName() == "file" || label.GetName() == "daemonset" {
+					b.series[name+" of "+label.GetValue()] = true
+				}
+			}
+			b.series[name] = true
+		}
+	}
+	unusual, err := os.ReadFile(filepath.Join("testdata", "unusual.yaml"))
+	f.Must(err)
+	for manifest := range strings.SplitSeq(string(unusual)+"---\n"+ownCA, "---\n") {
+		_, err := f.Try(h, manifest, "apply", "--dry-run=server", "-f", "-")
+		b.accepted[manifest] = err == nil
+	}
+	return b
+}
+
+// lacks returns what the earlier release did, and this one does not. A command that failed may now succeed, unless it should fail.
+func (b behavior) lacks(earlier behavior) error {
+	var found []string
+	for command, code := range earlier.exitCodes {
+		if now := b.exitCodes[command]; now != code && (code == 0 || strings.Contains(command, "missing")) {
+			found = append(found, fmt.Sprintf("picket %s exits with %d, not %d", command, now, code))
+		}
+	}
+	for series := range earlier.series {
+		if !b.series[series] {
+			found = append(found, "the series "+series+" is gone")
+		}
+	}
+	for manifest, was := range earlier.accepted {
+		if was && !b.accepted[manifest] {
+			found = append(found, "no longer accepted: "+manifest)
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	slices.Sort(found)
+	return errors.New(strings.Join(found, "\n"))
+}
