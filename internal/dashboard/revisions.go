@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/aymanbagabas/go-udiff"
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
@@ -61,22 +61,18 @@ func diffRevisions(from, to appsv1.ControllerRevision) *diff {
 		d.Error = "Cannot compare the revisions: " + err.Error()
 		return d
 	}
-	add := func(prefix string, lines []string) {
-		for _, line := range lines {
-			d.Lines = append(d.Lines, prefix+line)
-		}
+	before, after := strings.Join(a, "\n")+"\n", strings.Join(b, "\n")+"\n"
+	changes, err := udiff.ToUnifiedDiff("", "", before, udiff.Lines(before, after), diffContext)
+	if err != nil {
+		d.Error = "Cannot compare the revisions: " + err.Error()
 	}
-	for i, hunk := range difflib.NewMatcher(a, b).GetGroupedOpCodes(diffContext) {
+	prefixes := map[udiff.OpKind]string{udiff.Equal: " ", udiff.Delete: "-", udiff.Insert: "+"}
+	for i, hunk := range changes.Hunks {
 		if i > 0 {
 			d.Lines = append(d.Lines, "@")
 		}
-		for _, op := range hunk {
-			if op.Tag == 'e' {
-				add(" ", a[op.I1:op.I2])
-				continue
-			}
-			add("-", a[op.I1:op.I2])
-			add("+", b[op.J1:op.J2])
+		for _, line := range hunk.Lines {
+			d.Lines = append(d.Lines, prefixes[line.Kind]+strings.TrimSuffix(line.Content, "\n"))
 		}
 	}
 	return d

@@ -99,7 +99,10 @@ function rollout(s) {
   if (!r.state) return "loading…";
   if (r.state === "Complete") return s.cells.includes("f") ? "complete, but pods are unstable" : h("span", { class: "quiet" }, "complete");
   if (r.state === "Progressing" && !/[ouf]/.test(s.cells) && s.cells.includes("s")) return h("span", { class: "quiet" }, "complete on all reachable hosts");
-  return [waves(s.waves), r.message, s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`), r.command && r.state !== "Blocked" && r.state !== "RolledBack" && command(r.command)]; // that of a blocked one is among the problems
+  const counted = `${many(r.updated)} of ${many(r.desired)} updated`;
+  if (r.state === "Blocked") return [waves(s.waves), `blocked: ${counted}`]; // the cause and the command are among the problems
+  if (r.state === "RolledBack") return "failed and rolled back";
+  return [waves(s.waves), r.message, s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`), r.command && command(r.command)];
 }
 
 const waveMarks = { Done: "✓", Open: "↻", Soaking: "◔", Held: "‖", Stuck: "✕", Waiting: "◦" };
