@@ -6,6 +6,8 @@ SHELL := /bin/bash
 
 VERSION ?= $(shell scripts/version 2>/dev/null || echo dev)
 COMMIT ?= $(shell git rev-parse HEAD 2>/dev/null)
+# BUILD, the time of the commit, orders the packages of one version.
+BUILD ?= $(or $(shell TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd 2>/dev/null),1)
 LDFLAGS = -s -w -X main.version=$(VERSION) -X k8s.io/component-base/version.gitCommit=$(COMMIT)
 
 export CGO_ENABLED = 0
@@ -119,8 +121,8 @@ upgrade-test: deps
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: build test-deps
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
-	@[[ $(VERSION) != *dirty && -e dist/picket_$(VERSION:v%=%)_linux_$$(go env GOARCH).tar.gz ]] || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
-	$(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
+	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
+	sops=$$(! command -v micromamba >/dev/null || scripts/sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
 # ansible-newest-test runs the tests that need no machines with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
@@ -141,11 +143,12 @@ race:
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
 		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -count 1 -cpu 1 -timeout 40m $(RACEFLAGS) $(PACKAGES)
 
-# packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, SBOMs, SHA256SUMS.
+# packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
+# collection, SBOMs and SHA256SUMS.
 ARCHS ?= amd64 arm64
 LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
-	@VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
+	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
 # runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
@@ -157,11 +160,13 @@ package-test: deps packages
 	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
 
 # vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
+# VM_ARCH=arm64 runs the first steps with that package.
 .PHONY: vm-test
-vm-test: ARCHS = amd64
+export VM_ARCH ?= amd64
+vm-test: ARCHS = $(VM_ARCH)
 vm-test: LAPTOPS =
 vm-test: deps packages
-	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 30m -v ./test/vm
+	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 30m -v $(if $(filter arm64,$(VM_ARCH)),-run FirstSteps) ./test/vm
 
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
@@ -179,6 +184,7 @@ lint:
 	cd scripts/conformance/suite && ../../tool golangci-lint run --build-tags conformance --fast-only --disable depguard
 	scripts/compatible.sh
 	scripts/lint-scripts
+	scripts/tool actionlint
 
 fmt:
 	scripts/tool golangci-lint fmt ./...

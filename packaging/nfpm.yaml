@@ -2,6 +2,7 @@
 name: picket
 arch: ${ARCH}
 version: ${VERSION}
+release: ${BUILD}
 section: admin
 priority: optional
 maintainer: The picket authors <picketd@users.noreply.github.com>

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The versions are those that the go command gives to the same commits.
+// The changelog has the version. Source that comes after a release is a prerelease of the next patch.
 func TestVersion(t *testing.T) {
 	script, err := os.ReadFile("../scripts/version")
 	if err != nil {
@@ -32,19 +32,27 @@ func TestVersion(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "scripts", "version"), script, 0o755); err != nil {
 		t.Fatal(err)
 	}
+	shell("printf '# Changelog\\n## 0.9.0\\n## 2026-01-01\\n' >CHANGELOG.md && test $(scripts/version) = v0.9.0")
 	shell("git init --quiet && git add . && git commit --quiet --message one")
 	for _, c := range []struct{ change, want string }{
-		{"true", "v0.0.0-20260102020405-COMMIT"},
-		{"git tag v0.9.0-rc.1", "v0.9.0-rc.1"},
-		{"git commit --quiet --allow-empty --message two", "v0.9.0-rc.1.0.20260102020405-COMMIT"},
+		{"true", "v0.9.0"},
 		{"git tag v0.9.0", "v0.9.0"},
-		{"git commit --quiet --allow-empty --message three && git tag other", "v0.9.1-0.20260102020405-COMMIT"},
-		{"git tag v0.10.0", "v0.10.0"},
+		{"git commit --quiet --allow-empty --message two && git tag other", "v0.9.1-0.20260102020405-COMMIT"},
+		{"git tag --delete v0.9.0 && sed -i '1a ## Unreleased' CHANGELOG.md && git commit --quiet --all --message three", "v0.9.1-0.20260102020405-COMMIT"},
+		{"sed -i s/Unreleased/0.10.0/ CHANGELOG.md && git commit --quiet --all --message four", "v0.10.0"},
 		{"echo >>scripts/version", "v0.10.0+dirty"},
 	} {
 		shell(c.change)
 		if got, want := shell("scripts/version"), strings.ReplaceAll(c.want, "COMMIT", shell("git rev-parse --short=12 HEAD")); got != want {
 			t.Errorf("after %s: %s, want %s", c.change, got, want)
 		}
+	}
+}
+
+// An installation from git takes the collection's version from galaxy.yml.
+func TestCollectionHasTheVersionOfTheLastRelease(t *testing.T) {
+	const script = `version=$(sed -En '/^## [0-9]+\.[0-9]+\.[0-9]+$/{s/^## //p;q}' ../CHANGELOG.md); grep -x "version: $version" ../deploy/ansible/galaxy.yml`
+	if err := exec.Command("sh", "-c", script).Run(); err != nil {
+		t.Errorf("deploy/ansible/galaxy.yml does not have the newest version of CHANGELOG.md: %v", err)
 	}
 }

@@ -9,9 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab/labtest"
@@ -37,17 +41,42 @@ func newMachine(t *testing.T) *machine {
 		t.Fatal("PICKET_VM_ROOT is not set: run make vm-test")
 	}
 	image, err := runtimetest.Image{}.Build()
+	if architecture() != runtime.GOARCH {
+		image, err = foreignBusybox(m.root)
+	}
 	if err == nil {
 		err = runtimetest.WriteArchive(filepath.Join(m.root, "root/busybox.tar"), "docker.io/library/busybox:latest", image)
 	}
 	m.check(err)
-	labtest.Exec(t, "sh", "-ec", `cp ../../dist/picket_*_amd64.deb "$0/root/picket.deb"; echo host-01 >"$0/etc/hostname"; : >"$0/etc/resolv.conf"
+	labtest.Exec(t, "sh", "-ec", `cp ../../dist/picket_*_"$2".deb "$0/root/picket.deb"; echo host-01 >"$0/etc/hostname"; : >"$0/etc/resolv.conf"
 		printf '[Match]\nName=eth0\n[Network]\nAddress=10.0.2.15/24\nGateway=10.0.2.2\n' >"$0/etc/systemd/network/10-eth0.network"
 		ssh-keygen -q -t ed25519 -N '' -f "$1/key"; install -D -m 600 "$1/key.pub" "$0/root/.ssh/authorized_keys"
-		truncate -s 8G "$1/disk"; mkfs.ext4 -q -d "$0" "$1/disk"`, m.root, m.dir)
+		truncate -s 8G "$1/disk"; mkfs.ext4 -q -d "$0" "$1/disk"`, m.root, m.dir, architecture())
 	t.Cleanup(m.cutPower)
 	m.boot()
 	return m
+}
+
+func architecture() string { return cmp.Or(os.Getenv("VM_ARCH"), "amd64") }
+
+// foreignBusybox returns the image busybox with the program of the machine.
+func foreignBusybox(root string) (v1.Image, error) {
+	program, err := os.ReadFile(filepath.Join(root, "bin/busybox"))
+	if err != nil {
+		return nil, err
+	}
+	image, err := runtimetest.Image{Base: map[string]runtimetest.File{
+		"/bin/busybox": {Content: program, Mode: 0o755}, "/bin/sh": {Link: "busybox"}, "/bin/sleep": {Link: "busybox"},
+	}}.Build()
+	if err != nil {
+		return nil, err
+	}
+	config, err := image.ConfigFile()
+	if err != nil {
+		return nil, err
+	}
+	config.Architecture = architecture()
+	return mutate.ConfigFile(image, config)
 }
 
 func (m *machine) check(err error) {
@@ -72,11 +101,15 @@ func (m *machine) boot() {
 	m.check(err)
 	_, m.port, _ = net.SplitHostPort(free.Addr().String())
 	m.check(free.Close())
-	m.qemu = exec.Command("qemu-system-x86_64", "-accel", cmp.Or(os.Getenv("ACCEL"), "tcg,thread=multi"), "-cpu", "max", "-smp", "2", "-m", "1G",
+	program, board, processor, console := "qemu-system-x86_64", "pc", "max", "ttyS0"
+	if architecture() == "arm64" {
+		program, board, processor, console = "qemu-system-aarch64", "virt", "cortex-a72", "ttyAMA0"
+	}
+	m.qemu = exec.Command(program, "-machine", board, "-accel", cmp.Or(os.Getenv("ACCEL"), "tcg,thread=multi"), "-cpu", processor, "-smp", "2", "-m", "1G",
 		"-display", "none", "-no-reboot", "-serial", "file:"+filepath.Join(m.dir, "console"), "-kernel", m.bootFile("vmlinuz"), "-initrd", m.bootFile("initrd.img"),
-		"-append", "root=/dev/vda rw quiet panic=-1 console=ttyS0 mitigations=off net.ifnames=0 systemd.wants=systemd-networkd.service systemd.mask=timers.target",
+		"-append", "root=/dev/vda rw quiet panic=-1 mitigations=off net.ifnames=0 systemd.wants=systemd-networkd.service systemd.mask=timers.target console="+console,
 		"-drive", "file="+filepath.Join(m.dir, "disk")+",if=virtio,format=raw,cache=unsafe",
-		"-nic", "user,model=virtio-net-pci,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:"+m.port+"-:22")
+		"-device", "virtio-net-pci,netdev=ssh,romfile=", "-netdev", "user,id=ssh,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:"+m.port+"-:22")
 	m.qemu.Stderr = m.t.Output()
 	m.ended, err = runtimetest.Launch(m.qemu, "")
 	m.check(err)

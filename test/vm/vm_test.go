@@ -133,3 +133,16 @@ func checkMissingModules(m *machine) {
 	m.run("picketd check 2>&1 | grep 'dnf install kernel-modules-extra'")
 	m.run("iptables-legacy --table nat --list 2>&1 | grep 'initialize iptables table'")
 }
+
+// TestFirstSteps is the test of the arm64 package, which is too slow in an emulator for TestPackagedAgent.
+func TestFirstSteps(t *testing.T) {
+	m := newMachine(t)
+	m.expect("dpkg --print-architecture", architecture())
+	m.run("dpkg --install picket.deb && install -D -t /var/lib/picket/images busybox.tar && systemctl restart picketd")
+	m.until("picket init --cluster=first")
+	for _, greeting := range []string{"Hello", "Updated"} {
+		m.until("sed 's/Hello from/" + greeting + " from/' /usr/share/picket/examples/hello.yaml | picket apply -f - --wait --timeout=60s")
+		m.until("picket logs daemonset/hello | grep " + greeting)
+	}
+	m.until("picket status")
+}

@@ -1,0 +1,67 @@
+# Runs the checks for every change, and publishes the release for a tag such as v1.0.0.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+  schedule:
+    - cron: "17 5 * * 1" # new vulnerabilities appear without a commit
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: # the tests need Debian 12, root, and their own containerd
+      image: debian:12
+      options: --privileged --init --volume /tmp
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade test builds the earlier releases
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE" && .ci/run
+
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: scripts/tool govulncheck ./cmd/...
+
+  release:
+    if: github.ref_type == 'tag'
+    needs: [checks, vulnerabilities]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false
+      - name: Check that the tag is the version of the changelog
+        run: test "$(scripts/version)" = "$GITHUB_REF_NAME"
+      - run: sudo apt-get update && sudo apt-get install --yes createrepo-c
+      - run: make packages
+      - name: Publish the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          awk '/^## / {sections++; next} sections == 1' CHANGELOG.md >"$RUNNER_TEMP/notes.md"
+          find dist -maxdepth 1 -type f -exec gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" {} +
