@@ -106,6 +106,7 @@ func TestPlaybooks(t *testing.T) {
 	f.checkRoles()
 	f.checkPruning()
 	f.checkRollback()
+	f.checkSecrets()
 	f.checkReboots()
 
 	f.play("remove_host", "--extra-vars", "picket_remove=host-03")
@@ -119,6 +120,8 @@ func TestPlaybooks(t *testing.T) {
 		f.checkFirewalld()
 		f.checkJoin()
 		f.checkUnrecordedFiles()
+	} else {
+		f.checkFleetFromInit() // it needs the same machine
 	}
 }
 
@@ -150,12 +153,23 @@ func newFleet(t *testing.T) *fleet {
 	}
 	labtest.Exec(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
 	f.write("inventory.yml", strings.ReplaceAll(strings.Join(printed(t, "picket:"), "\n"), "amd64", goruntime.GOARCH))
-	f.shell(printed(t, "ansible-galaxy")[0])
+	f.installCollection(source)
 	for _, m := range f.machines {
 		m.Eventually("systemctl is-active containerd")
 		f.giveImage(m)
 	}
 	return f
+}
+
+// installCollection uses both commands of the manual. The second installation, from the release, replaces the first.
+func (f *fleet) installCollection(source string) {
+	f.t.Helper()
+	f.shell("git config --global safe.directory '*' && git config --global url." + source + ".insteadOf https://github.com/picketd/picket.git")
+	f.shell(printed(f.t, "ansible-galaxy collection install git+")[0])
+	f.shell("ansible-doc -t role picketd.picket.picket | grep picket_manifests && rm -r .ansible/collections")
+	f.shell("dpkg-deb --extract picket/dist/picket_*_" + goruntime.GOARCH + ".deb package")
+	f.shell(strings.Replace(printed(f.t, "ansible-galaxy collection install /usr")[0], "/usr", "package/usr", 1))
+	f.shell("ansible-galaxy collection verify --offline picketd.picket && cmp package/usr/share/picket/ansible-* picket/dist/picketd-picket-*")
 }
 
 // printed returns the lines of a block of docs/ansible.md, from the one that begins with first.

@@ -8,7 +8,7 @@ argument_specs:
         type: path
         description:
           - Directory on the controller for the fleet's CA and keys. The first run creates it. Keep a copy in a safe place.
-          - Required unless C(picket_join_token) is set.
+          - Not needed for hosts that have run C(picket init) or C(picket join), or that have C(picket_join_token).
       picket_package:
         type: str
         default: picket
@@ -81,6 +81,7 @@ argument_specs:
         type: path
         description:
           - Directory on the controller with manifests. The role checks them and copies them to the doors, which apply them to the fleet.
+          - Files may be encrypted with Ansible Vault. A file such as C(db.yaml.j2) is a template for C(db.yaml).
           - When you remove a file from this directory, the role removes its copy from the doors.
       picket_manifests_exclusive:
         type: bool

@@ -1,8 +1,22 @@
+- name: Ask a fleet from picket init for its doors
+  ansible.builtin.command:
+    argv:
+      - sh
+      - -c
+      - test -e /etc/picket/pki/managed && picket get nodes --output="jsonpath=$0"
+      - '{.items[?(@.metadata.annotations.picket\.io/door=="true")].metadata.name}'
+  environment: "{{ picket_environment }}"
+  when: picket_issued_hosts | length == 0
+  register: picket_door_nodes
+  check_mode: false
+  changed_when: false
+  failed_when: false # other hosts may know
+
 # A door remains a door wherever it is in the inventory. A plain host becomes a door only with picket_add_doors, while there are fewer than three.
 - name: Identify the doors by their issued certificates
   ansible.builtin.set_fact:
     picket_present_doors: >-
-      {{ picket_certified_doors + (picket_issued_hosts | reject('in', picket_certified_doors) | list)[: picket_missing_doors | int] }}
+      {{ picket_reported_doors or picket_certified_doors + (picket_issued_hosts | reject('in', picket_certified_doors) | list)[: picket_missing_doors | int] }}
   vars:
     picket_missing_doors: "{{ [3 - picket_certified_doors | length, 0] | max if picket_add_doors | default(false) else 0 }}"
   run_once: true

@@ -1,6 +1,10 @@
 - name: Check the variables
   ansible.builtin.import_tasks: variables.yml
 
+- name: Find out who maintains the host's certificates
+  ansible.builtin.import_tasks: membership.yml
+  tags: [picket_manifests]
+
 - name: Find the doors
   ansible.builtin.import_tasks: doors.yml
   vars:

@@ -51,12 +51,29 @@
         mode: "0600"
       when: picket_new_files | length > 0
 
+    - name: Create the directories of the manifests
+      ansible.builtin.file:
+        path: /etc/picket/manifests.d/{{ item }}
+        state: directory
+        mode: "0755"
+      loop: "{{ picket_wanted_files | map('dirname') | unique | reject('in', picket_present_files | map('dirname') | list) | list }}"
+      when: inventory_hostname in picket_door_list
+
     - name: Copy the manifests to the doors
       ansible.builtin.copy:
-        src: "{{ picket_manifests_dir }}/"
-        dest: /etc/picket/manifests.d/
+        src: "{{ picket_manifests_dir }}/{{ item }}"
+        dest: /etc/picket/manifests.d/{{ item }}
         mode: "0600"
-        directory_mode: "0755"
+      loop: "{{ picket_copied_files }}"
+      diff: false # Secrets
+      when: inventory_hostname in picket_door_list
+
+    - name: Render the templates on the doors
+      ansible.builtin.template:
+        src: "{{ picket_manifests_dir }}/{{ item }}.j2"
+        dest: /etc/picket/manifests.d/{{ item }}
+        mode: "0600"
+      loop: "{{ picket_rendered_files }}"
       diff: false # Secrets
       when: inventory_hostname in picket_door_list
 

@@ -37,9 +37,6 @@ picket_problems: >-
   {%- for port in picket_port_list if port is not match('[0-9]+(-[0-9]+)?/(tcp|udp)$') -%}
   {%-   set _ = problems.append('picket_firewall_ports must list ports such as 9745/tcp, not ' ~ port) -%}
   {%- endfor -%}
-  {%- if picket_pki_dir is not defined and not picket_by_token | bool -%}
-  {%-   set _ = problems.append('set picket_pki_dir, or picket_join_token') -%}
-  {%- endif -%}
   {%- if picket_repository and not picket_repository_key and picket_repository is not match('(https|file):') -%}
   {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: otherwise the packages cannot be authenticated') -%}
   {%- endif -%}
@@ -72,13 +69,24 @@ picket_port_list: >-
   {{ picket_firewall_ports | map('string') | list if picket_firewall_ports is not string else picket_firewall_ports | regex_findall('[^][,"\s]+') }}
 
 picket_by_token: "{{ picket_join_token | length > 0 }}"
-picket_has_joined: "{{ 'managed' in picket_pki_files.stdout_lines }}"
+picket_has_joined: "{{ 'managed' in picket_pki_files.stdout_lines | default([]) }}"
+picket_is_managed: "{{ picket_by_token | bool or picket_has_joined | bool }}" # picketd maintains its certificates
+
+# The hosts that the fleet names as its doors.
+picket_reported_doors: >-
+  {%- set doors = [] -%}
+  {%- set nodes = ansible_play_hosts | map('extract', hostvars, ['picket_door_nodes', 'stdout']) | select('defined') | join(' ') | split -%}
+  {%- for host in groups['picket'] if hostvars[host].picket_node | default(host | lower) in nodes -%}
+  {%-   set _ = doors.append(host) -%}
+  {%- endfor -%}
+  {{ doors }}
 
 # The hosts that get their certificates from the controller. A token that is not in hostvars is set by the play, for all hosts.
 picket_issued_hosts: >-
   {%- set hosts = [] -%}
   {%- set of_play = '' if hostvars[inventory_hostname].picket_join_token is defined else picket_join_token -%}
-  {%- for host in groups['picket'] if not hostvars[host].picket_join_token | default(of_play) -%}
+  {%- for host in groups['picket'] if picket_pki_dir is defined and not hostvars[host].picket_join_token | default(of_play)
+        and 'managed' not in (hostvars[host].picket_pki_files | default({})).stdout_lines | default([]) -%}
   {%-   set _ = hosts.append(host) -%}
   {%- endfor -%}
   {{ hosts }}
@@ -99,8 +107,17 @@ picket_join: >-
 picket_record_path: /etc/picket/manifests.ansible
 picket_recorded_files: "{{ picket_record.stdout_lines | select | list }}"
 picket_present_files: "{{ picket_present.stdout_lines | map('regex_replace', '^[.]/', '') | sort }}"
-picket_wanted_files: "{{ picket_listing.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | sort }}"
-picket_wanted_manifests: "{{ picket_wanted_files | reject('search', '(^|/)[.#]') | select('search', '[.](yaml|yml|json)$') | list }}"
+picket_source_files: "{{ picket_listing.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | sort }}"
+picket_source_manifests: "{{ picket_source_files | reject('search', '(^|/)[.#]') | select('search', '[.](yaml|yml|json)([.]j2)?$') | list }}"
+picket_templates: "{{ picket_source_manifests | select('search', '[.]j2$') | list }}"
+picket_rendered_files: "{{ picket_templates | map('regex_replace', '[.]j2$', '') | list }}"
+picket_copied_files: "{{ picket_source_files | reject('in', picket_templates) | list }}"
+picket_wanted_files: "{{ (picket_copied_files + picket_rendered_files) | sort }}"
+picket_wanted_manifests: "{{ picket_source_manifests | map('regex_replace', '[.]j2$', '') | list }}"
+# The manifests whose content must not appear in the output, or in a file of the controller.
+picket_protected_files: >-
+  {{ picket_templates | union(picket_vaulted.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | select('in', picket_source_manifests)) }}
+picket_open_manifests: "{{ picket_source_manifests | reject('in', picket_protected_files) | list }}"
 picket_new_files: "{{ picket_wanted_files | reject('in', picket_recorded_files) | list }}"
 picket_extra_files: "{{ picket_present_files | reject('in', picket_wanted_files) | list }}"
 picket_stale_files: "{{ picket_extra_files if picket_manifests_exclusive | bool else picket_extra_files | select('in', picket_recorded_files) | list }}"
