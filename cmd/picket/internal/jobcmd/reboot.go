@@ -78,7 +78,7 @@ func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericio
 			# Reboot a rack, two hosts at a time, without a question
 			picket reboot -l rack=a --parallel=2 --yes
 
-			# Go on only when the replica on the rebooted host has caught up
+			# Continue only when the replica on the rebooted host has caught up
 			picket reboot -l role=db --after=/usr/local/bin/replica-is-current
 
 			# Reboot only at night on weekends, however many weekends that takes

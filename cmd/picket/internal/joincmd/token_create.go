@@ -67,7 +67,7 @@ func newTokenCreate(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			picket token create --host=host-07
 
 			# Create a token for a door that users reach at 10.0.0.2
-			picket token create --door=host-02 --address=10.0.0.2 --dir=fleet`),
+			picket token create --door=host-02 --address=10.0.0.2 --dir=picket-fleet`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: cli.WithRESTClient(f, func(ctx context.Context, client *rest.RESTClient, _ []string) error {
 			t, err := createToken(ctx, client, o, streams.ErrOut)

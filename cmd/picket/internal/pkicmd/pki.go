@@ -42,14 +42,14 @@ func NewPKICommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			files, use picket init and picket join.`),
 		Example: templates.Examples(`
 			# Create the CA of a fleet called prod
-			picket pki init --dir=fleet --cluster=prod
+			picket pki init --dir=picket-fleet --cluster=prod
 
 			# Issue the certificate of host-01, and copy its files to the host
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=picket-fleet --out=hosts/host-01
 			scp hosts/host-01/* root@10.0.0.1:/etc/picket/pki/
 
 			# Create an admin kubeconfig for the user ana
-			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig`),
+			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=picket-fleet --out=ana.kubeconfig`),
 		Run: cmdutil.DefaultSubCommandRun(streams.ErrOut),
 	}
 	cmd.AddCommand(newPKIInit(streams.Out), newPKIHost(streams), newPKIUser(streams), newPKIGossipKey(f, streams.Out), newPKIDeliver(f, streams.Out),
@@ -73,7 +73,7 @@ func newPKIInit(out io.Writer) *cobra.Command {
 			backup in a safe place. Without ca.key, you cannot issue certificates for new hosts and users.`),
 		Example: templates.Examples(`
 			# Create the CA of a fleet called prod
-			picket pki init --dir=fleet --cluster=prod`),
+			picket pki init --dir=picket-fleet --cluster=prod`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(*cobra.Command, []string) error {
 			if errs := validation.IsDNS1123Label(cluster); len(errs) > 0 {

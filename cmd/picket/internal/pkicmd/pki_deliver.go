@@ -195,8 +195,8 @@ func newPKIDeliver(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			yourself.`),
 		Example: templates.Examples(`
 			# Extend the renewal CA, and send it to the hosts
-			picket pki renewer --dir=fleet
-			picket pki deliver --dir=fleet --kubeconfig=ana.kubeconfig`),
+			picket pki renewer --dir=picket-fleet
+			picket pki deliver --dir=picket-fleet --kubeconfig=ana.kubeconfig`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := pki.ReadSuccession(dir, time.Now())

@@ -68,16 +68,16 @@ func newPKIGossipKey(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			complete all three steps as soon as you can: hosts accept the old key until you drop it.`),
 		Example: templates.Examples(`
 			# Start a rotation: add a new key
-			picket pki gossip-key --dir=fleet
+			picket pki gossip-key --dir=picket-fleet
 
 			# After all hosts have the new key, encrypt with it
-			picket pki gossip-key --dir=fleet --switch=1c5a7e90
+			picket pki gossip-key --dir=picket-fleet --switch=1c5a7e90
 
 			# After all hosts encrypt with the new key, remove the old keys
-			picket pki gossip-key --dir=fleet --drop
+			picket pki gossip-key --dir=picket-fleet --drop
 
 			# Create the first key for a fleet that does not encrypt its gossip yet
-			picket pki gossip-key --dir=fleet --first`),
+			picket pki gossip-key --dir=picket-fleet --first`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("switch") && step.switchTo == "" {

@@ -73,16 +73,16 @@ func newPKIHost(streams genericiooptions.IOStreams) *cobra.Command {
 			"changed" and lists the changed files.`),
 		Example: templates.Examples(`
 			# Issue the certificate of the door host-01
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=picket-fleet --out=hosts/host-01
 
 			# Issue a certificate for a plain host, valid for 30 days
-			picket pki host kiosk-07 --door=false --validity=720h --dir=fleet --out=hosts/kiosk-07
+			picket pki host kiosk-07 --door=false --validity=720h --dir=picket-fleet --out=hosts/kiosk-07
 
 			# Renew a certificate
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=fleet --out=hosts/host-01 --force
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --dir=picket-fleet --out=hosts/host-01 --force
 
 			# Renew a certificate only if it expires within 30 days
-			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=fleet --out=hosts/host-01 -o json`),
+			picket pki host host-01 --address=10.0.0.1,host-01.lan --renew-before=720h --dir=picket-fleet --out=hosts/host-01 -o json`),
 		Args: cli.ExactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0], streams.Out) },
 	}

@@ -91,14 +91,14 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 			--server is then the address of that dashboard.`),
 		Example: templates.Examples(`
 			# Create an admin kubeconfig for the user ana, and use it
-			picket pki user ana --role=admin --dir=fleet --out=ana.kubeconfig
+			picket pki user ana --role=admin --dir=picket-fleet --out=ana.kubeconfig
 			kubectl --kubeconfig=ana.kubeconfig get pods -o wide
 
 			# Create a read-only kubeconfig that is valid for 30 days
-			picket pki user dashboard --role=viewer --server=host-01.lan:9746 --validity=720h --dir=fleet --out=dashboard.kubeconfig
+			picket pki user dashboard --role=viewer --server=host-01.lan:9746 --validity=720h --dir=picket-fleet --out=dashboard.kubeconfig
 
 			# Create a certificate for a browser
-			picket pki user ana --role=viewer --browser --server=host-01.example.com:9748 --dir=fleet --out=ana.p12`),
+			picket pki user ana --role=viewer --browser --server=host-01.example.com:9748 --dir=picket-fleet --out=ana.p12`),
 		Args: cli.ExactlyOneName, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(_ *cobra.Command, args []string) error {
 			user := pki.User{Name: args[0], Validity: to.Validity, Browser: browser}

@@ -45,13 +45,13 @@ func newPKIRenewer(out io.Writer) *cobra.Command {
 			a release that supports renewal.`),
 		Example: templates.Examples(`
 			# Enable automatic renewal
-			picket pki renewer --dir=fleet
+			picket pki renewer --dir=picket-fleet
 
 			# Also allow hosts to join with a token
-			picket pki renewer --dir=fleet --admit
+			picket pki renewer --dir=picket-fleet --admit
 
 			# Replace a stolen renew.key, after you have issued new certificates for all hosts with picket pki host
-			picket pki renewer --dir=fleet --replace`),
+			picket pki renewer --dir=picket-fleet --replace`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(*cobra.Command, []string) error {
 			if validity <= 0 {

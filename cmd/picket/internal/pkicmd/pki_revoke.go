@@ -50,7 +50,7 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 		Example: templates.Examples(`
 			# Revoke all certificates of the user ana, and issue a new certificate
 			picket pki revoke ana
-			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=fleet --out=ana.kubeconfig
+			picket pki user ana --role=admin --server=10.0.0.1:9746 --dir=picket-fleet --out=ana.kubeconfig
 
 			# Revoke only the certificate in one kubeconfig
 			picket pki revoke --file=old.kubeconfig

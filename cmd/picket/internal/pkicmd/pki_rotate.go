@@ -92,14 +92,14 @@ func newPKIRotateCA(f cmdutil.Factory, out io.Writer) *cobra.Command {
 			a host is down, it is updated when it returns, provided that it returns within 30 days.`),
 		Example: templates.Examples(`
 			# Start a rotation, and run the command again after each step
-			picket pki rotate-ca --dir=fleet --begin --kubeconfig=ana.kubeconfig
-			picket pki rotate-ca --dir=fleet --kubeconfig=ana.kubeconfig
+			picket pki rotate-ca --dir=picket-fleet --begin --kubeconfig=ana.kubeconfig
+			picket pki rotate-ca --dir=picket-fleet --kubeconfig=ana.kubeconfig
 
 			# Continue without a new kubeconfig for the user ben, who loses access
-			picket pki rotate-ca --dir=fleet --kubeconfig=ana.kubeconfig --forget=ben
+			picket pki rotate-ca --dir=picket-fleet --kubeconfig=ana.kubeconfig --forget=ben
 
 			# Without a connection to the fleet, confirm that every host has the ca.crt with both CAs
-			picket pki rotate-ca --dir=fleet --hosts-done=trust`),
+			picket pki rotate-ca --dir=picket-fleet --hosts-done=trust`),
 		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if r.hostsDone != "" && !slices.Contains(rotationSteps, r.hostsDone) {
