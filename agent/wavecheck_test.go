@@ -132,8 +132,8 @@ func TestCheckWithoutAResult(t *testing.T) {
 		} {
 			f.report(tt[0], tt[1])
 			f.expectStay(4*wavecheck.Interval, wavecheck.ReasonNotPassed, tt[2])
-			if f.door.fleetStatus().OK || f.canary.fleetStatus().OK {
-				t.Errorf("picket status reports no problem with %q", tt)
+			if got, _ := report.BlockedReason(f.canary.daemonSet("web")); f.door.fleetStatus().OK || got != wavecheck.ReasonNotPassed {
+				t.Errorf("with %q, the door reports no problem, or the plain host reports %q", tt, got)
 			}
 		}
 		f.report("1", "1")

@@ -56,7 +56,7 @@ func (d *Entry) FollowWindow(now time.Time) {
 	}
 }
 
-// WaveCheck is a door's state of the check of the open wave. It is not saved: a restarted door counts failures again.
+// WaveCheck is this host's state of the check of the open wave. It is not saved: a restarted door counts failures again.
 type WaveCheck struct {
 	Plan     objects.Plan
 	Stage    uint

@@ -23,7 +23,7 @@ const holdGrace = 5 * time.Minute
 // check allows that stage too, and otherwise 0.
 func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *specs.Entry, next uint, now time.Time) uint {
 	wave, stage, c := d.CheckedWave(), d.Common.Stage, &d.Check
-	if wave == 0 || next > stage.Number+1 || !d.IsPending() || m.CheckWritable(core.AnyKey) != nil {
+	if wave == 0 || next > stage.Number+1 || !d.IsPending() {
 		*c = specs.WaveCheck{}
 		return next
 	}
@@ -38,6 +38,8 @@ func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *s
 	due := c.Round.At.Add(wavecheck.Interval)
 	confirms := next != 0 && c.Round.Outcome == wavecheck.Passed
 	switch {
+	case m.CheckWritable(core.AnyKey) != nil:
+		noteOverdue(d, now)
 	case stage.Failed, daemonset.Paused(d.Object), c.Running:
 	case c.Failures >= wavecheck.MaxFailures:
 		m.failWave(name, d, now)
@@ -49,6 +51,19 @@ func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *s
 		d.WakeUpBy(due)
 	}
 	return 0
+}
+
+// noteOverdue lets a host that runs no queries report a wave that the doors should have ended by now.
+func noteOverdue(d *specs.Entry, now time.Time) {
+	c := &d.Check
+	switch due := c.Soaked.Add(wavecheck.Interval); {
+	case c.Soaked.IsZero():
+		c.Round = wavecheck.Round{}
+	case now.Before(due):
+		d.WakeUpBy(due)
+	default:
+		c.Round = wavecheck.Round{At: due, Outcome: wavecheck.Unknown, Message: "no door has passed the check; for its results, run picket why on a door"}
+	}
 }
 
 // startRound queries Prometheus outside the loop.
