@@ -55,7 +55,8 @@ type hollowPeer struct {
 }
 
 func (p *hollowPeer) gossipAddr() netip.AddrPort { return netip.AddrPortFrom(p.addr, hollowGossipPort) }
-func (p *hollowPeer) api() string                { return netip.AddrPortFrom(p.addr, hollowAPIPort).String() }
+
+func (p *hollowPeer) api() string { return netip.AddrPortFrom(p.addr, hollowAPIPort).String() }
 
 func (p *hollowPeer) auth() Authenticator {
 	return Certificates(func() *pki.Identity { return p.identity })

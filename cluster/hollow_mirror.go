@@ -74,7 +74,7 @@ func (m *hollowMirror) repeatReport(report Object) error {
 	if err != nil {
 		return err
 	}
-	defer db.Close()
+	defer func() { _ = db.Close() }()
 	writer, err := OpenStore(db, "", time.Now)
 	if err != nil {
 		return err

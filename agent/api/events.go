@@ -16,7 +16,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/shortlist"
 )
 
@@ -74,7 +73,7 @@ func (e *fleetEvents) likelyHosts(ctx context.Context, sel selection, name strin
 	var doors, notReady []string
 	e.cache.snapshot(corev1.Resource("nodes")).entries.Ascend(func(entry entry) bool {
 		switch node := entry.object().(*corev1.Node); {
-		case node.Annotations[pki.AnnotationDoor] == "true":
+		case node.Annotations["picket.io/door"] == "true":
 			doors = append(doors, node.Name)
 		case readyCondition(node).Status == corev1.ConditionFalse:
 			notReady = append(notReady, node.Name)

@@ -69,7 +69,9 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(why.Hosts, HasProblem)
+	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
+		return HasProblem(h) && h.Reason != daemonset.CodeCrashLoopBackOff.String() && h.Reason != daemonset.CodeProbe.String()
+	})
 }
 
 // hostsFlag returns the --hosts flag that selects the hosts of a daemon set. The flag cannot express affinity or taints.

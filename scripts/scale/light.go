@@ -93,7 +93,7 @@ func (f *lightFleet) startPeers(ctx context.Context) error {
 	go func() {
 		defer log.Close()
 		if err := f.lab.RunIsolated(cmd); err != nil {
-			fmt.Fprintln(log, "cannot start the light peers, which make scale builds:", err)
+			_, _ = fmt.Fprintln(log, "cannot start the light peers, which make scale builds:", err)
 		}
 	}()
 	_, err = f.awaitPeerLog(ctx, time.Now(), "listening")

@@ -9,7 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +41,7 @@ func newMachine(t *testing.T) *machine {
 		t.Fatal("PICKET_VM_ROOT is not set: run make vm-test")
 	}
 	image, err := runtimetest.Image{}.Build()
-	if architecture() != runtime.GOARCH {
+	if architecture() != goruntime.GOARCH {
 		image, err = foreignBusybox(m.root)
 	}
 	if err == nil {

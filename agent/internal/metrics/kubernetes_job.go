@@ -1,9 +1,8 @@
 package metrics
 
 import (
-	"time"
-
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	batchv1 "k8s.io/api/batch/v1"

@@ -60,7 +60,8 @@ var waveFamilies = []family[Wave]{
 	},
 	{
 		"picket_rollout_check_value", "Last value of picket.io/wave-check for a host of the open wave; NaN if there is none. Only doors have it.",
-		prometheus.GaugeValue, []string{"namespace", "daemonset", "host"},
+		prometheus.GaugeValue,
+		[]string{"namespace", "daemonset", "host"},
 		func(w Wave, put func(float64, ...string)) {
 			for _, h := range cmp.Or(w.Check, &wavecheck.Round{}).Hosts {
 				value, _ := strconv.ParseFloat(cmp.Or(h.Value, "NaN"), 64)
