@@ -76,8 +76,12 @@ func TestBlame(t *testing.T) {
 		err  error
 		want Outcome
 	}{
-		{nil, nil, Failed}, {hosts(1, 3), nil, Failed}, {hosts(2, 20), nil, Outage}, {hosts(1, 1), nil, Outage},
-		{[]Result{ResultOf("a", nil)}, nil, Failed}, {nil, errors.New("refused"), Unknown},
+		{nil, nil, Failed},
+		{hosts(1, 3), nil, Failed},
+		{hosts(2, 20), nil, Outage},
+		{hosts(1, 1), nil, Outage},
+		{[]Result{ResultOf("a", nil)}, nil, Failed},
+		{nil, errors.New("refused"), Unknown},
 		{[]Result{{Outcome: Unknown, Error: true}}, nil, Unknown},
 	} {
 		if got := two.Against(tt.old, tt.err); got.Outcome != tt.want {
