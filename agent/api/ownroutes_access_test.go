@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // enableOwnRoutes sets every option that a route depends on.
@@ -29,6 +30,7 @@ func enableOwnRoutes(o *api.Options) {
 	o.Return = func(http.ResponseWriter, *http.Request) {}
 	o.Describe = func() fleetinfo.Info { return fleetinfo.Info{} }
 	o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) { return &job.Report{}, nil }
+	o.RunQuery = func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error) { return nil, nil }
 	o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "promoted", nil })
 }
 

@@ -96,15 +96,6 @@ var invalidInert = []struct {
 		"spec.ports[1].name: Required value", "spec.ports[1]: Duplicate value", "spec.ports[1].targetPort: Invalid value",
 		"spec.ports[2].name: Duplicate value", "spec.ports[2].port: Invalid value", "spec.ports[2].protocol: Unsupported value", "spec.ports[2].targetPort: Invalid value",
 	}},
-	{"v1", "Service", "spec: {clusterIP: 10.0.0.300, internalTrafficPolicy: X, externalIPs: [127.0.0.1], ports: [{port: 80, nodePort: 30080}]}", []string{
-		"spec.internalTrafficPolicy: Unsupported value", "spec.externalIPs[0]: Invalid value", "spec.ports[0].nodePort: Forbidden", "spec.clusterIP: Invalid value",
-	}},
-	{"v1", "Service", "spec: {clusterIP: 10.0.0.1, clusterIPs: [10.0.0.1, 10.0.0.2], ipFamilies: [IPv4, IPv4], ipFamilyPolicy: SingleStack}", []string{
-		"spec.clusterIPs[1]: Invalid value", "spec.ipFamilies[1]: Duplicate value", "spec.ipFamilyPolicy: Invalid value",
-	}},
-	{"v1", "Service", "spec: {clusterIP: 10.0.0.1, ipFamilies: [IPv6], sessionAffinity: ClientIP, sessionAffinityConfig: {clientIP: {timeoutSeconds: 0}}}", []string{
-		"spec.sessionAffinityConfig.clientIP.timeoutSeconds: Invalid value", "spec.clusterIP: Invalid value",
-	}},
 	{"v1", "Service", "spec: {type: ExternalName}", []string{"spec.externalName: Invalid value"}},
 	{"policy/v1", "PodDisruptionBudget", "spec: {minAvailable: 1, maxUnavailable: x}", []string{"spec: Invalid value", "spec.maxUnavailable: Invalid value"}},
 	{networking, "NetworkPolicy", "spec: {podSelector: {}, policyTypes: [X], ingress: [{from: [{}, {ipBlock: {cidr: x}}, {ipBlock: {cidr: x}, podSelector: {}}]}]}", []string{
@@ -130,6 +121,30 @@ func TestInvalidInertKinds(t *testing.T) {
 		obj.SetLabels(map[string]string{"a": "b"})
 		if got := refusals(obj, old); len(got) > 0 {
 			t.Errorf("%s {%s} cannot be labelled: %s", c.kind, c.text, got)
+		}
+	}
+}
+
+// Kubernetes refuses these Services, but a release has accepted them.
+func TestToleratedServices(t *testing.T) {
+	for text, want := range map[string][]string{
+		"clusterIP: 10.0.0.300, internalTrafficPolicy: X, externalIPs: [127.0.0.1], ports: [{port: 80, nodePort: 30080}]": {
+			"spec.internalTrafficPolicy", "spec.externalIPs[0]", "spec.ports[0].nodePort", "spec.clusterIP",
+		},
+		"clusterIP: 10.0.0.1, clusterIPs: [10.0.0.1, 10.0.0.2], ipFamilies: [IPv4, IPv4], ipFamilyPolicy: SingleStack": {
+			"spec.clusterIPs[1]", "spec.ipFamilies[1]", "spec.ipFamilyPolicy",
+		},
+		"clusterIP: 10.0.0.1, ipFamilies: [IPv6], sessionAffinity: ClientIP, sessionAffinityConfig: {clientIP: {timeoutSeconds: 0}}": {
+			"spec.sessionAffinityConfig.clientIP.timeoutSeconds", "spec.clusterIP",
+		},
+	} {
+		obj := inert(t, "v1", "Service", "spec: {selector: {a: b}, "+text+"}")
+		var got []string
+		for _, w := range serviceWarnings(defaulted(obj).(*corev1.Service)) {
+			got = append(got, w.Field)
+		}
+		if refused := refusals(obj, nil); len(refused) > 0 || !slices.Equal(got, want) {
+			t.Errorf("{%s}\nrefusals %s\nwarnings %s\nwant     %s", text, refused, got, want)
 		}
 	}
 }
