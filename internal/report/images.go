@@ -50,15 +50,16 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		if !isComplete(ds) && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why)) {
+		if !isComplete(ds) && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)) {
 			command = cmp.Or(setImageCommand(ds, wrongImages(ds, why)), command)
 			s.add(Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: command})
 		}
 	}
 }
 
-// mayLackImages reports whether a rollout may be waiting for the registry. A fleet without a registry runs the images that its hosts have.
-func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
+// mayLackImages reports whether a rollout may be waiting for the registry. A fleet without a registry runs the images that its hosts have,
+// so an unreachable registry does not explain a container that has started. A refused tag may, because the image is not the intended one.
+func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool {
 	switch why.Rollout.State {
 	case daemonset.RolloutRebooting, daemonset.RolloutComplete: // why is newer than ds, so a host may be back by now
 		return false
@@ -70,7 +71,8 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
 		}
 	}
 	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
-		return HasProblem(h) && h.Reason != daemonset.CodeCrashLoopBackOff.String() && h.Reason != daemonset.CodeProbe.String()
+		started := h.Reason == daemonset.CodeCrashLoopBackOff.String() || h.Reason == daemonset.CodeProbe.String()
+		return HasProblem(h) && (!started || lookup == daemonset.ImagesRefused)
 	})
 }
 
