@@ -198,7 +198,11 @@ func TestRollback(t *testing.T) {
 		t.Logf("in their turn were %v", order)
 		told := 0
 		for _, h := range f.hosts {
-			told += len(h.eventsOf("RolledBack"))
+			for _, e := range h.eventsOf("RolledBack") {
+				if told++; !strings.Contains(fmt.Sprint(e), "; on "+f.hosts[0].cfg.Node.Name+": ") {
+					t.Errorf("the event does not name the failed host: %v", e)
+				}
+			}
 		}
 		if told != 1 {
 			t.Errorf("%d hosts rolled it back", told)

@@ -3,6 +3,7 @@ package rollout
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -74,7 +75,8 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, m.progress.StatusesOf(d)) // any host may have a relabeled pod
+	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
+	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, statuses)
 	if back == nil {
 		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
 			d.NoRollback = text
@@ -97,6 +99,9 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	text := fmt.Sprintf("revision %s failed and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
+	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Stuck && s.Reason != "" }); i >= 0 {
+		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Reason) // the rollback removes the pod that shows it
+	}
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
 }
