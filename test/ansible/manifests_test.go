@@ -79,7 +79,9 @@ func (f *fleet) checkRollback() {
 	doors[0].Eventually("picket rollout status daemonset/crash --timeout=1s")
 
 	f.write("prod/manifests/crash.yaml", bad)
-	f.failSite("RolledBack", twoDoors, onlyManifests, "--extra-vars=picket_patience=5")
+	if out := f.failSite("RolledBack", twoDoors, onlyManifests, "--extra-vars=picket_patience=100"); strings.Contains(out, "(50 retries left)") {
+		f.t.Errorf("the role keeps waiting after the rollback:\n%s", out)
+	}
 	doors[0].Eventually("test $(picket get daemonset crash -o jsonpath={.status.numberAvailable}) = 3 && ! picket status")
 
 	labtest.Exec(f.t, "rm", filepath.Join(f.manifests(), "crash.yaml"))

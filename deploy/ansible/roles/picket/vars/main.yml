@@ -143,6 +143,10 @@ picket_is_healthy: >-
   {%-   endif -%}
   {%- endfor -%}
   {{ picket_status.rc | default(1) == 0 or (picket_status.stdout | default('') | length > 0 and counted | length == 0) }}
+# Waiting does not end a rollback. The first attempts give a corrected manifest the time to end it.
+picket_is_rolled_back: >-
+  {{ picket_status.attempts | default(0) > 10 and picket_status.stdout_lines | default([]) | map('from_json') | map(attribute='reason')
+     | reject('in', picket_tolerated_reasons | default([])) | select('eq', 'RolledBack') | list | length > 0 }}
 
 picket_reboot_command: "{{ picket_reboot_arguments + picket_reboot_checks | reject('regex', '^--[a-z]+=$') | list }}"
 picket_reboot_checks: # empty flags are left out, because earlier releases lack them
