@@ -11,6 +11,9 @@ import (
 // A host that joins or restarts lacks megabytes in a large fleet, and every peer has them. So it fetches from one peer at a time.
 
 const (
+	// manyUnknown is the number of unknown hosts from which their notices are a backlog. A short answer cannot be told from gossip, so a
+	// host would wait for it in vain.
+	manyUnknown = 500
 	// awaitRoster is how long a host waits for the notices that it has requested, before it asks another host.
 	awaitRoster = 2 * time.Second
 	// awaitMoreNotices is how long it waits for the next message of an answer.
@@ -18,7 +21,10 @@ const (
 )
 
 // rosterBacklog tracks a request for many notices.
-type rosterBacklog struct{ until atomic.Pointer[time.Time] }
+type rosterBacklog struct {
+	until      atomic.Pointer[time.Time]
+	turnedAway atomic.Uint64 // the count at the last request
+}
 
 func (b *rosterBacklog) isAwaited() bool {
 	until := b.until.Load()

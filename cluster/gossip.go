@@ -251,7 +251,7 @@ func (m *Membership) requestNotices(node string, addr netip.AddrPort) {
 	if m.backlog.isAwaited() {
 		return
 	}
-	if m.members.unlistedCount() >= maxUnlisted {
+	if n := m.stats.refusedUnlisted.Load(); n-m.backlog.turnedAway.Swap(n) >= manyUnknown {
 		m.backlog.awaitFor(awaitRoster + m.overload.patience())
 	}
 	b := encodeSummary(m.config.Node, m.members.ownAddress(), m.roster.encodeSummary())

@@ -186,12 +186,6 @@ func (t *memberTable) admitUnlisted(node string, now time.Time) error {
 	return nil
 }
 
-func (t *memberTable) unlistedCount() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.unlisted)
-}
-
 // hasOverdueNotice reports whether the notice of a host that is alive is overdue.
 func (t *memberTable) hasOverdueNotice() bool {
 	t.mu.Lock()
