@@ -96,7 +96,7 @@ func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 		first.apply(strings.Replace(rebootJob(job.RebootAlways), "name: task", "name: kernel", 1))
 		f.within(time.Minute, "the reboot fails", func() bool { return first.scrape("kube_job_failed") != "" })
 		f.addEphemeral("spot-1", pki.EphemeralValidity)
-		first.apply(webUpdating("busybox", "1", waved+", picket.io/on-failure: Rollback")) // with all reasons for which an update may wait
+		first.apply(webUpdating("busybox", "1", waved+`, picket.io/on-failure: Rollback, picket.io/window: "Sat 00:00-12:00 UTC"`)) // with all reasons for which an update may wait
 		f.within(time.Minute, "web runs", func() bool { return first.webReady(3, 3) })
 		first.apply(taskOf("", "activeDeadlineSeconds: 1", ""))
 		f.within(time.Minute, "the Job fails", func() bool { return strings.Contains(first.scrape("kube_job_failed"), `"task"`) })
