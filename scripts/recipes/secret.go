@@ -8,11 +8,13 @@ import (
 )
 
 // Search returns a shell command that lists the files below the directories that contain a value: raw, in base64, or twice in base64. It
-// stays on the file systems of the directories, and fails if it cannot read a file. The value has at least 16 letters and digits.
+// stays on the file systems of the directories, and fails if it cannot read a file that still exists: containerd removes snapshots in the
+// background. The value has at least 16 letters and digits.
 func Search(value string, dirs ...string) string {
 	patterns := append(inBase64(value), value)
 	patterns = append(patterns, inBase64(base64.StdEncoding.EncodeToString([]byte(value[:len(value)/3*3])))...)
-	return fmt.Sprintf(`find %s -xdev -ignore_readdir_race -type f -exec sh -c 'grep -lF -e %s "$@" || test $? = 1' sh {} +`,
+	return fmt.Sprintf(`find %s -xdev -ignore_readdir_race -type f -exec sh -c 'has() { grep -sF -e %s "$@"; }; `+
+		`has -l "$@" || test $? = 1 || for f; do has -q "$f" || test $? = 1 || ! test -e "$f" || { echo "cannot read $f" >&2; exit 1; }; done' sh {} +`,
 		strings.Join(dirs, " "), strings.Join(patterns, " -e "))
 }
 
