@@ -149,8 +149,8 @@ func (f *fleet) checkEndpoints() {
 
 // own are the fields that hosts may show differently, wherever they are.
 var own = []string{
-	"resourceVersion",                                                             // every host counts its own
-	"subdomain",                                                                   // the next release's field
+	"resourceVersion",         // every host counts its own
+	"subdomain", "laterField", // the next release's field, as it is served and stored
 	"lastTransitionTime",                                                          // when it heard of the change
 	"containerID", "imageID", "startTime", "startedAt", "finishedAt", "lastState", // only its own host knows them of a pod
 	"declaredFeatures",                                      // earlier releases do not show it
