@@ -75,10 +75,12 @@ func withChecks(t *testing.T, test func(t *testing.T, f *checkedFleet)) {
 
 func (f *checkedFleet) report(canary, others string) { f.samples.Store(&[2]string{canary, others}) }
 
-func (f *checkedFleet) update(image, soak, more string) {
-	f.door.apply(webUpdating(image, "1", fmt.Sprintf(`picket.io/waves: "kubernetes.io/hostname=host-03", picket.io/wave-soak: %s, %s: '%s', %s`,
-		soak, wavecheck.Annotation, checkQuery, more)))
+func webChecked(image, soak, more string) string {
+	return webUpdating(image, "1", fmt.Sprintf(`picket.io/waves: "kubernetes.io/hostname=host-03", picket.io/wave-soak: %s, %s: '%s', %s`,
+		soak, wavecheck.Annotation, checkQuery, more))
 }
+
+func (f *checkedFleet) update(image, soak, more string) { f.door.apply(webChecked(image, soak, more)) }
 
 // expectStay checks that the update is still at the canary after some time, and why.
 func (f *checkedFleet) expectStay(period time.Duration, reason, text string) {
@@ -192,5 +194,57 @@ func TestGatesNeedAFinishedUpgrade(t *testing.T) {
 				t.Errorf("%s: got %v", key, err)
 			}
 		}
+	})
+}
+
+// A change for other hosts leaves the canary's bad pod as it is, and must not release it.
+func TestUnchangedCanaryIsChecked(t *testing.T) {
+	withChecks(t, func(_ *testing.T, f *checkedFleet) {
+		const labels = "metadata: {labels: {app: web}"
+		f.report("0", "1")
+		for grace, reason := range []string{wavecheck.ReasonFailed, wavecheck.ReasonNotPassed} {
+			override := fmt.Sprintf(`[{nodes: "kubernetes.io/hostname=host-02", spec: {terminationGracePeriodSeconds: %d}}]`, grace+1)
+			f.door.apply(strings.Replace(webChecked("busybox:2", "2s", ""), labels, labels+", annotations: {picket.io/overrides: '"+override+"'}", 1))
+			f.expectStay(2*time.Minute, reason, "the check fails on host-03")
+		}
+		f.report("1", "1")
+		f.rollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+func TestSecretAfterARollbackIsChecked(t *testing.T) {
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		const secret = "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: %s}}"
+		update := func(image string) {
+			f.door.apply(strings.Replace(webChecked(image, "2s", rollsBack+", "+onConfig), "image:", "envFrom: [{secretRef: {name: login}}], image:", 1))
+		}
+		f.door.apply(fmt.Sprintf(secret, "right"))
+		update("busybox:2")
+		f.rollsOut(time.Minute, "busybox:2", 1)
+		f.report("0", "1")
+		update("busybox:3")
+		f.within(time.Minute, "the canary is updated", func() bool { return f.canary.runs("busybox:3") })
+		f.rollsOut(3*time.Minute, "busybox:2", 1)
+
+		before := f.containerIDs()
+		f.door.apply(fmt.Sprintf(secret, "wrong"))
+		time.Sleep(2 * time.Minute)
+		if now := f.containerIDs(); !slices.Equal(now[:2], before[:2]) || now[2] == before[2] {
+			t.Errorf("the Secret is not at the canary: %s", f.door.why().Rollout.Message)
+		}
+	})
+}
+
+func TestOneDoorWithPrometheusIsEnough(t *testing.T) {
+	withChecks(t, func(_ *testing.T, f *checkedFleet) {
+		f.door.cfg.Prometheus.URL = ""
+		f.door.kill()
+		f.door.boot()
+		f.within(time.Minute, "all are ready", f.allReady)
+		f.report("", "1")
+		f.update("busybox:2", "2s", "")
+		f.expectStay(time.Minute, wavecheck.ReasonNotPassed, "prometheus.url")
+		f.report("1", "1")
+		f.rollsOut(time.Minute, "busybox:2", 1)
 	})
 }

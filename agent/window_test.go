@@ -168,15 +168,40 @@ func TestIgnoredWindowAppliesToTheNextRevision(t *testing.T) {
 	})
 }
 
+func TestUndoToAnUntriedRevisionWaits(t *testing.T) {
+	withJobs(t, 2, 0, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		f.runWeb(2)
+		text, opens := windowIn(time.Minute, time.Minute)
+		for _, image := range []string{"busybox:2", "busybox:3"} {
+			door.apply(webInWindow(image, text, ""))
+			time.Sleep(5 * time.Second)
+		}
+		time.Sleep(time.Until(opens) + 70*time.Second)
+		door.undoWeb()
+		if time.Sleep(time.Minute); !f.allRunImage("busybox:3") {
+			t.Errorf("the hosts have left their revision:%s", f.whyNot("busybox:3"))
+		}
+	})
+}
+
 func TestJobWaitsForItsWindow(t *testing.T) {
 	withJobs(t, 3, 0, func(t *testing.T, f *jobFleet) {
 		door, absent := f.hosts[0], f.hosts[2]
-		text, opens := windowIn(2*time.Minute, time.Minute)
+		door.cfg.Cluster.ReapAfter = time.Minute
+		door.kill()
+		door.boot()
+		f.within(time.Minute, "all are ready", f.allReady)
+		text, opens := windowIn(3*time.Minute, time.Minute)
 		door.apply(taskOf(fmt.Sprintf("%s: %q, picket.io/progress-deadline: '30'", window.Annotation, text), "", ""))
 		time.Sleep(5 * time.Second)
 		if r := door.taskReport(); r.Reason != window.Reason || door.problems() != "" {
 			t.Errorf("the Job has the state %s: %s; the problems are %v", r.Reason, r.Message, door.problems())
 		}
+		absent.kill() // until it is reaped
+		time.Sleep(90 * time.Second)
+		absent.boot()
+		time.Sleep(time.Until(opens) - 40*time.Second)
 		absent.kill() // for longer than the deadline, and into the window
 		time.Sleep(time.Until(opens) + 10*time.Second)
 		f.expectStarts("0 0 0")

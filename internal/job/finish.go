@@ -96,7 +96,7 @@ func (p *planner) hasExpired() bool {
 
 // outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".
 func (p *planner) outcome() (reason, message string) {
-	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && !h.removed }) {
+	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && (!h.removed || p.isOffDuty(&h)) }) {
 		return "", ""
 	}
 	if reason, message = p.hostFailure(true); reason != "" {
@@ -142,7 +142,7 @@ func (f *fleet) hostFailure(strict bool) (reason, message string) {
 	if nodes := f.names(func(h *host) bool { return h.state.isFinal() && h.cause().isFailedReboot() }); len(nodes) > 0 {
 		return ReasonRebootFailed, f.failedOn(nodes)
 	}
-	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() }); len(nodes) > 0 && (strict || f.Reboots()) {
+	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() && !f.isOffDuty(h) }); len(nodes) > 0 && (strict || f.Reboots()) {
 		return ReasonHostLost, daemonset.Named(nodes) + " left the member list without a result"
 	}
 	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() }); len(nodes) > 0 && strict {

@@ -197,6 +197,9 @@ func (f *fleet) isPaused() bool {
 	return f.Suspended || f.Reboots() && f.Older != "" || f.Window.Closed || f.isHeld()
 }
 
+// isOffDuty reports whether the Job needs nothing from a host until the maintenance window opens.
+func (f *fleet) isOffDuty(h *host) bool { return f.Window.Closed && !h.state.isInTurn() }
+
 // awaitsWindow reports whether no host is in its turn, and the next turn waits for the maintenance window.
 func (f *fleet) awaitsWindow() bool {
 	return f.Window.Closed && !slices.ContainsFunc(f.hosts, func(h host) bool { return h.state.isInTurn() })

@@ -98,7 +98,7 @@ func (p *planner) lostHosts(before map[string]time.Time) (lost map[string]time.T
 	for i := range p.hosts {
 		h := &p.hosts[i]
 		since, listed := before[h.name]
-		if !p.isLost(h) || p.Window.Closed && !h.state.isInTurn() || !listed && room == 0 {
+		if !p.isLost(h) || p.isOffDuty(h) || !listed && room == 0 {
 			continue
 		}
 		if !listed {

@@ -30,12 +30,16 @@ func IsFailedRevision(ds *appsv1.DaemonSet, r *appsv1.ControllerRevision) bool {
 	return r.Annotations[annotationOutcome] == "Failed" || HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey]
 }
 
+// WasAvailable reports whether a revision was available on all hosts when another one replaced it.
+func WasAvailable(r *appsv1.ControllerRevision) bool {
+	return r.Annotations[annotationOutcome] == "Available"
+}
+
 // UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest
 // that has not failed, else nil. history is sorted, and ends with the current revision.
 func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (to *appsv1.ControllerRevision) {
-	ran := func(r *appsv1.ControllerRevision) bool { return r.Annotations[annotationOutcome] == "Available" }
 	for _, r := range history[:max(0, len(history)-1)] {
-		if !IsFailedRevision(ds, r) && (to == nil || ran(r) || !ran(to)) {
+		if !IsFailedRevision(ds, r) && (to == nil || WasAvailable(r) || !WasAvailable(to)) {
 			to = r
 		}
 	}

@@ -67,7 +67,7 @@ func (f *realFleet) startPrometheus() (stop func()) {
 	return stop
 }
 
-// A revision that is Ready but counts errors is rolled back from the canary. A good revision waits for its window and for Prometheus.
+// A revision that is Ready but counts errors is rolled back from the canary. Good revisions wait for Prometheus and for their window.
 func TestRealWaveCheck(t *testing.T) {
 	t.Parallel()
 	f := newRealFleet(t, 3, 0, lab.Options{
@@ -105,16 +105,22 @@ func TestRealWaveCheck(t *testing.T) {
 	}
 
 	stop()
-	closed := "picket.io/window: " + time.Now().UTC().Add(72*time.Hour).Format("Monday") + " 00:00-24:00 UTC"
-	f.Run(door, manifest("good", closed), "apply", "-f", "-", "--wait")
-	f.matches(f.Run(door, "", "rollout", "status", "ds/shipper"), "0 of 3 pods are updated; the maintenance window opens on")
-	f.Run(door, "", "status")
-	f.Run(door, "", "rollout", "resume", "ds/shipper", "--ignore-window")
-	f.matches(door.Log(), "window=ignored")
+	f.Run(door, manifest("good", ""), "apply", "-f", "-")
 	await("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
 	if got := f.versions(door); got != "first first good" {
 		t.Errorf("without Prometheus, the hosts run %s", got)
 	}
 	f.startPrometheus()
 	f.Run(door, "", "rollout", "status", "ds/shipper", "--timeout=3m")
+	if got := f.versions(door); got != "good good good" {
+		t.Errorf("with Prometheus, the hosts run %s", got)
+	}
+
+	closed := "picket.io/window: " + time.Now().UTC().Add(72*time.Hour).Format("Monday") + " 00:00-24:00 UTC"
+	f.Run(door, manifest("next", closed), "apply", "-f", "-", "--wait")
+	f.matches(f.Run(door, "", "rollout", "status", "ds/shipper"), "0 of 3 pods are updated; the maintenance window opens on")
+	f.Run(door, "", "status")
+	f.Run(door, "", "rollout", "resume", "ds/shipper", "--ignore-window")
+	f.matches(door.Log(), "window=ignored")
+	await("1 of 3 pods are updated", "", "why", "ds/shipper")
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
@@ -31,13 +32,15 @@ func (d *Entry) Window(now time.Time) window.State {
 	return s
 }
 
-// undoneRevisions returns the revisions from which the current revision is a step back: all of them if it has run on all hosts before, and
-// otherwise those that were created after it.
+// undoneRevisions returns the revisions from which the current revision is a step back: all of them if it has run on all hosts before.
+// Otherwise they are those that were created after it, unless their outcome is better than its own.
 func (d *Entry) undoneRevisions() (undone []string) {
 	earlier, ran := daemonset.Earlier(d.Object, d.Revisions)
 	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
 	for i, hash := range earlier {
-		if ran || hash == failed || d.Revisions[i].CreationTimestamp.After(d.Revisions[len(earlier)].CreationTimestamp.Time) {
+		from, to := d.Revisions[i], d.Revisions[len(earlier)]
+		riskier := revisionmeta.IsFailedRevision(d.Object, to) || revisionmeta.WasAvailable(from) && !revisionmeta.WasAvailable(to)
+		if ran || hash == failed || from.CreationTimestamp.After(to.CreationTimestamp.Time) && !riskier {
 			undone = append(undone, hash)
 		}
 	}
@@ -77,13 +80,32 @@ func (d *Entry) CheckQuery() string {
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is never checked.
 func (d *Entry) CheckedWave() uint {
 	number := d.Common.Stage.Number
-	if d.CheckQuery() == "" || number%2 == 0 || int(number/2) >= len(d.Waves) || daemonset.RolledBackFrom(d.Object, d.Revisions) != "" {
+	if d.CheckQuery() == "" || number%2 == 0 || int(number/2) >= len(d.Waves) || d.isRollingBack() {
 		return 0
 	}
 	if w := d.Waves[number/2]; !w.Hold && w.Soak == 0 {
 		return 0
 	}
 	return number/2 + 1
+}
+
+// isRollingBack reports whether the update is an automatic rollback, and not a later change of a Secret, which keeps the revision.
+func (d *Entry) isRollingBack() bool {
+	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
+	if failed == "" {
+		return false
+	}
+	remains, newSecret := false, false
+	note := func(s daemonset.Status) {
+		remains, newSecret = remains || s.HasPod && s.Revision == failed, newSecret || s.OnlyConfig && !s.Updated
+	}
+	note(d.OwnStatus)
+	for _, peer := range d.Peers.ByHost {
+		if !peer.Failed {
+			note(peer.Status)
+		}
+	}
+	return remains || !newSecret
 }
 
 // LastCheck returns this host's last round for the open wave; nil if the wave has no check.

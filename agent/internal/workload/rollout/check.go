@@ -3,6 +3,7 @@ package rollout
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -68,18 +69,19 @@ func noteOverdue(d *specs.Entry, now time.Time) {
 
 // startRound queries Prometheus outside the loop.
 func (m *Manager) startRound(ctx context.Context, d *specs.Entry, wave uint, now time.Time) {
-	updated, old, settled := m.checkTargets(d, wave, now)
-	if len(updated) == 0 && d.Check.Soaked.IsZero() {
+	t := m.checkTargets(d, wave, now)
+	if len(t.replaced)+len(t.kept) == 0 && d.Check.Soaked.IsZero() {
 		return // a status will cause the next plan
 	}
 	d.Check.Running = true
 	began, query, prometheus := d.Check, d.CheckQuery(), m.Prometheus
 	go func() {
-		results, err := prometheus.Run(ctx, query, updated)
+		results, err := prometheus.Run(ctx, query, slices.Concat(t.replaced, t.kept))
 		round := wavecheck.Summarize(now, results, err)
-		blames := round.Blames(wave == 1, func(host string) bool { return settled[host] })
+		replaced := wavecheck.Round{Hosts: results[:min(len(results), len(t.replaced))]}
+		blames := replaced.Blames(wave == 1, func(host string) bool { return t.settled[host] })
 		if blames {
-			round = round.Against(prometheus.Run(ctx, query, old))
+			round = round.Against(prometheus.Run(ctx, query, t.old))
 		}
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
 			if c := &d.Check; c.Running && c.Plan == began.Plan && c.Stage == began.Stage {
@@ -93,34 +95,45 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, wave uint, now
 	}()
 }
 
-// checkTargets returns the pods that the update has replaced in a wave, and pods that it has not reached. Unreachable hosts are checked only
-// if the wave has no others. settled has the hosts that are in the second half of their soak time.
-func (m *Manager) checkTargets(d *specs.Entry, wave uint, now time.Time) (updated, old []wavecheck.Target, settled map[string]bool) {
+// roundTargets are the pods that one round queries.
+type roundTargets struct {
+	replaced []wavecheck.Target
+	// kept are the wave's unchanged pods. They must pass, because they may have a change of an earlier revision that the later waves lack.
+	// Their failure says nothing against this revision.
+	kept    []wavecheck.Target
+	old     []wavecheck.Target // the update has not reached them
+	settled map[string]bool    // the hosts that are in the second half of their soak time
+}
+
+// checkTargets selects the pods for a round. Unreachable hosts are checked only if the update has replaced no other pod of the wave.
+func (m *Manager) checkTargets(d *specs.Entry, wave uint, now time.Time) roundTargets {
 	grace, revision := d.Waves[wave-1].Soak/2, specs.CurrentRevision(d.Revisions)
 	if d.Waves[wave-1].Hold {
 		grace = holdGrace
 	}
 	var unreachable []wavecheck.Target
-	settled = map[string]bool{}
+	t := roundTargets{settled: map[string]bool{}}
 	for _, s := range m.progress.StatusesOf(d) {
-		list := &updated
+		list := &t.replaced
 		switch current := s.Updated && s.Revision == revision; {
-		case !s.Placed || !s.Available || s.Kept || current && m.progress.WaveOf(d, s.Node) != wave || !current && s.Silent != "":
+		case !s.Placed || !s.Available || current && m.progress.WaveOf(d, s.Node) != wave || (!current || s.Kept) && s.Silent != "":
 			continue
 		case !current:
-			list = &old
+			list = &t.old
+		case s.Kept:
+			list = &t.kept
 		case s.Silent != "":
 			list = &unreachable
 		}
 		if len(*list) < wavecheck.MaxHosts {
 			*list = append(*list, wavecheck.Target{Host: s.Node, Namespace: d.Object.Namespace, Pod: daemonset.PodName(d.Object.Name, s.PodUID)})
-			settled[s.Node] = !now.Before(s.Since.Add(grace))
+			t.settled[s.Node] = !now.Before(s.Since.Add(grace))
 		}
 	}
-	if len(updated) == 0 {
-		return unreachable, old, settled
+	if len(t.replaced) == 0 {
+		t.replaced = unreachable
 	}
-	return updated, old, settled
+	return t
 }
 
 // failWave stores that the revision has failed its check. All hosts then halt, and a door rolls back if the DaemonSet asks for that.
