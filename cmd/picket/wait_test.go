@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/window"
 )
 
 const onceManifest = `apiVersion: batch/v1
@@ -36,6 +37,10 @@ func finishOnce(host *apitest.Host, result batchv1.JobConditionType) {
 			j.Status.Conditions = []batchv1.JobCondition{{Type: result, Status: corev1.ConditionTrue, Message: "host-02 has failed"}}
 			if result == batchv1.JobComplete {
 				j.Status.Conditions[0].Reason, j.Status.Conditions[0].Message = job.ReasonHostsMissed, "missed host-02"
+			}
+			if result == job.ConditionBlocked {
+				j.Status.Conditions[0].Reason = window.Reason
+				j.Annotations[window.Annotation] = time.Now().UTC().Add(72*time.Hour).Format("Mon") + " 01:00-02:00 UTC"
 			}
 			host.Cache.Set(batchv1.Resource("jobs"), j)
 			return
@@ -59,6 +64,8 @@ func TestCommandsEndWithTheResultOfAJob(t *testing.T) {
 		{"wait job/once --for=condition=Failed", "", 0, "job.batch/once condition met\n"},
 		{"apply -f -", "", 0, finished},
 		{"apply --wait -f -", "", 1, finished + failed},
+		{"delete job once", "", 0, "deleted"},
+		{"apply --wait --timeout=1m -f -", job.ConditionBlocked, 0, "job.batch/once is waiting: the maintenance window opens"},
 		{"delete job once", "", 0, "deleted"},
 		{"apply --wait -f -", batchv1.JobComplete, 0, "job.batch/once created\nWarning: job.batch/once missed host-02. For details"},
 		{"wait job/once --for=condition=failed", "", 1, "is complete, so it will never fail\n"},

@@ -116,7 +116,7 @@ func (c *rebootCommand) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&c.window, "window", "", `The times at which hosts may begin to reboot, such as "Sat 22:00-04:00 UTC".`)
 	flags.BoolVarP(&c.yes, "yes", "y", false, "If true, do not ask for confirmation.")
 	flags.BoolVar(&c.unattended, "unattended", false,
-		"For timers: do not ask or wait, do nothing if no host needs a reboot or another reboot is unfinished, and refuse while the last one has failed.")
+		"For hourly timers: do not ask or wait, start a reboot only if one is needed, none is unfinished and the window is near, and refuse after a failure.")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "If true, only show the plan.")
 	flags.BoolVar(&c.wait, "wait", true, "If false, exit as soon as the Job is created.")
 	flags.BoolVar(&c.follow, "follow", false, "If true, start no reboot, and follow the given Job or the latest Job that reboots hosts.")

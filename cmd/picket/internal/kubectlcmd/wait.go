@@ -64,7 +64,7 @@ func withJobResult(f cmdutil.Factory, result batchv1.JobConditionType, other cmd
 		if j == nil {
 			return other(ctx, info, o)
 		}
-		j, err := awaitJobResult(ctx, f, j, result)
+		j, err := awaitJobResult(ctx, f, j, result, manifest.IsJobFinished)
 		if err != nil {
 			return nil, false, err
 		}
@@ -85,9 +85,9 @@ func jobOf(info *resource.Info) *batchv1.Job {
 	return j
 }
 
-// awaitJobResult returns a Job when it has finished. It returns an error if the Job has another result than wanted, or is deleted first.
-func awaitJobResult(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, wanted batchv1.JobConditionType) (*batchv1.Job, error) {
-	finished, err := watchUntilFinished(ctx, f, j)
+// awaitJobResult returns a Job when it is done. It returns an error if the Job has another result than wanted, or is deleted first.
+func awaitJobResult(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, wanted batchv1.JobConditionType, done func(*batchv1.Job) bool) (*batchv1.Job, error) {
+	finished, err := watchUntil(ctx, f, j, done)
 	switch {
 	case wait.Interrupted(err):
 		return nil, fmt.Errorf("timed out waiting for the condition on jobs/%s; the Job has not finished. To see why, run: %s", j.Name, whyJob(j))
@@ -95,7 +95,7 @@ func awaitJobResult(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, want
 		return nil, err
 	}
 	switch _, c := job.StateOf(finished); c.Type {
-	case wanted:
+	case wanted, job.ConditionBlocked:
 		return finished, nil
 	case batchv1.JobFailed:
 		return nil, fmt.Errorf("job.batch/%s has failed: %s. For details, run: %s", j.Name, strings.TrimSuffix(c.Message, "."), whyJob(j))
@@ -103,7 +103,7 @@ func awaitJobResult(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, want
 	return nil, fmt.Errorf("job.batch/%s is complete, so it will never fail", j.Name)
 }
 
-func watchUntilFinished(ctx context.Context, f cmdutil.Factory, j *batchv1.Job) (*batchv1.Job, error) {
+func watchUntil(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, done func(*batchv1.Job) bool) (*batchv1.Job, error) {
 	if manifest.IsJobFinished(j) {
 		return j, nil
 	}
@@ -122,7 +122,7 @@ func watchUntilFinished(ctx context.Context, f cmdutil.Factory, j *batchv1.Job) 
 	event, err := watchtools.UntilWithSync(ctx, source, &batchv1.Job{}, exists, func(e watch.Event) (bool, error) {
 		now, ok := e.Object.(*batchv1.Job)
 		switch {
-		case ok && now.UID == j.UID && manifest.IsJobFinished(now):
+		case ok && now.UID == j.UID && done(now):
 			return true, nil
 		case e.Type == watch.Deleted, ok && now.UID != j.UID:
 			return false, deleted
@@ -163,16 +163,23 @@ func adviseOnJob(j *batchv1.Job, waits bool) string {
 	return fmt.Sprintf("To follow job.batch/%s, run: %s\n", j.Name, whyJob(j))
 }
 
-// awaitAppliedJob waits until a Job is complete, unless it is suspended or its window is closed. A timeout of zero means no limit.
+// awaitAppliedJob waits until a Job is complete or its window is closed, unless it is suspended. A timeout of zero means no limit.
 func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, errOut io.Writer, j *batchv1.Job, timeout time.Duration) error {
 	if (job.OptionsOf(j).Suspended || window.Of(j.Annotations).At(time.Now()).Closed) && !manifest.IsJobFinished(j) {
 		return nil
 	}
 	ctx, cancel := watchtools.ContextWithOptionalTimeout(ctx, timeout)
 	defer cancel()
-	j, err := awaitJobResult(ctx, f, j, batchv1.JobComplete)
-	if err == nil {
-		warnAboutMissedHosts(errOut, j)
+	j, err := awaitJobResult(ctx, f, j, batchv1.JobComplete, func(j *batchv1.Job) bool {
+		_, c := job.StateOf(j) // the condition may be from before this write, which may have opened the window
+		return manifest.IsJobFinished(j) || c.Reason == window.Reason && window.Of(j.Annotations).At(time.Now()).Closed
+	})
+	if err != nil {
+		return err
 	}
-	return err
+	if !manifest.IsJobFinished(j) {
+		fmt.Fprint(errOut, adviseOnJob(j, true))
+	}
+	warnAboutMissedHosts(errOut, j)
+	return nil
 }
