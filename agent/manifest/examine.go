@@ -35,7 +35,7 @@ func configMapWarnings(c *corev1.ConfigMap) []Warning {
 	if c.Name != podspec.RootCAConfigMap {
 		return nil
 	}
-	return []Warning{{Ref: RefOf(c), Field: "metadata.name", Text: "this ConfigMap hides the CA of each host's pod API from the pods that mount it " +
+	return []Warning{{Ref: RefOf(c), Field: "metadata.name", Text: "this ConfigMap can hide the CA of each host's pod API from the pods that mount it " +
 		"by name: delete it, unless they need its content"}}
 }
 

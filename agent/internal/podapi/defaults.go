@@ -39,14 +39,26 @@ func (d Defaults) Publish(namespace string) {
 	if _, exists := cache.Get(accounts, namespace, podspec.DefaultAccount); !exists {
 		cache.Set(accounts, &corev1.ServiceAccount{ObjectMeta: meta(manifest.KindServiceAccount, podspec.DefaultAccount)})
 	}
-	if o, ok := d.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindConfigMap, Namespace: namespace, Name: podspec.RootCAConfigMap})); ok && !o.Deleted {
-		return
+	d.publishCA(&corev1.ConfigMap{ObjectMeta: meta(manifest.KindConfigMap, podspec.RootCAConfigMap), Data: map[string]string{}})
+}
+
+// publishCA publishes a ConfigMap with this host's CA, unless a user has stored other content under its name. The CA of any host is not
+// such content: a label or an export stores it, and it is wrong on all other hosts.
+func (d Defaults) publishCA(c *corev1.ConfigMap) {
+	ca, err := d.Issuer.CACertificate()
+	if err != nil {
+		return // PublishAll follows when the keys are loaded
 	}
-	if ca, err := d.Issuer.CACertificate(); err == nil { // else PublishAll follows when the keys are loaded
-		cache.Set(objects.ResourceConfigMaps, &corev1.ConfigMap{
-			ObjectMeta: meta(manifest.KindConfigMap, podspec.RootCAConfigMap), Data: map[string]string{corev1.ServiceAccountRootCAKey: string(ca)},
-		})
+	if o, ok := d.Store.Get(objects.Key(manifest.Ref{Kind: manifest.KindConfigMap, Namespace: c.Namespace, Name: c.Name})); ok && !o.Deleted {
+		cached, _ := d.Issuer.cache.Get(objects.ResourceConfigMaps, c.Namespace, c.Name)
+		stored, ok := cached.(*corev1.ConfigMap)
+		if !ok || !isHostCA(stored.Data[corev1.ServiceAccountRootCAKey]) {
+			return
+		}
+		c = stored.DeepCopy()
 	}
+	c.Data[corev1.ServiceAccountRootCAKey] = string(ca)
+	d.Issuer.cache.Set(objects.ResourceConfigMaps, c)
 }
 
 // PublishAll updates the objects of all namespaces.

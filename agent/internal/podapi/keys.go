@@ -39,6 +39,18 @@ type keys struct {
 	token   []byte
 }
 
+const caName = "picket pod API authority"
+
+// isHostCA reports whether a PEM text has only the CA of some host's pod API.
+func isHostCA(text string) bool {
+	block, rest := pem.Decode([]byte(text))
+	if block == nil || len(rest) > 0 {
+		return false
+	}
+	ca, err := x509.ParseCertificate(block.Bytes)
+	return err == nil && ca.Subject.CommonName == caName
+}
+
 // storedKeys is the content of the key file.
 type storedKeys struct {
 	CACertificate []byte `json:"caCertificate"` // DER
@@ -70,7 +82,7 @@ func generateKeys() ([]byte, error) {
 		return nil, err
 	}
 	ca := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "picket pod API authority"}, NotBefore: notBefore, NotAfter: notAfter,
+		Subject: pkix.Name{CommonName: caName}, NotBefore: notBefore, NotAfter: notAfter,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	stored := storedKeys{TokenKey: make([]byte, tokenKeySize)}

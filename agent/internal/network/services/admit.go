@@ -200,6 +200,11 @@ func (p *pool) checkRequests(s, old *corev1.Service) *field.Error {
 	if requested := manifest.ClusterIPs(s); len(addressesOf(s)) < len(requested) && !slices.Equal(requested, manifest.ClusterIPs(old)) {
 		return field.Invalid(clusterIPPath, s.Spec.ClusterIP, "must be an IP address of a ServiceCIDR: remove the field to get one")
 	}
+	for i, family := range s.Spec.IPFamilies {
+		if slices.Contains(s.Spec.IPFamilies[:i], family) && !slices.Equal(s.Spec.IPFamilies, old.Spec.IPFamilies) {
+			return field.Invalid(specPath.Child("ipFamilies").Index(i), family, "a Service gets one address per family: list each family once")
+		}
+	}
 	for _, address := range addressesOf(s) {
 		if err := p.checkRequest(address); err != nil && !slices.Contains(addressesOf(old), address) {
 			return field.Invalid(clusterIPPath, address.String(), err.Error())

@@ -53,3 +53,12 @@ func TestWhichAddressesMayBeRequested(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedFamilyGetsNoAddresses(t *testing.T) {
+	p, s := newPool([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}, nil), serviceAt("")
+	s.Spec.ClusterIPs, s.Spec.Ports = nil, []corev1.ServicePort{{Port: 80}}
+	s.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv4Protocol}
+	if problem := p.admit(s, nil); problem == nil {
+		t.Errorf("the Service got %v", s.Spec.ClusterIPs)
+	}
+}
