@@ -164,8 +164,8 @@ func newFleet(t *testing.T) *fleet {
 // installCollection uses both commands of the manual. The second installation, from the release, replaces the first.
 func (f *fleet) installCollection(source string) {
 	f.t.Helper()
-	f.shell("git config --global safe.directory '*' && git config --global url." + source + ".insteadOf https://github.com/picketd/picket.git")
-	f.shell(printed(f.t, "ansible-galaxy collection install git+")[0])
+	f.shell("git config --global safe.directory '*'")
+	f.shell(strings.Replace(printed(f.t, "ansible-galaxy collection install git+")[0], "URL", "file://"+source, 1))
 	f.shell("ansible-doc -t role picketd.picket.picket | grep picket_manifests && rm -r .ansible/collections")
 	f.shell("dpkg-deb --extract picket/dist/picket_*_" + goruntime.GOARCH + ".deb package")
 	f.shell(strings.Replace(printed(f.t, "ansible-galaxy collection install /usr")[0], "/usr", "package/usr", 1))

@@ -35,7 +35,8 @@ func (f *fleet) checkSecrets() {
 	f.write("prod/manifests/api.yaml.j2", f.recipe("apiVersion: v1"))
 	f.write("vars.yml", "api_password: "+marker)
 	f.write("prod/manifests/bad.yaml", secretManifest("bad", marker)+"data: {"+marker+": 1}\n")
-	f.shell("ansible-vault encrypt --vault-password-file=vault-password prod/manifests/login.yaml prod/manifests/bad.yaml vars.yml")
+	f.write("prod/manifests/bad-syntax.yaml.j2", secretManifest("bad", marker+"{#"))
+	f.shell("ansible-vault encrypt --vault-password-file=vault-password prod/manifests/login.yaml prod/manifests/bad* vars.yml")
 	if sops := os.Getenv("PICKET_SOPS"); sops == "" {
 		f.t.Log("without micromamba, the recipe for SOPS is not tested")
 	} else {
@@ -48,7 +49,9 @@ func (f *fleet) checkSecrets() {
 		f.shell("picket/bin/picket check --node-labels=a=b prod/secrets/db.yaml 2>&1 | grep 'encrypted with SOPS'")
 	}
 	args := []string{twoDoors, onlyManifests, noSettling, "-vvv", "--diff", "--vault-password-file=vault-password", "--extra-vars=@vars.yml"}
-	out := f.failSite(`bad\.yaml has errors in line`, args...)
+	out := f.failSite(`bad-syntax\.yaml\.j2 has a Jinja error`, args...)
+	f.shell("rm prod/manifests/bad-syntax.yaml.j2")
+	out += f.failSite(`bad\.yaml has errors in line`, args...)
 	f.shell("rm prod/manifests/bad.yaml")
 	out += f.play("site", args...)
 	if strings.Contains(out, marker) {
@@ -87,7 +90,7 @@ func (f *fleet) checkFleetFromInit() {
 	m.Run("picket get daemonset hello && systemctl is-active picket-reboot.timer")
 
 	m.Run("systemctl start picket-reboot.service && test -z \"$(picket get jobs -o name)\"")
-	m.Run("picket get nodes >/dev/null && sed -i \"s/^WINDOW=.*/WINDOW='$(date -u -d '+3 days' +%a) 00:00-01:00 UTC'/\" /etc/picket/reboot.env && touch /run/reboot-required")
+	m.Run("picket get nodes >/dev/null && sed -i \"s/^WINDOW=.*/WINDOW='$(date -ud 1hour +%R)-$(date -ud 2hour +%R) UTC'/\" /etc/picket/reboot.env && touch /run/reboot-required")
 	m.Eventually("systemctl start picket-reboot.service && picket why job/reboot-unattended | grep 'the maintenance window opens'")
 	m.Run(`systemctl start picket-reboot.service && picket status && picket get job reboot-unattended -o yaml | grep -F 'test -n "a b"'`)
 	m.Run("systemctl stop picket-reboot.timer && rm /run/reboot-required && picket delete job reboot-unattended")

@@ -44,9 +44,18 @@
 # no_log would hide the reason why a file cannot be decrypted or rendered.
 - name: Check that the encrypted manifests and the templates can be read
   ansible.builtin.assert:
-    that: lookup('ansible.builtin.' ~ ('template' if item in picket_templates else 'file'), picket_manifests_dir ~ '/' ~ item) is defined
+    that: lookup('ansible.builtin.' ~ ('file' if item in picket_vaulted_files else 'template'), picket_manifests_dir ~ '/' ~ item) is defined
     quiet: true
   loop: "{{ picket_protected_files }}"
+  any_errors_fatal: true
+
+# Ansible's error would quote the decrypted template, with -vvv even despite no_log.
+- name: Check that the encrypted templates can be rendered
+  ansible.builtin.assert:
+    that: lookup('ansible.builtin.template', picket_manifests_dir ~ '/' ~ item, convert_data=false, errors='ignore') is truthy
+    fail_msg: "{{ item }} has a Jinja error or renders to nothing. Correct it with: ansible-vault edit"
+    quiet: true
+  loop: "{{ picket_templates | intersect(picket_vaulted_files) }}"
   any_errors_fatal: true
 
 - name: Check the encrypted manifests and the templates

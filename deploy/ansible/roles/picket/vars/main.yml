@@ -114,9 +114,9 @@ picket_rendered_files: "{{ picket_templates | map('regex_replace', '[.]j2$', '')
 picket_copied_files: "{{ picket_source_files | reject('in', picket_templates) | list }}"
 picket_wanted_files: "{{ (picket_copied_files + picket_rendered_files) | sort }}"
 picket_wanted_manifests: "{{ picket_source_manifests | map('regex_replace', '[.]j2$', '') | list }}"
+picket_vaulted_files: "{{ picket_vaulted.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | select('in', picket_source_manifests) | list }}"
 # The manifests whose content must not appear in the output, or in a file of the controller.
-picket_protected_files: >-
-  {{ picket_templates | union(picket_vaulted.stdout_lines | default([]) | map('regex_replace', '^[.]/', '') | select('in', picket_source_manifests)) }}
+picket_protected_files: "{{ picket_templates | union(picket_vaulted_files) }}"
 picket_open_manifests: "{{ picket_source_manifests | reject('in', picket_protected_files) | list }}"
 picket_new_files: "{{ picket_wanted_files | reject('in', picket_recorded_files) | list }}"
 picket_extra_files: "{{ picket_present_files | reject('in', picket_wanted_files) | list }}"
