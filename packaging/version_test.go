@@ -40,7 +40,8 @@ func TestVersion(t *testing.T) {
 		{"git commit --quiet --allow-empty --message two && git tag other", "v0.9.1-0.20260102020405-COMMIT"},
 		{"git tag --delete v0.9.0 && sed -i '1a ## Unreleased' CHANGELOG.md && git commit --quiet --all --message three", "v0.9.1-0.20260102020405-COMMIT"},
 		{"sed -i s/Unreleased/0.10.0/ CHANGELOG.md && git commit --quiet --all --message four", "v0.10.0"},
-		{"echo >>scripts/version", "v0.10.0+dirty"},
+		{"echo >>scripts/version", "v0.10.0-0.20260102020405-COMMIT+dirty"},
+		{"git tag v0.10.0", "v0.10.1-0.20260102020405-COMMIT+dirty"},
 	} {
 		shell(c.change)
 		if got, want := shell("scripts/version"), strings.ReplaceAll(c.want, "COMMIT", shell("git rev-parse --short=12 HEAD")); got != want {

@@ -28,6 +28,10 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
+      - uses: mamba-org/setup-micromamba@v2 # for the tests with Prometheus, SOPS and the newest ansible-core
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE" && .ci/run
 
   vulnerabilities:
@@ -63,5 +67,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          awk '/^## / {sections++; next} sections == 1' CHANGELOG.md >"$RUNNER_TEMP/notes.md"
+          awk '/^## / {sections++; next} sections == 1' CHANGELOG.md |
+            sed -E "s,\]\((docs/|[A-Z]+\.md),]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1,g" >"$RUNNER_TEMP/notes.md"
           find dist -maxdepth 1 -type f -exec gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" {} +
