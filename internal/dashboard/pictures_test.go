@@ -44,7 +44,7 @@ func TestPictures(t *testing.T) {
 	}
 
 	b := open(t, s.Config(t, "ann", "picket:operators"))
-	b.reads("CrashLoopBackOff", "unreachable", "wave 2 of 3")
+	b.reads("CrashLoopBackOff", "unreachable", "in progress: ")
 	b.until(`!document.querySelector(".rollout:empty")`)
 	for name, dark := range map[string]bool{"fleet": false, "fleet-dark": true} {
 		b.dark(dark)

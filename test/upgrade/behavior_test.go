@@ -121,7 +121,7 @@ func (f *fleet) observe(h *lab.Host) behavior {
 func (b behavior) lacks(earlier behavior) error {
 	var found []string
 	for command, code := range earlier.exitCodes {
-		if now := b.exitCodes[command]; now != code && (code == 0 || strings.Contains(command, "missing")) {
+		if now := b.exitCodes[command]; now != code && (now != 0 || strings.Contains(command, "missing")) {
 			found = append(found, fmt.Sprintf("picket %s exits with %d, not %d", command, now, code))
 		}
 	}

@@ -102,7 +102,9 @@ function rollout(s) {
   const counted = `${many(r.updated)} of ${many(r.desired)} updated`;
   if (r.state === "Blocked") return [waves(s.waves), `blocked: ${counted}`]; // the cause and the command are among the problems
   if (r.state === "RolledBack") return "failed and rolled back";
-  return [waves(s.waves), r.message, s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`), r.command && command(r.command)];
+  const next = s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`);
+  if (r.state === "Progressing") return [waves(s.waves), `in progress: ${counted}`, next];
+  return [waves(s.waves), r.message, next, r.command && command(r.command)];
 }
 
 const waveMarks = { Done: "✓", Open: "↻", Soaking: "◔", Held: "‖", Stuck: "✕", Waiting: "◦" };
