@@ -52,6 +52,8 @@ func formats() []struct {
 	hash, _, _ := new(Statuses).jointHash("host-01", signedOf([]Status{status, {Node: "host-01", Unit: "default/db", Sequence: 299, Body: []byte("ready")}}))
 	joint := Status{Node: "host-01", Unit: jointUnit, Sequence: 301, Body: []byte{}, Signature: anyBytes("signature"), extension: hash[:]}
 	greeting := localState{node: "host-01", addr: notice.At, rosterDigest: hashOf("r"), keys: []string{"a", "b"}}
+	offer := greeting
+	offer.notice, offer.summary = encodeNotice(notice), []byte("12345678")
 	copy(greeting.replicaDigests[:], bytes.Repeat([]byte{7}, rootsLength))
 	conflicting := conflict{node: "host-01", addresses: [2]netip.AddrPort{notice.At, netip.MustParseAddrPort("10.0.0.2:9745")}}
 	self := meta{node: "host-01", api: "10.0.0.1:9746", incarnation: 300}
@@ -80,6 +82,7 @@ func formats() []struct {
 		{"joint signature 1", joint.encode(), func(b []byte) (any, error) { return decodeStatus(b) }, joint},
 		{"meta 1", encodedMeta, func(b []byte) (any, error) { return decodeMeta(b) }, self},
 		{"hello 1", encodeLocalState(greeting), func(b []byte) (any, error) { return decodeLocalState(b) }, greeting},
+		{"hello 1, with the roster", encodeLocalState(offer), func(b []byte) (any, error) { return decodeLocalState(b) }, offer},
 		{"conflict", encodeConflict(conflicting), func(b []byte) (any, error) { return decodeConflict(b) }, conflicting},
 		{
 			"records", wire.AppendRecord(wire.AppendRecord(nil, wire.Record{Set: setObjects, Key: "a", Data: []byte("b")}), wire.Record{Set: setStatuses, Key: "c", Data: []byte("d")}),

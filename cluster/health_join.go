@@ -52,7 +52,7 @@ func (m *Membership) otherMembers() (members int, known bool) {
 // reviewOwn describes why this host finds no other host. It also sends the causes to the API port of the hosts that it dials.
 func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool) {
 	m := c.r.config.Membership
-	joined := len(c.r.scheduler.neighbours()) > 0
+	joined := len(c.r.scheduler.neighbours()) > 0 || m.overload.largeFleet.Load() && m.members.aliveCount() > 1
 	failures := m.joins.failures.Prune(func(streak.Streak) bool { return joined })
 	if len(failures) == 0 {
 		return "", false
@@ -64,10 +64,7 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 	slices.SortStableFunc(failures, byFirst)
 	since := failures[0].First
 	failures = failures[:min(len(failures), joinsPerRound)]
-	if !time.Now().Before(c.notifyAt) {
-		c.peerAnswered = c.notifyPeers(ctx, failures)
-		c.notifyAt = time.Now().Add(notifyInterval)
-	}
+	c.notifyIfDue(ctx, failures)
 	// If the only other host is down, that is all there is to report.
 	if members == 1 && !c.peerAnswered || time.Since(since) < confirmAfter {
 		return "", true
@@ -80,6 +77,20 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 }
 
 func byFirst(a, b streak.Streak) int { return a.First.Compare(b.First) }
+
+// notifyIfDue reports only failures that last, and rarely to hosts that do not answer. Each report costs a handshake, and joins
+// also fail because a whole fleet keeps the seeds busy. failures begins with the oldest.
+func (c *joinChecker) notifyIfDue(ctx context.Context, failures []streak.Streak) {
+	age := time.Since(failures[0].First)
+	if time.Now().Before(c.notifyAt) || age < notifyInterval+patiencePerStall*c.r.config.Membership.overload.patience() {
+		return
+	}
+	wait := notifyInterval
+	if c.peerAnswered = c.notifyPeers(ctx, failures); !c.peerAnswered {
+		wait = min(age, seedRetryInterval)
+	}
+	c.notifyAt = time.Now().Add(wait)
+}
 
 // notifyPeers sends each failure to the host that it concerns, and reports whether any host has answered.
 func (c *joinChecker) notifyPeers(ctx context.Context, failures []streak.Streak) bool {

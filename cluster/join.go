@@ -58,6 +58,8 @@ type rejoiner struct {
 	hostFailed   chan struct{}                // signals that a host has just failed
 	failures     streak.Table                 // of joins and lookups while this host is alone, by address or seed
 	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive
+	seedBusy     atomic.Bool                  // a seed has dropped a connection since the last round
+	synced       atomic.Bool                  // the initial sync has ended
 
 	mu       sync.Mutex
 	seeds    []string
@@ -162,7 +164,7 @@ func (j *rejoiner) dialMissing(targets []netip.AddrPort) {
 		called[addr] = j.lastTried[addr]
 	}
 	slices.SortStableFunc(targets, func(a, b netip.AddrPort) int { return called[a].Compare(called[b]) })
-	for _, addr := range targets[:dialQuota(len(targets), j.m.members.aliveCount())] {
+	for _, addr := range targets[:min(dialQuota(len(targets), j.m.members.aliveCount()), j.seedQuota())] {
 		if j.pacedPushPull(addr) {
 			called[addr] = time.Now()
 		}
@@ -182,10 +184,13 @@ func (j *rejoiner) syncWithUnawarePeer() {
 // repeats alive messages, which show that a conflict is over, or bring back hosts that were refused as unlisted. It returns false if
 // overload prevents that now.
 func (j *rejoiner) syncWithRandomPeer() bool {
-	for _, addr := range j.m.members.aliveHosts() {
-		return j.pacedPushPull(addr)
+	var peer netip.AddrPort
+	for node, addr := range j.m.members.aliveHosts() {
+		if peer = addr; !j.isMeetingFleet() || !j.m.roster.IsDoor(node) { // doors are the usual seeds, and busy with new hosts
+			break
+		}
 	}
-	return true
+	return !peer.IsValid() || j.pacedPushPull(peer)
 }
 
 // dialQuota returns how many of the missing hosts this host dials per round. The live hosts share the work.

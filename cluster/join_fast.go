@@ -95,6 +95,7 @@ const (
 // runInitialSync does push/pulls with live hosts after the first join. When a large fleet starts at once, gossip alone would take minutes
 // to converge.
 func (j *rejoiner) runInitialSync() {
+	defer j.synced.Store(true)
 	select {
 	case <-j.m.ctx.Done():
 		return
@@ -121,11 +122,28 @@ func (j *rejoiner) runInitialSync() {
 	}
 }
 
+// isMeetingFleet reports whether this host is in the initial sync of a large fleet. The hosts that it learns of are then either known to
+// the others, or start with it and do push/pulls too.
+func (j *rejoiner) isMeetingFleet() bool { return !j.synced.Load() && j.m.overload.largeFleet.Load() }
+
 func (j *rejoiner) isDialingLiveHost() bool {
 	j.mu.Lock()
 	dialing := slices.SortedFunc(maps.Keys(j.dialing), netip.AddrPort.Compare)
 	j.mu.Unlock()
 	return len(j.m.members.unusedAddresses(dialing)) < len(dialing)
+}
+
+// seedQuota limits the dials of a round. A new plain host uses one seed at a time while seeds accept its connections, because a whole fleet
+// may be dialing them.
+func (j *rejoiner) seedQuota() int {
+	switch m := j.m; {
+	case m.hasJoined() || len(j.addresses.known) > 0 || m.roster.IsDoor(m.config.Node):
+	case m.guard.IsConnected():
+		return 0
+	case j.seedBusy.Swap(false) || j.lastTried == nil:
+		return 1
+	}
+	return joinsPerRound
 }
 
 // pingBusySeed pings a seed that was too busy for a push/pull. memberlist piggybacks gossip on ping and ack: the seed learns of this host,
@@ -134,6 +152,7 @@ func (j *rejoiner) isDialingLiveHost() bool {
 // A door waits for its seed: the other hosts may all be new, and a door must know the fleet's objects before it changes any.
 func (j *rejoiner) pingBusySeed(seed netip.AddrPort) {
 	if m := j.m; !m.hasJoined() && !m.roster.IsDoor(m.config.Node) {
+		j.seedBusy.Store(true)
 		_, _ = m.list.Ping("", net.UDPAddrFromAddrPort(seed)) // a late ack works too
 	}
 }

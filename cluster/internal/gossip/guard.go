@@ -33,6 +33,7 @@ type Guard struct {
 	packets  chan *memberlist.Packet
 	streams  chan net.Conn
 	open     atomic.Int64 // streams opened by other hosts
+	dialed   atomic.Int64 // streams opened by this host
 	pumps    sync.WaitGroup
 	once     sync.Once
 	closing  chan struct{} // closed when forwarding to memberlist stops
@@ -165,8 +166,12 @@ func (g *Guard) guardDialed(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &guardedConn{Conn: c, guard: g}, nil
+	g.dialed.Add(1)
+	return &guardedConn{Conn: c, guard: g, onClose: sync.OnceFunc(func() { g.dialed.Add(-1) })}, nil
 }
+
+// IsConnected reports whether a stream that this host has opened is still open.
+func (g *Guard) IsConnected() bool { return g.dialed.Load() > 0 }
 
 // guardedConn reads and checks the whole first message before memberlist gets it.
 type guardedConn struct {
@@ -174,7 +179,7 @@ type guardedConn struct {
 	guard   *Guard
 	in      io.Reader // the source for Read, once the first message is checked
 	err     error     // the reason why the stream was refused
-	onClose func()    // may be nil
+	onClose func()
 }
 
 func (c *guardedConn) SetDeadline(t time.Time) error {
@@ -236,8 +241,6 @@ type errorReader struct{ err error }
 func (f errorReader) Read([]byte) (int, error) { return 0, f.err }
 
 func (c *guardedConn) Close() error {
-	if c.onClose != nil {
-		c.onClose()
-	}
+	c.onClose()
 	return c.Conn.Close()
 }
