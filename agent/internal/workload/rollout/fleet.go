@@ -99,8 +99,8 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	text := fmt.Sprintf("revision %s failed and was rolled back to %s", from, specs.CurrentRevision(d.Revisions))
-	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Stuck && s.Reason != "" }); i >= 0 {
-		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Reason) // the rollback removes the pod that shows it
+	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Stuck }); i >= 0 {
+		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Explain(name.Name)) // the rollback removes the pod that shows it
 	}
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
