@@ -70,7 +70,7 @@ func (f *fleet) checkPruning() {
 func (f *fleet) checkRollback() {
 	f.t.Helper()
 	const file = "/etc/picket/manifests.d/crash.yaml"
-	bad := strings.Replace(crashing, "{name: crash}", `{name: crash, annotations: {picket.io/on-failure: Rollback, picket.io/progress-deadline: "3"}}`, 1)
+	bad := strings.Replace(crashing, "{name: crash}", `{name: crash, annotations: {picket.io/on-failure: Rollback, picket.io/progress-deadline: "3", picket.io/windw: x}}`, 1)
 	good := strings.Replace(bad, "exit 1", "trap exit TERM; sleep 9999 & wait", 1)
 	doors := f.machines[:2]
 	for _, door := range doors {
@@ -81,6 +81,8 @@ func (f *fleet) checkRollback() {
 	f.write("prod/manifests/crash.yaml", bad)
 	if out := f.failSite("RolledBack", twoDoors, onlyManifests, "--extra-vars=picket_patience=100"); strings.Contains(out, "(50 retries left)") {
 		f.t.Errorf("the role keeps waiting after the rollback:\n%s", out)
+	} else if !strings.Contains(out, "did you mean picket.io/window?") {
+		f.t.Errorf("the role hides the manifest's warning:\n%s", out)
 	}
 	doors[0].Eventually("test $(picket get daemonset crash -o jsonpath={.status.numberAvailable}) = 3 && ! picket status")
 

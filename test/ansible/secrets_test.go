@@ -31,7 +31,7 @@ func (f *fleet) checkSecrets() {
 	f.t.Helper()
 	marker, names := rand.Text(), []string{"login", "api"}
 	f.write("vault-password", rand.Text())
-	f.write("prod/manifests/login.yaml", secretManifest("login", marker))
+	f.write("prod/manifests/login.yaml", secretManifest("login, finalizers: [example.com/"+marker+"]", marker))
 	f.write("prod/manifests/api.yaml.j2", f.recipe("apiVersion: v1"))
 	f.write("vars.yml", "api_password: "+marker)
 	f.write("prod/manifests/bad.yaml", secretManifest("bad", marker)+"data: {"+marker+": 1}\n")
@@ -54,6 +54,9 @@ func (f *fleet) checkSecrets() {
 	out += f.failSite(`bad\.yaml has errors in line`, args...)
 	f.shell("rm prod/manifests/bad.yaml")
 	out += f.play("site", args...)
+	if !strings.Contains(out, "login.yaml: to see the warnings") {
+		f.t.Error("Ansible does not report the warning of a vaulted file")
+	}
 	if strings.Contains(out, marker) {
 		f.t.Error("Ansible's output has the plaintext")
 	}

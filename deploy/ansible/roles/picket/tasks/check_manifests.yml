@@ -37,9 +37,15 @@
   delegate_to: localhost
   become: false
   when: picket_open_manifests | length > 0
+  register: picket_open_checked
   check_mode: false
   changed_when: false
   any_errors_fatal: true
+
+- name: Report the warnings of the manifests
+  ansible.builtin.debug:
+    msg: "{{ picket_open_checked.stdout_lines | select('match', '[^ ]| +warning') | list }}"
+  when: picket_open_checked.stdout_lines | default([]) | select('match', ' +warning') | list | length > 0
 
 # no_log would hide the reason why a file cannot be decrypted or rendered.
 - name: Check that the encrypted manifests and the templates can be read
@@ -85,3 +91,11 @@
       To see them, pass the decrypted or rendered file to: picket check -
   when: picket_checked.results | default([]) | selectattr('rc', 'defined') | selectattr('rc', 'eq', 0) | list | length < picket_protected_files | length
   any_errors_fatal: true
+
+- name: Report the warnings of the encrypted manifests and the templates
+  ansible.builtin.debug:
+    msg: "{{ picket_warned | join(', ') }}: to see the warnings, pass the decrypted or rendered file to: picket check -"
+  vars:
+    picket_warned: >-
+      {{ picket_checked.results | default([]) | selectattr('stdout', 'search', '"severity": "warning"') | map(attribute='item') | list }}
+  when: picket_warned | length > 0
