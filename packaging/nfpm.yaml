@@ -31,13 +31,13 @@ contents:
   - {src: "${STAGE}/share/fish/vendor_completions.d/picket.fish", dst: /usr/share/fish/vendor_completions.d/picket.fish, expand: true}
   - {src: "${STAGE}/share/zsh/site-functions/_picket", dst: /usr/share/zsh/vendor-completions/_picket, expand: true, packager: deb}
   - {src: "${STAGE}/share/zsh/site-functions/_picket", dst: /usr/share/zsh/site-functions/_picket, expand: true, packager: rpm}
-  - {src: configs/picketd.yaml, dst: /etc/picket/picketd.yaml, type: config|noreplace}
+  - {src: configs/picketd.yaml, dst: /etc/picket/picketd.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {dst: /etc/picket/manifests.d, type: dir}
   - {dst: /etc/picket/pki, type: dir, file_info: {mode: 0700}}
   - {src: "${STAGE}/changelog.gz", dst: /usr/share/doc/picket/changelog.Debian.gz, expand: true, packager: deb}
-  - {src: packaging/deb/copyright, dst: /usr/share/doc/picket/copyright, packager: deb}
-  - {src: packaging/deb/lintian-overrides, dst: /usr/share/lintian/overrides/picket, packager: deb}
-  - {src: LICENSE, dst: /usr/share/licenses/picket/LICENSE, type: license, packager: rpm}
+  - {src: packaging/deb/copyright, dst: /usr/share/doc/picket/copyright, packager: deb, file_info: {mode: 0644}}
+  - {src: packaging/deb/lintian-overrides, dst: /usr/share/lintian/overrides/picket, packager: deb, file_info: {mode: 0644}}
+  - {src: LICENSE, dst: /usr/share/licenses/picket/LICENSE, type: license, packager: rpm, file_info: {mode: 0644}}
 
 overrides:
   deb:
