@@ -43,7 +43,10 @@ type fleet struct {
 
 // runInLab runs specs in a new lab, records their results, and keeps the hosts' logs.
 func runInLab(ctx context.Context, o options, name string, images map[string]v1.Image, specs []*spec) (err error) {
-	l, err := lab.New("", hostCount, lab.Options{Binaries: o.binaries})
+	l, err := lab.New("", hostCount, lab.Options{
+		Binaries: o.binaries,
+		Config:   func(_ int, config map[string]any) { config["runtime.forwarding"] = "All" }, // for the routes to runtime.podCIDR
+	})
 	if err != nil {
 		return err
 	}

@@ -108,6 +108,7 @@ var sample = regexp.MustCompile(strings.Join([]string{
 	`HostPath`, `InitContainer should invoke`, `Lease lease API`, `NodeLease should have`, `Projected combined`, `RuntimeClass should`,
 	`Pods should (be submitted|be updated|get a host IP|support .* websockets)`, `Security Context When creating a container with runAsUser`,
 	`Container Restart Rules`, `Sysctls .*should (support|reject)`, `Variable Expansion should (allow|fail)`, `termination message`,
+	`poststart exec hook`,
 }, "|"))
 
 // isInSample reports whether CI runs a spec.
