@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/images/tags"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/longtest"
@@ -283,6 +284,27 @@ func TestImportedImageWithPolicyAlways(t *testing.T) {
 			if c := h.imagesCondition(); c.Reason != "ImportedImage" {
 				t.Errorf("the condition is %+v", c)
 			}
+		}
+	})
+}
+
+func TestImportOutlastsItsDoor(t *testing.T) {
+	withTags(t, 2, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
+		lost, door, ours := f.hosts[0], f.hosts[1], runtimetest.Digest(latest, "ours")
+		tags.SetAway(true)
+		door.imports(latest, "ours")
+		time.Sleep(5 * time.Second)
+		lost.imports(latest, "ours")
+		for _, change := range []string{"1", "2"} {
+			lost.put(changed(latest, change))
+			time.Sleep(time.Minute)
+		}
+		f.allRun(ours)
+		lost.powerCut()
+		time.Sleep(time.Minute)
+		mustSucceed(t, door.delete(nodes.Resource, "", lost.cfg.Node.Name))
+		if time.Sleep(6 * time.Minute); !door.rolledOut() || door.imagesCondition().Reason != "ImportedImage" {
+			t.Errorf("the rollout is no longer complete: %+v", door.imagesCondition())
 		}
 	})
 }

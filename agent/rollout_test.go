@@ -442,7 +442,7 @@ func TestRollbackNamesAPlainCanary(t *testing.T) {
 	withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {
 		door := f.hosts[0]
 		f.runWeb(2)
-		f.hosts[1].fake.SetFail("start web", fmt.Errorf("exec format error"))
+		f.hosts[1].fake.SetFail("start ", fmt.Errorf("exec format error"))
 		door.apply(webUpdating("busybox:2", "1", rollsBack+`, picket.io/progress-deadline: "10", picket.io/waves: "kubernetes.io/hostname=host-02"`))
 		f.within(time.Minute, "the door rolls back", func() bool { return len(door.eventsOf("RolledBack")) > 0 })
 		if text := fmt.Sprint(door.eventsOf("RolledBack")); !strings.Contains(text, "; on host-02: ") || !strings.Contains(text, "web-") {

@@ -129,7 +129,7 @@ func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.Lookup
 	case f.Unreachable || h.isImported(t.ref, previous.digest):
 		digest = previous.digest
 	}
-	f.Imported = h.isImported(t.ref, digest)
+	f.Imported = h.isImported(t.ref, digest) || t.failure.Imported && digest == t.digest // the importing door may be gone by now
 	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || t.failed && f.Unreachable && !q.archived && h.hasRunningPod(t.revision)
 	return digest
 }
