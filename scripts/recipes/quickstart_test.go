@@ -124,6 +124,10 @@ func lostDoor(r *reader) {
 	r.run("! " + use + " 2>&1 | grep Warning && " + use)
 	r.contains(r.run(r.printedIn(usersDoc, heading, "your own contexts")), "admin (admin)")
 	r.contains(r.run(r.printedIn(usersDoc, heading, "pki users")+" | tr -s ' '"), "ana viewer", "admin admin", "364d")
+
+	r.run("picket config add picket-fleet/admin.kubeconfig")
+	r.run(r.printed("config add"))
+	r.contains(r.run("picket --context=prod get nodes"), "host-02")
 }
 
 func lostDoorAndAuthority(r *reader) {
