@@ -317,7 +317,7 @@ func (f *fleet) play(name string, args ...string) string {
 func (f *fleet) failSite(message string, args ...string) string {
 	f.t.Helper()
 	out, err := f.try("site", args...)
-	if err == nil || !regexp.MustCompile(`(?s)(fatal:|ERROR).*(`+message+`)`).MatchString(out) {
+	if err == nil || !regexp.MustCompile(`(?s)(fatal:|failed:|ERROR).*(`+message+`)`).MatchString(out) {
 		f.t.Errorf("want a failure with %q: %v\n%s", message, err, out)
 	}
 	return out
