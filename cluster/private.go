@@ -69,7 +69,8 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	current, ok := s.Get(o.Key)
 	if waits = ok && !current.Withheld && !current.Deleted; waits {
 		s.mu.Lock()
-		if o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
+		// Another door may have written the same version, or have sent it with its content since the caller compared.
+		if o.Version.Compare(s.objects[o.Key].Version) > 0 && o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
 			s.awaitedVersions[o.Key] = o.Version
 		}
 		s.mu.Unlock()
