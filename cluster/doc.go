@@ -64,7 +64,7 @@
 // Any goroutine may call anything. Locks are taken in this order: announcer.mu, Statuses.writing, stateFile.writing, Roster.writing,
 // memberlist's, noticePusher.mu, pusher.mu, scheduler.mu, contentFetcher.mu, those of Membership's parts (one at a time), Statuses.mu, statusTable.mu,
 // objectIndex.mu, Roster.mu; overloadTracker.mu and connectionPools.mu come last. No lock is held while another package is called, but
-// memberlist calls with its own lock held. Its callbacks (delegate, in gossip.go) never block, write or call back; one loop does the work.
+// memberlist calls with its own lock held. Its callbacks (see delegate) never block, write or call back; one loop does the work.
 // Counter returns numbers that must survive a restart, such as incarnations and sequences.
 //
 // On disk the objects are records (object.go) in a bucket of the agent's bbolt file. A census (db.go) and replaced versions have buckets
