@@ -136,9 +136,12 @@ func (j *rejoiner) isDialingLiveHost() bool {
 // seedQuota limits the dials of a round. A new plain host uses one seed at a time while seeds accept its connections, because a whole fleet
 // may be dialing them.
 func (j *rejoiner) seedQuota() int {
+	j.mu.Lock()
+	dialing := len(j.dialing) > 0
+	j.mu.Unlock()
 	switch m := j.m; {
 	case m.hasJoined() || len(j.addresses.known) > 0 || m.roster.IsDoor(m.config.Node):
-	case m.guard.IsConnected():
+	case dialing && m.guard.IsConnected(): // a stream that was never closed must not stop all dials
 		return 0
 	case j.seedBusy.Swap(false) || j.lastTried == nil:
 		return 1
