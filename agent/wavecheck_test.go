@@ -207,6 +207,11 @@ func TestUnchangedCanaryIsChecked(t *testing.T) {
 			f.door.apply(strings.Replace(webChecked("busybox:2", "2s", ""), labels, labels+", annotations: {picket.io/overrides: '"+override+"'}", 1))
 			f.expectStay(2*time.Minute, reason, "the check fails on host-03")
 		}
+		f.canary.kill()
+		if time.Sleep(2 * time.Minute); !f.door.runs("busybox:1") {
+			f.t.Fatal("the wave has ended while its canary was unreachable")
+		}
+		f.canary.boot()
 		f.report("1", "1")
 		f.rollsOut(time.Minute, "busybox:2", 1)
 	})
