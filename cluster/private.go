@@ -66,11 +66,15 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 	if lacks = s.privacy.needsContent(o); !lacks {
 		return false, false
 	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if !s.isRelevant(o) { // another host has sent it, or a later version, since the caller checked
+		return false, false
+	}
 	current, ok := s.Get(o.Key)
 	if waits = ok && !current.Withheld && !current.Deleted; waits {
 		s.mu.Lock()
-		// Another door may have written the same version, or have sent it with its content since the caller compared.
-		if o.Version.Compare(s.objects[o.Key].Version) > 0 && o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
+		if o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
 			s.awaitedVersions[o.Key] = o.Version
 		}
 		s.mu.Unlock()
