@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,cpuwait,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
           allow: [github.com/picketd/picket/internal/file$]
         logger: # every container has one, so it stays small
@@ -79,6 +79,7 @@ linters:
           deny: *picket
           allow:
             - github.com/picketd/picket/cluster/
+            - github.com/picketd/picket/internal/cpuwait$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/finding$
             - github.com/picketd/picket/internal/freebind$

@@ -63,6 +63,9 @@ type linkChecker struct {
 func (c *linkChecker) reviewLinks(ctx context.Context) (f finding.Finding, open bool) {
 	nodes, failures := c.failingHosts()
 	now := time.Now()
+	if c.r.config.Membership.overload.isStarved() { // a timeout would say nothing about the link
+		return c.describeFailures(), true
+	}
 	if now.Before(c.nextRecheck) && len(nodes) > 0 {
 		return c.describeFailures(), true
 	}

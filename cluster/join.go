@@ -60,6 +60,7 @@ type rejoiner struct {
 	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive
 	seedBusy     atomic.Bool                  // a seed has dropped a connection since the last round
 	synced       atomic.Bool                  // the initial sync has ended
+	agreedRoster atomic.Uint64                // the roster's version when another host last had the same notices
 
 	mu       sync.Mutex
 	seeds    []string
@@ -129,6 +130,9 @@ func (j *rejoiner) rejoinRound() {
 	j.pruneFailures(missing)
 	j.dialMissing(missing)
 	j.syncWithUnawarePeer()
+	if j.isGathering() {
+		return // the initial sync does the rest
+	}
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() {
 		if !j.syncWithRandomPeer() && refused {
 			j.m.refusedUnlisted.Store(true)

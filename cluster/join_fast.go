@@ -103,7 +103,7 @@ func (j *rejoiner) runInitialSync() {
 	}
 	soon := j.m.profile.rejoinInterval / 8
 	began, roster, alive, answered := time.Now(), uint64(0), 0, uint64(0)
-	for quiet, wait := 0, soon; time.Since(began) < initialSyncTimeout && j.sleepJittered(wait); {
+	for quiet, wait := 0, soon; time.Since(began) < initialSyncTimeout+starvedSyncExtension*j.m.overload.starvation() && j.sleepJittered(wait); {
 		version, count, answers := j.m.roster.Version(), j.m.members.aliveCount(), j.m.stats.joinsAnswered.Load()
 		wait *= 2
 		if answers > answered {
@@ -113,7 +113,7 @@ func (j *rejoiner) runInitialSync() {
 			roster, alive = version, max(alive, count)
 			quiet, wait = 0, soon
 		}
-		if quiet == stableRounds || count > hugeFleet && quiet == stableRounds/2 {
+		if quiet == stableRounds || (count > hugeFleet || j.m.overload.isStarved()) && quiet >= stableRounds/2 {
 			return
 		}
 		if !j.isDialingLiveHost() && !j.m.backlog.isAwaited() { // otherwise the last exchange is not over
@@ -125,6 +125,12 @@ func (j *rejoiner) runInitialSync() {
 // isMeetingFleet reports whether this host is in the initial sync of a large fleet. The hosts that it learns of are then either known to
 // the others, or start with it and do push/pulls too.
 func (j *rejoiner) isMeetingFleet() bool { return !j.synced.Load() && j.m.overload.largeFleet.Load() }
+
+// isGathering reports whether the hosts of a starved fleet still disagree on its members, during the initial sync. Replication waits
+// meanwhile: with a partial roster, each host would choose other neighbours, and most would choose the hosts with the lowest names.
+func (j *rejoiner) isGathering() bool {
+	return j.isMeetingFleet() && j.agreedRoster.Load() != j.m.roster.Version() && j.m.overload.isStarved()
+}
 
 func (j *rejoiner) isDialingLiveHost() bool {
 	j.mu.Lock()

@@ -80,6 +80,7 @@ type Membership struct {
 	deaths      deathChecker
 	contact     contactTracker
 	overload    overloadTracker
+	throttle    gossipThrottle
 	backlog     rosterBacklog
 
 	ctx   context.Context // cancelled by Close; memberlist's callbacks have no context
@@ -207,6 +208,8 @@ func (m *Membership) createMemberlist() error {
 	if err != nil {
 		return errors.Join(err, config.Transport.Shutdown())
 	}
+	m.throttle.m, m.throttle.usual = m, m.profile.newConfig()
+	m.throttle.config.Store(config)
 	return nil
 }
 

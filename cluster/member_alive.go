@@ -28,6 +28,7 @@ const (
 // NotifyAlive decides whether memberlist accepts an alive message.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	m := d.m
+	m.throttle.adjustFanOut()
 	info, err := checkNode(n)
 	switch {
 	case err != nil:
@@ -173,7 +174,10 @@ func (d delegate) NotifyJoin(n *memberlist.Node) { d.updateMember(n, true) }
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.updateMember(n, true) }
 
 // NotifyLeave is called when a host has failed or left. Only the roster distinguishes the two.
-func (d delegate) NotifyLeave(n *memberlist.Node) { d.updateMember(n, false) }
+func (d delegate) NotifyLeave(n *memberlist.Node) {
+	d.m.throttle.adjustFanOut()
+	d.updateMember(n, false)
+}
 
 func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 	m := d.m
@@ -223,6 +227,7 @@ func (d delegate) updateMember(n *memberlist.Node, alive bool) {
 func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
 	now := time.Now()
 	d.m.contact.recordContact(now)
+	defer d.m.throttle.pauseProbes()
 	d.m.members.mu.Lock()
 	defer d.m.members.mu.Unlock()
 	if p := d.m.members.hosts[n.Name]; p != nil && !p.unverified {

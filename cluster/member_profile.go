@@ -86,11 +86,12 @@ func (m *Membership) memberlistConfig() (*memberlist.Config, error) {
 		}
 		transport = t
 	}
-	m.guard = gossip.NewGuard(transport, m.keys, m.config.Fleet, &m.stats.refusedTraffic, m.overload.patience)
+	m.guard = gossip.NewGuard(transport, m.keys, m.config.Fleet, &m.stats.refusedTraffic, m.streamPatience)
 	c.Transport = m.guard
 	// memberlist asks this when a probe's UDP ping is late. Under overload the probe pauses here, so that probes become rare. Its TCP ping then
 	// gets more time from the guard, so that a slow host is not suspected: each suspicion is gossiped to all hosts three times.
 	c.DisableTcpPingsForNode = func(string) bool {
+		m.throttle.pauseProbes()
 		if pause := m.overload.pause(); pause > 0 {
 			m.overload.sleep(m.ctx, pause)
 		}

@@ -48,6 +48,8 @@ func (s *scheduler) allowNewNeighbours(otherHosts int) bool {
 	since := time.Since(s.changedAt)
 	switch {
 	case len(s.neighbourNames) == 0 && s.roster.IsDoor(s.config.Node): // users' writes wait for its first comparison
+	case s.config.Membership.joins.isGathering():
+		return false
 	case s.isUnsettled() && since < maxChangePause+settleTime+s.config.Membership.overload.patience():
 		return false
 	case otherHosts <= smallFleet || len(s.neighbourNames) == 0:
@@ -70,7 +72,7 @@ func (s *scheduler) isUnsettled() bool {
 	if unlisted := s.size.alive - s.size.listed; unlisted > smallFleet/2 {
 		wait = settleTime
 	}
-	return s.size.alive > smallFleet && time.Since(s.resizedAt) < wait
+	return s.size.alive > smallFleet && time.Since(s.resizedAt) < wait || s.config.Membership.joins.isGathering()
 }
 
 // setNeighbours schedules a comparison with each new neighbour. The caller holds mu.

@@ -65,12 +65,13 @@ func (o *overloadTracker) largeFleetPatience() time.Duration {
 	return o.patience()
 }
 
-// fleetPatience is patience without regard to this agent's own stalls.
+// fleetPatience is patience without regard to this agent's own stalls. In a large fleet its starvation counts, because the other hosts may
+// share its processors.
 func (o *overloadTracker) fleetPatience() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.slowHosts, func(_ string, at time.Time) bool { return time.Since(at) > overloadWindow })
-	return o.bounded(time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0)) * patiencePerSlowHost)
+	return max(o.bounded(time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0))*patiencePerSlowHost), o.starvation())
 }
 
 // pause returns the minimum time between two rounds of repair work, such as push/pulls. It is 0 in a quiet fleet.

@@ -116,10 +116,12 @@ func (m *Membership) handleRemoteState(h localState) {
 	if c := m.replicaSync.Load(); c != nil && c.digest() != h.replicaDigests {
 		c.differs(h.node)
 	}
-	if h.rosterDigest != m.roster.Digest() {
-		m.stats.exchanges.Add(1)
-		m.exchangeNotices(h)
+	if version := m.roster.Version(); h.rosterDigest == m.roster.Digest() {
+		m.joins.agreedRoster.Store(version)
+		return
 	}
+	m.stats.exchanges.Add(1)
+	m.exchangeNotices(h)
 }
 
 // exchangeNotices sends the notices that a peer lacks, if the peer does the same. Otherwise it requests those that this host lacks.

@@ -152,10 +152,10 @@ func (r *Replication) run() {
 			}
 			r.config.Statuses.expireFormer(now)
 			r.FetchContents()
-			if !r.monitor.links.compared.Swap(false) {
+			if !r.monitor.links.compared.Swap(false) && !r.config.Membership.joins.isGathering() {
 				r.scheduler.scheduleRegular(now)
 			}
-			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2))
+			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2) + r.config.Membership.overload.starvation())
 		}
 		next := minTime(r.scheduler.startDue(now, regular), r.scheduler.gossipDue(now, regular))
 		if due, stale := r.scheduler.neighboursDue(); stale {

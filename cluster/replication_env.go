@@ -58,7 +58,8 @@ func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequ
 	defer cancel()
 	// The request in flight may be waiting for a roster (see RosterKnown), and a user waits for a confirmation.
 	if req.path != pathRoster && req.path != pathConfirm {
-		req.wait = connectionWait + e.config.Membership.overload.patience()/3
+		overload := &e.config.Membership.overload
+		req.wait = connectionWait + overload.patience()/3 + overload.starvation()
 	}
 	e.stats.sent.Add(uint64(len(req.body)))
 	began := time.Now()
@@ -75,7 +76,7 @@ func (e *replicationEnv) callWith(ctx context.Context, node string, req peerRequ
 
 // extend returns a timeout for the current overload. A call that times out closes its connection, and the next call needs a handshake.
 func (e *replicationEnv) extend(timeout time.Duration) time.Duration {
-	return timeout + e.config.Membership.overload.patience()
+	return timeout + e.config.Membership.overload.patience() + e.config.Membership.overload.starvation()
 }
 
 // start runs f in the background. It returns false if the replication is closed.

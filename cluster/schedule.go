@@ -87,7 +87,11 @@ func (s *scheduler) gossipDue(now, regular time.Time) time.Time {
 // allowHint reports whether another host's digests may cause a comparison now. While changes spread, the digests of all hosts differ, and
 // each comparison would need a new connection. Regular comparisons find what ignored hints have shown. The caller holds mu.
 func (s *scheduler) allowHint(now time.Time) bool {
-	if s.isUnsettled() || s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+s.config.Membership.overload.patience() {
+	overload := &s.config.Membership.overload
+	if s.isUnsettled() || s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+overload.patience() {
+		return false
+	}
+	if now.Sub(maxTime(s.hintedAt, s.changedAt)) < starvedHintPause*overload.starvation() {
 		return false
 	}
 	s.hintedAt = now
@@ -160,6 +164,8 @@ func (s *scheduler) startDue(now, regular time.Time) time.Time {
 		switch {
 		case !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node):
 			d.due, d.mismatch = time.Time{}, mismatch{} // if it returns as a neighbour, or with a differing push/pull, a comparison is scheduled again
+		case d.failures > 0 && s.config.Membership.overload.isStarved() && !slices.Contains(s.neighbourNames, node):
+			d.due, d.mismatch = time.Time{}, mismatch{} // each retry would need a handshake
 		case d.mismatch.digest == digest:
 			d.mismatch = mismatch{}
 		case d.hasMismatch() && !now.Before(d.mismatch.checkAt):
@@ -219,6 +225,7 @@ func (s *scheduler) paceFor(node string) pace {
 	p := s.pace
 	if p.statuses > 0 {
 		p.push += s.config.Membership.overload.pause() / 16
+		p.statuses += s.config.Membership.overload.starvation() / 10
 	}
 	if slices.Contains(s.neighbourNames[s.treeNeighbours:], node) {
 		p.statuses *= ringSlowdown

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"os"
 	goruntime "runtime"
 	"strconv"
 	"time"
+
+	"github.com/picketd/picket/internal/cpuwait"
 )
 
 // maxProcessors is enough for an agent, even in a fleet of 5,000 hosts.
@@ -18,14 +21,37 @@ func limitProcessors() {
 	}
 }
 
-// timerSlack is how much later than requested the kernel may end a thread's sleep.
-const timerSlack = time.Millisecond
+// adaptToStarvation runs an agent on one processor while it is starved of CPU time in a busy fleet. Its threads would otherwise wake each
+// other and search for work, which takes a fifth of the little time that it gets. GOMAXPROCS overrides this too. It returns when ctx is
+// cancelled.
+func adaptToStarvation(ctx context.Context, hosts func() int) {
+	adapted := false
+	cpuwait.Watch(ctx, func(starved bool) {
+		if starved = starved && hosts() >= busyFleet && os.Getenv("GOMAXPROCS") == ""; starved == adapted {
+			return
+		}
+		if adapted = starved; starved {
+			goruntime.GOMAXPROCS(1)
+			relaxTimers(starvedTimerSlack)
+			return
+		}
+		goruntime.SetDefaultGOMAXPROCS()
+		limitProcessors()
+		relaxTimers(timerSlack)
+	})
+}
+
+// How much later than requested the kernel may end a thread's sleep.
+const (
+	timerSlack        = time.Millisecond
+	starvedTimerSlack = 10 * time.Millisecond
+)
 
 // relaxTimers sets the timer slack of all threads; new threads inherit it. While a goroutine runs or waits for a processor, Go's monitor
 // thread wakes up every 20 µs at first, which on an overloaded host is a sixth of the agent's CPU time. Errors only leave that cost.
-func relaxTimers() {
+func relaxTimers(slack time.Duration) {
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, thread := range threads {
-		_ = os.WriteFile("/proc/"+thread.Name()+"/timerslack_ns", strconv.AppendInt(nil, timerSlack.Nanoseconds(), 10), 0o600)
+		_ = os.WriteFile("/proc/"+thread.Name()+"/timerslack_ns", strconv.AppendInt(nil, slack.Nanoseconds(), 10), 0o600)
 	}
 }

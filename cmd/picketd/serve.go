@@ -40,7 +40,7 @@ func serve(s *configSource, p process) error {
 		logs.Warn(text)
 	}
 	limitProcessors()
-	relaxTimers()
+	relaxTimers(timerSlack)
 	tuneGC(baseGCPercent)
 	l.config.Logger, l.config.Text, l.config.Reread = logs.Logger, first.data, s.reread
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)

@@ -97,6 +97,7 @@ func (d *supervisor) runAgent(ctx context.Context, cfg agent.Config) error {
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx: the watchdog needs signals until the agent has stopped
 	defer d.background.Wait()
 	defer cancel()
+	d.background.Go(func() { adaptToStarvation(life, a.FleetSize) })
 	d.background.Go(func() {
 		select {
 		case <-a.Left():
