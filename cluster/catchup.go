@@ -142,9 +142,9 @@ func waitClosed(ctx context.Context, done <-chan struct{}) bool {
 	}
 }
 
-// timeout returns catchUpTimeout, extended while the fleet is overloaded. Users' requests wait that long, so a local stall does not extend it.
+// timeout returns catchUpTimeout, extended like maxSilence. Users' requests wait that long, so a local stall does not extend it.
 func (c *CatchUp) timeout() time.Duration {
-	return catchUpTimeout + c.config.Membership.overload.fleetPatience()/2
+	return catchUpTimeout + c.config.Membership.contactPatience()/2
 }
 
 func (c *CatchUp) markSynced() { c.syncOnce.Do(func() { close(c.synced) }) }

@@ -13,7 +13,7 @@ const missedProbes = 4
 type contactTracker struct {
 	mu       sync.Mutex
 	limit    time.Duration // a longer silence is a gap, in a quiet fleet
-	overload *overloadTracker
+	patience func() time.Duration
 	last     time.Time // of the last contact
 	gaps     int
 	upToDate bool // there was no gap since this host caught up
@@ -25,8 +25,9 @@ func (c *contactTracker) isGap(now time.Time) bool {
 	return max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0))) > c.maxSilence()
 }
 
-// maxSilence is longer while the fleet is overloaded, because each gap causes several comparisons. A stall of this agent alone is a gap.
-func (c *contactTracker) maxSilence() time.Duration { return c.limit + c.overload.fleetPatience()/2 }
+// maxSilence is longer while the fleet is overloaded or a plain host is starved, because each gap causes several comparisons. Any other
+// stall of this agent is a gap.
+func (c *contactTracker) maxSilence() time.Duration { return c.limit + c.patience()/2 }
 
 func (c *contactTracker) recordContact(now time.Time) {
 	c.mu.Lock()

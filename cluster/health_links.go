@@ -63,8 +63,8 @@ type linkChecker struct {
 func (c *linkChecker) reviewLinks(ctx context.Context) (f finding.Finding, open bool) {
 	nodes, failures := c.failingHosts()
 	now := time.Now()
-	if c.r.config.Membership.overload.isStarved() { // a timeout would say nothing about the link
-		return c.describeFailures(), true
+	if delay := starvedExtension * c.r.config.Membership.overload.starvation(); delay > 0 && len(nodes) == 0 && now.Sub(c.nextCheck) < delay {
+		return f, true // a timeout would say little about the link
 	}
 	if now.Before(c.nextRecheck) && len(nodes) > 0 {
 		return c.describeFailures(), true

@@ -133,7 +133,7 @@ func (j *rejoiner) rejoinRound() {
 	if j.isGathering() {
 		return // the initial sync does the rest
 	}
-	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() {
+	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() || j.m.throttle.isTooSlow() {
 		if !j.syncWithRandomPeer() && refused {
 			j.m.refusedUnlisted.Store(true)
 		}

@@ -103,9 +103,9 @@ func (j *rejoiner) runInitialSync() {
 	}
 	soon := j.m.profile.rejoinInterval / 8
 	began, roster, alive, answered := time.Now(), uint64(0), 0, uint64(0)
-	for quiet, wait := 0, soon; time.Since(began) < initialSyncTimeout+starvedSyncExtension*j.m.overload.starvation() && j.sleepJittered(wait); {
+	for quiet, wait := 0, soon; time.Since(began) < initialSyncTimeout+starvedExtension*j.m.overload.starvation() && j.sleepJittered(wait); {
 		version, count, answers := j.m.roster.Version(), j.m.members.aliveCount(), j.m.stats.joinsAnswered.Load()
-		wait *= 2
+		wait = min(2*wait, initialSyncTimeout/4)
 		if answers > answered {
 			quiet, answered = quiet+1, answers
 		}
@@ -129,7 +129,7 @@ func (j *rejoiner) isMeetingFleet() bool { return !j.synced.Load() && j.m.overlo
 // isGathering reports whether the hosts of a starved fleet still disagree on its members, during the initial sync. Replication waits
 // meanwhile: with a partial roster, each host would choose other neighbours, and most would choose the hosts with the lowest names.
 func (j *rejoiner) isGathering() bool {
-	return j.isMeetingFleet() && j.agreedRoster.Load() != j.m.roster.Version() && j.m.overload.isStarved()
+	return j.isMeetingFleet() && j.agreedRoster.Load() != j.m.roster.Version() && j.m.plainStarvation() > 0
 }
 
 func (j *rejoiner) isDialingLiveHost() bool {

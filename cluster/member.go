@@ -150,7 +150,7 @@ func (m *Membership) loadState() (err error) {
 	if m.profile, err = profileOf(c.Gossip.Profile); err != nil {
 		return err
 	}
-	m.contact.limit, m.contact.overload = missedProbes*m.profile.newConfig().ProbeInterval, &m.overload
+	m.contact.limit, m.contact.patience = missedProbes*m.profile.newConfig().ProbeInterval, m.contactPatience
 	if c.Gossip.KeyFile != "" {
 		file, err := pki.ReadGossipKeys(c.Gossip.KeyFile)
 		if err != nil {
@@ -196,6 +196,7 @@ func (m *Membership) createMemberlist() error {
 	if err != nil {
 		return err
 	}
+	m.throttle.m, m.throttle.usual = m, config.GossipNodes
 	ip, port, err := config.Transport.FinalAdvertiseAddr(config.AdvertiseAddr, config.AdvertisePort)
 	if err == nil {
 		m.members.self = addrPort(ip, uint16(port))
@@ -208,7 +209,6 @@ func (m *Membership) createMemberlist() error {
 	if err != nil {
 		return errors.Join(err, config.Transport.Shutdown())
 	}
-	m.throttle.m, m.throttle.usual = m, m.profile.newConfig()
 	m.throttle.config.Store(config)
 	return nil
 }

@@ -41,7 +41,7 @@ func (m *Membership) Patience() time.Duration { return m.overload.patience() }
 
 // patience returns how much longer than usual other hosts may take to answer. It is 0 in a quiet fleet.
 func (o *overloadTracker) patience() time.Duration {
-	patience := o.fleetPatience()
+	patience := max(o.fleetPatience(), o.starvation())
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.stalledAt) <= overloadWindow {
@@ -65,13 +65,12 @@ func (o *overloadTracker) largeFleetPatience() time.Duration {
 	return o.patience()
 }
 
-// fleetPatience is patience without regard to this agent's own stalls. In a large fleet its starvation counts, because the other hosts may
-// share its processors.
+// fleetPatience is patience without regard to this agent's own stalls and starvation.
 func (o *overloadTracker) fleetPatience() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.slowHosts, func(_ string, at time.Time) bool { return time.Since(at) > overloadWindow })
-	return max(o.bounded(time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0))*patiencePerSlowHost), o.starvation())
+	return o.bounded(time.Duration(max(len(o.slowHosts)-toleratedSlowHosts, 0)) * patiencePerSlowHost)
 }
 
 // pause returns the minimum time between two rounds of repair work, such as push/pulls. It is 0 in a quiet fleet.

@@ -17,8 +17,8 @@ const (
 	patiencePerThread = 10 * time.Second
 	// starvedHintPause times that patience is the pause before a comparison with a host that is not a neighbour.
 	starvedHintPause = 3
-	// starvedSyncExtension times that patience extends the initial sync.
-	starvedSyncExtension = 6
+	// starvedExtension times that patience extends the initial sync, and postpones the checks of links.
+	starvedExtension = 6
 )
 
 // waitingThreads is replaced by simulations.
@@ -50,33 +50,50 @@ func (m *Membership) streamPatience() time.Duration {
 // gossipThrottle slows memberlist down while this agent is starved.
 type gossipThrottle struct {
 	m      *Membership
-	usual  *memberlist.Config
+	usual  int                               // packets in a round of gossip
 	config atomic.Pointer[memberlist.Config] // set once memberlist runs
+	saved  atomic.Int32                      // packets that each round omits
 }
 
-// adjustFanOut sets the number of packets in a round of gossip. Messages stay queued, and are also sent with probes. memberlist reads the
-// setting under the lock that it holds during NotifyAlive and NotifyLeave, so only these callbacks may call this. The next failure or
-// push/pull thus ends the throttling.
-func (t *gossipThrottle) adjustFanOut() {
-	switch c := t.config.Load(); {
-	case c == nil:
+// fanOut returns how many packets a round of gossip should have. Messages stay queued, and are also sent with probes.
+func (t *gossipThrottle) fanOut() int {
+	switch {
 	case !t.m.overload.isStarved():
-		c.GossipNodes = t.usual.GossipNodes
+		return t.usual
 	case t.m.joins.isGathering(): // push/pulls carry the same news
-		c.GossipNodes = 0
-	default:
-		c.GossipNodes = 1
+		return 0
+	}
+	return 1
+}
+
+// adjustFanOut applies fanOut. memberlist reads the setting under the lock that it holds during NotifyAlive and NotifyLeave, so only these
+// callbacks may call this.
+func (t *gossipThrottle) adjustFanOut() {
+	if c := t.config.Load(); c != nil {
+		c.GossipNodes = t.fanOut()
+		t.saved.Store(int32(t.usual - c.GossipNodes))
 	}
 }
 
-// pauseProbes delays the next probe, and lets it ask fewer hosts for help. Only callbacks from memberlist's probe loop may call this.
+// isTooSlow reports whether memberlist should send more again. A push/pull causes the callbacks that adjust it.
+func (t *gossipThrottle) isTooSlow() bool { return t.usual-int(t.saved.Load()) < t.fanOut() }
+
+// pauseProbes delays the next probe. It is for callbacks from memberlist's probe loop.
 func (t *gossipThrottle) pauseProbes() {
-	switch c := t.config.Load(); {
-	case c == nil:
-	case !t.m.overload.isStarved():
-		c.IndirectChecks = t.usual.IndirectChecks
-	default:
-		c.IndirectChecks = 1
-		t.m.overload.sleep(t.m.ctx, t.m.overload.starvation()/4)
+	if pause := t.m.plainStarvation() / 4; pause > 0 {
+		t.m.overload.sleep(t.m.ctx, pause)
 	}
+}
+
+// plainStarvation is starvation, but 0 on a door. A door accepts writes, so it must send them, and notice even a short gap in its contact.
+func (m *Membership) plainStarvation() time.Duration {
+	if starvation := m.overload.starvation(); starvation > 0 && !m.roster.IsDoor(m.config.Node) {
+		return starvation
+	}
+	return 0
+}
+
+// contactPatience is the patience before a silence counts as a gap.
+func (m *Membership) contactPatience() time.Duration {
+	return max(m.overload.fleetPatience(), m.plainStarvation())
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,10 +30,16 @@ func TestStarvationDoesNotSlowASmallFleet(t *testing.T) {
 func TestAStarvedFleetSendsLessAndStillWorks(t *testing.T) {
 	threads := starveAgents(t)
 	withAgents(t, 94, lossless, func(t *testing.T, f *agents) {
-		list := f.addMany(16)
+		list := f.addMany(1)
+		for i := range 15 {
+			list = append(list, f.add(fmt.Sprint("plain-", i), false, list[0]))
+		}
 		f.within(settles, "they meet", f.met)
-		list[7].mustPut("DaemonSet/default/web", "v1")
+		list[0].mustPut("DaemonSet/default/web", "v1")
 		f.within(settles, "all are alike", func() bool { return alike(f.list) })
+		if door := &list[0].m.contact; door.maxSilence() != door.limit {
+			t.Errorf("a starved door notices a gap only after %v", door.maxSilence())
+		}
 		list[5].stop()
 		f.within(2*time.Minute, "the failure is found", func() bool { return !list[0].m.members.isAlive(list[5].name) })
 
@@ -46,6 +53,9 @@ func TestAStarvedFleetSendsLessAndStillWorks(t *testing.T) {
 		threads.Store(0)
 		if usual := idleBytes(); starved > usual/3 {
 			t.Errorf("starved hosts send %.0f bytes in packets, and others %.0f", starved, usual)
+		}
+		if saved := list[9].m.throttle.saved.Load(); saved != 0 {
+			t.Errorf("after the starvation, a round of gossip still omits %d packets", saved)
 		}
 		list[6].stop()
 		f.within(15*time.Second, "a later failure is found soon", func() bool { return !list[0].m.members.isAlive(list[6].name) })

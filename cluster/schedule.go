@@ -165,7 +165,7 @@ func (s *scheduler) startDue(now, regular time.Time) time.Time {
 		case !s.config.Membership.members.isAlive(node) || !s.roster.inFleet(node):
 			d.due, d.mismatch = time.Time{}, mismatch{} // if it returns as a neighbour, or with a differing push/pull, a comparison is scheduled again
 		case d.failures > 0 && s.config.Membership.overload.isStarved() && !slices.Contains(s.neighbourNames, node):
-			d.due, d.mismatch = time.Time{}, mismatch{} // each retry would need a handshake
+			d.due, d.failures = time.Time{}, 0 // each retry would need a handshake
 		case d.mismatch.digest == digest:
 			d.mismatch = mismatch{}
 		case d.hasMismatch() && !now.Before(d.mismatch.checkAt):

@@ -64,7 +64,7 @@ func TestHostileReplacedCertificate(t *testing.T) {
 
 func TestContact(t *testing.T) {
 	now := time.Now()
-	c := contactTracker{limit: 2 * time.Second, overload: &overloadTracker{}}
+	c := contactTracker{limit: 2 * time.Second, patience: func() time.Duration { return 0 }}
 	catchUp := func() { gaps := c.gapCount(now); c.recordContact(now); c.recordAttempt(now, gaps, true, true) }
 	expect := func(complete bool, what string) {
 		t.Helper()
