@@ -160,7 +160,11 @@ func (c *linkChecker) checkLink(ctx context.Context, node string, link int) erro
 		}
 		return err
 	}
-	answer, err := c.r.callWith(ctx, node, c.r.linkRequest())
+	req := c.r.linkRequest()
+	if len(c.failures[linkCall].All()) > 0 { // the control hosts must also fail if this host's own large packets are lost
+		req.header.Set(headerPadding, strings.Repeat("0", paddingLength))
+	}
+	answer, err := c.r.callWith(ctx, node, req)
 	if len(answer) > 0 {
 		c.r.scheduler.compareSoon(node)
 	}
