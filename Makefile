@@ -118,10 +118,9 @@ upgrade-test: deps
 	$(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
-# and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
-ansible-test: build test-deps
+# and firewalls and tokens.
+ansible-test: build test-deps native-packages
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
-	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
 	sops=$$(! command -v micromamba >/dev/null || scripts/sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
@@ -135,7 +134,7 @@ ansible-newest-test:
 # can also select a large simulation.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
-# Only the packages that start goroutines or take locks are tested, except with -run and in make soak.
+# Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
 CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:
@@ -150,11 +149,14 @@ LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
 	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
+# native-packages makes only those for this machine.
+.PHONY: native-packages
+native-packages:
+	@$(MAKE) --no-print-directory packages ARCHS=$$(go env GOARCH) LAPTOPS=
+
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
 # runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
-package-test: ARCHS = $(shell go env GOARCH)
-package-test: LAPTOPS =
-package-test: deps packages
+package-test: deps native-packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
 	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
@@ -221,7 +223,7 @@ compare-pods: build
 # soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
 soak: test-deps
 	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...
-	$(MAKE) race PACKAGES=./...
+	$(MAKE) race PACKAGES=./... RACEFLAGS='-short=false -timeout 2h'
 
 clean:
 	rm -rf bin dist .scratch

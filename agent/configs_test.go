@@ -375,6 +375,7 @@ func TestAChangedConfigMapKeepsTheImage(t *testing.T) {
 
 // After an undo, the revision needs no waves, but its next Secret does.
 func TestASecretFollowsTheWavesAfterAnUndo(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		door, canary := f.hosts[0], f.hosts[1]
 		text := strings.Replace(webWithConfig("busybox:1", onConfigHeld), "envFrom: [", "envFrom: [{secretRef: {name: login}}, ", 1)
@@ -414,6 +415,7 @@ func TestAnotherConfigMapDoesNotRepeatAnUndoneChange(t *testing.T) {
 }
 
 func TestAnUndoOfAConfigMapSurvivesAMerge(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(_ *testing.T, f *testFleet) {
 		loser, winner := f.hosts[0], f.hosts[1]
 		loser.apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))

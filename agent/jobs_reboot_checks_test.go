@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // rebootWith completes the requested reboot of a host, whose machine then has a state.
@@ -71,6 +72,7 @@ func TestRebootWaitsForABusyHost(t *testing.T) {
 }
 
 func TestRebootStopsAtABrokenHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	crash := func(h *fleetHost) {
 		h.fake.Exit(pod.ContainerID(h.ownPod().Status.ContainerStatuses[0].ContainerID), 1)
 	}

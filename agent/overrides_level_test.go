@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime"
 )
@@ -122,6 +123,7 @@ func secretForRole(annotations, selector string) string {
 }
 
 func TestSecretMovedIntoAnOverride(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const role = "node-restriction.kubernetes.io/role"
 	rotated := strings.ReplaceAll(otherLogin, "abracadabra", "rotated")
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -49,6 +50,7 @@ func usingPod(spec string) string {
 }
 
 func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
+	longtest.SkipIfShort(t)
 	if os.Geteuid() != 0 {
 		t.Skip("Secret volumes need root")
 	}

@@ -129,6 +129,7 @@ func TestBlockedPathsAreReported(t *testing.T) {
 
 // hostProblems compares the findings with the messages.
 func TestHostsSendFindingsFromLevel8(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
 		door := f.hosts[0]
 		expect := func(text string, findings bool) {
@@ -169,6 +170,7 @@ func (h *fleetHost) writeGossipKey(key string) {
 }
 
 func TestAHostThatNeverJoinedIsReported(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		fault     func(h *fleetHost)
 		own, door string // the door cannot know of a host that it cannot authenticate

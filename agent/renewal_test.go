@@ -74,6 +74,7 @@ func (h *fleetHost) certificateProblem() string {
 
 // Hosts run on long after the administrator's certificates have ended, without a restart, and their files stay as they are.
 func TestTheFleetRenewsCertificates(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		dir := f.renewing()
 		if _, err := f.hosts[0].raiseLevel(); err != nil {

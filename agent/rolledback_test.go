@@ -23,6 +23,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/runtime"
@@ -146,6 +147,7 @@ func (f *testFleet) expectRolledBack() {
 }
 
 func TestEveryWriterRepairsARestoredTemplate(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const (
 		port   = `ports: [{containerPort: 80}]`
 		extras = `terminationGracePeriodSeconds: 1, volumes: [{name: v, emptyDir: {}}], `

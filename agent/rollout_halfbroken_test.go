@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // between reports whether traffic is between two groups of hosts, in either direction.
@@ -16,6 +17,7 @@ func between(t clustertest.Traffic, a, b string) bool {
 }
 
 func TestUpdateEndsDespiteBrokenLinks(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, drop := range map[string]func(clustertest.Traffic) bool{
 		"a broken pair":     func(t clustertest.Traffic) bool { return between(t, "host-02", "host-03") },
 		"a pair with doors": func(t clustertest.Traffic) bool { return between(t, "host-01", "host-04") },

@@ -136,6 +136,7 @@ func (f *lateFleet) reboot(h *fleetHost) {
 }
 
 func TestLateFailureIsRolledBack(t *testing.T) {
+	longtest.SkipIfShort(t)
 	faults := map[string]lateFault{
 		"every 14s": crashEvery14s, "every 5s": {after: 5 * time.Second}, "every minute": {after: time.Minute},
 		"for good after 14s": {after: 14 * time.Second, forGood: true}, "for good after a minute": {after: time.Minute, forGood: true},

@@ -288,6 +288,7 @@ func TestMessagesOfNoUse(t *testing.T) {
 }
 
 func TestThousandsOfNames(t *testing.T) {
+	longtest.SkipIfShort(t)
 	attacked(t, 64, func(t *testing.T, _ *testFleet, i *intruder, hosts []*testHost) {
 		most := 0
 		for n := range 20_000 {

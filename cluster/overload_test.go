@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/simtest"
 )
 
@@ -81,6 +82,7 @@ func exchangesOf(hosts []*testHost) (sum int) {
 
 // While all hosts keep changing their statuses, their digests always differ. That must not make them connect to each other.
 func TestBusyHostsKeepToTheirNeighbours(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withAgents(t, 92, lossless, func(t *testing.T, f *agents) {
 		list := f.addMany(30)
 		f.within(settles, "they meet", f.met)

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 var lossless = clustertest.Faults{Delay: time.Millisecond, Jitter: time.Millisecond}
@@ -62,6 +63,7 @@ func TestALateHostGetsAll(t *testing.T) {
 
 // A host that can take nothing of what it lacks compares at its usual pace.
 func TestComparisonsInVainKeepTheirBackoff(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withAgents(t, 3, lossless, func(t *testing.T, f *agents) {
 		hosts := f.addMany(3)
 		f.within(settles, "they meet", f.met)

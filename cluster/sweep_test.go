@@ -183,6 +183,7 @@ func TestCutFiles(t *testing.T) {
 }
 
 func TestLostSectors(t *testing.T) {
+	longtest.SkipIfShort(t)
 	file, now, before := realFile(t)
 	random := rand.NewChaCha8([32]byte{1})
 	for name, fill := range map[string]func([]byte){

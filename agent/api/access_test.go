@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // access is who may do what: the least of the roles viewer, operator and admin; or anybody, without a certificate; or who has one,
@@ -251,6 +252,7 @@ func callers(t *testing.T, f *apitest.Fleet, node string) []caller {
 
 // No verb on any resource, and no other path, is reachable without a certificate of a role that allows it.
 func TestEveryRouteWithEveryRole(t *testing.T) {
+	longtest.SkipIfShort(t)
 	f := startFleet(t, func(o *api.Options) {
 		o.PeerHandler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "asked") })
 		o.Levels, o.Backups, o.Images = levels{}, apitest.Backups{}, &apitest.Images{}

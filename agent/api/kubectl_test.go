@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 const web = `apiVersion: apps/v1
@@ -302,6 +303,7 @@ func TestKubectlErrors(t *testing.T) {
 
 // Every kind that is served is explained, with all below it.
 func TestKubectlExplains(t *testing.T) {
+	longtest.SkipIfShort(t)
 	k := apitest.Start(t).Kubectl(t, "victor", apitest.Viewers)
 	kinds := strings.Fields(k.Run("", "api-resources", "-o", "name"))
 	if len(kinds) < 10 {

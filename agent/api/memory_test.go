@@ -226,6 +226,7 @@ func seeds() (all []payload) {
 // FuzzMemory sends a mutated request to a route. Its corpus has every route; with PICKET_SOAK=1 it has each 200 times, from PICKET_SEED or
 // a random seed. The mutations need no instrumented build.
 func FuzzMemory(f *testing.F) {
+	longtest.SkipIfShort(f)
 	g, all := newTarget(f), seeds()
 	rounds, first := uint64(2), uint64(0)
 	if os.Getenv("PICKET_SOAK") != "" {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/wavecheck"
 )
@@ -38,6 +39,7 @@ var placeholder = regexp.MustCompile(`\{.*?\}`)
 
 // The reference, the real response, `auth can-i`, `auth can-i --list` and the audit log agree for every route, method and role.
 func TestOwnRoutesWithEveryRole(t *testing.T) {
+	longtest.SkipIfShort(t)
 	log := &auditLog{}
 	h := startFleet(t, enableOwnRoutes, log.configure).Host("host-01")
 	socket := &client{t: t, url: "http://picket", http: socketClient(t, h.Socket)}

@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/internal/podapi"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 const (
@@ -125,6 +126,7 @@ func issueToken(t *testing.T, o *api.Options) string {
 
 // With cluster-admin, a token may do what SECURITY.md lists, and gets the same answers from a door and a plain host.
 func TestEveryRouteWithAToken(t *testing.T) {
+	longtest.SkipIfShort(t)
 	tokens := map[string]string{} // by host
 	f := apitest.StartFleet(t, threeHosts, func(o *api.Options) {
 		tokens[o.NodeName] = issueToken(t, o)

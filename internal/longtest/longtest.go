@@ -37,3 +37,11 @@ func SkipUnlessSoak(t *testing.T) {
 		t.Skip("a long campaign: set PICKET_SOAK=1, or use make soak")
 	}
 }
+
+// SkipIfShort marks a quick test that is slow with the race detector. `make race` leaves it to `make soak`, unless it is selected by name.
+func SkipIfShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() && !Enabled() {
+		t.Skip("slow with the race detector: omit -short, or use make soak")
+	}
+}
