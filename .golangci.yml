@@ -284,6 +284,7 @@ linters:
           files: ["**/cmd/picketd/*.go", "!$test"]
           deny: *picket
           allow:
+            - github.com/picketd/picket/internal/cpuwait$
             - github.com/picketd/picket/agent$
             - github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/agentlog$
