@@ -367,3 +367,21 @@ func TestWritesOnAnIsolatedDoorGetAWarning(t *testing.T) {
 		})
 	}
 }
+
+func TestLastingOverloadIsReported(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withFleet(t, 10, func(t *testing.T, f *testFleet) {
+		await := func(want bool) {
+			t.Helper()
+			for began := time.Now(); strings.Contains(f.hosts[0].hostProblems(), overloadMessage) != want; time.Sleep(10 * time.Second) {
+				if time.Since(began) > 20*time.Minute {
+					t.Fatalf("overload is reported: %t, want %t:%s", !want, want, f.hosts[0].hostProblems())
+				}
+			}
+		}
+		f.net.SetFaults(clustertest.Faults{Delay: 3 * time.Second, Jitter: 3 * time.Second})
+		await(true)
+		f.net.SetFaults(clustertest.Faults{})
+		await(false)
+	})
+}
