@@ -118,7 +118,7 @@ func TestSimulatedRollouts(t *testing.T) {
 
 // A clause of the rule is needed when some schedule breaks the promise without it.
 func TestMutantsOfTheRule(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	for _, m := range mutants {
 		if slices.Contains([]mutant{noLift, noShut, noLost, noAhead, noConfirm, noRemember, noKeptLost, noInherit}, m) {
 			continue // one schedule in tens of thousands, or none: its scenario has to do

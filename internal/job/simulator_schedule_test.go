@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -274,6 +275,7 @@ func TestSimulatedJobs(t *testing.T) {
 	if seed, err := strconv.ParseUint(os.Getenv("PICKET_SEED"), 10, 64); err == nil {
 		first, count = seed, 1
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // little of a schedule is kept
 	const maxFlaws = 5
 	seen, flaws := map[string]int{}, 0
 	for seed := first; seed < first+count; seed++ {
