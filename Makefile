@@ -118,9 +118,10 @@ upgrade-test: deps
 	$(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
-# and firewalls and tokens.
-ansible-test: build test-deps native-packages
+# and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
+ansible-test: build test-deps
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
+	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
 	sops=$$(! command -v micromamba >/dev/null || scripts/sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
@@ -149,14 +150,11 @@ LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
 	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
-# native-packages makes only those for this machine.
-.PHONY: native-packages
-native-packages:
-	@$(MAKE) --no-print-directory packages ARCHS=$$(go env GOARCH) LAPTOPS=
-
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
 # runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
-package-test: deps native-packages
+package-test: ARCHS = $(shell go env GOARCH)
+package-test: LAPTOPS =
+package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
 	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
