@@ -27,8 +27,6 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
@@ -190,7 +188,14 @@ func (h *realHost) remove() {
 			}
 			return nil
 		})
-		h.eventually("the host is empty", func() bool { return len(core.ListCached[*corev1.Pod](a.loop.Env, pods.Resource)) == 0 })
+		// The API does not list prepared pods, whose clean-up can take longer than that of all others.
+		h.eventually("the host is empty", func() (empty bool) {
+			_ = a.loop.Do(ctx, func() error {
+				empty = len(a.loop.localPods.Pods.ByUID) == 0
+				return nil
+			})
+			return empty
+		})
 		cancel()
 		<-ended
 	}
@@ -203,7 +208,7 @@ func (h *realHost) remove() {
 		h.removed()
 	}
 	if left := runtimetest.Mounts(h.dir); len(left) > 0 {
-		h.t.Errorf("mounts left behind: %v", left)
+		h.t.Errorf("mounts left behind: %v; the agent's log:\n%s", left, h.log.tail(40))
 	}
 	if err := os.RemoveAll(h.dir); err != nil {
 		h.t.Error(err)
