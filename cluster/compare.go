@@ -199,7 +199,7 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 	r.pusher.enqueue(node, set, give, set == setObjects)
 	r.config.Store.sortUrgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
-		n, err := r.fetchElements(ctx, node, set, keys)
+		n, err := r.fetchElements(ctx, node, set, keys, len(fetch) > manyElements)
 		if merged += n; n == 0 {
 			unused += len(keys)
 		}
@@ -313,8 +313,9 @@ const (
 var errUseless = errors.New("all elements that the peer sent are invalid")
 
 // fetchElements requests elements until all have arrived, as many at a time as fit into a response. gained is the number of new elements.
-func (r *Replication) fetchElements(ctx context.Context, node string, set int, keys []string) (gained int, err error) {
-	wanted, many := map[string]bool{}, len(keys) > manyElements
+// many is set if the keys are a part of a bulk fetch.
+func (r *Replication) fetchElements(ctx context.Context, node string, set int, keys []string, many bool) (gained int, err error) {
+	wanted := map[string]bool{}
 	for _, key := range keys {
 		wanted[key] = true
 	}

@@ -16,7 +16,7 @@ type contentFetcher struct {
 	*replicationEnv
 	scheduler     *scheduler
 	pusher        *pusher
-	fetchElements func(ctx context.Context, node string, set int, keys []string) (gained int, err error)
+	fetchElements func(ctx context.Context, node string, set int, keys []string, many bool) (gained int, err error)
 
 	mu      sync.Mutex
 	wanted  map[string]*wantedContent // by key
@@ -146,7 +146,7 @@ func (c *contentFetcher) requestContents(due []*wantedContent) {
 		answered := false
 		if node != "" {
 			ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
-			_, err := c.fetchElements(ctx, node, setObjects, keys)
+			_, err := c.fetchElements(ctx, node, setObjects, keys, len(keys) > manyElements)
 			cancel()
 			if answered = err == nil || errors.Is(err, errElementsMissing); !answered && c.ctx.Err() == nil {
 				c.scheduler.recordFailedCall(node, "cannot fetch contents from another host", err)

@@ -63,6 +63,9 @@ func (m *Membership) run() {
 			m.handleMessages(b, m.inbox)
 		case b := <-m.largeInbox:
 			awaited := m.backlog.isAwaited() && b[0] == kindNotices
+			if awaited {
+				m.backlog.awaitFor(initialSyncTimeout) // verifying thousands of notices takes seconds
+			}
 			if m.handleMessages(b, m.largeInbox); awaited {
 				m.backlog.awaitFor(awaitMoreNotices)
 			}
