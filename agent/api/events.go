@@ -28,6 +28,8 @@ const (
 	maxEvents = 5000
 	// maxAskedHosts bounds the hosts that are queried for the events of one object, such as a DaemonSet. Each costs a TLS handshake.
 	maxAskedHosts = 64
+	// maxListedHosts is the largest fleet in which a list of the events of all objects queries every host.
+	maxListedHosts = 500
 )
 
 // fleetEvents lists and watches the events of all hosts.
@@ -38,13 +40,16 @@ type fleetEvents struct {
 }
 
 // hostsFor returns the other hosts that may have selected events: the host of the involved pod or node and the keeper, or else all.
-// For another object in a large fleet it returns only the most likely hosts, and warns about that.
+// In a large fleet it returns only the most likely hosts, and warns about that.
 func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []string {
 	if e.fleet == nil || c.user.forwardedBy != "" || c.user.account != nil || sel.resource.GroupResource() != corev1.Resource("events") {
 		return nil
 	}
 	name, one := sel.fields.RequiresExactMatch("involvedObject.name")
-	if one {
+	if event, named := sel.fields.RequiresExactMatch("metadata.name"); named && !one && generatedEventName.MatchString(event) {
+		name = generatedEventName.ReplaceAllString(event, "") // perhaps a pod
+	}
+	if name != "" {
 		if node, known := e.involvedHost(sel, name); known {
 			nodes := slices.DeleteFunc([]string{node, e.eventKeeper()}, func(node string) bool { return node == e.node || node == "" })
 			return slices.Compact(nodes)
@@ -57,7 +62,7 @@ func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []
 		}
 		return true
 	})
-	if !one || len(all) <= maxAskedHosts {
+	if len(all) <= maxAskedHosts || !one && len(all) < maxListedHosts {
 		return all
 	}
 	likely := e.likelyHosts(c.Context(), sel, name)

@@ -137,7 +137,7 @@ func TestEventsOfTheFleet(t *testing.T) {
 	wantAll(t, k.Try("", "get", "events", "-o", "name").Err, "Warning: events from host-02, host-03 are not shown: there are more than 5000")
 }
 
-func TestEventsOfADaemonSetInALargeFleet(t *testing.T) {
+func TestEventsInALargeFleet(t *testing.T) {
 	f := startFleet(t)
 	h := f.Host("host-01")
 	h.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
@@ -158,6 +158,19 @@ func TestEventsOfADaemonSetInALargeFleet(t *testing.T) {
 	if wantAll(t, r.Err, "(3 of 103 hosts)"); strings.Contains(r.Err, "other-") {
 		t.Errorf("other hosts were asked: %s", r.Err)
 	}
+
+	for i := 100; i < 500; i++ {
+		h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("other-", i)}})
+	}
+	r = h.Kubectl(t, "alice", apitest.Admins).Try("", "get", "events")
+	wantAll(t, r.Out, "web as host-01 saw it", "web as host-02 saw it")
+	if wantAll(t, r.Err, "(2 of 503 hosts)"); strings.Contains(r.Err, "other-") {
+		t.Errorf("other hosts were asked for all events: %s", r.Err)
+	}
+	event := eventOf("web-3", "Pod", "host-03", "")
+	event.Name = "web-3.0123456789abcdef"
+	f.Host("host-03").Cache.Set(apitest.Events, event)
+	wantAll(t, h.Kubectl(t, "alice", apitest.Admins).Try("", "get", "event", event.Name).Out, "web-3 as host-03 saw it")
 }
 
 // Who follows events follows those of all hosts, whichever is asked, and misses none since the list; of a pod, those of its host.
