@@ -34,6 +34,9 @@ func validateOverrides(ds *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) fi
 	}
 	set, errs := parseOverrides(&ds.Spec.Template)
 	errs = append(errs, validateFromNode(ds, set)...)
+	if err := set.CheckCost(&ds.Spec.Template); err != nil {
+		return append(errs, annotationErrors(err)...)
+	}
 	isBaseValid := len(validate(ds)) == 0 // otherwise each override would repeat the errors of the template
 	for i := 1; i <= set.Len() && len(errs) <= maxErrors; i++ {
 		v, renderErrs := renderVariant(ds, set, i)
@@ -128,7 +131,7 @@ var listIndex = regexp.MustCompile(`\[\d+\]`)
 // host calls for each version of a DaemonSet.
 func (d *linter) checkOverrides(written *appsv1.DaemonSet) {
 	set, _ := parseOverrides(&written.Spec.Template)
-	if set.Len() == 0 {
+	if set.Len() == 0 || set.CheckCost(&written.Spec.Template) != nil {
 		return
 	}
 	ds := written.DeepCopy()
