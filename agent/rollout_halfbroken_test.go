@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/host/progress"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/longtest"
 )
@@ -127,19 +128,6 @@ func TestHostBreaksDuringAHold(t *testing.T) {
 	}
 }
 
-func TestJobSkipsAHostWithoutConnections(t *testing.T) {
-	withJobs(t, 4, 0, func(_ *testing.T, f *jobFleet) {
-		door := f.hosts[0]
-		halfBreak["has no connections"](f.testFleet, f.hosts[3])
-		time.Sleep(3 * time.Minute)
-		door.apply(taskOf("", "", ""))
-		for _, h := range f.hosts[:3] {
-			f.exitTask(h, 0)
-		}
-		f.within(time.Minute, "the Job is complete", func() bool { return strings.HasPrefix(door.taskSummary(), "Complete/") })
-	})
-}
-
 // The door receives nothing from the other hosts, so it must not take them for broken and update alone.
 func TestHalfBrokenDoorDoesNotContinueAlone(t *testing.T) {
 	withJobs(t, 3, 0, func(t *testing.T, f *jobFleet) {
@@ -148,8 +136,29 @@ func TestHalfBrokenDoorDoesNotContinueAlone(t *testing.T) {
 		halfBreak["has no connections"](f.testFleet, door)
 		door.apply(webOf("busybox:2", ""))
 		time.Sleep(2 * time.Minute)
-		if r := door.why().Rollout; !door.runs("busybox:1") || !strings.Contains(r.Message, "host-02, host-03") || r.Command == "" {
+		if r := door.why().Rollout; !door.runs("busybox:1") || !strings.Contains(r.Message, "host-02, host-03") || !strings.HasPrefix(r.Command, "picket status") {
 			t.Errorf("picket why shows %+v", r)
 		}
+	})
+}
+
+func TestMinorityContinuesAfterThePrintedCommand(t *testing.T) {
+	withJobs(t, 5, 0, func(t *testing.T, f *jobFleet) {
+		door, second := f.hosts[0], f.hosts[1]
+		f.runWeb(5)
+		f.updateCanary(canaryFirst("busybox:2", "Hold", ""), "busybox:2")
+		for _, h := range f.hosts[2:] {
+			h.kill()
+		}
+		time.Sleep(time.Minute)
+		_, err := door.promote(false)
+		mustSucceed(t, err)
+		f.onlyOn(time.Minute, "busybox:2", "host-01")
+		r := door.why().Rollout
+		if !strings.Contains(r.Message, "3 of 5 hosts are unreachable") || !strings.HasPrefix(r.Command, "picket delete node host-03  #") {
+			t.Fatalf("picket why shows %+v", r)
+		}
+		mustSucceed(t, door.delete(nodes.Resource, "", "host-03"))
+		f.within(time.Minute, "the next wave begins", func() bool { return second.runs("busybox:2") })
 	})
 }

@@ -135,14 +135,13 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		return wave, promoteCommand(b.ds) + "  # ends the wave without its check"
 	case reason == BlockedByLostHost:
 		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
-			return "waiting for unreachable hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only if the host is permanently gone"
+			return b.describeLostHosts(lost)
 		}
 	case reason == BlockedByFailingHost:
 		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses))), ""
 	case reason == BlockedByLateHost:
 		if late := b.matchingHosts(isLate); len(late) > 0 {
-			return "waiting for hosts that are reachable but have not applied the change: " + Named(late) + "; check their picketd logs",
-				"picket delete node " + late[0] + "  # continues without the host; picket admit adds it again"
+			return b.describeLateHosts(late)
 		}
 	case reason == BlockedByAsideHosts:
 		isAside, hint := (*Status).cannotUpdate, ""
@@ -158,6 +157,33 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		return wave, ""
 	}
 	return "", ""
+}
+
+// describeLostHosts also says how many hosts must return or be deleted before a minority can begin a wave (clause s).
+func (b whyBuilder) describeLostHosts(lost []string) (why, command string) {
+	const maxDeleted = 10 // in one command
+	silent := b.matchingHosts(func(w *Status) bool { return w.Silent != "" })
+	reachable := len(b.statuses) - len(silent)
+	excess := len(silent) - reachable
+	if len(silent) > 0 && silent[0] == b.statuses[0].Node { // a tie goes to the side with the first name
+		excess++
+	}
+	if excess <= 0 || b.course.Stage.Waves == 0 {
+		return "waiting for unreachable hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only if the host is permanently gone"
+	}
+	return fmt.Sprintf("only a majority begins a wave, but %d of %d hosts are unreachable: %s. At least %d must come back or be deleted",
+			len(silent), len(b.statuses), Named(silent), excess),
+		"picket delete node " + strings.Join(silent[:min(excess, maxDeleted)], " ") + "  # only hosts that are permanently gone"
+}
+
+// describeLateHosts advises no deletion if most hosts are late, because this host is then the likely cause.
+func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
+	if reachable := b.matchingHosts(func(w *Status) bool { return w.Silent == "" }); 2*len(late) > len(reachable) {
+		return "most hosts are reachable but have not confirmed the change: " + Named(late) + "; check the connections of the host that you have asked",
+			"picket status  # lists the connections that fail; meanwhile, apply changes on another door"
+	}
+	return "waiting for hosts that are reachable but have not applied the change: " + Named(late) + "; check their picketd logs",
+		"picket delete node " + late[0] + "  # continues without the host; picket admit adds it again"
 }
 
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.

@@ -100,7 +100,7 @@ func (h *host) cause() Cause { return Cause(h.job.Cause) }
 
 // isWorking reports whether the host is in its turn, and can report the end of it.
 func (h *host) isWorking() bool {
-	return h.state.isInTurn() && !h.failed && h.cause() != causeNoRuntime
+	return h.state.isInTurn() && !h.failed && h.cause() != causeNoRuntime && h.cause() != causeCannotSave
 }
 
 // isAway reports whether the Job continues without the host, because the host was absent from the start.

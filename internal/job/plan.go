@@ -51,6 +51,21 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	return p.Decision
 }
 
+// Unsaved returns what is left of a decision of Plan with Self.CannotSave. saved is the record on disk, and last this host's last status.
+// A result that is not saved may be lost, so the host repeats its last status. A host in its turn adds the cause, so that the deadline runs.
+func (d Decision) Unsaved(saved Record, last daemonset.Status) Decision {
+	changed := d.Record.State != saved.State && d.Record.State != ""
+	if changed {
+		d.Status, d.Send = last, last.Job.ID == d.Status.Job.ID
+		d.Stage, d.Finish = 0, nil
+	}
+	if s := &d.Status; (changed || !d.Record.Next.Equal(saved.Next)) && stateOf(s.Job).isInTurn() && Cause(s.Job.Cause) != causeHostLost {
+		s.Job.Cause, s.Detail, s.Reason = uint8(causeCannotSave), "", causeCannotSave.text("")
+	}
+	d.Record, d.Save = saved, false
+	return d
+}
+
 // planner is the state of one call of Plan.
 type planner struct {
 	fleet

@@ -165,44 +165,13 @@ func (f *fleet) setState(r *Report) {
 			r.Message += "; " + why.message
 		}
 	case why.reason != "":
-		r.State, r.Reason, r.Message = JobBlocked, why.reason, why.message
+		r.State, r.Reason, r.Message, r.Command = JobBlocked, why.reason, why.message, f.commandWithout(why, target)
 	}
 }
 
 // IgnoreWindowCommand returns the command that lets a Job run outside its maintenance window. target is the Job's arguments.
 func IgnoreWindowCommand(target string) string {
 	return "picket annotate " + target + " " + window.Annotation + "-  # only if the Job cannot wait"
-}
-
-// obstacle is what keeps a Job from continuing. Without a reason, it is usually over within moments.
-type obstacle struct{ reason, message string }
-
-// obstacle returns what the Job waits for, apart from hosts that are in their turn.
-func (f *fleet) obstacle() obstacle {
-	if nodes := f.names(func(h *host) bool { return h.failed && h.state != Rebooting && (f.isLost(h) || !h.isSettled()) }); len(nodes) > 0 {
-		return obstacle{ReasonHostUnreachable, "waiting for unreachable hosts: " + daemonset.Named(nodes)}
-	}
-	if slices.ContainsFunc(f.hosts, func(h host) bool { return h.state == Rebooting }) {
-		return obstacle{}
-	}
-	if nodes := f.names((*host).isAway); f.Reboots() && len(nodes) >= f.Parallelism {
-		return obstacle{ReasonHostUnreachable, "hosts that are already down use up the parallelism: " + daemonset.Named(nodes)}
-	}
-	for i := range f.hosts {
-		if h := &f.hosts[i]; h.cause() == causeDoorDown {
-			return obstacle{ReasonHostUnreachable, h.name + ": " + f.describe(h).Message}
-		}
-	}
-	notReady := func(h *host) bool {
-		return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced || h.cause() == causeNoRuntime || h.cause() == causeCannotSave
-	}
-	if nodes := f.names(notReady); len(nodes) > 0 {
-		return obstacle{ReasonHostNotReady, "waiting for hosts that are not ready or not synced: " + daemonset.Named(nodes)}
-	}
-	if nodes := f.unresponsive(); len(nodes) > 0 {
-		return obstacle{message: "waiting for the acknowledgment of " + daemonset.Named(nodes)}
-	}
-	return obstacle{}
 }
 
 // soakEnd returns when the open wave has soaked; zero if no host is soaking.

@@ -132,10 +132,10 @@ func (s *simulation) watchDeadlines(h *simHost, j *simJob, v View, own State) {
 		return j.scope.Has(node) && !absent
 	}
 	run, waits := &j.on[h.index], j.reboot != "" && v.Finish == nil && counts(h.node.Name) && (own == Waiting || own == Running)
-	mayPause := h.jobs[j.index].version.suspend || v.Older != "" || j.soak != "" || !s.window.IsZero()
+	mayPause := h.jobs[j.index].version.suspend || v.Older != "" || j.soak != ""
 	for i, other := range s.hosts {
 		switch since, state := &run.unreachable[i], stateOf(h.known(j, other)); {
-		case !waits || !h.failed[i] || !counts(other.node.Name) || state == NotPlaced:
+		case !waits || !h.failed[i] || !counts(other.node.Name) || state == NotPlaced, v.Window.Closed && !state.isInTurn():
 			*since = time.Time{}
 		case since.IsZero():
 			*since = s.now
@@ -306,11 +306,7 @@ func (s *simulation) run() {
 }
 
 func (s *simulation) report(h *simHost, j *simJob) *Report {
-	var own daemonset.Status
-	if sent := h.statuses[j.name][h.index]; sent != nil {
-		own = sent.status
-	}
-	return Summarize(s.viewOf(h, j), h.node, own)
+	return Summarize(s.viewOf(h, j), h.node, h.lastStatus(j))
 }
 
 // end requires that each Job finishes or asks the user, who then lets it continue. The door must be up.

@@ -40,6 +40,7 @@ type simHost struct {
 	dead, removed, wasOut bool
 	frozen                bool // its containerd does not respond
 	full                  bool // its disk accepts no writes
+	readOnly              bool // like full, but for good, so that a retry changes nothing
 	badImage, badCommand  bool
 	slowStart, slowStop   bool // its pods take a step to start, or to stop after their Job was deleted
 	badKernel, badDaemon  bool // it does not return from a reboot, or its daemon does not
@@ -234,17 +235,20 @@ func (s *simulation) decide(h *simHost, j *simJob) Decision {
 		o.Pods = nil
 	}
 	d := s.planWithout(h, v, self, o)
-	if !d.Save || !h.full && s.random.IntN(1000) >= s.crashes {
+	if !d.Save || !h.full && !h.readOnly && s.random.IntN(1000) >= s.crashes {
 		s.watchDeadlines(h, j, v, stateOf(d.Status.Job))
 		return d
 	}
 	j.on[h.index].unreachable = [maxSimHosts]time.Time{} // the timers are dropped with the decision
-	self.CannotSave, h.dirty = true, true
-	if d = s.planWithout(h, v, self, o); d.Record.State != o.Record.State && d.Record.State != "" {
-		d.Send, d.Stage, d.Finish = false, 0, nil
+	self.CannotSave, h.dirty = true, h.dirty || !h.readOnly
+	return s.planWithout(h, v, self, o).Unsaved(o.Record, h.lastStatus(j))
+}
+
+func (h *simHost) lastStatus(j *simJob) (own daemonset.Status) {
+	if sent := h.statuses[j.name][h.index]; sent != nil {
+		own = sent.status
 	}
-	d.Record, d.Save = o.Record, false
-	return d
+	return own
 }
 
 func (s *simulation) viewOf(h *simHost, j *simJob) View {

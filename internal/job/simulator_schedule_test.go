@@ -187,8 +187,23 @@ func runSchedule(seed uint64, without mutant, tracing bool) *simulation {
 	if !slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.dead || h.removed || h.frozen || h.badKernel || h.badDaemon || h.hangs }) {
 		s.healed = s.now
 	}
+	if s.chance(4) {
+		s.breakForGood()
+	}
 	s.end(doors[0])
 	return s
+}
+
+// breakForGood breaks a link in one or both directions, or a disk. The first door still reaches all hosts, and can save.
+func (s *simulation) breakForGood() {
+	others := s.hosts[1:]
+	at := s.random.IntN(len(others))
+	a, b := others[at], others[(at+1)%len(others)]
+	if a.readOnly = s.chance(3); !a.readOnly {
+		a.cut[b.index], b.cut[a.index] = true, s.chance(2)
+	}
+	s.healed = time.Time{}
+	s.note(a, "breaks for good: read-only %t, cut %v", a.readOnly, a.cut)
 }
 
 // leaveAlone ends all other hosts for good, and restarts the door's agent, which then cannot sync.

@@ -10,6 +10,8 @@ const (
 	maxLost = 32
 	// timersSaveInterval is the minimum time between two writes of a record in which only the timers have changed.
 	timersSaveInterval = 10 * time.Second
+	// stalledAfter is how long Timers.Idle runs before users see which live hosts the Job waits for.
+	stalledAfter = 30 * time.Second
 )
 
 // Timers measure the progress deadline by this host's clock. They are saved, so that restarts do not postpone it (clause 10).
@@ -56,6 +58,7 @@ func (p *planner) runTimers() {
 	}
 	t.Unsaved = t.Unsaved || !idle.Equal(t.Idle)
 	t.Idle, t.Progress = idle, max(progress, t.Progress)
+	p.Decision.Stalled = !idle.IsZero() && p.hasPassed(idle.Add(stalledAfter))
 }
 
 // mayGoDown reports whether this host counts for a Job that reboots, and has its reboot still ahead.

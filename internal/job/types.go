@@ -34,6 +34,8 @@ type View struct {
 	Window window.State
 	// Older is the namespace and name of an unfinished Job that reboots and is older (see Compare); "" if there is none.
 	Older string
+	// Stalled is that of the last Decision. Only Summarize reads it.
+	Stalled bool
 }
 
 // Self describes this host.
@@ -256,6 +258,8 @@ type Decision struct {
 	Stage  uint
 	Finish *Finish
 	Delete bool
+	// Stalled is set on a door if no host has been in its turn for a while, although the Job is not paused.
+	Stalled bool
 	// WakeUp is when to call Plan again even if nothing has changed; zero: never.
 	WakeUp time.Time
 }

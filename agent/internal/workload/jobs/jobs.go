@@ -61,6 +61,7 @@ type run struct {
 	createdHere bool
 	createError string    // see job.Observed
 	writeDue    time.Time // since when this door has had a finish or a deletion to write; zero if it has none
+	stalled     bool      // see job.View
 	reboot      rebootState
 }
 

@@ -65,11 +65,8 @@ func (r *run) decide(now time.Time) job.Decision {
 	}
 	r.m.ReportFailure("NotRemembered", fmt.Errorf("%s cannot continue on this host, because its record cannot be saved: %w", objects.WorkloadRef(r.name), err))
 	self.CannotSave = true
-	if decision = job.Plan(view, self, observed, now); decision.Record.State != r.record.State && decision.Record.State != "" {
-		decision.Status, decision.Send = r.OwnStatus, r.OwnStatus.Job.ID == decision.Status.Job.ID // an unsaved result may be lost
-		decision.Stage, decision.Finish = 0, nil
-	}
-	decision.Record, decision.WakeUp = r.record, now.Add(core.Tick)
+	decision = job.Plan(view, self, observed, now).Unsaved(r.record, r.OwnStatus)
+	decision.WakeUp = now.Add(core.Tick)
 	return decision
 }
 
@@ -79,7 +76,7 @@ func (r *run) view() job.View {
 	m.progress.RefreshClasses(r.Entry)
 	m.progress.RefreshView(r.name, r.Entry)
 	v := job.View{
-		Job: r.Job.Object, Scope: r.Job.Scope, Finish: r.Job.Finish, Older: m.reboots.olderThan(r),
+		Job: r.Job.Object, Scope: r.Job.Scope, Finish: r.Job.Finish, Older: m.reboots.olderThan(r), Stalled: r.stalled,
 		DaemonSet: r.Object, Waves: r.Waves, Revision: specs.CurrentRevision(r.Revisions), Common: r.Common, Window: r.Window(m.Now()),
 	}
 	v.Others, _ = m.progress.PeersOf(r.Entry)
@@ -125,7 +122,8 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 	if r.reboots() && decision.Record.State != r.record.State {
 		m.reboots.stale = true
 	}
-	r.record = decision.Record
+	r.StatusStale = r.StatusStale || decision.Stalled != r.stalled
+	r.record, r.stalled = decision.Record, decision.Stalled
 	r.updateNeeds()
 	r.sendStatus(decision, now)
 	for _, action := range decision.Actions {

@@ -1,0 +1,77 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+// obstacle is what keeps a Job from continuing. Without a reason, it is usually over within moments.
+type obstacle struct {
+	reason, message string
+	hosts           []string // they count against the parallelism
+}
+
+func waitingFor(reason, text string, hosts []string) obstacle {
+	return obstacle{reason, text + daemonset.Named(hosts), hosts}
+}
+
+// obstacle returns what the Job waits for, apart from hosts that are in their turn.
+func (f *fleet) obstacle() obstacle {
+	if nodes := f.names(func(h *host) bool { return h.failed && h.state != Rebooting && (f.isLost(h) || !h.isSettled()) }); len(nodes) > 0 {
+		return waitingFor(ReasonHostUnreachable, "waiting for unreachable hosts: ", nodes)
+	}
+	if slices.ContainsFunc(f.hosts, func(h host) bool { return h.state == Rebooting && h.cause() != causeCannotSave }) {
+		return obstacle{}
+	}
+	if nodes := f.names((*host).isAway); f.Reboots() && len(nodes) >= f.Parallelism {
+		return waitingFor(ReasonHostUnreachable, "hosts that are already down use up the parallelism: ", nodes)
+	}
+	for i := range f.hosts {
+		if h := &f.hosts[i]; h.cause() == causeDoorDown {
+			return obstacle{reason: ReasonHostUnreachable, message: h.name + ": " + f.describe(h).Message}
+		}
+	}
+	notReady := func(h *host) bool {
+		return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced || h.cause() == causeNoRuntime || h.cause() == causeCannotSave
+	}
+	if nodes := f.names(notReady); len(nodes) > 0 {
+		return waitingFor(ReasonHostNotReady, "waiting for hosts that are not ready or not synced: ", nodes)
+	}
+	if nodes := f.silentHosts(); len(nodes) > 0 && f.Stalled {
+		return waitingFor(ReasonHostNotReady, "waiting for hosts that are alive but do not respond, perhaps because of their disks or connections: ", nodes)
+	}
+	if nodes := f.unresponsive(); len(nodes) > 0 {
+		return waitingFor("", "waiting for the acknowledgment of ", nodes)
+	}
+	return obstacle{}
+}
+
+// silentHosts returns the live hosts that stall a Job without giving a cause: they lack the view, or have not begun their turn.
+func (f *fleet) silentHosts() []string {
+	if nodes := f.unresponsive(); len(nodes) > 0 {
+		return nodes
+	}
+	queue := f.queue()
+	return slices.DeleteFunc(queue[:min(len(queue), f.Parallelism)], func(node string) bool { return f.statusOf(node).Status.Job.Cause != uint8(causeNone) })
+}
+
+// queue returns the hosts of the open wave that wait for their turn, in order.
+func (f *fleet) queue() []string {
+	return f.names(func(h *host) bool { return h.state == Waiting && !h.aside && !h.isAway() })
+}
+
+// commandWithout returns the command that lets the other hosts continue although some hosts use up the parallelism; "" if there is none.
+// It never hurries reboots past a host that has failed since their start, because they may be the cause.
+func (f *fleet) commandWithout(why obstacle, target string) string {
+	switch hosts := why.hosts; {
+	case why.reason == ReasonHostNotReady && !f.Stalled: // hosts sync for a moment when a Job begins
+		return ""
+	case len(hosts) < f.Parallelism, !slices.ContainsFunc(f.queue(), func(node string) bool { return !slices.Contains(hosts, node) }):
+		return ""
+	case f.Reboots() && !slices.Equal(hosts, f.names((*host).isAway)):
+		return "picket delete " + target + "  # then reboot the remaining hosts with a new Job"
+	}
+	return fmt.Sprintf(`picket patch %s -p '{"spec":{"parallelism":%d}}'  # lets the other hosts continue`, target, len(why.hosts)+1)
+}
