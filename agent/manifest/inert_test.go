@@ -149,6 +149,19 @@ func TestToleratedServices(t *testing.T) {
 	}
 }
 
+func TestToleratedNames(t *testing.T) {
+	for _, text := range []string{
+		"{apiVersion: v1, kind: Service, metadata: {name: a.b}, spec: {selector: {a: b}, ports: [{port: 80}]}}",
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: kube-root-ca.crt}, data: {ca.crt: own}}",
+	} {
+		obj := mustDecode(t, "---\n"+text).Objects[0]
+		warnings := Warnings(defaulted(obj))
+		if refused := refusals(obj, nil); len(refused) > 0 || len(warnings) != 1 || warnings[0].Field != "metadata.name" {
+			t.Errorf("%s\nrefusals %s\nwarnings %v", text, refused, warnings)
+		}
+	}
+}
+
 func TestImmutableFieldsOfInertKinds(t *testing.T) {
 	for _, c := range []struct{ apiVersion, kind, old, new, want string }{
 		{scheduling, "PriorityClass", "value: 1", "value: 2", "value: Invalid value"},

@@ -53,6 +53,11 @@ func TestBehaviorStays(t *testing.T) {
 			}
 			_, err := f.Try(door, ownCA, "apply", "-f", "-")
 			storedCA := err == nil
+			if storedCA {
+				trusting := daemon{name: "trusting", spec: "hostNetwork: true"}.String()
+				f.apply(door, withoutLookup(strings.Replace(trusting, "configMap: {name: trusting}", "configMap: {name: kube-root-ca.crt}", 1)))
+				f.Run(door, "", "rollout", "status", "daemonset/trusting", "--timeout=60s")
+			}
 			f.Must(f.Registry.Refuse())
 			f.hold(old, 1)
 			before := f.observe(door)
@@ -62,10 +67,19 @@ func TestBehaviorStays(t *testing.T) {
 			}
 			f.hold(old, 2)
 			f.Eventually("the behavior has changed", func() error { return f.observe(door).lacks(before) })
-			if got := f.Run(door, "", "get", "configmap", "kube-root-ca.crt", "-o", `jsonpath={.data.ca\.crt}`); storedCA && got != "of the user" {
-				t.Errorf("the user's kube-root-ca.crt has become %q", got)
+			if storedCA {
+				f.expectOwnCA(door)
 			}
 		})
+	}
+}
+
+// expectOwnCA checks the ConfigMap kube-root-ca.crt that a user has stored, in the API and in a running pod.
+func (f *fleet) expectOwnCA(door *lab.Host) {
+	for _, command := range []string{`get configmap kube-root-ca.crt -o jsonpath={.data.ca\.crt}`, "exec ds/trusting -- cat /etc/given/ca.crt"} {
+		if got := f.Run(door, "", strings.Fields(command)...); got != "of the user" {
+			f.T.Errorf("picket %s prints %q", command, got)
+		}
 	}
 }
 
