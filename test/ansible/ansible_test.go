@@ -152,6 +152,7 @@ func newFleet(t *testing.T) *fleet {
 		f.machines = append(f.machines, labtest.BootMachine(t, fmt.Sprintf("host-%02d", i+1), fmt.Sprintf("10.0.0.%d", i+1), f.dir, key))
 	}
 	labtest.Exec(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
+	f.shell("mkdir bin && ln -s ~/picket/bin/picket bin && ln -s ~/picket/dist/*.deb prod")
 	f.write("inventory.yml", strings.ReplaceAll(strings.Join(printed(t, "picket:"), "\n"), "amd64", goruntime.GOARCH))
 	f.installCollection(source)
 	for _, m := range f.machines {
