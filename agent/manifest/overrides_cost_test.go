@@ -46,10 +46,13 @@ func withOverridesOfAList(count, items int, patch string) *appsv1.DaemonSet {
 
 func TestCostlyOverridesAreRefused(t *testing.T) {
 	for patch, refused := range map[string]bool{patchOneVariable: false, patchOrder: true, patchOneMount: true} {
-		ds := withOverridesOfAList(2, 2000, patch)
-		errs := ValidateOverrides(ds)
-		if got := fmt.Sprint(errs); len(errs) > 0 != refused || strings.Contains(got, "[1].spec: Invalid value: the overrides up to this one merge too many") != refused {
+		ds := withOverridesOfAList(2, 1600, patch)
+		got := refusals(ds, nil)
+		if len(got) > 0 != refused || refused && !strings.Contains(got[0], "[1].spec: Invalid value: the overrides up to this one merge too many") {
 			t.Errorf("%s: the errors are %s", patch, got)
+		}
+		if patch == patchOrder && len(refusals(ds, ds)) > 0 {
+			t.Errorf("a stored DaemonSet is refused: %s", refusals(ds, ds))
 		}
 	}
 }

@@ -27,6 +27,15 @@ func ValidateOverrides(ds *appsv1.DaemonSet) field.ErrorList {
 	return validateOverrides(ds, validateWithSupport)
 }
 
+// validateOverridesWrite is ValidateOverrides with a limit on their cost. A template that old has stored is exempt; old may be nil.
+func validateOverridesWrite(ds, old *appsv1.DaemonSet) field.ErrorList {
+	template := &ds.Spec.Template
+	if err := overrides.Of(template).CheckCost(template); err != nil && (old == nil || !apiequality.Semantic.DeepEqual(template, &old.Spec.Template)) {
+		return annotationErrors(err)
+	}
+	return ValidateOverrides(ds)
+}
+
 // validateOverrides is ValidateOverrides with the rules that each pod template must pass.
 func validateOverrides(ds *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) field.ErrorList) field.ErrorList {
 	if !overrides.Used(ds.Spec.Template.Annotations) {
@@ -34,9 +43,6 @@ func validateOverrides(ds *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) fi
 	}
 	set, errs := parseOverrides(&ds.Spec.Template)
 	errs = append(errs, validateFromNode(ds, set)...)
-	if err := set.CheckCost(&ds.Spec.Template); err != nil {
-		return append(errs, annotationErrors(err)...)
-	}
 	isBaseValid := len(validate(ds)) == 0 // otherwise each override would repeat the errors of the template
 	for i := 1; i <= set.Len() && len(errs) <= maxErrors; i++ {
 		v, renderErrs := renderVariant(ds, set, i)
