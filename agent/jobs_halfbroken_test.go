@@ -62,6 +62,21 @@ func TestJobNamesAHostThatBreaksBeforeItsTurn(t *testing.T) {
 	}
 }
 
+func TestNoAdviceToHurryAJobThatMayHaveBrokenAHost(t *testing.T) {
+	withJobs(t, 3, 0, func(t *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		door.apply(taskOf("", "parallelism: 1", ""))
+		f.exitTask(door, 0)
+		f.awaitTask(f.hosts[1])
+		time.Sleep(time.Second)
+		f.hosts[1].kill()
+		time.Sleep(time.Minute)
+		if r := door.taskReport(); !strings.HasSuffix(r.Message, "host-02") || !strings.HasPrefix(r.Command, "picket delete job/task") {
+			t.Errorf("picket why shows %q and %q", r.Message, r.Command)
+		}
+	})
+}
+
 func TestJobEndsIfAHostCannotSaveItsResult(t *testing.T) {
 	withJobs(t, 2, 0, func(t *testing.T, f *jobFleet) {
 		door, broken := f.hosts[0], f.hosts[1]

@@ -159,21 +159,35 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	return "", ""
 }
 
-// describeLostHosts also says how many hosts must return or be deleted before a minority can begin a wave (clause s).
+// describeLostHosts also says if the reachable hosts are too few to begin a wave (clause s).
 func (b whyBuilder) describeLostHosts(lost []string) (why, command string) {
 	const maxDeleted = 10 // in one command
-	silent := b.matchingHosts(func(w *Status) bool { return w.Silent != "" })
-	reachable := len(b.statuses) - len(silent)
-	excess := len(silent) - reachable
-	if len(silent) > 0 && silent[0] == b.statuses[0].Node { // a tie goes to the side with the first name
-		excess++
-	}
-	if excess <= 0 || b.course.Stage.Waves == 0 {
+	excess := b.excessHosts()
+	if len(excess) == 0 || b.course.Stage.Waves == 0 || anyStatus(b.statuses, func(w *Status) bool { return w.Updating }) {
 		return "waiting for unreachable hosts that may come back: " + Named(lost), "picket delete node " + lost[0] + "  # only if the host is permanently gone"
 	}
-	return fmt.Sprintf("only a majority begins a wave, but %d of %d hosts are unreachable: %s. At least %d must come back or be deleted",
-			len(silent), len(b.statuses), Named(silent), excess),
-		"picket delete node " + strings.Join(silent[:min(excess, maxDeleted)], " ") + "  # only hosts that are permanently gone"
+	silent := b.matchingHosts(func(w *Status) bool { return w.Silent != "" })
+	return fmt.Sprintf("only a majority begins a wave, but %d of %d hosts are unreachable: %s. Bring them back, or delete %d of them",
+			len(silent), len(b.statuses), Named(silent), len(excess)),
+		"picket delete node " + strings.Join(excess[:min(len(excess), maxDeleted)], " ") + "  # only hosts that are permanently gone"
+}
+
+// excessHosts returns the first unreachable hosts without which the reachable hosts are a majority, as Turn.isMajority counts it.
+func (b whyBuilder) excessHosts() (excess []string) {
+	lead := len(b.statuses) - 2*len(b.matchingHosts(func(w *Status) bool { return w.Silent != "" }))
+	first := 0 // of the hosts that remain
+	for i, w := range b.statuses {
+		if lead > 0 || lead == 0 && b.statuses[first].Silent == "" {
+			break
+		}
+		if w.Silent == "" || w.HostRebooting || w.Unheard { // an unheard host may be alive, and lack only its containerd
+			continue
+		}
+		if excess, lead = append(excess, w.Node), lead+1; i == first {
+			first++
+		}
+	}
+	return excess
 }
 
 // describeLateHosts advises no deletion if most hosts are late, because this host is then the likely cause.

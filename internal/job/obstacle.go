@@ -53,6 +53,9 @@ func (f *fleet) silentHosts() []string {
 	if nodes := f.unresponsive(); len(nodes) > 0 {
 		return nodes
 	}
+	if slices.ContainsFunc(f.hosts, func(h host) bool { return h.updating }) {
+		return nil // a pod that is still stopping holds up the queue
+	}
 	queue := f.queue()
 	return slices.DeleteFunc(queue[:min(len(queue), f.Parallelism)], func(node string) bool { return f.statusOf(node).Status.Job.Cause != uint8(causeNone) })
 }
@@ -63,15 +66,17 @@ func (f *fleet) queue() []string {
 }
 
 // commandWithout returns the command that lets the other hosts continue although some hosts use up the parallelism; "" if there is none.
-// It never hurries reboots past a host that has failed since their start, because they may be the cause.
+// It never hurries a Job past a host that has failed in its turn or during reboots, because the Job may be the cause.
 func (f *fleet) commandWithout(why obstacle, target string) string {
-	switch hosts := why.hosts; {
+	hosts := why.hosts
+	harmed := slices.ContainsFunc(f.hosts, func(h host) bool { return h.state.isInTurn() && slices.Contains(hosts, h.name) })
+	switch {
 	case why.reason == ReasonHostNotReady && !f.Stalled: // hosts sync for a moment when a Job begins
 		return ""
 	case len(hosts) < f.Parallelism, !slices.ContainsFunc(f.queue(), func(node string) bool { return !slices.Contains(hosts, node) }):
 		return ""
-	case f.Reboots() && !slices.Equal(hosts, f.names((*host).isAway)):
-		return "picket delete " + target + "  # then reboot the remaining hosts with a new Job"
+	case harmed, f.Reboots() && !slices.Equal(hosts, f.names((*host).isAway)):
+		return "picket delete " + target + "  # if the Job is not the cause, create a new one for the remaining hosts"
 	}
-	return fmt.Sprintf(`picket patch %s -p '{"spec":{"parallelism":%d}}'  # lets the other hosts continue`, target, len(why.hosts)+1)
+	return fmt.Sprintf(`picket patch %s -p '{"spec":{"parallelism":%d}}'  # lower it again if the hosts return`, target, len(hosts)+1)
 }
