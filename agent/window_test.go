@@ -168,6 +168,24 @@ func TestIgnoredWindowAppliesToTheNextRevision(t *testing.T) {
 	})
 }
 
+func TestIgnoredWindowAppliesWhenTheRevisionReturns(t *testing.T) {
+	withJobs(t, 2, 0, func(_ *testing.T, f *jobFleet) {
+		door := f.hosts[0]
+		f.runWeb(2)
+		text, _ := windowIn(3*time.Hour, time.Hour)
+		door.apply(webInWindow("busybox:2", text, `picket.io/waves: "kubernetes.io/hostname=host-01", picket.io/wave-soak: Hold`))
+		f.awaitWindow()
+		door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[window.AnnotationIgnore] = door.why().Window.Update })
+		f.within(time.Minute, "the canary is updated", func() bool { return door.runs("busybox:2") && door.own().Available })
+		door.undoWeb()
+		f.rollsOut(time.Minute, "busybox:1", 1)
+
+		door.edit(func(ds *appsv1.DaemonSet) { ds.Spec.Template.Spec.Containers[0].Image = "busybox:2" })
+		f.awaitWindow()
+		f.onlyOn(time.Minute, "busybox:2")
+	})
+}
+
 func TestUndoToAnUntriedRevisionWaits(t *testing.T) {
 	withJobs(t, 2, 0, func(t *testing.T, f *jobFleet) {
 		door := f.hosts[0]
@@ -197,6 +215,9 @@ func TestJobWaitsForItsWindow(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if r := door.taskReport(); r.Reason != window.Reason || door.problems() != "" {
 			t.Errorf("the Job has the state %s: %s; the problems are %v", r.Reason, r.Message, door.problems())
+		}
+		if metric := fmt.Sprintf(`picket_job_window_opens_timestamp_seconds{job_name="task",namespace="default"} %g`, float64(opens.Unix())); !strings.Contains(door.get("/metrics"), metric) {
+			t.Errorf("the metrics lack %s", metric)
 		}
 		absent.kill() // until it is reaped
 		time.Sleep(90 * time.Second)

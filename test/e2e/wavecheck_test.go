@@ -117,6 +117,7 @@ func TestRealWaveCheck(t *testing.T) {
 	}
 
 	closed := "picket.io/window: " + time.Now().UTC().Add(72*time.Hour).Format("Monday") + " 00:00-24:00 UTC"
+	f.matches(f.Run(door, manifest("next", closed), "check", "-"), "the maintenance window opens on")
 	f.Run(door, manifest("next", closed), "apply", "-f", "-", "--wait")
 	f.matches(f.Run(door, "", "rollout", "status", "ds/shipper"), "0 of 3 pods are updated; the maintenance window opens on")
 	f.Run(door, "", "status")

@@ -1,6 +1,7 @@
 package specs
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -22,6 +23,9 @@ func (d *Entry) Window(now time.Time) window.State {
 		return d.window.At(now)
 	}
 	s, update := d.window.At(now), CurrentRevision(d.Revisions)
+	if last := len(d.Revisions) - 1; last >= 0 { // a revision that returns after a rollback is another update
+		update = fmt.Sprint(d.Revisions[last].Revision, "-", update)
+	}
 	if config := d.RestartConfig(); config != "" {
 		update += "-" + config
 	}
