@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
 
@@ -87,6 +88,24 @@ func TestCommandsEndWithTheResultOfAJob(t *testing.T) {
 		if code := cmd.ProcessState.ExitCode(); code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("picket %s: exit code %d\n%s", c.args, code, &out)
 		}
+	}
+}
+
+func TestPromotionPastACheckNeedsConfirmation(t *testing.T) {
+	host := startHost(t, func(o *api.Options) {
+		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "wave 2", nil })
+	})
+	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+		return &daemonset.Why{
+			Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld, Available: 1}, {State: daemonset.WaveWaiting}},
+			Check: &wavecheck.Round{Outcome: wavecheck.Unknown},
+		}, nil
+	}
+	if out, err := process(t, host, "rollout", "promote", "ds/web").CombinedOutput(); err == nil || !strings.Contains(string(out), "add --yes") {
+		t.Errorf("without --yes: %v\n%s", err, out)
+	}
+	if out, err := process(t, host, "rollout", "promote", "ds/web", "--yes").CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "promoted: wave 2\n") {
+		t.Errorf("with --yes: %v\n%s", err, out)
 	}
 }
 

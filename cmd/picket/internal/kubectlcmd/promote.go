@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // promotion holds the arguments of picket rollout promote.
@@ -47,7 +48,7 @@ func NewPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			host is updating. Hosts of the current wave that were not updated yet move to the last wave.
 
 			If a host of the current wave or of an earlier wave is failing or unreachable, the command prints a warning. In a terminal,
-			it then asks for confirmation.
+			it then asks for confirmation. Without a terminal, a wave that has not passed its check needs --yes.
 
 			If the last wave has already started, the command does nothing and exits with code 0.`),
 		Example: templates.Examples(`
@@ -89,6 +90,9 @@ func (p *promotion) run(ctx context.Context, streams genericiooptions.IOStreams)
 	}
 	if state.warning != "" {
 		fmt.Fprintln(streams.ErrOut, "Warning: "+cli.EscapeControls(state.warning))
+		if !p.yes && !cli.IsInteractive(streams) && state.unchecked {
+			return p.notPromoted("the wave has not passed its check; to promote it anyway, add --yes")
+		}
 		if !p.yes && cli.IsInteractive(streams) {
 			if !cli.AskYesNo(streams, "Promote anyway?") {
 				return p.notPromoted("the promotion was not confirmed")
@@ -113,6 +117,7 @@ type waveState struct {
 	warning    string // why a promotion is risky, or ""
 	generation int64
 	inLastWave bool
+	unchecked  bool // the wave has not passed its check
 }
 
 func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
@@ -131,13 +136,15 @@ func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
 		if err != nil {
 			return waveState{}, err
 		}
-		return waveState{details(jobPromotionWarning(r), cli.TypeJob), r.Generation, inLastWave(r.Waves) && r.State != job.JobFailed}, nil
+		return waveState{details(jobPromotionWarning(r), cli.TypeJob), r.Generation, inLastWave(r.Waves) && r.State != job.JobFailed, false}, nil
 	}
 	why, err := cli.FetchWhy(ctx, p.factory, p.name)
 	if err != nil {
 		return waveState{}, err
 	}
-	return waveState{details(why.PromotionWarning(), "ds"), why.Generation, inLastWave(why.Waves)}, nil
+	isStuck := func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveStuck }
+	unchecked := why.Check != nil && (why.Check.Outcome != wavecheck.Passed || slices.ContainsFunc(why.Waves, isStuck))
+	return waveState{details(why.PromotionWarning(), "ds"), why.Generation, inLastWave(why.Waves), unchecked}, nil
 }
 
 // jobPromotionWarning names the hosts of the started waves that have failed or are unreachable.
