@@ -20,6 +20,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
 // A problem has the text that the pod's host gives for it now, and the command for the container that crashes.
@@ -36,6 +38,22 @@ func TestReasonsAreNew(t *testing.T) {
 	s.change("web", func(told *daemonset.Status) { told.Restarts = 8 }, 1)
 	b.reads("8 restarts", "--previous -c side")
 	b.until(`!document.body.innerText.includes("the first line <img")`)
+}
+
+func TestPageShowsTheCheckAndTheWindow(t *testing.T) {
+	s := simulate(t, 3, 1, []string{"web"})
+	s.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+		why, err := s.why(name)
+		if err == nil {
+			why.Check = new(wavecheck.Summarize(time.Now(), []wavecheck.Result{wavecheck.ResultOf("host-0001", []float64{0.375})}, nil))
+			why.Window = window.State{Closed: true, Message: "it opens on Monday"}
+		}
+		return why, err
+	}
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.reads("Nothing is wrong")
+	b.look("#/daemonset/default/web")
+	b.reads("the check passes on host-0001", "0.375", "Window: it opens on Monday")
 }
 
 // A pod that starts is no problem, and neither is an update that goes on.

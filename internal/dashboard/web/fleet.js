@@ -103,6 +103,7 @@ function rollout(s) {
   if (r.state === "Blocked") return [waves(s.waves), `blocked: ${counted}`]; // the cause and the command are among the problems
   if (r.state === "RolledBack") return "failed and rolled back";
   const next = s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`);
+  if (r.state === "Progressing" && r.updated === r.desired) return "updated, but not available on all hosts";
   if (r.state === "Progressing") return [waves(s.waves), `in progress: ${counted}`, next];
   return [waves(s.waves), r.message, next, r.command && command(r.command)];
 }
