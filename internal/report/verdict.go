@@ -43,7 +43,7 @@ func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 	c := ConditionOf(ds, revisionmeta.ConditionOutdated)
 	p := Problem{
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
-		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # tries the current contents again",
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap",
 	}
 	if c.Reason == revisionmeta.ReasonDeleted {
 		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap"

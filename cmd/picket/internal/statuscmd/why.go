@@ -20,7 +20,6 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/report"
 )
 
 // NewWhyCommand returns `picket why`.
@@ -105,25 +104,7 @@ func explainDaemonSet(ctx context.Context, f cmdutil.Factory, name types.Namespa
 	if err := printWhy(why, wide, time.Now(), cli.Escaping(out)); err != nil {
 		return err
 	}
-	return printOutdatedConfig(ctx, f, name, cli.Escaping(out))
-}
-
-// printOutdatedConfig prints a note if a DaemonSet runs earlier contents of its ConfigMaps.
-func printOutdatedConfig(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, out io.Writer) error {
-	client, err := f.KubernetesClientSet()
-	if err != nil {
-		return err
-	}
-	ds, err := client.AppsV1().DaemonSets(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	if p, outdated := report.OutdatedConfig(ds); outdated {
-		fmt.Fprintf(out, "\n%s: %s\n    %s\n", p.Reason, p.Message, p.Command)
-	}
-	return nil
+	return printWhyNotes(ctx, f, name, cli.Escaping(out))
 }
 
 // suggestOthers adds to a NotFound error the DaemonSets and Jobs of this name in all namespaces, if the user may list them.

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
@@ -149,7 +150,9 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 
 // printWaves prints the waves of an update in progress.
 func printWaves(why *daemonset.Why, out io.Writer) error {
-	if len(why.Waves) == 0 || why.Rollout.State == daemonset.RolloutComplete || why.Rollout.State == daemonset.RolloutNoHosts {
+	r := why.Rollout
+	restored := r.State == revisionmeta.ReasonRolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
+	if len(why.Waves) == 0 || restored || r.State == daemonset.RolloutComplete || r.State == daemonset.RolloutNoHosts {
 		return nil
 	}
 	return printWaveTable(why.Waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
