@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -156,6 +157,26 @@ func TestUndoRestoresTemplateAndConfigMapTogether(t *testing.T) {
 		h.apply(shipConfig("a"))
 		if h.expectConfig("1/a/a") != id || h.outdatedConfig().Status == corev1.ConditionTrue {
 			t.Fatalf("the ConfigMap has the contents in use: %+v", h.outdatedConfig())
+		}
+	})
+}
+
+func TestAdviceAfterTheRollbackOfAConfigMap(t *testing.T) {
+	withJobs(t, 1, 0, func(t *testing.T, f *jobFleet) {
+		h := f.hosts[0]
+		h.apply(shipConfig("a") + webWithConfig("busybox:1", onConfig+", "+rollsBack+`, picket.io/progress-deadline: "10"`))
+		h.expectConfig("1/a/a")
+		h.fake.SetFail("start", errors.New("bad configuration"))
+		h.apply(shipConfig("b"))
+		f.within(time.Minute, "the change is rolled back", func() bool { return revisionmeta.HasFailed(h.daemonSet("web")) })
+		h.fake.SetFail("start", nil)
+		h.expectConfig("1/a/a")
+		if r := h.why().Rollout; !strings.Contains(r.Command, "the corrected ConfigMap") {
+			t.Errorf("picket why shows %+v", r)
+		}
+		h.apply(shipConfig("c"))
+		if h.expectConfig("1/c/c"); !h.fleetStatus().OK {
+			t.Errorf("the advice leaves %v", h.problems())
 		}
 	})
 }

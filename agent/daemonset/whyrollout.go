@@ -69,7 +69,11 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 		r.Message = fmt.Sprintf("%d of %d pods run the restored revision %d", r.Updated, r.Desired, r.Revision)
 	}
 	r.State, r.Message = revisionmeta.ReasonRolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
-	if r.Command == "" {
+	switch {
+	case r.Command != "":
+	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "": // accepting would leave the ConfigMap outdated
+		r.Command = "picket apply -f FILE  # the corrected ConfigMap, and the DaemonSet if it has changed too"
+	default:
 		r.Command = revisionmeta.AcceptCommand(b.ds) + "  # accepts the restored revision; or apply a corrected version"
 	}
 	return r
