@@ -106,10 +106,10 @@ func (f *fleet) allIsWell() {
 	for _, h := range f.Hosts {
 		f.Eventually("a host finds something wrong", func() error {
 			out, err := f.Try(h, "", "status")
-			if err == nil && !strings.Contains(out, "Nothing is wrong.") {
-				err = fmt.Errorf("%s: %s", h.Name, out)
+			if err != nil || !strings.Contains(out, "Nothing is wrong.") {
+				return errors.Join(err, fmt.Errorf("%s: %s", h.Name, out))
 			}
-			return err
+			return nil
 		})
 	}
 }

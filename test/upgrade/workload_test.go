@@ -140,7 +140,10 @@ func (f *fleet) furnish() {
 	f.apply(two, f.config.String())
 	const steady = "shareProcessNamespace: true\n      initContainers: [{name: init, image: busybox, command: [\"true\"]}]"
 	f.apply(three, daemon{name: "steady", annotations: `picket.io/restart-on-config: "true"`, spec: steady}.String())
+	// An early release can report a lost write if two hosts create the objects of one file at the same time.
+	f.write(one, "file.yaml", f.file.String())
 	for _, h := range f.Hosts {
+		f.Eventually("a host lacks the objects of the file", func() error { _, err := f.Try(h, "", "get", "daemonset/file", "configmap/file"); return err })
 		f.write(h, "file.yaml", f.file.String())
 	}
 	f.Run(one, "", "label", "node", three.Name, "kept=yes")
