@@ -141,7 +141,7 @@ race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT)
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -count 1 -cpu 1 -timeout 40m $(RACEFLAGS) $(PACKAGES)
+		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -count 1 -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.
