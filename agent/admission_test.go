@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/route"
 )
 
@@ -230,6 +231,7 @@ func TestATokenAdmitsPlainHosts(t *testing.T) {
 }
 
 func TestATokenGivesNoTakenName(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withTokenFleet(t, 2, func(t *testing.T, f *tokenFleet) {
 		token, reinstall, key := f.token(""), f.token("", reinstallGrant), newHostKey()
 		r, err := f.enroll(token, "plain", key)

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // What was signed with certificates of an authority that is gone is signed anew, by doors and, what hosts say of themselves, by each
@@ -105,6 +106,7 @@ func (h *fleetHost) holds() string {
 
 // What the fleet has is there when all agents, and then all hosts, have started again after its authority was changed.
 func TestAllIsThereAfterTheAuthorityChanged(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.add("plain", false)
 		f.within(time.Minute, "all are ready", f.allReady)

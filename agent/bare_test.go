@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // debugNode is what kubectl debug node/X asks for.
@@ -53,6 +54,7 @@ func (h *testHost) podNamed(name string) *corev1.Pod {
 
 // A pod that somebody has a host run ends for good, and is there until it is deleted, whatever happens to the agent.
 func TestBarePod(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withHost(t, func(t *testing.T, h *testHost) {
 		if err := h.debugNode("look", corev1.RestartPolicyNever); err != nil {
 			t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 
 	ownevents "github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // about lists the reasons of the events about a pod as `kubectl describe` asks for them, with how often each happened.
@@ -87,6 +88,7 @@ func TestEventsOfControllers(t *testing.T) {
 
 // Clients can write as many events as they like: the newest stay, for an hour, and the agent's own do too.
 func TestManyEventsOfClients(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withClients(t, 1, func(t *testing.T, f *testFleet) {
 		h := f.hosts[0]
 		h.apply(webOf("busybox", ""))

@@ -113,6 +113,7 @@ func withUpgradedHost(t *testing.T, f func(t *testing.T, h *testHost)) {
 }
 
 func TestAConfigMapFollowsTheWaves(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		door, canary, plain := f.hosts[0], f.hosts[1], f.hosts[2]
 		door.apply(shipConfig("a") + webWithConfig("busybox:1", onConfigHeld))
@@ -239,6 +240,7 @@ func TestTheConfigAnnotationRestartsNothing(t *testing.T) {
 }
 
 func TestSnapshotsAreDeletedAndReturn(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		door, plain, other := f.hosts[0], f.hosts[2], f.hosts[3]
 		text := strings.Replace(webWithConfig("busybox:1", onConfig), "spec:\n", "spec:\n  revisionHistoryLimit: 1\n", 1)
@@ -265,6 +267,7 @@ func TestSnapshotsAreDeletedAndReturn(t *testing.T) {
 }
 
 func TestConcurrentChangesOfConfigMapAndTemplate(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		one, two := f.hosts[0], f.hosts[1]
 		one.apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
@@ -285,6 +288,7 @@ func TestConcurrentChangesOfConfigMapAndTemplate(t *testing.T) {
 }
 
 func TestAConfigMapOfAnOverrideRestartsOnlyItsPods(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		door, user := f.hosts[0], f.hosts[2]
 		const override = `[{nodes: "kubernetes.io/hostname=host-03", spec: {volumes: [{name: c, configMap: {name: own}}]}}]`

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // rejectStateWrites makes every write to the state file fail in the kernel, until repair is called or the agent ends. It replaces the
@@ -137,6 +138,7 @@ func TestRevocationOnHostsThatCannotSave(t *testing.T) {
 
 // A host that cannot save lacks more objects than fit into one message. That does not keep a revocation from it.
 func TestRevocationOvertakesObjectsThatCannotBeSaved(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withGuardedFleet(t, 2, func(t *testing.T, f *testFleet) {
 		one, full := f.hosts[0], f.hosts[1]
 		root, ana := f.caller(pki.User{Name: "root", Role: pki.Admin}), f.caller(pki.User{Name: "ana", Role: pki.Admin})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // readyEndpoints returns the number of ready endpoints in the host's EndpointSlices.
@@ -26,6 +27,7 @@ func (h *fleetHost) readyEndpoints() (count int) {
 
 // The fleet is large enough to batch statuses, and the pods are not available yet, so no update waits for their statuses.
 func TestEndpointsFollowTheFleet(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const size = 8
 	withFleet(t, size, func(t *testing.T, f *testFleet) {
 		h, last := f.hosts[1], f.hosts[size-1] // both have a seed

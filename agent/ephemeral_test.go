@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 const oneDay = 24 * time.Hour
@@ -138,6 +139,7 @@ func TestVanishedEphemeralHostHoldsNoUpdate(t *testing.T) {
 }
 
 func TestPartitionedEphemeralHostReturns(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withEphemeralFleet(t, 3, func(t *testing.T, f *testFleet) {
 		spot := f.addEphemeral("spot-1", oneDay)
 		f.expectFleetOf(4, time.Minute)
@@ -192,6 +194,7 @@ func TestEphemeralHostIsPermanentBelowLevel7(t *testing.T) {
 }
 
 func TestNameOfEphemeralHostIsReused(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withEphemeralFleet(t, 2, func(t *testing.T, f *testFleet) {
 		for _, pause := range []time.Duration{0, 0, 3 * oneDay} {
 			f.skipTime(pause)
@@ -221,6 +224,7 @@ func TestNameOfEphemeralHostIsReused(t *testing.T) {
 }
 
 func TestAbsentHostRestoresNoForgottenNames(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withEphemeralFleet(t, 3, func(t *testing.T, f *testFleet) {
 		door, absent := f.hosts[0], f.hosts[2]
 		left, reaped, member := f.addEphemeral("spot-1", oneDay), f.addEphemeral("spot-2", oneDay), f.addEphemeral("spot-3", oneDay)

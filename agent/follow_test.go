@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // managedFleet has hosts whose files picketd maintains, and the administrator's directory.
@@ -204,6 +205,7 @@ func TestManagedHostsFollowRotations(t *testing.T) {
 }
 
 func TestWhoCannotFollow(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withManagedFleet(t, []string{"door-1", "deleted", "missed", "other-key"}, func(t *testing.T, f *managedFleet) {
 		door := f.hosts[0]
 		outdated := func(h *fleetHost, why string) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -24,6 +25,7 @@ func (h *fleetHost) imports(ref, version string) string {
 // Without a registry, one host gets the images from an archive: pods that wait for one start everywhere, and so do those of later DaemonSets.
 // What runs already is kept until a restart.
 func TestImportForTheFleet(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 		tags.SetAway(true)
 		f.hosts[0].put(webOf("busybox:1", ""))

@@ -136,6 +136,7 @@ func TestRefusalBlocksTheRollout(t *testing.T) {
 
 // Neither a door nor a pod asks before Retry-After has passed.
 func TestLookupHonorsRetryAfter(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withTags(t, 3, func(t *testing.T, f *testFleet, tags *runtimetest.Tags) {
 		f.start(latest)
 		second := tags.Move(latest, "2")

@@ -75,6 +75,7 @@ func restarted(image, at string) string {
 
 // A tag that moves in the middle of an update gives no host another program. The registry is asked once for each revision.
 func TestATagMovesDuringAnUpdate(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withTags(t, 5, func(t *testing.T, f *testFleet, registry *runtimetest.Tags) {
 		f.hosts[1].put(webOf(latest, ""))
 		first := runtimetest.Digest(latest, "")

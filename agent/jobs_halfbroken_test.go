@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // deadOrHalfBroken returns the faults of halfBreak, and a dead host to compare them with.
@@ -47,6 +48,7 @@ func TestJobSkipsAHostWithoutConnections(t *testing.T) {
 }
 
 func TestJobNamesAHostThatBreaksBeforeItsTurn(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, inject := range deadOrHalfBroken() {
 		t.Run(name, func(t *testing.T) {
 			withJobs(t, 3, 0, func(_ *testing.T, f *jobFleet) {
@@ -93,6 +95,7 @@ func TestJobEndsIfAHostCannotSaveItsResult(t *testing.T) {
 }
 
 func TestRebootsContinueBesideABrokenHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, inject := range deadOrHalfBroken() {
 		t.Run(name, func(t *testing.T) {
 			withMachinesOf(t, 1, 3, func(_ *testing.T, f *jobFleet) {

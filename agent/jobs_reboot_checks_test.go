@@ -48,6 +48,7 @@ func failedUnits(units ...string) reboottest.State {
 }
 
 func TestRebootWaitsForABusyHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
 		first, second := f.hosts[0], f.hosts[1]
 		first.firmware().Set(busyWith("apt-get (process 7, which has locked /var/lib/dpkg/lock)"))
@@ -107,6 +108,7 @@ func TestRebootStopsAtABrokenHost(t *testing.T) {
 }
 
 func TestRebootRepeatsChecksAndStopsAfterARelapse(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withMachines(t, 1, func(t *testing.T, f *jobFleet) {
 		first, second := f.hosts[0], f.hosts[1]
 		old := failedUnits("old.service")

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withMachines runs web on three hosts that can reboot.
@@ -83,6 +84,7 @@ func (f *jobFleet) expectReboots(want string) {
 }
 
 func TestRebootWaitsForEachHostAndItsDaemons(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, doors := range []int{1, 3} {
 		t.Run(fmt.Sprint(doors, " doors"), func(t *testing.T) {
 			withMachines(t, doors, func(t *testing.T, f *jobFleet) {
@@ -114,6 +116,7 @@ func TestRebootWaitsForEachHostAndItsDaemons(t *testing.T) {
 }
 
 func TestRebootStopsForAHostThatDoesNotReturn(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, doors := range []int{1, 2} { // the only door cannot fail the Job while it is away
 		t.Run(fmt.Sprint(doors, " doors"), func(t *testing.T) {
 			withMachines(t, doors, func(t *testing.T, f *jobFleet) {
@@ -172,6 +175,7 @@ func TestRebootOfTwoHostsStaysStoppedAfterALateReturn(t *testing.T) {
 }
 
 func TestRebootOnlyWhereItIsRequiredAndPossible(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, c := range []struct {
 		name              string
 		second            reboottest.State
@@ -261,6 +265,7 @@ func TestRebootCountsAReapedHost(t *testing.T) {
 
 // A NoSchedule taint lets a daemon continue, but not start again.
 func TestRebootKeepsTheDaemonsOfATaintedHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	taint := func(door *fleetHost, name string) {
 		node := door.loop.NodeObject(name).DeepCopy()
 		node.Spec.Taints = []corev1.Taint{{Key: "full", Effect: corev1.TaintEffectNoSchedule}}

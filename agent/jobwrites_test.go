@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 const keyOfOnce = "Job/default/once"
@@ -109,6 +110,7 @@ func TestEditsOfAJobAreLimited(t *testing.T) {
 }
 
 func TestConcurrentVersionsOfAJobAreNotMerged(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, write := range map[string]func(f *testFleet, one, two *testHost){
 		"two creations": func(f *testFleet, one, two *testHost) {
 			splitFirstHost(f)
@@ -149,6 +151,7 @@ func TestConcurrentVersionsOfAJobAreNotMerged(t *testing.T) {
 
 // The door that creates a Job decides once which hosts are absent.
 func TestEditsAndResigningKeepTheHostsOfAJob(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		one, three := f.hosts[0].testHost, f.hosts[2]
 		f.raise()

@@ -106,6 +106,7 @@ func (e *election) leader() string {
 // client-go elects one leader among candidates that talk to different hosts. It stays when the host that keeps the Lease restarts or
 // fails, and another one follows when it ends.
 func TestLeaderElection(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withClients(t, 3, func(t *testing.T, f *testFleet) {
 		e := &election{f: f, leads: map[string]bool{}}
 		ends := map[string]func(){}
@@ -287,6 +288,7 @@ func TestKeeperStoodStill(t *testing.T) {
 
 // The Lease of a reachable host is always current. That of an unreachable host expires.
 func TestNodeLeases(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withClients(t, 2, func(t *testing.T, f *testFleet) {
 		client := f.client(f.hosts[0], pki.Viewer)
 		node, err := client.CoreV1().Nodes().Get(t.Context(), "host-02", metav1.GetOptions{})

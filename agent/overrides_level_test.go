@@ -157,6 +157,7 @@ func TestSecretMovedIntoAnOverride(t *testing.T) {
 }
 
 func TestRotationAfterARestrictedLabelHasChanged(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const role, restarts = "node-restriction.kubernetes.io/role", `picket.io/restart-on-config: "true"`
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		door, former, db := f.hosts[0], f.hosts[2], f.hosts[3]

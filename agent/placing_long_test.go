@@ -220,6 +220,7 @@ func (h *testHost) overwritten() string {
 
 // Every lost write is reported, also after a restart, until the write is repeated or an hour has passed.
 func TestAllLostWritesAreReported(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {
 		one, two := f.hosts[0], f.hosts[1]
 		names := []string{"changed", "deleted", "ignored"}

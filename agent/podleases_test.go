@@ -147,6 +147,7 @@ func TestPodsHandOverALease(t *testing.T) {
 
 // The pod of a keeper that is cut off steps down in time. A leader stays when the keeper fails or returns.
 func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
 		f.guard()
 		keeper, plain := f.hosts[0], f.hosts[3]

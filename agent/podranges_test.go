@@ -27,6 +27,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // clusterCIDR returns a manifest that gives each host 16 addresses.
@@ -239,6 +240,7 @@ func TestHostThatGivesWayReportsIt(t *testing.T) {
 
 // A host that may still be running keeps its range. A host that has stopped its pods loses it only when no other range is free.
 func TestPodRangesOfAbsentHosts(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {
 		door := f.hosts[0]
 		f.guard()

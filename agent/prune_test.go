@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -186,6 +187,7 @@ func TestPruneRemovesTheDaemonAndRevertRestoresIt(t *testing.T) {
 }
 
 func TestPruneIsBlocked(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withGitFleet(t, 2, func(t *testing.T, f *gitFleet) {
 		a, b, plain := f.doors[0], f.doors[1], f.addGitHost(false)
 		f.within(time.Minute, "all are ready", f.allReady)
@@ -252,6 +254,7 @@ func TestPruneNeedsLevel7(t *testing.T) {
 }
 
 func TestMovedFilesAreNotPruned(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withGitFleet(t, 2, func(t *testing.T, f *gitFleet) {
 		a, b := f.doors[0], f.doors[1]
 		a.kill()

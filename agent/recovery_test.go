@@ -139,6 +139,7 @@ func TestAPlainHostCannotOfferItsOwnObjects(t *testing.T) {
 }
 
 func TestASurvivorBecomesTheDoor(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, newAuthority := range map[string]bool{"with the CA directory": false, "without it": true} {
 		t.Run(name, func(t *testing.T) {
 			withQuickFleet(t, 2, func(t *testing.T, f *quickFleet) {
@@ -283,6 +284,7 @@ func TestARestoreBeforeTheDoorMeetsItsHosts(t *testing.T) {
 }
 
 func TestSnapshots(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withQuickFleet(t, 1, func(t *testing.T, f *quickFleet) {
 		h := f.door
 		list := func(h *fleetHost) []losses.Snapshot {

@@ -202,6 +202,7 @@ func webRollingBack(container, image string) string {
 }
 
 func TestARollbackIsAFailureUntilItIsAccepted(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withBadImage(t, 3, func(t *testing.T, f *testFleet) {
 		good, bad, config := webRollingBack("old", "busybox:1"), webRollingBack("new", "busybox:none"), settings("1")+"---\n"
 		f.hosts[0].file("web.yaml", config+good)
@@ -234,6 +235,7 @@ func TestARollbackIsAFailureUntilItIsAccepted(t *testing.T) {
 }
 
 func TestACorrectedConfigMapRetriesTheFile(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, separate := range []bool{false, true} {
 		withBadImage(t, 2, func(t *testing.T, f *testFleet) {
 			write := func(h *fleetHost, value, ds string) {

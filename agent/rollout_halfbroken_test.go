@@ -61,6 +61,7 @@ func (f *testFleet) updatesExcept(broken *fleetHost, limit time.Duration, image 
 }
 
 func TestUpdateEndsBesideAHalfBrokenHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, inject := range halfBreak {
 		t.Run(name, func(t *testing.T) {
 			withJobs(t, 2, 2, func(t *testing.T, f *jobFleet) {
@@ -109,6 +110,7 @@ func TestHalfBrokenHostThatIsNotSelected(t *testing.T) {
 
 // The host has acknowledged the version, and breaks while it waits for its wave.
 func TestHostBreaksDuringAHold(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, inject := range halfBreak {
 		t.Run(name, func(t *testing.T) {
 			withJobs(t, 4, 0, func(t *testing.T, f *jobFleet) {

@@ -170,6 +170,7 @@ func TestLateFailureIsRolledBack(t *testing.T) {
 
 // The canary fails during a pause. Then the waves are removed, and the budget has room for all hosts.
 func TestLateFailureHaltsWithoutFlapping(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withLateFleet(t, func(t *testing.T, f *lateFleet) {
 		f.faults["busybox:2"] = lateFault{after: time.Minute}
 		f.door.apply(lateWeb("busybox:2", "3", lateHalt+lateHold))
@@ -202,6 +203,7 @@ func TestLateFailureHaltsWithoutFlapping(t *testing.T) {
 }
 
 func TestLateFailureIsNotARestartOrAReboot(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withLateFleet(t, func(_ *testing.T, f *lateFleet) {
 		f.door.apply(lateWeb("busybox:2", "1", lateRollback+lateHold))
 		reboot := func() { f.reboot(f.canary) }
@@ -255,6 +257,7 @@ func (f *lateFleet) promoteOnDoor() {
 }
 
 func TestLateFailureReturnsToTheLastGoodRevision(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		fault lateFault
 		want  string

@@ -145,6 +145,7 @@ func TestAHostThatDiesInItsTurnHoldsTheUpdate(t *testing.T) {
 // A host that dies in its turn takes one place in the budget, and no more, also after a restart and a join. The host that joined cannot take
 // part in the next update, because the dead host does not know it. It lets the others pass, and follows when the dead host is removed.
 func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 4, func(t *testing.T, f *testFleet) {
 		slow := func(image string) string {
 			return strings.Replace(webUpdating(image, "2", ""), "spec:\n", "spec:\n  minReadySeconds: 30\n", 1)
@@ -459,6 +460,7 @@ func TestADiskThatFillsUpInATurn(t *testing.T) {
 
 // A host whose disk fails after its next pod was prepared cannot begin its turn. The others go on, and it follows when it can.
 func TestADiskThatFailsBeforeATurn(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, fail := range map[string]func(h *fleetHost) (mend func()){
 		"state": func(h *fleetHost) func() {
 			db := h.loop.State.DB

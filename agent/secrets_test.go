@@ -136,6 +136,7 @@ func TestSecretsFollowAnUpdate(t *testing.T) {
 
 // A host's own word does not bring it a Secret that is for hosts with a restricted label.
 func TestRestrictedLabelsComeFromTheAPI(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
 		door, thief, inner := f.hosts[0], f.hosts[2], f.hosts[3]
 		door.apply(loginOf)
@@ -199,6 +200,7 @@ func TestSecretsOfBarePods(t *testing.T) {
 
 // When the fleet is raised, doors write all ConfigMaps and Secrets anew. No pod restarts, also if a change of them would restart it.
 func TestTheRaiseRestartsNothing(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
 		f.hosts[0].apply(loginOf)
 		text := webWithLogin("busybox", "disktype: ssd")

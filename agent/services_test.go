@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/simtest"
 )
 
@@ -245,6 +246,7 @@ func (f *testFleet) healServices(t *testing.T, count int) (final map[string]stri
 
 // Three isolated doors create Services in a small range, and apply the same file.
 func TestClusterIPsAreUniqueAfterAPartition(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			withServiceRange(t, 3, "10.96.0.0/27", func(t *testing.T, f *testFleet) {

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // withLogin runs a raised host by itself, with a pod that has the Secret login in its environment.
@@ -146,6 +147,7 @@ func TestALockedSecretIsAppliedAgain(t *testing.T) {
 }
 
 func TestAStateKeyIsReplaced(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for name, replace := range map[string]func(t *testing.T, h *testHost, key string){
 		"in its file": func(t *testing.T, _ *testHost, key string) {
 			mustWrite(t, key, append(newStateKey(t), mustRead(t, key)...), 0o600)

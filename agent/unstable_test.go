@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/runtime"
 )
@@ -120,6 +121,7 @@ func withStableWeb(t *testing.T, test func(t *testing.T, f *testFleet, failing *
 }
 
 func TestUnstablePodIsReportedWhileItIsUp(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, c := range []struct {
 		name, container string
 		every, recovery time.Duration
@@ -149,6 +151,7 @@ func TestUnstablePodIsReportedWhileItIsUp(t *testing.T) {
 }
 
 func TestFailingProbesMakeAPodUnstable(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, probes := range []string{"ready", "live", "live ready"} {
 		t.Run(probes, func(t *testing.T) {
 			withStableWeb(t, func(t *testing.T, f *testFleet, failing *atomic.Value) {

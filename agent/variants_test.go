@@ -260,6 +260,7 @@ func (f *testFleet) awaitWeb(what string, also func() bool) {
 }
 
 func TestSecretOfAnOverride(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
 		const role = nodes.RestrictedPrefix + "role"
 		door, gpu, db := f.hosts[0], f.hosts[2], f.hosts[3]

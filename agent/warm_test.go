@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -244,6 +245,7 @@ func TestTroubleOfAWarmPodIsToldToThePlanner(t *testing.T) {
 
 // A host whose turn is far away pulls images only, until the update is paused; the same becomes its warm pod when its turn is near.
 func TestImagesArePulledAheadOfTheTurn(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 6, func(t *testing.T, f *testFleet) {
 		f.runWeb(6)
 		last := f.hosts[5]

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -97,6 +98,7 @@ func (f *checkedFleet) expectStay(period time.Duration, reason, text string) {
 const rollsBack = "picket.io/on-failure: Rollback"
 
 func TestFailedCheckRollsBack(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		before := f.containerIDs()[:2]
 		f.report("0", "1")
@@ -123,6 +125,7 @@ func TestFailedCheckRollsBack(t *testing.T) {
 }
 
 func TestCheckWithoutAResult(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		f.update("busybox:2", "10s", rollsBack)
 		time.Sleep(5 * time.Second) // a result from before the end of the soak time is not enough
@@ -144,6 +147,7 @@ func TestCheckWithoutAResult(t *testing.T) {
 }
 
 func TestFailedCheckHalts(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		f.update("busybox:2", "Hold", "")
 		f.expectStay(time.Minute, daemonset.BlockedByWave, "the check passes on host-03")
@@ -218,6 +222,7 @@ func TestUnchangedCanaryIsChecked(t *testing.T) {
 }
 
 func TestSecretAfterARollbackIsChecked(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		const secret = "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: %s}}"
 		update := func(image string) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // These tests check that a host does not get a new revision before the waves ahead of its own have ended.
@@ -125,6 +126,7 @@ func TestSoakPausesWhileTheCanaryIsIsolated(t *testing.T) {
 
 // A wave whose hosts are unreachable is not an empty wave.
 func TestAnUnreachableWaveIsNotSkipped(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for _, soak := range []string{"Hold, Hold", "Hold, 10s"} {
 		t.Run(soak, func(t *testing.T) {
 			withFleet(t, 3, func(t *testing.T, f *testFleet) {
@@ -167,6 +169,7 @@ func TestAnIsolatedCanaryDoesNotProveARevision(t *testing.T) {
 
 // An isolated door cannot pull the image. That says nothing about the revision.
 func TestAnIsolatedDoorDoesNotRollBack(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
 		f.runWeb(3)
 		f.hosts[2].fake.SetFail("image busybox:2", errors.New("network is unreachable"))

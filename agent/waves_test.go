@@ -25,6 +25,7 @@ func (h *fleetHost) promoteIf(p api.Promotion) (string, error) {
 }
 
 func TestUpdateInWaves(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		f.hosts[1].apply(webUpdating("busybox:2", "2", waved))
@@ -115,6 +116,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 
 // A canary that does not become available, or cannot even make its pod, keeps the revision from all others, and the fleet goes back.
 func TestABadCanary(t *testing.T) {
+	longtest.SkipIfShort(t)
 	for image, fails := range map[string]string{"busybox:2": "start web", "busybox:none": "image busybox:none"} {
 		withFleet(t, 3, func(t *testing.T, f *testFleet) {
 			f.runWeb(3)
@@ -138,6 +140,7 @@ func TestABadCanary(t *testing.T) {
 
 // A host that is lost before its wave holds nobody up. One that is lost in it is waited for.
 func TestAHostIsLostInAnUpdateInWaves(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		slow := strings.Replace(webUpdating("busybox:2", "2", waved), "spec:\n", "spec:\n  minReadySeconds: 20\n", 1)
@@ -251,6 +254,7 @@ func TestHostsAreGoneBeforeTheirWave(t *testing.T) {
 
 // The door that wrote the stage is deleted: the update stays where it is.
 func TestTheDoorThatBeganAWaveIsDeleted(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withFleet(t, 5, func(t *testing.T, f *testFleet) {
 		f.runWeb(5)
 		f.hosts[3].apply(webUpdating("busybox:2", "1", waved+`, picket.io/wave-soak: "Hold"`))

@@ -11,6 +11,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/window"
 )
@@ -46,6 +47,7 @@ func (f *testFleet) webStatuses() (bodies []string) {
 }
 
 func TestUpdateWaitsForItsWindow(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withJobs(t, 2, 1, func(t *testing.T, f *jobFleet) {
 		door := f.hosts[0]
 		text, opens := windowIn(4*time.Minute, time.Hour)
@@ -80,6 +82,7 @@ func TestUpdateWaitsForItsWindow(t *testing.T) {
 
 // Hosts hold back their acknowledgments while the window is closed, and must send them when it opens.
 func TestClosedWindowCausesNoStatuses(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withJobs(t, 2, 6, func(t *testing.T, f *jobFleet) {
 		f.runWeb(8)
 		text, opens := windowIn(2*time.Minute, time.Hour)
@@ -96,6 +99,7 @@ func TestClosedWindowCausesNoStatuses(t *testing.T) {
 }
 
 func TestTurnAtTheEndOfAWindow(t *testing.T) {
+	longtest.SkipIfShort(t)
 	const slow = "picket.io/on-failure: Rollback, picket.io/progress-deadline: '90'"
 	t.Run("is rolled back after the end", func(t *testing.T) {
 		withJobs(t, 2, 0, func(t *testing.T, f *jobFleet) {

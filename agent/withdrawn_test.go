@@ -285,6 +285,7 @@ func TestExpiredUser(t *testing.T) {
 
 // A host that was cut off learns what it missed before it answers; while it is alone it answers.
 func TestAHostThatWasCutOffLearnsOfRevocations(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withGuardedFleet(t, 3, func(t *testing.T, f *testFleet) {
 		one, three := f.hosts[0], f.hosts[2]
 		root, ana := f.caller(pki.User{Name: "root", Role: pki.Admin}), f.caller(pki.User{Name: "ana", Role: pki.Viewer})

@@ -118,6 +118,7 @@ func TestElevenYears(t *testing.T) {
 }
 
 func TestRenewedCertificatesSurvive(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withQuickFleet(t, 1, func(t *testing.T, f *quickFleet) {
 		f.skip(320*oneDay, f.hosts...)
 		f.skip(100*oneDay, f.hosts...)

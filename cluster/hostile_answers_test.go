@@ -164,6 +164,7 @@ func TestHostileAnswers(t *testing.T) {
 
 // Names that nobody of the fleet has are cheap for whoever has the gossip key. News travels between hosts of the roster.
 func TestHostileMembersWithoutCertificates(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withRogue(t, 31, func(t *testing.T, f *agents, _ *rogue) {
 		strangers := newAgents(t, 1)
 		strangers.net = f.net

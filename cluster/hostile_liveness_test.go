@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // slowly answers as the agent does, but late.
@@ -28,6 +29,7 @@ func (s slowly) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Half of the hosts answer after 9 seconds; the others do not wait for them.
 func TestHostileSlowNeighbours(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withAgents(t, 50, lossless, func(t *testing.T, f *agents) {
 		hosts := f.addMany(10)
 		f.within(settles, "they meet", f.met)
@@ -62,6 +64,7 @@ func TestHostileSlowNeighbours(t *testing.T) {
 
 // A host that gossips but whose API cannot be reached holds nobody up and is not called without pause.
 func TestHostileClosedPort(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withAgents(t, 51, lossless, func(t *testing.T, f *agents) {
 		hosts := f.addMany(4)
 		f.within(settles, "they meet", f.met)
