@@ -66,12 +66,12 @@ check: lint
 test: test-deps
 	PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m -skip '$(FLEETS)' $(PACKAGES)
 
-# fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates. Then it
-# tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
+# fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates, and the
+# simulated campaign of bad changes. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 # Only the packages that have such tests are linked. The parallel tests of test/e2e run last, after the other packages with many fleets.
-FLEETS = ^TestReal
+FLEETS = ^Test(Real|ChangeModel)
 FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes \
-	$(sort $(dir $(shell grep -rl --include='*_test.go' --exclude-dir='.?*' '$(FLEETS:^%=^func %)' .)))
+	$(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '$(FLEETS:^%=^func %)' .)))
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
 	PICKET_LONG=1 $(GOTEST) -tags realhost -count 1 -parallel $(AT_ONCE) -timeout 35m -run '$(FLEETS)' $(FLEET_PACKAGES)

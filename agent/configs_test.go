@@ -352,7 +352,7 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 }
 
 func TestAFullQuotaAllowsAnUndo(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	withUpgradedHost(t, func(t *testing.T, h *testHost) {
 		h.apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		h.expectConfig("1/a/a")

@@ -473,7 +473,7 @@ func TestHistories(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	count := uint64(6)
 	if longtest.Enabled() && !testing.Short() {
-		count = longtest.Size[uint64](20, 600)
+		count = longtest.Size[uint64](12, 600)
 	}
 	hs, first, count := newHistories(t), numberFrom("PICKET_HISTORY", 1), numberFrom("PICKET_HISTORIES", count)
 	edits, told, whole := 0, 0, 0

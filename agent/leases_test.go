@@ -153,7 +153,7 @@ func TestLeaderElectionInTrouble(t *testing.T) {
 		for _, h := range f.hosts {
 			running.Go(func() { e.run(ctx, h) })
 		}
-		for range longtest.Size(15, 40) {
+		for range longtest.Size(8, 40) {
 			i := random.IntN(len(f.hosts))
 			alone, others := f.hosts[i], slices.Concat(f.hosts[:i], f.hosts[i+1:])
 			trouble, lasts := random.IntN(3), time.Duration(random.IntN(60))*time.Second

@@ -169,7 +169,7 @@ func configOf(name, value string) string {
 
 // A lost write that is too large together with the winner is reported, and not tried for ever.
 func TestALostWriteThatCannotBeStored(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
+	longtest.SkipUnlessSoak(t)
 	s := newHistories(t).newStory(1)
 	defer s.endAll()
 	set := func(h *storyHost, author, name, value string) {

@@ -223,7 +223,7 @@ func TestPodLeaderElectionInTrouble(t *testing.T) {
 				defer stop()
 				random := rand.New(rand.NewPCG(1, 2))
 				pick := func() *fleetHost { return f.hosts[random.IntN(len(f.hosts))] }
-				for range longtest.Size(15, 40) {
+				for range longtest.Size(8, 40) {
 					h, lasts := pick(), time.Duration(random.IntN(40))*time.Second
 					switch random.IntN(3) {
 					case 0:

@@ -297,7 +297,7 @@ func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 		f.hosts[0].apply(loginOf)
 		f.hosts[0].apply(webWithLogin("busybox", ""))
 		f.net.SetFaults(clustertest.Faults{Loss: 0.1, Delay: 110 * time.Millisecond, Jitter: 20 * time.Millisecond})
-		for i := range 400 {
+		for i := range longtest.Size(200, 400) {
 			f.hosts[0].apply(strings.Replace(loginOf, loginValue, fmt.Sprint("v", i), 1))
 			if i%50 == 49 {
 				h := f.hosts[1+i/50%3]

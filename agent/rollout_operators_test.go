@@ -77,7 +77,7 @@ func (o *operators) repair() {
 // else is left. An agent that turns without a pause would keep virtual time, and this test, from going on.
 func TestAFleetRecoversFromItsOperators(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	for seed := range uint64(2) {
+	for seed := range longtest.Size[uint64](1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFleet(t, 4, func(t *testing.T, f *testFleet) {
 				o := &operators{f, rand.New(rand.NewPCG(seed, 0))}

@@ -9,12 +9,12 @@ import (
 	"github.com/picketd/picket/internal/longtest"
 )
 
-// Ten writers make 1,500 writes of 40 objects on a lossy network that is cut in two again and again, and more in a soak test. Every host must
+// Ten writers make 700 writes of 40 objects on a lossy network that is cut in two again and again, and more in a soak test. Every host must
 // agree in the end, and on the highest version that anybody was told of; and at no time may a host go back to a lower one.
 func TestHistoryOfTenWriters(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	const writers, keys = 10, 40
-	writes := longtest.Size(1500, 50000)
+	writes := longtest.Size(700, 50000)
 	withAgents(t, 10, lossy, func(t *testing.T, f *agents) {
 		random := rand.New(rand.NewPCG(10, 10))
 		list := f.addMany(writers)

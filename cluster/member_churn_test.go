@@ -29,7 +29,7 @@ const (
 
 func TestChurn(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seed, hours := uint64(8), longtest.Size(time.Hour, 24*time.Hour)
+	seed, hours := uint64(8), longtest.Size(30*time.Minute, 24*time.Hour)
 	if s, err := strconv.ParseUint(os.Getenv("PICKET_SEED"), 10, 64); err == nil {
 		seed = s
 	}

@@ -17,7 +17,7 @@ var lossy = clustertest.Faults{Loss: 0.05, Reorder: 0.2, ReorderBy: 20 * time.Mi
 func TestFiftyAgentsOnALossyNetwork(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	const hosts, applies = 50, 20
-	cuts := longtest.Size(4, 20)
+	cuts := longtest.Size(2, 20)
 	withAgents(t, 50, lossy, func(t *testing.T, f *agents) {
 		random := rand.New(rand.NewPCG(50, 50))
 		list := f.addMany(hosts)

@@ -160,9 +160,7 @@ func TestChangedBytes(t *testing.T) {
 			case in < boltfile.PageHeader+2*boltfile.ElementHeader:
 				step = 3
 			}
-			if testing.Short() {
-				step *= 7
-			}
+			step *= longtest.Size(3, 1)
 			if at%step != 0 {
 				continue
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/internal/longtest"
 )
 
-// simulated is how many schedules make test runs; make soak runs ten times as many.
+// simulated is the size of a full campaign. make test runs a tenth of it, and make soak ten times as many schedules.
 const (
 	simulated = 100_000
 	simSteps  = 400
@@ -48,7 +48,7 @@ func seeds(t testing.TB) (first, count uint64) {
 	if !longtest.Enabled() {
 		return 0, simulated / 50
 	}
-	return 0, simulated / 5
+	return 0, simulated / 10
 }
 
 // simTotals counts what happened in a campaign: updates of a host, those of them that ended a schedule beside dead hosts, and

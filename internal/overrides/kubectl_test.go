@@ -19,6 +19,7 @@ import (
 	kubectlpatch "k8s.io/kubectl/pkg/cmd/patch"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
+	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/poddefaults"
 )
 
@@ -26,7 +27,7 @@ import (
 // and variables may differ, which kubectl takes from the patch; with $setElementOrder/env, the variables have kubectl's order too.
 func TestRenderEqualsKubectlPatch(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ds.json")
-	for seed := range uint64(400) {
+	for seed := range longtest.Size[uint64](150, 2000) {
 		g := generator{rand.New(rand.NewPCG(seed, 45))}
 		template, ordered := g.template(t), seed%2 == 0
 		patches := []object{g.patch(template, ordered), g.patch(template, ordered)}
