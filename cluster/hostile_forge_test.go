@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
@@ -214,6 +217,26 @@ func TestHostileSignaturesAreNotLookedAtForEver(t *testing.T) {
 		time.Sleep(time.Minute)
 		if f.works(); honest.r.scheduler.spendForgeries("evil", 0) != maxForged {
 			t.Error("patience does not come back")
+		}
+	})
+}
+
+// A host whose notice arrives while its first push is merged has sent no invalid signature.
+func TestAnEarlyPushOfANewHostIsNoForgery(t *testing.T) {
+	withRogue(t, 24, func(t *testing.T, f *agents, evil *rogue) {
+		honest, logged := f.list[1].r, &bytes.Buffer{}
+		synctest.Wait()
+		honest.log = slog.New(slog.NewTextHandler(logged, nil))
+		honest.scheduler.peerStates["new"] = &peerState{} // as after the arrival of the notice
+		o := forge(t, signs(f, evil.identity().Certificate), Object{Key: "k", Version: Version{Generation: 1}})
+		o.Key = "ConfigMap/default/forged"
+		for _, from := range []string{"new", "evil"} {
+			if _, err := honest.mergeRecords(from, []wire.Record{objectRecord(o)}, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if text := logged.String(); strings.Contains(text, "node=new") || !strings.Contains(text, "node=evil") {
+			t.Errorf("want a warning about the member only:\n%s", text)
 		}
 	})
 }

@@ -199,6 +199,8 @@ func (r *Replication) refreshSets(all bool) {
 
 // mergeRecords merges another host's records, and forwards the new ones if passOn is set. gained is the number of new records.
 func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bool) (gained int, err error) {
+	// A new host may push before this host has its notice. Its objects are not verified then, which is no fault: a comparison fetches them.
+	member := r.roster.inFleet(from)
 	for set := range r.sets {
 		mine := slices.DeleteFunc(slices.Clone(records), func(rec wire.Record) bool { return int(rec.Set) != set })
 		if len(mine) == 0 {
@@ -212,7 +214,7 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 			r.stats.refusedObjects.Add(uint64(m.refused))
 			r.monitor.objects.recordMerge(m)
 		}
-		if m.reasons != nil { // nil if the roster does not have the statuses' hosts yet
+		if member && m.reasons != nil { // nil if the roster does not have the statuses' hosts yet
 			r.scheduler.logRefused(from, m)
 		}
 		if len(m.changed) > 0 {
