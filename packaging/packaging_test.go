@@ -41,6 +41,12 @@ spec:
       volumes: [{name: scratch, emptyDir: {medium: Memory}}]
 `
 
+const (
+	applyWeb = "install -D -t /var/lib/picket/images /files/busybox.tar && picket apply -f /files/web.yaml && picket rollout status --timeout=60s daemonset/web"
+	tasks    = "ctr --namespace picket tasks list | sort"
+	agentPid = "systemctl show --value --property MainPID picketd"
+)
+
 // byHand is how the README of that release installs it.
 const byHand = `
 	install -m 755 /files/before/bin/* /usr/local/bin/
@@ -51,25 +57,12 @@ const byHand = `
 
 // TestPackage goes through the life of the Debian package on a host with systemd, where a pod runs.
 func TestPackage(t *testing.T) {
-	files := t.TempDir()
-	copyPackage(t, files)
+	files := webFiles(t)
 	releaseBefore(t, filepath.Join(files, "before"))
-	image, err := runtimetest.Image{}.Build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := runtimetest.WriteArchive(filepath.Join(files, "busybox.tar"), "docker.io/library/busybox:latest", image); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(files, "web.yaml"), []byte(manifest), 0o644); err != nil {
-		t.Fatal(err)
-	}
 	host := labtest.BootContainer(t, files, labtest.Disk{})
 
 	host.Run(t, byHand)
-	const apply = "install -D -t /var/lib/picket/images /files/busybox.tar && picket apply -f /files/web.yaml && picket rollout status --timeout=60s daemonset/web"
-	host.Run(t, apply)
-	const tasks = "ctr --namespace picket tasks list | sort"
+	host.Run(t, applyWeb)
 	running := host.Run(t, tasks)
 	if strings.Count(running, "RUNNING") != 2 {
 		t.Fatalf("want the container and its pod's reaper")
@@ -87,11 +80,10 @@ func TestPackage(t *testing.T) {
 	}
 	host.Run(t, documented(t, "rm -rf /usr/local/bin/picket*"))
 	same("the upgrade")
-	const agent = "systemctl show --value --property MainPID picketd"
-	host.Run(t, "systemctl is-enabled picketd && cmp /proc/$("+agent+")/exe /usr/bin/picketd && picket rollout status --timeout=60s daemonset/web")
-	pid := host.Run(t, agent)
+	host.Run(t, "systemctl is-enabled picketd && cmp /proc/$("+agentPid+")/exe /usr/bin/picketd && picket rollout status --timeout=60s daemonset/web")
+	pid := host.Run(t, agentPid)
 	host.Run(t, install)
-	if now := host.Run(t, agent); now == pid || now == "0" {
+	if now := host.Run(t, agentPid); now == pid || now == "0" {
 		t.Errorf("picketd was process %s, and is %s after an upgrade", pid, now)
 	}
 	same("another upgrade")
@@ -126,8 +118,26 @@ func TestPackage(t *testing.T) {
 
 	// apt removes containerd before it purges picket.
 	checkNewHost(t, host, host.Run(t, install))
-	host.Run(t, apply)
+	host.Run(t, applyWeb)
 	purge("apt-get purge --yes picket containerd", traces...)
+}
+
+// webFiles returns a directory with the package, and with the manifest and the image that applyWeb uses.
+func webFiles(t *testing.T) string {
+	t.Helper()
+	files := t.TempDir()
+	copyPackage(t, files)
+	image, err := runtimetest.Image{}.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := runtimetest.WriteArchive(filepath.Join(files, "busybox.tar"), "docker.io/library/busybox:latest", image); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(files, "web.yaml"), []byte(manifest), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return files
 }
 
 // copyPackage copies this machine's package to picket.deb in a directory.

@@ -35,23 +35,40 @@ func Kubectl(t testing.TB) string {
 	return filepath.Join(dir, "kubectl")
 }
 
-// Release returns the directory of the programs of a tag or commit. They are built once, into the user's cache directory.
+// Release returns the directory of the programs of a tag or commit. The first call builds them.
 func Release(t testing.TB, name string) string {
+	t.Helper()
+	return buildOnce(t, "releases", name, func(tree, dir string) {
+		Extract(t, name, tree)
+		Compile(t, tree, dir, "./cmd/...", "VERSION="+name, "COMMIT="+commitOf(t, name))
+	})
+}
+
+// ReleasePackage returns the path of the Debian package of a commit, with the version that the commit's own build gives it.
+func ReleasePackage(t testing.TB, name string) string {
+	t.Helper()
+	const script = `git clone --quiet --no-checkout . "$1/clone"; cd "$1/clone"; git checkout --quiet "$0"
+		make packages ARCHS=$(go env GOARCH) LAPTOPS=; cp dist/*.deb "$2/picket.deb"`
+	return filepath.Join(buildOnce(t, "packages", name, func(work, dir string) {
+		Output(t, moduleRoot(t), "sh", "-ec", script, commitOf(t, name), work, dir)
+	}), "picket.deb")
+}
+
+// buildOnce returns a directory in the user's cache for a tag or commit. If it is missing, build fills it, and can use an empty work directory.
+func buildOnce(t testing.TB, kind, name string, build func(work, dir string)) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	must(t, err)
-	releases, commit := filepath.Join(cache, "picket", "releases"), commitOf(t, name)
-	dir := filepath.Join(releases, name+"-"+commit)
+	parent := filepath.Join(cache, "picket", kind)
+	dir := filepath.Join(parent, name+"-"+commitOf(t, name))
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
-	must(t, os.MkdirAll(releases, 0o755))
-	partial, err := os.MkdirTemp(releases, "partial-")
+	must(t, os.MkdirAll(parent, 0o755))
+	partial, err := os.MkdirTemp(parent, "partial-")
 	must(t, err)
 	defer func() { must(t, os.RemoveAll(partial)) }()
-	tree := t.TempDir()
-	Extract(t, name, tree)
-	Compile(t, tree, partial, "./cmd/...", "VERSION="+name, "COMMIT="+commit)
+	build(t.TempDir(), partial)
 	if err := os.Rename(partial, dir); !errors.Is(err, fs.ErrExist) { // another test may have been faster
 		must(t, err)
 	}
