@@ -96,7 +96,5 @@ func TestRealFleetGetsAnotherAuthority(t *testing.T) {
 		}
 		f.Until("all is there after the start of every "+restart.what, same(before))
 	}
-	if out, err := f.Try(one, "", "status"); err != nil || !strings.Contains(out, "Nothing is wrong") {
-		t.Errorf("status: %v\n%s", err, out)
-	}
+	f.awaitText(one, "Nothing is wrong", "status") // the hosts' statuses may arrive after their pods
 }
