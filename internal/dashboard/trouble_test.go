@@ -229,7 +229,8 @@ func TestClosedTab(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(targets, func(info *target.Info) bool { return info.Type == "shared_worker" })
+	own := chromedp.FromContext(b).BrowserContextID
+	i := slices.IndexFunc(targets, func(info *target.Info) bool { return info.Type == "shared_worker" && info.BrowserContextID == own })
 	ctx, end := chromedp.NewContext(b, chromedp.WithTargetID(targets[i].TargetID))
 	defer end()
 	worker := &browser{Context: ctx, t: t}
