@@ -12,18 +12,19 @@ import (
 	"time"
 )
 
-// Poll calls check until it returns nil or the timeout has passed, and returns its last result. The pause grows with the time waited,
-// because most checks start a process, which competes with the hosts for the processors.
+// Poll calls check until it returns nil or the timeout has passed, and returns its last result. The pause grows with the time waited
+// and with the duration of the check, because most checks start a process, which competes with the hosts for the processors.
 func Poll(timeout time.Duration, check func() error) error {
 	const minPause, maxPause = 20 * time.Millisecond, 500 * time.Millisecond
 	began := time.Now()
 	for {
+		checked := time.Now()
 		err := check()
-		waited := time.Since(began)
+		waited, took := time.Since(began), time.Since(checked)
 		if err == nil || waited >= timeout {
 			return err
 		}
-		time.Sleep(min(max(waited/10, minPause), maxPause))
+		time.Sleep(min(max(waited/10, 2*took, minPause), maxPause))
 	}
 }
 
