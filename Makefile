@@ -62,19 +62,20 @@ UNCACHED = GOGC=400 $(GOTEST) -exec 'env -u GOGC' -count 1
 check: lint
 	$(UNCACHED) $(PACKAGES)
 
-# test adds to `go test ./...` the tests that need root, containerd or a browser, and the large simulations (package longtest).
+# test adds to `go test ./...` the tests that need root, containerd or a browser, and larger samples of the campaigns (package longtest).
 test: test-deps
-	PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m -skip '$(FLEETS)' $(PACKAGES)
+	PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m -skip "$$FLEETS" $(PACKAGES)
 
-# fleet-test runs what make test leaves out because it takes minutes: fleets of real hosts that crash, are cut off and get bad updates, and the
-# simulated campaign of bad changes. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
+# fleet-test runs what make test leaves out because it takes minutes: the large simulations, and fleets of real hosts that crash, are cut off
+# and get bad updates. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 # Only the packages that have such tests are linked. The parallel tests of test/e2e run last, after the other packages with many fleets.
-FLEETS = ^Test(Real|ChangeModel)
-FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes \
-	$(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '$(FLEETS:^%=^func %)' .)))
+GREP_TESTS = grep -rE --include='*_test.go' --exclude-dir='.?*'
+FLEET_TESTS = Test(Real\w*$(shell $(GREP_TESTS) -hB1 '^\slongtest.SkipUnlessEnabled' . | sed -n 's/^func Test\(\w*\).*/|\1/p' | tr -d '\n'))
+FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes $(sort $(dir $(shell $(GREP_TESTS) -l '^func $(FLEET_TESTS)\b' .)))
+test fleet-test: export FLEETS = ^$(FLEET_TESTS)$$
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	PICKET_LONG=1 $(GOTEST) -tags realhost -count 1 -parallel $(AT_ONCE) -timeout 35m -run '$(FLEETS)' $(FLEET_PACKAGES)
+	PICKET_LONG=1 $(GOTEST) -tags realhost -count 1 -parallel $(AT_ONCE) -timeout 35m -run "$$FLEETS" $(FLEET_PACKAGES)
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi

@@ -190,6 +190,7 @@ func TestKubectlGet(t *testing.T) {
 }
 
 func TestKubectlWrites(t *testing.T) {
+	longtest.SkipIfShort(t)
 	h, k := start(t)
 	ds := func() *appsv1.DaemonSet {
 		obj, ok := h.Cache.Get(apitest.DaemonSets, "default", "web")
@@ -257,6 +258,7 @@ func TestKubectlWrites(t *testing.T) {
 }
 
 func TestKubectlDiffAndEdit(t *testing.T) {
+	longtest.SkipIfShort(t)
 	_, k := start(t)
 	if r := k.Try(web, "diff", "-f", "-"); r.Code != 0 || r.Out != "" {
 		t.Errorf("a diff of the same file: exit %d\n%s%s", r.Code, r.Out, r.Err)
@@ -274,6 +276,7 @@ func TestKubectlDiffAndEdit(t *testing.T) {
 }
 
 func TestKubectlErrors(t *testing.T) {
+	longtest.SkipIfShort(t)
 	_, k := start(t)
 	tests := []struct{ stdin, args, want string }{
 		{"", "get ds nope", `Error from server (NotFound): daemonsets.apps "nope" not found`},
@@ -358,6 +361,7 @@ func TestKubectlPages(t *testing.T) {
 // A file as Helm makes them: what does nothing here is kept with a warning, and kubectl names the kinds that are not served, and applies
 // the rest.
 func TestKubectlAppliesWhatIsServed(t *testing.T) {
+	longtest.SkipIfShort(t)
 	h := apitest.Start(t)
 	populate(t, h)
 	k := h.Kubectl(t, "alice", apitest.Admins)

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/longtest"
 )
 
 // webAs is the DaemonSet web with an image and a change cause.
@@ -19,6 +20,7 @@ func webAs(image, cause string) string {
 
 // The history of a DaemonSet, with kubectl's own texts, as it is looked at and gone back in.
 func TestKubectlRolloutHistoryAndUndo(t *testing.T) {
+	longtest.SkipIfShort(t)
 	h := apitest.Start(t)
 	populate(t, h)
 	k := h.Kubectl(t, "alice", apitest.Admins)

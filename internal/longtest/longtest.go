@@ -1,5 +1,5 @@
 // Package longtest selects the tier of tests. A plain `go test` runs the quick tests. PICKET_LONG=1 adds the large simulations, as in
-// `make test`. PICKET_SOAK=1 also adds the long campaigns, as in `make soak`.
+// `make fleet-test`. PICKET_SOAK=1 also adds the long campaigns, as in `make soak`.
 package longtest
 
 import (
@@ -26,7 +26,7 @@ func Size[T any](sample, full T) T {
 func SkipUnlessEnabled(t *testing.T) {
 	t.Helper()
 	if !Enabled() && os.Getenv("PICKET_SEED") == "" {
-		t.Skip("a large simulation: set PICKET_LONG=1, or use make test")
+		t.Skip("a large simulation: set PICKET_LONG=1, or use make fleet-test")
 	}
 }
 
