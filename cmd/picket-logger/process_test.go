@@ -110,7 +110,7 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// private is the process' private memory in KiB, and the part of it that is not its own file's pages.
+// private is the process' anonymous memory in KiB. It omits the pages of the program file, which all loggers of a host share.
 func (p *process) private() (kib int) {
 	p.t.Helper()
 	rollup, err := os.ReadFile("/proc/" + strconv.Itoa(p.cmd.Process.Pid) + "/smaps_rollup")
@@ -118,7 +118,7 @@ func (p *process) private() (kib int) {
 		p.t.Fatal(err)
 	}
 	for line := range strings.Lines(string(rollup)) {
-		if fields := strings.Fields(line); strings.HasPrefix(line, "Private_") && !strings.HasPrefix(line, "Private_Hugetlb") {
+		if fields := strings.Fields(line); strings.HasPrefix(line, "Anonymous:") {
 			n, _ := strconv.Atoi(fields[1])
 			kib += n
 		}
