@@ -69,7 +69,7 @@ func (p *pusher) publish(set int, keys []string, except ...string) {
 func (p *pusher) enqueue(node string, set int, keys []string, urgent bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ctx.Err() != nil {
+	if len(keys) == 0 || p.ctx.Err() != nil {
 		return
 	}
 	o := p.outboxes[node]
@@ -80,10 +80,10 @@ func (p *pusher) enqueue(node string, set int, keys []string, urgent bool) {
 	for _, key := range keys {
 		o.pending[element{set, key}] = true
 	}
-	if urgent && len(keys) > 0 {
+	if urgent {
 		wake(o.urgent)
 	}
-	if !o.draining && len(o.pending) > 0 {
+	if !o.draining {
 		o.draining = true
 		p.start(func() { p.drainOutbox(node, o) })
 	}

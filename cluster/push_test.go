@@ -67,3 +67,13 @@ func TestNeighboursStatusesAreNotSentBack(t *testing.T) {
 		}
 	})
 }
+
+// A comparison that finds nothing to send must not leave an outbox, because only a push removes it.
+func TestNothingToPushLeavesNoOutbox(t *testing.T) {
+	withAgents(t, 1, lossless, func(t *testing.T, f *agents) {
+		p := f.addMany(1)[0].r.pusher
+		if p.enqueue("gone", setStatuses, nil, false); p.endPauses() {
+			t.Error("an empty outbox is kept")
+		}
+	})
+}
