@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -61,7 +60,7 @@ func open(t testing.TB, config *rest.Config) *browser {
 	return visit(t, link)
 }
 
-// visit opens a link in a window of its own.
+// visit opens a link in a browser of its own.
 func visit(t testing.TB, link string) *browser {
 	t.Helper()
 	b := start(t)
@@ -80,34 +79,16 @@ func (b *browser) tab(url string) *browser {
 	return other
 }
 
-// stopChromium ends the process that chromium has started.
-var stopChromium = func() {}
-
-// chromium starts the process that all tests share, because its start costs more than most tests.
-var chromium = sync.OnceValues(func() (context.Context, error) {
-	ctx, end := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox)...)
-	ctx, closeTab := chromedp.NewContext(ctx)
-	stopChromium = func() { closeTab(); end() }
-	return ctx, chromedp.Do(ctx)
-})
-
-func TestMain(m *testing.M) {
-	defer func() { stopChromium() }()
-	m.Run()
-}
-
-// start opens a window with cookies, storage and workers of its own.
+// start starts a browser.
 func start(t testing.TB) *browser {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("this machine has no chromium: scripts/install-deps.sh chromium=chromium installs it")
 	}
-	ctx, err := chromium()
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, end := chromedp.NewContext(ctx, chromedp.WithNewBrowserContext())
+	ctx, end := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.NoSandbox)...)
 	t.Cleanup(end)
+	ctx, close := chromedp.NewContext(ctx)
+	t.Cleanup(close)
 	b := &browser{Context: ctx, t: t}
 	b.do(chromedp.EmulateViewport(1280, 900))
 	if err := chromedp.Listen(ctx, func(event any) {

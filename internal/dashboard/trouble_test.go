@@ -229,8 +229,7 @@ func TestClosedTab(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := chromedp.FromContext(b).BrowserContextID
-	i := slices.IndexFunc(targets, func(info *target.Info) bool { return info.Type == "shared_worker" && info.BrowserContextID == own })
+	i := slices.IndexFunc(targets, func(info *target.Info) bool { return info.Type == "shared_worker" })
 	ctx, end := chromedp.NewContext(b, chromedp.WithTargetID(targets[i].TargetID))
 	defer end()
 	worker := &browser{Context: ctx, t: t}
