@@ -237,8 +237,10 @@ func TestAbsentHostRestoresNoForgottenNames(t *testing.T) {
 		if err := errors.Join(ownErr, err); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := door.loop.Fleet.Roster.Merge([]cluster.Notice{own}); err != nil {
-			t.Fatal(err)
+		for _, h := range f.hosts[:3] { // this notice is not gossiped
+			if _, _, err := h.loop.Fleet.Roster.Merge([]cluster.Notice{own}); err != nil {
+				t.Fatal(err)
+			}
 		}
 		member.powerCut()
 		time.Sleep(20 * time.Second)
