@@ -160,7 +160,9 @@ func TestChangedBytes(t *testing.T) {
 			case in < boltfile.PageHeader+2*boltfile.ElementHeader:
 				step = 3
 			}
-			step *= longtest.Size(3, 1)
+			if testing.Short() {
+				step *= 7
+			}
 			if at%step != 0 {
 				continue
 			}
