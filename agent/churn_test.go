@@ -2,8 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	goruntime "runtime"
 	"slices"
 	"sync/atomic"
@@ -15,22 +13,14 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
-
-// envAlone is set in a process that runs only one test.
-const envAlone = "PICKET_TEST_ALONE"
 
 // After a first round of updates and ConfigMap changes, two more equal rounds add almost nothing to the live heap of two doors. The test
 // runs in its own process, because other tests share the heap.
 func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	if os.Getenv(envAlone) == "" {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
-		cmd.Env = append(os.Environ(), envAlone+"=1")
-		out, err := cmd.CombinedOutput()
-		if t.Logf("%s", out); err != nil {
-			t.Fatal(err)
-		}
+	if !simtest.InOwnProcess(t) {
 		return
 	}
 	withFleet(t, 2, func(t *testing.T, f *testFleet) {

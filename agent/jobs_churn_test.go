@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // Jobs that are created, read and deleted as by picket each leave almost nothing on the disk or in the heap of a door and a plain host. Each
@@ -27,13 +27,7 @@ func TestRunsOfJobsLeaveNothing(t *testing.T) {
 	}
 	for kind, distinct := range map[string]int{"one_name": 1, "distinct_names": runs} {
 		t.Run(kind, func(t *testing.T) {
-			if os.Getenv(envAlone) == "" {
-				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.Replace(t.Name(), "/", "$/^", 1)+"$", "-test.v")
-				cmd.Env = append(os.Environ(), envAlone+"=1")
-				out, err := cmd.CombinedOutput()
-				if t.Logf("%s", out); err != nil {
-					t.Fatal(err)
-				}
+			if !simtest.InOwnProcess(t) {
 				return
 			}
 			withJobs(t, 1, 1, func(t *testing.T, f *jobFleet) {

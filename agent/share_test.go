@@ -502,6 +502,9 @@ func (s *hostShare) appear(name string, alive bool) {
 // Most of a fleet's news concerns no update. It costs no plan, whatever the fleet's size, and memory grows with the fleet, not faster.
 func TestShareOfAFleet(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
+	if !simtest.InOwnProcess(t) {
+		return
+	}
 	sizes, sets := []int{20, 200}, 5
 	if n := fleetSize(t, 0); n > 0 {
 		sizes, sets = []int{n / 10, n}, 20

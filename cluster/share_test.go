@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
 )
 
 // share is what one host keeps of a fleet: the roster, what each host says of itself in an object and in statuses.
@@ -303,6 +304,9 @@ func measureShare(t *testing.T, hosts int) figures {
 // large fleets.
 func TestShareOfAFleet(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
+	if !simtest.InOwnProcess(t) {
+		return
+	}
 	if list, ok := os.LookupEnv("PICKET_HOSTS"); ok {
 		for _, size := range strings.Split(list, ",") {
 			hosts, err := strconv.Atoi(size)
