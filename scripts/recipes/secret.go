@@ -13,9 +13,12 @@ import (
 func Search(value string, dirs ...string) string {
 	patterns := append(inBase64(value), value)
 	patterns = append(patterns, inBase64(base64.StdEncoding.EncodeToString([]byte(value[:len(value)/3*3])))...)
-	return fmt.Sprintf(`find %s -xdev -ignore_readdir_race -type f -exec sh -c 'has() { grep -sF -e %s "$@"; }; `+
-		`has -l "$@" || test $? = 1 || for f; do has -q "$f" || test $? = 1 || ! test -e "$f" || { echo "cannot read $f" >&2; exit 1; }; done' sh {} +`,
-		strings.Join(dirs, " "), strings.Join(patterns, " -e "))
+	search := `has() { grep -sF -e ` + strings.Join(patterns, " -e ") + ` "$@"; }; ` +
+		`has -l "$@" || test $? = 1 || for f; do has -q "$f" || test $? = 1 || ! test -e "$f" || { echo "cannot read $f" >&2; exit 1; }; done`
+	// Consecutive hard links to one file are searched once: busybox has hundreds.
+	const dropLinks = `last=; for f; do shift; [ "$f" -ef "$last" ] || set -- "$@" "$f"; last=$f; done; `
+	return fmt.Sprintf(`find %s -xdev -ignore_readdir_race -type f \( -links 1 -exec sh -c '%s' sh {} + -o -exec sh -c '%s' sh {} + \)`,
+		strings.Join(dirs, " "), search, dropLinks+search)
 }
 
 // inBase64 returns the three forms that a value can take within a longer text in base64.
