@@ -109,7 +109,7 @@ func newLayer(content []byte, err error) (v1.Layer, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil })
+	l, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }, tarball.WithCompressedCaching)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make the image's layer: %w", err)
 	}
