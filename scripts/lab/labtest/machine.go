@@ -122,7 +122,8 @@ func (m *Machine) furnish(root string) {
 		"root/.ssh/authorized_keys":            string(public),
 		units + "/sshd.service": "[Service]\nRuntimeDirectory=sshd\n" +
 			"ExecStartPre=-/usr/bin/ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/picket\n" + // after a reboot, the key exists
-			"ExecStart=/usr/sbin/sshd -D -e -f /dev/null -h /etc/ssh/picket -o 'Subsystem=sftp internal-sftp'\n",
+			"ExecStart=/usr/sbin/sshd -D -e -f /dev/null -h /etc/ssh/picket -o 'Subsystem=sftp internal-sftp' " +
+			"-o KexAlgorithms=curve25519-sha256 -o Compression=no\n", // the defaults take a tenth of the processor time of a test
 	} {
 		m.check(os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
 	}
