@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/polltest"
 )
 
 // corpusPatience is how long a manifest may take to start, or to end; one waits 30 s before its first probe.
@@ -86,21 +87,15 @@ func (r *corpusRun) label(labels map[string]string, remove bool) {
 // wait asks for the DaemonSet's pod, nil when there is none, until it is as wanted.
 func (r *corpusRun) wait(what string, ok func(p *corev1.Pod) bool) {
 	r.t.Helper()
-	end := time.Now().Add(corpusPatience)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	met := polltest.Until(corpusPatience, func() bool {
 		p := r.ownPod()
 		if p != nil {
 			r.pod = p
 		}
-		if ok(p) {
-			return
-		}
-		if time.Now().After(end) {
-			r.t.Fatalf("did not come about: %s\n%s", what, r.complaints())
-		}
-		<-tick.C
+		return ok(p)
+	})
+	if !met {
+		r.t.Fatalf("did not come about: %s\n%s", what, r.complaints())
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
@@ -265,14 +266,8 @@ func (h *realHost) containerd() (*client.Client, context.Context) {
 // eventually waits for what containerd and processes bring about; it gives up after a minute, which no working machine needs.
 func (h *realHost) eventually(what string, ok func() bool) {
 	h.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			h.t.Fatalf("did not come about: %s\n%s\n%s", what, h.log.tail(60), h.stacks())
-		}
-		<-tick.C
+	if !polltest.Until(time.Minute, ok) {
+		h.t.Fatalf("did not come about: %s\n%s\n%s", what, h.log.tail(60), h.stacks())
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/uuid"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -286,16 +287,8 @@ func (h *host) log(c runtime.ContainerConfig) string {
 // eventually waits for something that a real process does.
 func (h *host) eventually(what string, try func() error) {
 	h.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			h.t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(5 * time.Millisecond)
+	if err := polltest.Poll(20*time.Second, try); err != nil {
+		h.t.Fatalf("%s: %v", what, err)
 	}
 }
 

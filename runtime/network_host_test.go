@@ -20,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/internal/namespace"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -278,11 +279,7 @@ func inNetwork(netns string, f func() error) error {
 // eventually waits for something that others do.
 func eventually(t testing.TB, try func() error) {
 	t.Helper()
-	err := try()
-	for deadline := time.Now().Add(20 * time.Second); err != nil && time.Now().Before(deadline); err = try() {
-		time.Sleep(10 * time.Millisecond)
-	}
-	if err != nil {
+	if err := polltest.Poll(20*time.Second, try); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -26,20 +26,15 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/internal/simtest"
 )
 
 // eventually waits for what another goroutine or process brings about.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s did not come about", what)
-		}
-		<-tick.C
+	if !polltest.Until(30*time.Second, ok) {
+		t.Fatalf("%s did not come about", what)
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/internal/dashboard"
+	"github.com/picketd/picket/internal/polltest"
 )
 
 // browser is a tab of a Chromium without a window. A script that fails in it fails the test.
@@ -140,18 +141,13 @@ const reloadIfAborted = `if (globalThis.document?.readyState === "complete" && d
 // until waits for a condition in JavaScript.
 func (b *browser) until(condition string) {
 	b.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
 	holds := chromedp.Evaluate[bool](reloadIfAborted + "Boolean(" + condition + ")")
-	for {
-		if ok, err := chromedp.Run(b, holds); ok && err == nil { // an error: the browser goes to another page just now
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("did not come about: %s\n%s", condition, b.script("globalThis.document?.body.innerText"))
-		}
-		<-tick.C
+	met := polltest.Until(30*time.Second, func() bool {
+		ok, err := chromedp.Run(b, holds)
+		return ok && err == nil // an error: the browser goes to another page just now
+	})
+	if !met {
+		b.t.Fatalf("did not come about: %s\n%s", condition, b.script("globalThis.document?.body.innerText"))
 	}
 }
 

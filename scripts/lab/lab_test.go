@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -78,10 +79,8 @@ func (f fixture) picket(h *Host, args ...string) string {
 
 func (f fixture) eventually(what string, condition func() bool) {
 	f.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			f.t.Fatal("in vain: " + what)
-		}
+	if !polltest.Until(30*time.Second, condition) {
+		f.t.Fatal("in vain: " + what)
 	}
 }
 

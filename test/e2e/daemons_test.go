@@ -14,9 +14,9 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
-	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // The tests in the files daemons_*_test.go run real programs on a door and a plain host.
@@ -59,7 +59,7 @@ func (f *realFleet) example(file string, image runtimetest.Image) string {
 // awaitDaemon waits until check returns nil. After three minutes it fails with the last error and the log of the daemon's pod.
 func (f *realFleet) awaitDaemon(h *lab.Host, daemon corev1.Pod, check func() error) {
 	f.T.Helper()
-	if err := labtest.Poll(3*time.Minute, check); err != nil {
+	if err := polltest.Poll(3*time.Minute, check); err != nil {
 		log, _ := f.Try(h, "", "logs", "--all-containers", "--tail=40", "-n", daemon.Namespace, daemon.Name)
 		f.T.Fatalf("%s on %s: %v\nits log:\n%s", daemon.Name, h.Name, err, log)
 	}

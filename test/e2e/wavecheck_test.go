@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
-	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // checkedDaemon is always Ready. It serves a counter of errors, which rises if VERSION is bad.
@@ -82,7 +82,7 @@ func TestRealWaveCheck(t *testing.T) {
 	}
 	await := func(want, stdin string, args ...string) {
 		t.Helper()
-		f.Must(labtest.Poll(3*time.Minute, func() error {
+		f.Must(polltest.Poll(3*time.Minute, func() error {
 			if out := fmt.Sprint(f.Try(door, stdin, args...)); !strings.Contains(out, want) {
 				return fmt.Errorf("picket %v does not print %q: %s", args, want, out)
 			}

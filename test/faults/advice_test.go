@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
@@ -83,7 +84,7 @@ func (f *fleet) follow(printer *lab.Host) bool {
 		if restarts {
 			f.Must(h.Restart(f.T.Context()))
 		}
-		_ = labtest.Poll(15*time.Second, func() error { // a user would also give picketd a moment
+		_ = polltest.Poll(15*time.Second, func() error { // a user would also give picketd a moment
 			time.Sleep(pollEvery)
 			if slices.ContainsFunc(f.problems(printer), func(now report.Problem) bool { return now.Message == p.Message }) {
 				return errors.New("the problem lasts")

@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/scripts/lab"
-	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. Hosts are upgraded one by
@@ -334,7 +334,7 @@ func (f *fleet) reachEachOther() {
 	}
 	f.Must(f.together(func(h *lab.Host) error {
 		for _, pod := range pods {
-			err := labtest.Poll(f.Timeout, func() error { // a mounted ConfigMap changes in place
+			err := polltest.Poll(f.Timeout, func() error { // a mounted ConfigMap changes in place
 				out, err := f.Try(h, "", "exec", pod, "--", "cat", "/etc/given/value")
 				if err == nil && out != strconv.Itoa(f.web.value) {
 					err = fmt.Errorf("%s has %q mounted, want %d", pod, out, f.web.value)

@@ -10,28 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/polltest"
 )
 
-// Poll calls check until it returns nil or the timeout has passed, and returns its last result. The pause grows with the time waited
-// and with the duration of the check, because most checks start a process, which competes with the hosts for the processors.
-func Poll(timeout time.Duration, check func() error) error {
-	const minPause, maxPause = 20 * time.Millisecond, 500 * time.Millisecond
-	began := time.Now()
-	for {
-		checked := time.Now()
-		err := check()
-		waited, took := time.Since(began), time.Since(checked)
-		if err == nil || waited >= timeout {
-			return err
-		}
-		time.Sleep(min(max(waited/10, 2*took, minPause), maxPause))
-	}
-}
-
-// Eventually is Poll, and ends the test with the last error.
+// Eventually is polltest.Poll, and ends the test with the last error.
 func Eventually(t testing.TB, timeout time.Duration, what string, check func() error) {
 	t.Helper()
-	if err := Poll(timeout, check); err != nil {
+	if err := polltest.Poll(timeout, check); err != nil {
 		t.Fatalf("timed out after %s: %s: %v", timeout, what, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/internal/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -176,7 +177,7 @@ func (m *Machine) Run(command string) string {
 func (m *Machine) Eventually(command string) string {
 	m.t.Helper()
 	var out string
-	err := Poll(time.Minute, func() (err error) {
+	err := polltest.Poll(time.Minute, func() (err error) {
 		out, err = m.Try(command)
 		return err
 	})

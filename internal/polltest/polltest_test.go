@@ -1,4 +1,4 @@
-package labtest
+package polltest
 
 import (
 	"errors"
@@ -23,4 +23,18 @@ func TestPollReturnsTheLastResult(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestChecksTakeLittleOfALongWait(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		checks := 0
+		met := Until(time.Minute, func() bool {
+			checks++
+			time.Sleep(20 * time.Millisecond)
+			return false
+		})
+		if met || checks > 100 {
+			t.Errorf("got %t after %d checks, want false after at most 100", met, checks)
+		}
+	})
 }
