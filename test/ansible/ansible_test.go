@@ -154,6 +154,7 @@ func newFleet(t *testing.T) *fleet {
 	labtest.Exec(t, "ln", "-s", source, filepath.Join(f.dir, "picket")) // in place of git clone; make ansible-test has built it
 	f.shell("mkdir bin && ln -s ~/picket/bin/picket bin && ln -s ~/picket/dist/*.deb prod")
 	f.write("inventory.yml", strings.ReplaceAll(strings.Join(printed(t, "picket:"), "\n"), "amd64", goruntime.GOARCH))
+	f.write("ansible.cfg", "[defaults]\ninternal_poll_interval = 0.02\n") // by default, Ansible looks for results a thousand times a second
 	f.installCollection(source)
 	for _, m := range f.machines {
 		m.Eventually("systemctl is-active containerd")
