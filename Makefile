@@ -75,7 +75,7 @@ FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes $(sort $(dir $(shell
 test fleet-test: export FLEETS = ^$(FLEET_TESTS)$$
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	PICKET_LONG=1 $(GOTEST) -tags realhost -count 1 -parallel $(AT_ONCE) -timeout 35m -run "$$FLEETS" $(FLEET_PACKAGES)
+	PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 35m -run "$$FLEETS" $(FLEET_PACKAGES)
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
@@ -114,9 +114,9 @@ conformance conformance-sample: deps build
 	suite=$$(scripts/conformance/suite/build) && .scratch/bin/conformance -suite "$$suite" -kubectl .scratch/bin/kubectl $(CONFORMANCEFLAGS)
 
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history. Its fleets
-# mostly wait, so four run at a time.
+# mostly wait, so four run at a time. No test measures memory, so all programs collect garbage less often.
 upgrade-test: deps
-	$(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
+	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
@@ -133,7 +133,7 @@ ansible-newest-test:
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags; with -run, they
-# can also select a large simulation.
+# can also select a large simulation. Go's own linker is a fifth faster than that of the C compiler.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 # Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
@@ -142,7 +142,7 @@ race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT)
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-		$(GOTEST) -race -gcflags='crypto/internal/fips140/...=-race=false' -short -count 1 -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
+		$(UNCACHED) -race -gcflags='crypto/internal/fips140/...=-race=false' -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.
