@@ -133,7 +133,7 @@ ansible-newest-test:
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags; with -run, they
-# can also select a large simulation. Go's own linker is a fifth faster than that of the C compiler.
+# can also select a large simulation. -linkmode=internal saves the run of the C linker.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 # Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.

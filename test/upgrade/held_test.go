@@ -35,7 +35,7 @@ func TestUpgradeDuringAHold(t *testing.T) {
 	door, names := f.Hosts[0], []string{"idle", "template", "config"}
 	f.apply(door, others)
 	for _, name := range names {
-		f.apply(door, configMap(name, 0)) // a release below level 8 holds the first rollout if the ConfigMap comes after a pod
+		f.apply(door, configMap(name, 0)) // 4239f6f holds the first rollout if the ConfigMap comes after a pod
 		f.apply(door, heldDaemon(name, 0, 0))
 	}
 	for _, name := range names {
