@@ -18,7 +18,7 @@ import (
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
-const Known = 8
+const Known = 9
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
@@ -28,8 +28,10 @@ const (
 	Level6 Features = 6
 	// Level7 has the additions of 4239f6f, such as join tokens, Jobs, overrides and pruning.
 	Level7 Features = 7
-	// Level8 has the additions of the release after 4239f6f.
+	// Level8 has the additions of 1.0.0, such as snapshots of ConfigMaps, late failures, wave checks and windows.
 	Level8 Features = 8
+	// Level9 has the additions of the release after 1.0.0.
+	Level9 Features = 9
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.
