@@ -43,6 +43,7 @@ linters:
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/internal/revisionmeta$
             - github.com/picketd/picket/internal/shortlist$
+            - github.com/picketd/picket/internal/trial$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
         job: # the planner of Jobs

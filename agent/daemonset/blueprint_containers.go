@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/podspec"
 )
 
 // setContainerStatuses derives the container statuses from s. A Status has only the sum of all restarts, which is attributed to the first
@@ -65,7 +67,7 @@ func (b *Blueprint) mainState(s Status, i int, ready bool) corev1.ContainerState
 
 // initState returns the state of an init container or a sidecar.
 func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState {
-	sidecar := isSidecar(b.pod.Spec.InitContainers[i])
+	sidecar := podspec.IsSidecar(&b.pod.Spec.InitContainers[i])
 	switch {
 	case sidecar && !b.isFinishedJob(s) && (ready || b.isInitialized(s)):
 		return s.runningState()
@@ -86,10 +88,6 @@ func (b *Blueprint) notReady(s Status) func(corev1.Container) bool {
 	}
 }
 
-func isSidecar(c corev1.Container) bool {
-	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
-}
-
 // isInitialized reports whether all init containers are done, as far as the status shows it.
 func (b *Blueprint) isInitialized(s Status) bool {
 	return s.Phase != corev1.PodPending || !slices.ContainsFunc(b.pod.Spec.InitContainers, b.notReady(s))
@@ -99,7 +97,7 @@ func (b *Blueprint) isInitialized(s Status) bool {
 func (b *Blueprint) longLived(status *corev1.PodStatus) []corev1.ContainerStatus {
 	var list []corev1.ContainerStatus
 	for i, c := range status.InitContainerStatuses {
-		if isSidecar(b.pod.Spec.InitContainers[i]) {
+		if podspec.IsSidecar(&b.pod.Spec.InitContainers[i]) {
 			list = append(list, c)
 		}
 	}

@@ -17,6 +17,8 @@ const (
 	AnnotationOnFailure = "picket.io/on-failure"
 	// AnnotationDeadline (seconds, default 600) is how long a host's turn may take before the host counts as stuck.
 	AnnotationDeadline = "picket.io/progress-deadline"
+	// AnnotationMaxRestarts (default 5) is how often a new pod may be disrupted before it has completed a soak time.
+	AnnotationMaxRestarts = "picket.io/max-restarts"
 	// AnnotationUnreachable is Exclude (default) or Count: whether an update skips hosts that became unreachable before their turn.
 	AnnotationUnreachable = "picket.io/unreachable"
 	// AnnotationRestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
@@ -32,7 +34,20 @@ const (
 	AnnotationOutcome = "picket.io/outcome"
 )
 
-const defaultDeadline = 600 * time.Second
+const (
+	defaultDeadline    = 600 * time.Second
+	defaultMaxRestarts = 5
+)
+
+// MaxRestarts returns how often a new pod may be disrupted before it has passed, and whether the DaemonSet sets that limit. Only a limit that
+// is set applies before the pod is first available, and in a wave with Hold.
+func MaxRestarts(ds *appsv1.DaemonSet) (limit int, set bool) {
+	n, err := strconv.ParseUint(ds.Annotations[AnnotationMaxRestarts], 10, 31)
+	if err != nil {
+		return defaultMaxRestarts, false
+	}
+	return int(n), true
+}
 
 // progressDeadline returns how long a host's turn may take.
 func progressDeadline(ds *appsv1.DaemonSet) time.Duration {

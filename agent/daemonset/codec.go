@@ -14,6 +14,8 @@ import (
 	"github.com/google/uuid"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/trial"
 )
 
 const (
@@ -62,7 +64,8 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	and of a pod: uid 16, addresses 0-20, revision 1+10, restarts 1-4, ready containers 2, created 4, last restart 4,
 //	marks 0-1, override 0-1,
 //	and of a Job: 14,
-//	and of the containers: tag 1, length 1, bytes
+//	and of the containers: tag 1, length 1, bytes,
+//	and of a trial: 5-13
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
 	if len(b) > maxStatus && s.Containers != "" {
@@ -91,7 +94,7 @@ func (s *Status) appendTo(b []byte) []byte {
 	if b = s.Job.appendTo(b); s.HasPod && s.Containers != "" {
 		b = appendText(append(b, containersTag), s.Containers)
 	}
-	return b
+	return appendTrial(b, s.Trial)
 }
 
 // containersTag precedes Status.Containers.
@@ -108,7 +111,7 @@ func (s *Status) appendPod(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
-	if marks := s.marks(); marks != 0 || s.Job.State != 0 || s.Containers != "" {
+	if marks := s.marks(); marks != 0 || s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{}) {
 		b = append(b, marks)
 	}
 	if s.Override != 0 {
@@ -201,9 +204,11 @@ func (r *reader) readStatus() Status {
 	if s.HasPod {
 		r.readPod(&s, bits)
 	}
-	if s.Job = r.readJob(); s.HasPod && r.readBytes(1)[0] == containersTag {
+	s.Job = r.readJob()
+	if s.HasPod && r.skipTag(containersTag) {
 		s.Containers = r.readText()
 	}
+	s.Trial = r.readTrial()
 	return s
 }
 
@@ -234,6 +239,12 @@ func (r *reader) readPod(s *Status, bits uint16) {
 			s.Override = r.readBytes(1)[0]
 		}
 	}
+}
+
+// skipTag skips the next byte if it is tag, and reports whether it is.
+func (r *reader) skipTag(tag byte) (found bool) {
+	r.rest, found = bytes.CutPrefix(r.rest, []byte{tag})
+	return found
 }
 
 // readBytes returns n bytes, or zeros if there are fewer.

@@ -39,8 +39,8 @@ func TestAStuckHost(t *testing.T) {
 	}
 }
 
-// A door that signs objects anew writes them again as they are. That is no new attempt.
-func TestAVersionThatWasOnlySignedAnew(t *testing.T) {
+// A pipeline that sets an annotation in each run, or a door that re-signs objects, must not keep a revision from failing.
+func TestAVersionThatKeepsTheAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*View)
 		stuck  bool
@@ -48,7 +48,7 @@ func TestAVersionThatWasOnlySignedAnew(t *testing.T) {
 		"the DaemonSet is signed anew":      {func(v *View) { v.Common.Generation++ }, true},
 		"so is a ConfigMap that restarts":   {func(v *View) { v.Common.Changes++ }, true},
 		"so are both":                       {func(v *View) { v.Common.Generation++; v.Common.Changes++ }, true},
-		"a label changes":                   {func(v *View) { v.Common.Generation++; v.Common.Hash[0]++ }, false},
+		"a label changes":                   {func(v *View) { v.Common.Generation++; v.Common.Hash[0]++ }, true},
 		"a ConfigMap that restarts changes": {func(v *View) { v.Common.Changes++; v.Config = "later" }, false},
 	} {
 		u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationDeadline: "20"} }), "host-02")
@@ -64,7 +64,7 @@ func TestAVersionThatWasOnlySignedAnew(t *testing.T) {
 		u.now = u.now.Add(time.Second)
 		c.change(&u.view)
 		d := u.plan()
-		if d.Status.Stuck != c.stuck || d.Memory.Since.Equal(since) != c.stuck || d.Memory.For != u.view.Common.Version() {
+		if d.Status.Stuck != c.stuck || d.Status.Since.Equal(since) != c.stuck || d.Memory.For != u.view.Common.Version() {
 			t.Errorf("%s: stuck %t, %+v", name, d.Status.Stuck, d.Memory)
 		}
 	}

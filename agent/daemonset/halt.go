@@ -17,7 +17,7 @@ func (p *planner) recordHalt() {
 	}
 	for node, peer := range p.rule.Peers {
 		current := peer.Told && peer.Version == p.view.Common.Version()
-		// A new version restarts the deadline, so a host that was stuck is then only in its turn.
+		// A new version may restart the deadline, so a host that was stuck is then only in its turn.
 		unresolved := known && (!peer.Told || !current && !peer.Failed || peer.Updating)
 		if p.view.Common.isCounted(node) && (current && (peer.Stuck || peer.FailedLate) || unresolved) {
 			m.Halted = update

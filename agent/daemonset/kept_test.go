@@ -72,7 +72,7 @@ func TestAKeptPodDoesNotVouchForTheRevision(t *testing.T) {
 
 func TestAKeptDoorRollsBackWhatNoHostCanCreate(t *testing.T) {
 	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03")
-	u.o.Pods, u.o.Warm, u.view.Received = []Pod{makePod(1, revB, ready, keptPod)}, nil, t0
+	u.o.Pods, u.o.Warm = []Pod{makePod(1, revB, ready, keptPod)}, nil
 	u.hear("host-02", keptHost)
 	var d Decision
 	for range 2 { // the deadline starts with each failure, however old the revision is

@@ -228,8 +228,9 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.revisionToCreate()
 	p.Memory.Broken = !ran && (fresh || p.Memory.Broken)
 	p.Memory.OnlyConfig = onlyConfig && (ran || p.Memory.OnlyConfig)
-	p.Memory.Since, p.Memory.For = p.now, p.view.Common.Version() // the deadline is for this attempt
-	if surging && p.revisionToCreate() == p.view.Revision {       // of two pods of older revisions, prunePair would delete the new one
+	p.Memory.Proven = ""
+	p.beginAttempt()
+	if surging && p.revisionToCreate() == p.view.Revision { // of two pods of older revisions, prunePair would delete the new one
 		p.createPod(why)
 	} else {
 		p.deletePod(old, ReasonUpdate, why)
@@ -259,7 +260,8 @@ func (p *planner) createPod(message string) {
 	// deletes pods one by one is not overruled.
 	revision := p.revisionToCreate()
 	if p.ruling.Pending && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
-		p.Memory.Since, p.Memory.For, p.Memory.Broken = p.now, p.view.Common.Version(), true
+		p.beginAttempt()
+		p.Memory.Broken = true
 	}
 	if revision == p.view.Revision {
 		p.watchCreated()

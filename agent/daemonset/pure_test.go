@@ -35,6 +35,7 @@ var allowedImports = map[string][]string{
 	"github.com/picketd/picket/internal/podspec":      nil,
 	"github.com/picketd/picket/internal/revisionmeta": nil,
 	"github.com/picketd/picket/internal/shortlist":    nil,
+	"github.com/picketd/picket/internal/trial":        nil,
 	"github.com/picketd/picket/internal/wavecheck":    nil,
 	"github.com/picketd/picket/internal/window":       {"State", "Annotation", "Reason"}, // not the parser, which reads time zones
 

@@ -20,8 +20,9 @@ const (
 	outcomeProvisional = "Provisional"
 )
 
-// revisionOutcome returns whether the DaemonSet's template is available on all hosts or has failed, from the statuses of all hosts; "" while
-// that is not known. Failures after a change of ConfigMaps or Secrets only do not count. Unreachable hosts that do not run the template
+// revisionOutcome returns whether the DaemonSet's template has been available on all hosts or has failed, from the statuses of all hosts; ""
+// while that is not known. Hosts whose pod was broken before do not count, nor do failures after a change of only ConfigMaps or Secrets.
+// Unreachable hosts that do not run the template
 // are ignored only while they are a minority, because otherwise this host may be the one that is isolated. Relabeled pods have not
 // tried the template.
 func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) string {
@@ -34,9 +35,10 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 			return outcomeFailed
 		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
+		case s.Trial.WasDown && !isBehind(ds, &s):
 		case s.Kept && s.Placed && !s.Updating && !isBehind(ds, &s):
-			everywhere, kept = everywhere && s.Available, kept+1
-		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !(s.Updated && s.Available):
+			everywhere, kept = everywhere && s.hasProof(), kept+1
+		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !s.hasProof():
 			everywhere, able, unable = false, able || !s.Aside || s.hasSteppedAside(), unable || s.Aside && !s.isHeldByWave()
 		case s.Placed:
 			available++

@@ -29,9 +29,13 @@ const (
 
 // applyRule decides what this host saves and acknowledges, whether it raises its roster entry, and whether its turn has come.
 func (p *planner) applyRule() {
+	p.followRestart()
+	p.recordEvidence()
+	p.followAttempt()
 	p.settleTurn()
 	p.endGatedTurn()
 	p.checkDeadline()
+	p.recordProof()
 	p.updateWatch()
 	t := p.newTurn()
 	p.rule = t
@@ -54,21 +58,13 @@ func (p *planner) applyRule() {
 		p.Next = slices.DeleteFunc(p.Next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
 		p.Next = p.Next[:min(len(p.Next), maxDirectRecipients)]
 	}
-	p.recordOthersUnable()
+	p.recordUnable()
 	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable() || p.hasFailedCheck())
 }
 
 // settleTurn ends the host's turn when one available pod is left or no pod is wanted. A crash within probationTime belongs to the turn.
 func (p *planner) settleTurn() {
 	m := &p.Memory
-	if now := p.view.Common.Version(); !m.Since.IsZero() {
-		// A new version starts a new attempt, and so does a clock that was set back. A re-signed version does too if the pod was broken
-		// before: that halts no update while the version is available elsewhere, which the other hosts have yet to report again.
-		if m.For != now && (m.Broken || !p.isSameAttempt(now)) || m.Since.After(p.now) {
-			m.Since, m.Stuck, m.Anew = p.now, false, false
-		}
-		m.For = now
-	}
 	switch pod, alone := p.soleAvailablePod(); {
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
 		*m = m.afterTurn()
@@ -76,7 +72,7 @@ func (p *planner) settleTurn() {
 		*m = m.afterTurn() // no update broke the pod, and this revision does not change it
 	case m.Since.IsZero() && !m.Updating || !alone:
 	default:
-		m.Updating, m.Stuck = false, false
+		m.Updating, m.Stuck, m.StuckAt = false, false, time.Time{}
 		if p.hasPassed(pod.ReadySince.Add(probationTime)) {
 			*m = m.afterTurn()
 		}
@@ -93,30 +89,13 @@ func (p *planner) beginMissedAttempt() {
 	switch pod := live[0]; {
 	case !p.isCurrent(pod) || pod.Kept || !p.rule.hasOldPods(SelfState{}):
 	case !p.isAvailable(pod) && !p.runsElsewhere():
-		m.Since, m.For, m.Broken = p.now, p.view.Common.Version(), true
+		p.beginAttempt()
+		m.Broken = true
 		p.watchCreated()
 		p.checkDeadline()
 	case p.now.Sub(pod.Created) < probationTime: // it can still fail late
 		p.beginWatch(false, false)
 		p.updateWatch()
-	}
-}
-
-// isSameAttempt reports whether a version has the same content as the attempt's version. Doors rewrite unchanged objects to re-sign them,
-// and Common.Changes counts these writes, so for ConfigMaps and Secrets the pod shows whether their contents have changed.
-func (p *planner) isSameAttempt(now Version) bool {
-	was := p.Memory.For
-	return was.Tag == now.Tag || p.view.Config != "" && was.sameSpec(now) && slices.ContainsFunc(p.pods, p.isCurrent)
-}
-
-// checkDeadline records that the new pod's deadline has passed. The deadline does not run while the update is paused.
-func (p *planner) checkDeadline() {
-	m := &p.Memory
-	if m.Since.IsZero() || Paused(p.view.DaemonSet) || !p.hasExpired(p.deadlineStart()) {
-		return
-	}
-	if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
-		m.Stuck, m.Since = true, p.now
 	}
 }
 
@@ -159,24 +138,6 @@ func (p *planner) runsElsewhere() bool {
 		}
 	}
 	return false
-}
-
-// deadlineStart returns when the new pod's deadline starts. It excludes the old pod's grace period and a ready pod's minReadySeconds.
-func (p *planner) deadlineStart() time.Time {
-	began := p.Memory.Since
-	for _, pod := range p.pods {
-		at := pod.EndsBy
-		switch {
-		case p.isCurrent(pod) && pod.Ready:
-			at = p.availableAt(pod)
-		case p.isCurrent(pod):
-			at = pod.Created
-		}
-		if at.After(began) {
-			began = at
-		}
-	}
-	return began
 }
 
 // livePods returns the pods that are neither finished nor terminating. It ignores deletions by this decision.
@@ -228,7 +189,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
 		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
 		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
-		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod),
+		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod), failing: s.Verdict >= verdictFailing && s.Updated,
 	}
 }
 
@@ -350,24 +311,6 @@ func (p *planner) hasFailedCheck() bool {
 	return p.view.Common.Stage.Failed && p.ruling.Pending && !Paused(p.view.DaemonSet)
 }
 
-// recordOthersUnable maintains Memory.OthersUnable. It ignores views, so that hosts that join or leave do not restart the deadline.
-func (p *planner) recordOthersUnable() {
-	ds, since := p.view.DaemonSet, p.Memory.OthersUnable
-	p.Memory.OthersUnable = time.Time{}
-	if !rollsBack(ds) || !slices.ContainsFunc(p.pods, p.view.isKept) {
-		return
-	}
-	if since.IsZero() || since.Before(p.view.Received) || since.After(p.now) {
-		since = p.now
-	}
-	for _, w := range p.view.Others {
-		if s := w.Status; s.Aside && s.Code == CodeAside && !w.Failed && !w.Reaped && !isBehind(ds, &s) {
-			p.Memory.OthersUnable = since
-			return
-		}
-	}
-}
-
 // isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
 // host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
 // the network may be the cause, and the other hosts may run the revision. Relabeled hosts do not try, but may be the only doors.
@@ -396,9 +339,9 @@ func (p *planner) isUncreatable() bool {
 	if !tried || 2*unreachable >= hosts {
 		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
 	}
+	since := p.Memory.Unable
 	if kept {
-		return !p.Memory.OthersUnable.IsZero() && p.hasPassed(p.Memory.OthersUnable.Add(limit))
+		since = p.Memory.OthersUnable
 	}
-	latest := slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) })
-	return p.hasPassed(latest.Since.Add(limit))
+	return !since.IsZero() && p.hasPassed(since.Add(limit))
 }

@@ -156,9 +156,10 @@ func (t Turn) isFinished(p Peer) bool {
 	return p.Told && p.Version == t.View.Version() && !p.Old && (p.Done || !p.Placed)
 }
 
-// allowsStageEnd reports whether a host lets the current stage end, by clauses c and d.
+// allowsStageEnd reports whether a host lets the current stage end, by clauses c and d. A failing pod may never complete its soak time.
 func (t Turn) allowsStageEnd(p Peer, open bool) bool {
-	return t.hasSoaked(p) || p.hasAcked(t.Digest) && !p.Updating && (p.isAbstaining() || p.Done && !open)
+	waitsForSoak := open && !(p.failing && t.fewFail)
+	return t.hasSoaked(p) || p.hasAcked(t.Digest) && !p.Updating && (p.isAbstaining() || p.Done && !waitsForSoak)
 }
 
 // hasSoaked reports whether the host's pod of this version has been available for the soak time. The version alone does not distinguish

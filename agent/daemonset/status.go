@@ -20,12 +20,13 @@ func (p *planner) buildStatus() Status {
 		p.setPodFields(&s, pod)
 	}
 	if s.Stuck && !s.Terminating {
-		s.Since = p.Memory.Since
+		s.Since = latestOf(p.Memory.Since, p.Memory.StuckAt)
 	}
 	s.OnlyConfig = p.Memory.OnlyConfig || ok && !s.Updated && pod.Revision == p.view.Revision
 	p.setVerdictFields(&s)
 	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
 	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
+	s.Trial = p.trialReport(&s)
 	why := p.statusCause(s, pod)
 	s.Code, s.Detail = why.code, shortenText(why.detail, maxDetail)
 	s.Reason = messageArgs{cause: why, status: s, pod: pod.Name}.formatMessage()

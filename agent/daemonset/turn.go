@@ -36,6 +36,8 @@ type Peer struct {
 	Failed bool
 	// Deprecated: The rule ignores Quiet, because statuses also arrive through other hosts.
 	Quiet bool
+
+	failing bool // its pod of the current revision has failed after its turn, whether or not that halts the update
 }
 
 // hasAcked reports whether the host's last status acknowledges the view.
@@ -73,11 +75,19 @@ type StartupState struct {
 type Memory struct {
 	// Updating: the host has stopped its available pod, or started a second one beside it, and is not back to one available pod.
 	Updating bool
-	// Since is when the old pod was replaced or the next attempt began. It is kept during probationTime. The rule does not read it.
-	Since time.Time
-	For   Version // the version of the attempt
-	// Stuck: the deadline of the attempt passed at Since, and no pod has been available since then.
-	Stuck bool
+	// Since is the start of the attempt's progress deadline. It is kept during probationTime. The rule does not read it.
+	Since    time.Time
+	Revision string  `json:",omitempty"` // of the attempt
+	For      Version // the latest version in the attempt
+	// Paused: that version is paused. HadPod: Since is not before the creation of the attempt's first pod, so later pods do not move it.
+	Paused, HadPod bool `json:",omitempty"`
+	// Stuck: the attempt missed its limit at StuckAt, and no pod has been available since then.
+	Stuck   bool
+	StuckAt time.Time `json:",omitzero"`
+	// Restarted is set by the agent when it loads the memory. The next plan clears it.
+	Restarted bool `json:"-"`
+	// Proven is the revision of the host's pod if that revision has been available here.
+	Proven string `json:",omitempty"`
 	// Broken: the pod that was replaced was not available, for a reason other than an update.
 	Broken bool
 	// OnlyConfig: the pod that was replaced was available and had the same template.
@@ -88,8 +98,10 @@ type Memory struct {
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`
-	// OthersUnable is since when this host, whose pod is relabeled, has known of a host that cannot create the pod of this version.
-	OthersUnable time.Time `json:",omitzero"`
+	// Unable is since when this host cannot create the next pod. OthersUnable is since when this host, whose pod is relabeled, has known of
+	// a host that cannot. UnableFor is the revision and View.Config of that pod.
+	Unable, OthersUnable time.Time `json:",omitzero"`
+	UnableFor            string    `json:",omitempty"`
 	// Watch is the state of the new pod after the turn.
 	Watch watch `json:",omitzero"`
 	// Halted is the revision and View.Config of an update that another host has halted before it reached this host.
@@ -100,7 +112,7 @@ type Memory struct {
 
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory {
-	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted}
+	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven}
 }
 
 // AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.
@@ -143,6 +155,8 @@ type Turn struct {
 	Overdue func(node string) bool
 	// AcksJoins is set if failed hosts are never excluded. Clause 7 then reads a status that a host sent long before the update.
 	AcksJoins bool
+
+	fewFail bool // the first wave has ended, and too few pods are failing to halt the update
 }
 
 // Ruling is the result of the rule.

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/internal/trial"
 	"github.com/picketd/picket/internal/window"
 )
 
@@ -17,7 +18,7 @@ type View struct {
 	DaemonSet *appsv1.DaemonSet
 	// Generation is the version's generation. It becomes Status.ObservedGeneration once the host has acted on this view.
 	Generation int64
-	// Received is when this host received the version.
+	// Deprecated: Plan ignores Received, because a version that keeps the revision restarts no deadline.
 	Received time.Time
 	// Revision is the hash of the current revision (see NextHistory). If it is empty, no pod is started or replaced.
 	Revision string
@@ -109,6 +110,10 @@ type Pod struct {
 	// Restarts is the sum over all containers. LastRestart is the time of the latest container exit, or zero.
 	Restarts    int32
 	LastRestart time.Time
+	// Exit is the latest exit of a container, or the eviction of the pod. Lost is when a container was last found to have ended without an
+	// exit, as after a reboot.
+	Exit trial.Exit
+	Lost time.Time
 	// ReadyContainers has bit i set while the template's container i is ready. Init containers come first; there is no bit for
 	// containers after the sixteenth.
 	ReadyContainers uint16
@@ -260,7 +265,8 @@ type Status struct {
 	Reason string    // Code and Detail as a complete text; not encoded, see Explain
 	Since  time.Time // when the state of the pod began, as far as is known
 
-	Job JobStatus
+	Job   JobStatus
+	Trial trial.Report
 
 	// The receiver of a status sets the following fields. They are not encoded.
 

@@ -52,8 +52,9 @@ func (p *planner) judgeUpdate(pod Pod) {
 	switch failing, disrupted := p.oldPodsFail(); {
 	case failing:
 		w.setVerdict(verdictOutage, p.now)
-		w.OutageEnded = time.Time{}
+		w.OutageEnded, w.Record = time.Time{}, w.Record.Forgive()
 	case w.Verdict == verdictOutage:
+		w.Record = w.Record.Forgive()
 		if w.OutageEnded.IsZero() {
 			w.OutageEnded = p.now
 		}
@@ -71,14 +72,19 @@ func (p *planner) enoughHaveFailed() bool {
 	if stage := p.view.Common.Stage; stage.Waves > 1 && stage.Number == 1 && p.ownWave() == 1 {
 		return true
 	}
-	updated, failed := 1, 1
+	return p.isFailingShare(true, true) && !p.awaitsStatuses()
+}
+
+// isFailingShare reports whether one in failureShare of the updated pods is failing. The arguments describe this host's pod.
+func (p *planner) isFailingShare(isUpdated, isFailing bool) bool {
+	updated, failed := int(oneIf(isUpdated)), int(oneIf(isFailing))
 	for _, w := range p.view.Others {
 		if s := &w.Status; !w.Reaped && s.Updated && !s.Kept && s.Revision == p.view.Revision {
 			updated++
 			failed += int(oneIf(s.Verdict >= verdictFailing))
 		}
 	}
-	return failed*failureShare >= updated && !p.awaitsStatuses()
+	return failed*failureShare >= updated
 }
 
 // oldPodsFail reports whether the pods that the update has not reached fail too, or have been disrupted and may be about to fail. One pod

@@ -120,7 +120,7 @@ func (p *planner) isIdle() bool {
 		if peer.Old {
 			return false // it may start, or roll back because it cannot create the pod
 		}
-		held = held || peer.Soaking && !peer.Aside
+		held = held || peer.Soaking && !peer.Aside && !peer.failing
 	}
 	return held
 }

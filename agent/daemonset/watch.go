@@ -3,6 +3,8 @@ package daemonset
 import (
 	"slices"
 	"time"
+
+	"github.com/picketd/picket/internal/trial"
 )
 
 // This file watches a new pod after its host's turn, and decides whether the pod has failed. verdict.go decides what that means for the
@@ -15,7 +17,7 @@ const (
 	// minWatchTime is how long a pod is watched if the progress deadline is shorter.
 	minWatchTime = 2 * time.Minute
 	// repeatTime is how long the watch lasts after a single failure. A second failure within this time makes a pod unstable.
-	repeatTime = 5 * time.Minute
+	repeatTime = trial.RepeatTime
 	// recoveryTime is how long a failed pod has to stay ready. Pod.Unstable alone is not enough, because a recreated pod starts as stable.
 	recoveryTime = 2 * time.Minute
 )
@@ -35,9 +37,11 @@ type watch struct {
 	Changed time.Time `json:",omitzero"`
 	// OutageEnded is when the old pods recovered, with verdictOutage.
 	OutageEnded time.Time `json:",omitzero"`
+	// Record is the evidence from which the verdict follows.
+	Record trial.Record `json:",omitzero"`
 }
 
-// Restart makes the watch wait for the pod to start again. The agent calls it when it starts, because the host may have rebooted.
+// Restart makes the watch wait for the pod to start again, after a reboot or with a new pod. The record stays.
 func (w *watch) Restart(now time.Time) {
 	if w.Revision != "" {
 		w.Since, w.Started = now, time.Time{}
@@ -59,6 +63,7 @@ func (p *planner) beginWatch(ignored, onlyConfig bool) {
 	p.Memory.Watch = watch{}
 	if p.view.Common.Level >= watchLevel && !isOnDelete(p.view.DaemonSet) && (p.view.RolledBackFrom == "" || onlyConfig) {
 		p.Memory.Watch = watch{Revision: p.view.Revision, Config: p.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: p.now}
+		p.Memory.Watch.Record.Seen = p.now
 	}
 }
 
@@ -119,8 +124,10 @@ func (p *planner) updateWatch() {
 	if w.Until.IsZero() {
 		return // the deadline of the attempt applies
 	}
-	if !w.Ignored {
+	if w.Verdict.Halts() || !p.isExcused() {
 		p.judgePod(pod)
+	} else {
+		w.setVerdict(verdictNone, p.now)
 	}
 	if w.Verdict >= verdictFailing && p.watchesCurrent() {
 		p.judgeUpdate(pod)
@@ -149,6 +156,7 @@ func (p *planner) recordStart(pod Pod) {
 	case !w.Started.IsZero() || !p.isAvailable(pod):
 	case w.Until.IsZero():
 		w.Started, w.Until = p.now, p.now.Add(p.watchTime())
+		w.Record.Seen = p.now
 	case p.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
 		w.Started = p.now
 		if w.Since.Before(w.Until) {
@@ -170,18 +178,20 @@ func (p *planner) judgePod(pod Pod) {
 	w, last := &p.Memory.Watch, pod.lastDisruption()
 	switch {
 	case w.Verdict >= verdictFailing:
-		if !w.Started.IsZero() && pod.Ready && !pod.Unstable && p.hasPassed(last.Add(recoveryTime)) {
+		if !w.Started.IsZero() && pod.Ready && !pod.Unstable && !p.hasFailedTrial() && p.hasPassed(last.Add(recoveryTime)) {
 			w.setVerdict(verdictNone, p.now)
 			w.Started = p.now
 			w.extendTo(last.Add(repeatTime))
 		}
+	case p.hasFailedTrial(), !w.Record.Down.IsZero() && p.hasExpired(w.Record.Down):
+		w.setVerdict(verdictFailing, p.now)
 	case w.Started.IsZero():
 		if end := w.Since.Add(progressDeadline(p.view.DaemonSet)); p.hasPassed(end) && (!pod.Ready || pod.Unstable && last.After(end)) {
 			w.setVerdict(verdictFailing, p.now)
 		}
 	case pod.Ready && (!last.After(w.Started) || !pod.Unstable && p.hasPassed(last.Add(repeatTime))):
 		w.setVerdict(verdictNone, p.now)
-	case pod.Unstable || !pod.Ready && p.hasExpired(pod.unavailableSince()):
+	case pod.Unstable:
 		w.setVerdict(verdictFailing, p.now)
 	case w.Verdict == verdictNone:
 		w.setVerdict(verdictDisrupted, p.now)

@@ -34,18 +34,24 @@ func (p *planner) isHeldByWave() bool {
 // isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
 func (p *planner) isSoaking(pod Pod) bool {
 	end := p.soakEnd(pod)
-	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() {
+	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() || p.needsNoSoak() {
 		return false
 	}
 	p.wakeAt(end)
 	return true
 }
 
+// soakEnd returns when an available pod has had a whole soak time without a disruption. A container can restart too quickly for its pod
+// to become unready.
 func (p *planner) soakEnd(pod Pod) time.Time {
 	if len(p.view.Waves) == 0 {
 		return time.Time{}
 	}
-	return p.availableAt(pod).Add(p.view.Waves[p.ownWave()-1].Soak + p.Memory.Isolation.totalAt(p.now))
+	began := p.availableAt(pod)
+	if pod.LastRestart.After(began) && !pod.LastRestart.After(p.now) {
+		began = pod.LastRestart
+	}
+	return began.Add(p.ownWaveSpec().Soak + p.Memory.Isolation.totalAt(p.now))
 }
 
 // Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the
@@ -218,11 +224,6 @@ func (p *planner) isOverdue(node string) bool {
 // isLeftBroken reports whether an earlier update has left the host with a failed pod, which may be ready from time to time.
 func (s *Status) isLeftBroken() bool { return s.Verdict >= verdictFailing && !s.Updated }
 
-// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
-func (p *planner) hasExpired(since time.Time) bool {
-	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
-}
-
 func (pod Pod) unavailableSince() time.Time {
 	if pod.UnreadySince.After(pod.Created) {
 		return pod.UnreadySince
@@ -268,6 +269,7 @@ func (p *planner) advanceStage() {
 		return
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
+	p.rule.fewFail = s.Number > 1 && !p.isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
 	p.Untried = p.rule.isStuck(self, p.view.Waves)
 }

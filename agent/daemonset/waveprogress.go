@@ -104,7 +104,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		awaited := c.waitsFor(ds, s)
 		if awaited {
 			p.WaitsFor = append(p.WaitsFor, s.Node)
-		} else if s.Code == CodeSoaking {
+		} else if s.Code == CodeSoaking && s.Verdict < verdictFailing {
 			if end, _ := time.Parse(time.RFC3339, s.Detail); end.After(p.Until) {
 				p.Until = end
 			}

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -63,11 +64,22 @@ var rolloutAnnotations = map[string][]string{
 
 // waveAnnotations maps the annotations with their own syntax to their validators.
 var waveAnnotations = map[string]func(string) error{
-	daemonset.AnnotationWaves:    validateWaves,
-	daemonset.AnnotationWaveSoak: func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
-	wavecheck.Annotation:         wavecheck.Validate,
-	window.Annotation:            func(text string) error { _, err := window.Parse(text); return err },
-	window.AnnotationIgnore:      func(string) error { return nil },
+	daemonset.AnnotationMaxRestarts: validateMaxRestarts,
+	daemonset.AnnotationWaves:       validateWaves,
+	daemonset.AnnotationWaveSoak:    func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
+	wavecheck.Annotation:            wavecheck.Validate,
+	window.Annotation:               func(text string) error { _, err := window.Parse(text); return err },
+	window.AnnotationIgnore:         func(string) error { return nil },
+}
+
+// maxMaxRestarts keeps the limit below the largest count that hosts report.
+const maxMaxRestarts = 250
+
+func validateMaxRestarts(text string) error {
+	if n, err := strconv.ParseUint(text, 10, 31); err != nil || n > maxMaxRestarts {
+		return fmt.Errorf("must be a number from 0 to %d, such as 5", maxMaxRestarts)
+	}
+	return nil
 }
 
 func validateWaves(text string) error {

@@ -31,6 +31,7 @@ var jobAnnotations = map[string][]string{
 // daemonSetOnlyAnnotations explains why these annotations are refused on a Job.
 var daemonSetOnlyAnnotations = map[string]string{
 	daemonset.AnnotationPaused:          "to pause a Job, set spec.suspend",
+	daemonset.AnnotationMaxRestarts:     "to limit the attempts of a Job, set spec.backoffLimit",
 	daemonset.AnnotationUnreachable:     "a Job skips only the hosts that are unreachable when it is created",
 	daemonset.AnnotationRestartOnConfig: "a Job never runs again when a ConfigMap or Secret changes",
 	wavecheck.Annotation:                "a Job is judged by its exit codes, and a reboot by " + job.AnnotationAfter,

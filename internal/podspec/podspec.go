@@ -189,3 +189,8 @@ func WithAccountSecrets(a Accounts, namespace string, spec *corev1.PodSpec) *cor
 	completed.ImagePullSecrets = a.AccountPullSecrets(namespace, Account(spec))
 	return &completed
 }
+
+// IsSidecar reports whether an init container keeps running beside the pod's main containers.
+func IsSidecar(c *corev1.Container) bool {
+	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
+}

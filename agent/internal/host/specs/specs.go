@@ -54,10 +54,8 @@ func (m *Manager) EntryOf(name types.NamespacedName) *Entry {
 			d.Known, d.dirty = true, true // a host's status arrived late: the entry is removed when the host withdraws it
 		}
 		d.Acknowledged = d.Memory.Said
-		if !d.Memory.Rollout.Since.IsZero() && !d.Memory.Rollout.Stuck {
-			d.Memory.Rollout.Since = m.Now() // the time without an agent does not count against the progress deadline
-		}
-		d.Memory.Rollout.Watch.Restart(m.Now())
+		saved := &d.Memory.Rollout
+		saved.Restarted = !saved.Since.IsZero() || saved.Watch.Revision != "" || saved.UnableFor != ""
 		m.Entries[name] = d
 	}
 	return d

@@ -231,6 +231,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 			o.Containers = describeContainers(h.Pod, s.Config.Tags)
 		}
 		o.Reason = daemonset.WaitingReason(h.Pod)
+		o.Exit, o.Lost = h.lastExit()
 		if grace := h.Pod.DeletionGracePeriodSeconds; h.Stop != nil && grace != nil {
 			o.StoppedAt, o.EndsBy = h.Stop.Deadline.Add(-pod.Grace(*grace)), h.Stop.Deadline
 		}

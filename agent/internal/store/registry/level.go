@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -45,12 +46,18 @@ func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 // checkGates rejects the annotations without which a host of an earlier release would update or reboot. An older door stores any annotation,
 // so a value that is already stored may stay.
 func (m *Manager) checkGates(ref manifest.Ref, object manifest.Object) error {
-	if _, ok := manifest.Workload(object); !ok || fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+	if _, ok := manifest.Workload(object); !ok {
 		return nil
 	}
-	keys := []string{window.Annotation, wavecheck.Annotation}
-	if ref.Kind == manifest.KindJob {
-		keys = append(keys, job.RebootChecks...)
+	var keys []string
+	if !fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+		keys = append(keys, window.Annotation, wavecheck.Annotation)
+		if ref.Kind == manifest.KindJob {
+			keys = append(keys, job.RebootChecks...)
+		}
+	}
+	if !fleetlevel.Level9.EnabledAt(m.Fleet.Level()) {
+		keys = append(keys, daemonset.AnnotationMaxRestarts)
 	}
 	stored, exists := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 	for _, key := range keys {

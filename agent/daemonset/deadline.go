@@ -1,0 +1,183 @@
+package daemonset
+
+import (
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// This file has the progress deadline of an attempt. An attempt belongs to a revision and its contents. A new pod, a restart of the agent and
+// a write that keeps the revision do not begin another attempt, so a revision that never becomes available always fails.
+
+// restartGrace is how much of a progress deadline is left at least after the agent has started. Without an agent, no container restarts and
+// no probe runs.
+const restartGrace = time.Minute
+
+// beginAttempt starts the progress deadline for the current revision.
+func (p *planner) beginAttempt() {
+	m := &p.Memory
+	m.Since, m.For, m.Revision = p.now, p.view.Common.Version(), p.view.Revision
+	m.Stuck, m.StuckAt, m.HadPod = false, time.Time{}, false
+}
+
+// followAttempt begins another attempt for another revision, after a pause, and if the clock was set back.
+func (p *planner) followAttempt() {
+	m, version, paused := &p.Memory, p.view.Common.Version(), Paused(p.view.DaemonSet)
+	if m.Revision == "" && m.For.Tag == version.Tag && !m.Since.IsZero() {
+		m.Revision = p.view.Revision // an earlier release has saved the attempt
+	}
+	switch {
+	case m.Since.IsZero():
+		return
+	// A pod that was broken before halts no update while the version is available elsewhere. The other hosts have yet to report that again.
+	case m.For != version && (m.Broken || m.Paused || !p.isSameAttempt()), m.Since.After(p.now):
+		p.beginAttempt()
+		m.Anew = false
+	case m.For != version && m.Stuck && !p.hasMissedLimit():
+		m.Stuck, m.StuckAt = false, time.Time{} // the version has raised the limit
+	}
+	m.For, m.Paused = version, paused
+}
+
+// isSameAttempt reports whether the attempt is one of the current revision. The pod or its watch shows whether ConfigMaps and Secrets have
+// changed, because doors also rewrite unchanged objects to re-sign them.
+func (p *planner) isSameAttempt() bool {
+	sameContents := p.view.Config == "" || slices.ContainsFunc(p.pods, p.isCurrent) || p.watchesCurrent()
+	return p.Memory.Revision == p.view.Revision && sameContents
+}
+
+// followRestart gives the pod the whole progress deadline after a reboot, and restartGrace after a restart of the agent alone.
+func (p *planner) followRestart() {
+	m, live := &p.Memory, p.livePods()
+	hasStarted := func(pod Pod) bool { return pod.Phase != corev1.PodPending || pod.Restarts > 0 }
+	var from time.Time
+	switch {
+	case m.Restarted && !slices.ContainsFunc(live, hasStarted):
+		from = p.now
+		m.Watch.Restart(from)
+	case m.Restarted:
+		deadline := progressDeadline(p.view.DaemonSet)
+		from = p.now.Add(min(deadline, restartGrace) - deadline)
+	}
+	m.Restarted = false
+	for _, pod := range live {
+		if pod.Lost.After(p.now) {
+			continue // the clock was set back
+		}
+		from = latestOf(from, pod.Lost)
+		if pod.Lost.After(m.Watch.Since) {
+			m.Watch.Restart(pod.Lost)
+		}
+	}
+	postpone := func(began *time.Time) {
+		if !began.IsZero() {
+			*began = latestOf(*began, from)
+		}
+	}
+	if !m.Stuck {
+		postpone(&m.Since)
+	}
+	postpone(&m.Watch.Since)
+	postpone(&m.Watch.Record.Down)
+	postpone(&m.Unable)
+}
+
+// checkDeadline records that the new pod has missed its limit. The deadline does not run while the update is paused.
+func (p *planner) checkDeadline() {
+	m := &p.Memory
+	if m.Since.IsZero() {
+		return
+	}
+	p.fixDeadline()
+	if Paused(p.view.DaemonSet) || !p.hasMissedLimit() {
+		return
+	}
+	if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
+		m.Stuck, m.StuckAt = true, p.now
+	}
+}
+
+// hasMissedLimit reports whether the progress deadline has passed, or the pod was disrupted too often before it was available. If the pod was
+// broken before the update, the other hosts need the time of the deadline to show that the revision works.
+func (p *planner) hasMissedLimit() bool {
+	m := p.Memory
+	return p.hasExpired(p.deadlineStart()) || m.Watch.Until.IsZero() && !m.Broken && p.exceedsMaxRestarts() && !p.isExcused()
+}
+
+// fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.
+func (p *planner) fixDeadline() {
+	m := &p.Memory
+	for _, pod := range p.pods {
+		troubled := pod.Terminating || pod.isFinished() || pod.Exit.At.After(pod.Created) || p.now.Sub(pod.Created) > 2*probationTime
+		if !m.HadPod && p.isCurrent(pod) && troubled && !pod.Created.After(p.now) {
+			m.Since, m.HadPod = latestOf(m.Since, pod.Created), true
+		}
+	}
+}
+
+// deadlineStart returns when the new pod's deadline starts. It excludes the old pod's grace period and a ready pod's minReadySeconds.
+func (p *planner) deadlineStart() time.Time {
+	began := p.Memory.Since
+	for _, pod := range p.pods {
+		switch {
+		case !p.isCurrent(pod):
+			began = latestOf(began, pod.EndsBy)
+		case pod.Ready:
+			began = latestOf(began, p.availableAt(pod))
+		case !p.Memory.HadPod:
+			began = latestOf(began, pod.Created)
+		}
+	}
+	return began
+}
+
+// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
+func (p *planner) hasExpired(since time.Time) bool {
+	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
+}
+
+// recordUnable maintains Memory.Unable and Memory.OthersUnable. They ignore views and versions, so that neither a host that joins nor a
+// write that keeps the revision restarts the deadline.
+func (p *planner) recordUnable() {
+	m, ds, update := &p.Memory, p.view.DaemonSet, p.view.Revision+p.view.Config
+	if m.UnableFor != update || Paused(ds) || !rollsBack(ds) || latestOf(m.Unable, m.OthersUnable).After(p.now) {
+		m.Unable, m.OthersUnable = time.Time{}, time.Time{}
+	}
+	if !Paused(ds) && rollsBack(ds) {
+		m.Unable, m.OthersUnable = p.unableSince(), p.othersUnableSince()
+	}
+	m.UnableFor = ""
+	if !m.Unable.IsZero() || !m.OthersUnable.IsZero() {
+		m.UnableFor = update
+	}
+}
+
+// unableSince returns since when this host has tried in vain to create the pod of the current revision; zero if it has not failed.
+func (p *planner) unableSince() (since time.Time) {
+	switch {
+	case !p.own.Old || p.isPrepared() || p.awaitsWindow():
+		return since
+	case !p.Memory.Unable.IsZero() || p.prepareFailure().code == CodeNone:
+		return p.Memory.Unable
+	}
+	return slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since
+}
+
+// othersUnableSince returns since when this host, whose pod is relabeled, has known of a host that cannot create the pod. The status of a
+// host that has not acted on this version yet only keeps the time.
+func (p *planner) othersUnableSince() (since time.Time) {
+	if !slices.ContainsFunc(p.pods, p.view.isKept) {
+		return since
+	}
+	for _, w := range p.view.Others {
+		switch s := &w.Status; {
+		case !s.Aside || s.Code != CodeAside || w.Failed || w.Reaped:
+		case !p.Memory.OthersUnable.IsZero():
+			return p.Memory.OthersUnable
+		case !isBehind(p.view.DaemonSet, s):
+			return p.now
+		}
+	}
+	return since
+}
