@@ -3,14 +3,18 @@
 package upgrade
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // heldAnnotations make the last host the canary.
@@ -25,24 +29,47 @@ func heldDaemon(name string, step, value int) string {
 	return strings.Replace(d.String(), "trap ", fmt.Sprintf("grep %d /etc/given/value && exit 1; trap ", badValue), 1)
 }
 
-// The last release is upgraded while one DaemonSet is idle, one holds a new template, and one holds a new ConfigMap.
+// soakingDaemon has a soak time that outlasts the test.
+func soakingDaemon(step int) string {
+	return strings.Replace(heldDaemon("soaking", step, 0), "wave-soak: Hold", "wave-soak: 1h", 1)
+}
+
+// A fleet is upgraded while one DaemonSet is idle, one holds a new template, one holds a new ConfigMap, one is in its soak time, and one has
+// been rolled back.
 func TestUpgradeDuringAHold(t *testing.T) {
-	all := releases(t)
-	old, this := all[len(all)-1].built(t), thisSource(t)
+	all, this := releases(t), thisSource(t)
 	t.Parallel()
+	for _, old := range all {
+		if old.has(fleetlevel.Level7) {
+			t.Run(old.name, func(t *testing.T) {
+				old := old.built(t)
+				t.Parallel()
+				upgradeDuringAHold(t, old, this)
+			})
+		}
+	}
+}
+
+func upgradeDuringAHold(t *testing.T, old, this build) {
+	t.Helper()
 	f := newFleet(t, old)
 	f.raiseToOwnLevel()
 	door, names := f.Hosts[0], []string{"idle", "template", "config"}
 	f.apply(door, others)
-	for _, name := range names {
+	all := append([]string{"soaking", "restored"}, names...)
+	for _, name := range all {
 		f.apply(door, configMap(name, 0)) // 4239f6f holds the first rollout if the ConfigMap comes after a pod
 		f.apply(door, heldDaemon(name, 0, 0))
 	}
-	for _, name := range names {
+	for _, name := range all {
 		f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
 	}
-	f.apply(door, heldDaemon("template", 1, 0)+configMap("config", 1))
+	f.apply(door, heldDaemon("template", 1, 0)+configMap("config", 1)+soakingDaemon(1))
+	f.apply(door, strings.Replace(heldDaemon("restored", 1, 0), "trap ", "exit 1; trap ", 1))
 	f.awaitHolds("template", "config")
+	f.awaitShown("restored", `{.metadata.annotations.picket\.io/rolled-back}`, `>`)
+	f.awaitShown("restored", "{.status.numberAvailable} {.status.conditions}", `^3 .*3 of 3 pods are available.*(RolledBack|RolloutComplete)`)
+	soakEnd := f.awaitShown("soaking", "{.status.conditions}", `ends at \S+ `)
 
 	before := f.processes()
 	for _, h := range f.Hosts {
@@ -57,9 +84,40 @@ func TestUpgradeDuringAHold(t *testing.T) {
 	time.Sleep(5 * time.Second) // hosts wait before they act on a new configuration
 	f.awaitHolds("template", "config")
 	f.unchanged(before)
+	f.checkSoakContinues(soakEnd)
 
-	maps.DeleteFunc(before, func(container, _ string) bool { return strings.HasPrefix(container, "host-03 ") })
+	maps.DeleteFunc(before, func(container, process string) bool {
+		return strings.HasPrefix(container, "host-03 ") || strings.Contains(process, " of soaking-") || strings.Contains(process, " of restored-")
+	})
 	f.checkBadConfigIsContained(names, before)
+}
+
+// awaitShown waits until fields of a DaemonSet match a pattern on the first host, and returns the match.
+func (f *fleet) awaitShown(name, fields, pattern string) (match string) {
+	f.T.Helper()
+	f.Eventually(name+" does not match "+pattern, func() error {
+		out, err := f.Try(f.Hosts[0], "", "get", "daemonset/"+name, "-o", "jsonpath="+fields)
+		if match = regexp.MustCompile(pattern).FindString(out); err == nil && match == "" {
+			err = errors.New(out)
+		}
+		return err
+	})
+	return match
+}
+
+// checkSoakContinues checks that the upgrade has neither ended the soak time nor begun it again. A restarted agent knows only the second in
+// which its pod became ready, and the time in which it reaches no other host does not count.
+func (f *fleet) checkSoakContinues(before string) {
+	f.T.Helper()
+	parse := func(text string) time.Time {
+		end, err := time.Parse(time.RFC3339, strings.Fields(text)[2])
+		f.Must(err)
+		return end
+	}
+	now := f.awaitShown("soaking", "{.status.conditions}", `ends at \S+ `)
+	if moved := parse(now).Sub(parse(before)).Abs(); moved > 15*time.Second {
+		f.T.Errorf("before the upgrade the wave %s, and now it %s", before, now)
+	}
 }
 
 // awaitHolds waits until all hosts report that the canary runs an update, which awaits its promotion.
