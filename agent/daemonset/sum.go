@@ -293,7 +293,10 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 // haltedMessage returns why hosts are stuck, and the remedy.
 func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 	halted := "halted: a new pod did not become available within the progress deadline"
-	if hasLateFailure(ds, statuses) {
+	switch limit, _ := MaxRestarts(ds); {
+	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && int(s.Trial.Disruptions) > limit }):
+		halted = fmt.Sprintf("halted: a new pod was disrupted more often than %s allows (%d)", AnnotationMaxRestarts, limit)
+	case hasLateFailure(ds, statuses):
 		halted = "halted: a new pod did not stay available"
 	}
 	switch {
