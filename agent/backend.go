@@ -221,9 +221,18 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 		}
 	}
 	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
-	why.Generation = d.ShownGeneration
+	why.Generation, why.Failure = d.ShownGeneration, d.Failure()
 	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
+}
+
+// failureLog implements api.Options.FailureLog.
+func (b *backend) failureLog(ctx context.Context, name types.NamespacedName, revision int64) (string, error) {
+	e, err := b.loop.rollout.Evidence(ctx, name, revision)
+	if err == nil && e.Revision == 0 {
+		err = apierrors.NewResourceExpired(fmt.Sprintf("%s has no log of revision %d", b.loop.Node.Name, revision))
+	}
+	return e.Log, err
 }
 
 // runQuery implements api.Options.RunQuery.

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/agent/internal/trust/admission"
 	"github.com/picketd/picket/agent/internal/trust/follow"
+	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/condition"
@@ -158,6 +159,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux.HandleFunc("POST "+cluster.PathCheckCaller, a.joining.ServeCheck)
 	mux.HandleFunc("POST "+follow.PathKeys, a.followDoor().ServeKeys)
 	mux.HandleFunc("GET "+leases.PathVote, a.loop.leases.Access.ServeVote)
+	mux.HandleFunc("GET "+string(rollout.PathCause), a.loop.rollout.ServeCause)
 	a.images.Handle(mux)
 	a.pruner.Handle(mux)
 	return mux

@@ -14,7 +14,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/wavecheck"
 )
 
 // What hosts tell each other through package cluster stays as the first release writes and reads it. What is added is left out where there
@@ -36,11 +38,20 @@ func TestFormatsBetweenHosts(t *testing.T) {
 		string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12","web:1":""}}]}` {
 		t.Errorf("images are %+v with %s, %v", images, images.Body, err)
 	}
-	failure := objects.LookupFailure{Host: "host-01", At: at.UTC(), Message: "503", Unreachable: true, RetryAfterSeconds: 60, Fallback: true, Imported: true}
-	images, err = objects.Images{}.WithFailure("5d9c", "app:1", "sha256:12", failure).Write(web, 7, cluster.Version{}, "picketd")
+	lookup := objects.LookupFailure{Host: "host-01", At: at.UTC(), Message: "503", Unreachable: true, RetryAfterSeconds: 60, Fallback: true, Imported: true}
+	images, err = objects.Images{}.WithFailure("5d9c", "app:1", "sha256:12", lookup).Write(web, 7, cluster.Version{}, "picketd")
 	if err != nil || string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12"},"failures":{"app:1":{"host":"host-01",`+
 		`"at":"2027-01-15T08:00:00Z","message":"503","unreachable":true,"retryAfterSeconds":60,"fallback":true,"imported":true}}}]}` {
 		t.Errorf("images with a failed lookup are %s, %v", images.Body, err)
+	}
+	failed := failure.Failure{Revision: 2, RevisionHash: "5d9c", At: at.UTC(), Host: "host-03", Check: []wavecheck.Result{{Host: "h", Outcome: wavecheck.Failed, Value: "0"}}}
+	failed.Cause = failure.Cause{Reason: failure.Exited, Pod: "p", Container: "c", Message: "m"}
+	failed.SetExit(137)
+	failures, err := objects.Failures{failed}.Write(web, 7, cluster.Version{})
+	if err != nil || failures.Key != "Failures/default/web" || failures.Version.Generation != 7<<8 || string(failures.Body) != `{"failures":[{"revision":2,`+
+		`"revisionHash":"5d9c","at":"2027-01-15T08:00:00Z","host":"host-03","reason":"Exited","pod":"p","container":"c","exitCode":137,"signal":9,"message":"m",`+
+		`"check":[{"host":"h","outcome":"Failed","value":"0"}]}]}` {
+		t.Errorf("failures are %+v with %s, %v", failures, failures.Body, err)
 	}
 	host := nodes.Report{
 		Created: metav1.NewTime(at), ConfigFile: "/etc/picket/picketd.yaml", Labels: map[string]string{"a": "b"},

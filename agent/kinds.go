@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -56,7 +57,8 @@ func (l *loop) applyDaemonSet(o userObject) error {
 	d.AwaitRest(b, l.Now())
 	d.SetObject(object, b.Revisions, int64(b.Since), l.Now())
 	l.secrets.InvalidateNeeds()
-	if err := l.tags.ApplyImages(types.NamespacedName{Namespace: object.Namespace, Name: object.Name}); err != nil {
+	name := types.NamespacedName{Namespace: object.Namespace, Name: object.Name}
+	if err := errors.Join(l.specs.LoadFailures(name, d), l.tags.ApplyImages(name)); err != nil {
 		l.Warn("UnreadableObject", err)
 	}
 	l.specs.PublishRevisions(d)

@@ -86,6 +86,9 @@ func (l *loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
 		return l.tags.ApplyImages(name)
 	}
+	if name, ok := objects.ParseFailuresKey(o.Key); ok {
+		return l.specs.ApplyFailures(name)
+	}
 	if name, ok := objects.ParseFinishKey(o.Key); ok {
 		return l.jobs.ApplyFinish(name)
 	}

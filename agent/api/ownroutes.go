@@ -38,6 +38,8 @@ var ownRoutes = routeTable{
 	{method: "POST", pattern: route.DaemonSetPromote, role: operator, enabled: hasPromoter, serve: (*Server).promoteDaemonSet},
 	// The query runs with this host's credentials for Prometheus. Operators can put any query into the annotation anyway.
 	{method: "GET", pattern: route.DaemonSetCheck, role: operator, enabled: hasQueries, serve: (*Server).serveWaveCheck},
+	// It has the role of a pod's log.
+	{method: "GET", pattern: route.FailureLog, role: viewer, enabled: hasFailureLog, serve: (*Server).serveFailureLog},
 	{method: "GET", pattern: route.JobWhy, role: viewer, enabled: hasJobReport, serve: (*Server).serveJobReport},
 	// Promoting a Job runs a command on more hosts, or reboots them.
 	{method: "POST", pattern: route.JobPromote, role: admin, enabled: hasPromoter, serve: (*Server).promoteJob},
@@ -83,6 +85,7 @@ var ownRoutes = routeTable{
 func canRaise(s *Server) bool       { return hasFleet(s) && hasLevels(s) }
 func hasBackups(s *Server) bool     { return s.backups != nil }
 func hasDescribe(s *Server) bool    { return s.describe != nil }
+func hasFailureLog(s *Server) bool  { return s.failureLog != nil }
 func hasFleet(s *Server) bool       { return s.fleet != nil }
 func hasImages(s *Server) bool      { return s.images.local != nil }
 func hasJobReport(s *Server) bool   { return s.jobReport != nil }

@@ -80,6 +80,8 @@ type Options struct {
 	JobReport func(ctx context.Context, name types.NamespacedName) (*job.Report, error)
 	// RunQuery runs the query of a wave check on Prometheus; nil disables its path.
 	RunQuery func(ctx context.Context, query string, targets []wavecheck.Target) ([]wavecheck.Result, error)
+	// FailureLog returns the last lines of the log of a revision's failed pod on this host; nil disables its path.
+	FailureLog func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -143,6 +145,7 @@ type Server struct {
 	pruner    Pruner
 	node      string
 
+	failureLog   func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
 	returns      http.HandlerFunc // Options.Return
 	revocations  Revocations
 	certificates certificateChecker
@@ -192,7 +195,7 @@ func New(o Options) (*Server, error) {
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport,
-		runQuery: o.RunQuery, backups: o.Backups, node: o.NodeName,
+		runQuery: o.RunQuery, failureLog: o.FailureLog, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		fleetKnown: o.FleetKnown,
 		hosts:      h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -23,6 +24,8 @@ type Why struct {
 	// Window is the maintenance window. Check is the responding host's last result of the open wave's check.
 	Window window.State     `json:"window,omitzero"`
 	Check  *wavecheck.Round `json:"check,omitempty"`
+	// Failure is the stored failure of an update, until it is corrected or accepted.
+	Failure *failure.Failure `json:"failure,omitempty"`
 	// Images are the tagged images of the current revision.
 	Images []WhyImage `json:"images,omitempty"`
 	Hosts  []WhyHost  `json:"hosts"` // in the order of their turns

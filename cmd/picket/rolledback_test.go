@@ -1,16 +1,15 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -50,14 +49,9 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: daemonset.ConditionProgressing, Reason: revisionmeta.ReasonRolledBack, Message: "it failed"})
 	expect(wait, object("Secret", "used"), 1, "it failed")
 	expect("rollout status ds/web --timeout=1m", "", 1, "it failed")
-	expect("why ds/web", "", 0, "Cause: no event has it")
-	for i, message := range []string{"revision true failed and was rolled back to b; on host-03: it crashed", "revision other failed; on host-02: old"} {
-		host.Cache.Set(apitest.Events, &corev1.Event{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: fmt.Sprint("web.", i)}, Reason: revisionmeta.ReasonRolledBack, Message: message,
-			InvolvedObject: corev1.ObjectReference{Kind: "DaemonSet", Namespace: "default", Name: "web"},
-		})
-	}
-	expect("why ds/web", "", 0, "Cause: on host-03: it crashed\n")
+	expect("why ds/web", "", 0, "Cause: not stored")
+	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: failure.ConditionFailed, Reason: failure.RolledBack, Message: "it crashed"})
+	expect("why ds/web", "", 0, "Cause: it crashed\n")
 	expect("rollout undo ds/web", "", 0, "already rolled back")
 	expect(strings.TrimPrefix(revisionmeta.AcceptCommand(appliedSet(host, "1")), "picket "), "", 0, "annotated")
 	if revisionmeta.HasFailed(appliedSet(host, "1")) {

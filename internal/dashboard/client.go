@@ -152,6 +152,17 @@ func daemonSetPath(namespace, name string) string {
 	return "/apis/apps/v1/namespaces/" + namespace + "/daemonsets/" + name
 }
 
+// getText returns a short response that is not JSON.
+func (a API) getText(ctx context.Context, path string) ([]byte, error) {
+	const maxBytes = 64 << 10
+	response, err := a.do(ctx, request{path: path, accept: "*/*"})
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(io.LimitReader(response.Body, maxBytes))
+}
+
 // podReader implements report.Pods.
 type podReader struct{ api API }
 

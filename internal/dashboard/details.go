@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/route"
 )
@@ -120,9 +121,11 @@ type daemonSetPage struct {
 	Groups []group        `json:"groups"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
 	Overrides map[string]string `json:"overrides,omitempty"`
-	Paused    bool              `json:"paused"`
-	Revisions []revision        `json:"revisions"` // the newest first
-	Events    json.RawMessage   `json:"events"`
+	// Failure has the cause of a failed update and the end of its log, as picket why prints them.
+	Failure   string          `json:"failure,omitempty"`
+	Paused    bool            `json:"paused"`
+	Revisions []revision      `json:"revisions"` // the newest first
+	Events    json.RawMessage `json:"events"`
 }
 
 // group holds hosts with the same state and reason.
@@ -169,6 +172,9 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	report.DiagnoseHosts(podReader(u), page.Why)
 	page.describeHosts()
 	page.Paused = daemonset.Paused(ds)
+	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
+		page.Failure = failed.Message + report.DescribeFailureLog(ctx, page.Why, u.api.getText)
+	}
 	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
@@ -33,6 +34,7 @@ var daemonSetTitles = map[string]string{
 	daemonset.ReasonUnstable:                          "Pod is unstable",
 	daemonset.RolloutBlocked:                          "Rollout is blocked",
 	revisionmeta.ReasonRolledBack:                     "Update was rolled back",
+	failure.Retrying:                                  "Failed update is retried",
 	revisionmeta.ConditionOutdated:                    "Configuration is outdated",
 	daemonset.ImagesFallback:                          "Image tag lookup failed",
 	daemonset.ImagesRefused:                           "Image tag lookup failed",

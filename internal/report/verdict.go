@@ -7,12 +7,26 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/window"
 )
 
-// RolloutError returns why waiting for a rollout is pointless: the update was rolled back, or has halted.
+// RolloutError returns why waiting for a rollout is pointless, with the stored cause: the update was rolled back, has halted, or is a
+// retry that the window holds.
 func RolloutError(ds *appsv1.DaemonSet) error {
+	err, failed := verdictError(ds), ConditionOf(ds, failure.ConditionFailed)
+	if reason, message := BlockedReason(ds); reason == window.Reason && failed.Reason == failure.Retrying {
+		return fmt.Errorf("daemon set %q: %s: %s", ds.Name, failed.Message, message)
+	}
+	if err != nil && failed.Message != "" {
+		return fmt.Errorf("%w\nCause: %s", err, failed.Message)
+	}
+	return err
+}
+
+func verdictError(ds *appsv1.DaemonSet) error {
 	if isRolledBack(ds) {
 		return fmt.Errorf("daemon set %q: %s", ds.Name, ConditionOf(ds, daemonset.ConditionProgressing).Message)
 	}

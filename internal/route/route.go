@@ -37,6 +37,7 @@ const (
 	DaemonSetCheck   Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/check"
 	DaemonSetPromote Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/promote"
 	DaemonSetWhy     Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/why"
+	FailureLog       Pattern = "/picket.io/v1/nodes/{node}/failure-log/{namespace}/{name}/{revision}"
 	JobPromote       Pattern = "/apis/picket.io/v1/namespaces/{namespace}/jobs/{name}/promote"
 	JobWhy           Pattern = "/apis/picket.io/v1/namespaces/{namespace}/jobs/{name}/why"
 	NodePart         Pattern = "/picket.io/v1/nodes/{node}/{part}"

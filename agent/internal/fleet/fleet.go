@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.etcd.io/bbolt"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/metrics"
@@ -334,7 +335,7 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 }
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
-// if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages and image records are obsolete if their
+// if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages, failures and image records are obsolete if their
 // DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts and unused snapshots are obsolete
 // too. These conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
@@ -345,8 +346,10 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 		return f.isUnusedSnapshot(s, o)
 	}
 	if name, ok := objects.ParseImagesKey(o.Key); ok {
-		ds, known := f.Store.Get(objects.WorkloadKey(name))
-		return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
+		return f.isOfDeletedWorkload(name, o)
+	}
+	if name, ok := objects.ParseFailuresKey(o.Key); ok {
+		return f.isOfDeletedWorkload(name, o)
 	}
 	if name, ok := objects.ParseFinishKey(o.Key); ok {
 		j, known := f.Store.Get(objects.WorkloadKey(name))
@@ -369,6 +372,11 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 		return objects.IsOfEarlierJob(o.Version, ds)
 	}
 	return ok && (ds.Deleted || !staged) && e.IsOlder(ds.Version)
+}
+
+func (f *Connection) isOfDeletedWorkload(name types.NamespacedName, o cluster.Object) bool {
+	ds, known := f.Store.Get(objects.WorkloadKey(name))
+	return known && ds.Deleted && objects.ImagesAreOlder(o.Version, ds.Version.Generation)
 }
 
 // The contents of Secrets and ConfigMaps are encrypted in the state file (cluster.Store.Decrypt). The key is outside of DataDir, so that a

@@ -30,9 +30,11 @@ type Entry struct {
 	ShownGeneration int64     // the generation that users see
 	ChangedAt       time.Time // when this host received the current version
 	Known           bool
-	dirty           bool      // the next round plans it
-	wakeUp          time.Time // when it is planned at the latest; zero is never
-	confirmAt       time.Time // see ScheduleConfirmation; zero if none is scheduled
+	Failures        objects.Failures // as stored, see Failure
+	dirty           bool             // the next round plans it
+	wakeUp          time.Time        // when it is planned at the latest; zero is never
+	confirmAt       time.Time        // see ScheduleConfirmation; zero if none is scheduled
+	failureShown    bool             // the published DaemonSet has a failure
 	sender          statusSender
 	variants        variants
 	tentative       tentative
@@ -48,6 +50,7 @@ type Entry struct {
 	Probe          runtimeProbe
 	Stage          stageCheck // package progress calls Record
 	Check          WaveCheck
+	Inquiry        Inquiry
 	LoadedVersion  daemonset.Version // the version when the agent started
 	ReturnedSince  time.Time         // since when excluded hosts are back; zero if there are none
 	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not

@@ -27,7 +27,7 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 	return nil, fmt.Errorf("revision %q is not in the history", hash)
 }
 
-// PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps.
+// PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps, and the causes of failures.
 func (m *Manager) PublishRevisions(d *Entry) {
 	if d.Job != nil {
 		return
@@ -38,6 +38,7 @@ func (m *Manager) PublishRevisions(d *Entry) {
 		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
 			causes = append(causes, m.LastRestart(d))
 		}
+		causes = append(causes, d.describeFailed(r))
 		shown := *r
 		shown.Annotations = maps.Clone(r.Annotations)
 		if text := strings.Join(slices.DeleteFunc(causes, func(c string) bool { return c == "" }), "; "); text != "" {

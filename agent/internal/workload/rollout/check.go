@@ -145,7 +145,7 @@ func (m *Manager) failWave(name types.NamespacedName, d *specs.Entry, now time.T
 	if !ok || stored.Identity() != d.Common.Stage.Stored || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		return // the loop is about to apply a later version or stage
 	}
-	if err := m.Commit([]cluster.Write{stage.Write(name)}); err != nil {
+	if err := m.commitFailedCheck(name, d, stage.Write(name)); err != nil {
 		m.ReportFailure("WaveNotFailed", fmt.Errorf("cannot record that DaemonSet %s has failed its check: %w", name, err))
 		return
 	}

@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -177,7 +178,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if d.Tentative(now) == nil {
 		m.tags.ResolveImages(ctx, name, d, now)
 	}
-	if decision.Rollback {
+	if m.recordFailure(ctx, name, d, decision.Rollback) && decision.Rollback {
 		m.rollBack(name, d)
 	}
 }
@@ -227,7 +228,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 		delete(m.specs.Entries, name)
 		delete(m.progress.Excluded, name)
 		m.progress.OtherPods.Forget(name)
-		if err := m.saveMemory(name, d, state.Memory{}); err != nil {
+		if err := errors.Join(m.saveMemory(name, d, state.Memory{}), m.State.DeleteEvidence(name.String())); err != nil {
 			m.Log.Warn("cannot remove the rollout state of a deleted DaemonSet", "daemonset", name, "error", err)
 		}
 	}
@@ -308,6 +309,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		m.localPods.Pods.Discard(types.UID(action.UID), action.Message)
 	case daemonset.Delete:
 		failed = "FailedDelete"
+		m.keepEvidence(ctx, name, d, types.UID(action.UID))
 		if begins {
 			err = m.localPods.Pods.StopForUpdate(types.UID(action.UID), action.Message, now)
 		} else {

@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/route"
 	"github.com/picketd/picket/internal/wavecheck"
 )
@@ -164,6 +165,21 @@ func DecodeWhy(answer []byte, err error) (*daemonset.Why, error) {
 		return nil, fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return &why, nil
+}
+
+// DescribeFailureLog is report.DescribeFailureLog with the user's connection.
+func DescribeFailureLog(ctx context.Context, f cmdutil.Factory, why *daemonset.Why) string {
+	return report.DescribeFailureLog(ctx, why, func(ctx context.Context, path string) ([]byte, error) {
+		client, err := f.RESTClient()
+		if err != nil {
+			return nil, err
+		}
+		result := client.Get().AbsPath(path).MaxRetries(0).Do(ctx)
+		if err := result.Error(); err != nil { // Raw would drop the server's message
+			return nil, err
+		}
+		return result.Raw()
+	})
 }
 
 // RunWaveCheck returns the results of a query for the current pods of a DaemonSet.

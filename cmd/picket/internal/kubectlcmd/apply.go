@@ -220,7 +220,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	case wait.Interrupted(err): // kubectl gives no reason
 		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)
 	}
-	return fmt.Errorf("%w%s", err, rolloutDetails(why))
+	return fmt.Errorf("%w%s%s", err, cli.DescribeFailureLog(context.Background(), f, why), rolloutDetails(why))
 }
 
 // rolloutDetails returns further lines: one for each reason why pods fail, or the next command if no host runs the daemon set.

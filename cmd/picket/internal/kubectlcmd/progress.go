@@ -65,8 +65,9 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		if v.heldMessage, err = heldMessage(&ds), report.RolloutError(&ds); v.heldMessage != "" {
-			text, done = v.heldMessage, true
+		err = report.RolloutError(&ds)
+		if held := heldMessage(&ds); held != "" && err == nil {
+			v.heldMessage, text, done = held, held, true
 		}
 	}
 	v.lastObserved = ds

@@ -104,7 +104,7 @@ func explainDaemonSet(ctx context.Context, f cmdutil.Factory, name types.Namespa
 	if err := printWhy(why, wide, time.Now(), cli.Escaping(out)); err != nil {
 		return err
 	}
-	return printWhyNotes(ctx, f, name, cli.Escaping(out))
+	return printWhyNotes(ctx, f, why, cli.Escaping(out))
 }
 
 // suggestOthers adds to a NotFound error the DaemonSets and Jobs of this name in all namespaces, if the user may list them.

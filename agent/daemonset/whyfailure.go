@@ -1,0 +1,122 @@
+package daemonset
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/failure"
+)
+
+// This file derives the cause of a failed update.
+
+// FirstFailed returns the status of the host that has been stuck for the longest time or, if there is none, of the first host that cannot
+// create its next pod. A host that blames the revision precedes a host that has seen an outage.
+func FirstFailed(ds *appsv1.DaemonSet, statuses []Status) (first Status, found bool) {
+	for _, matches := range []func(*Status) bool{
+		func(s *Status) bool { return isStuck(ds, s) && s.allowsRollback() },
+		func(s *Status) bool { return isStuck(ds, s) },
+		func(s *Status) bool { return s.Code == CodeAside && !isBehind(ds, s) && s.Silent == "" },
+	} {
+		for i := range statuses {
+			if s := &statuses[i]; matches(s) && (!found || s.Stuck && s.Since.Before(first.Since)) {
+				first, found = *s, true
+			}
+		}
+		if found {
+			break
+		}
+	}
+	return first, found
+}
+
+// CauseOfStatus returns the cause of a host's failure, as far as its status shows it.
+func CauseOfStatus(ds *appsv1.DaemonSet, s Status) failure.Cause {
+	c := failure.Cause{Reason: failure.NotReady}
+	if s.HasPod && s.Updated {
+		c.Pod = PodName(ds.Name, s.PodUID)
+	}
+	switch s.Code {
+	case CodeAside:
+		c.Reason = CauseOfTrouble(s.Detail).Reason
+	case CodeCrashLoopBackOff, CodeError, CodeCompleted:
+		c.Reason = failure.Exited
+	default:
+		if s.Code.isContainerReason() && s.Code.isError() {
+			c.Reason = CauseOfTrouble(s.Code.String()).Reason
+		}
+	}
+	return c
+}
+
+// CauseOfTrouble returns the cause for a value of Warm.Trouble or Pod.Reason.
+func CauseOfTrouble(trouble string) failure.Cause {
+	reason, message, _ := strings.Cut(trouble, ": ")
+	if reason == CodeImagePullBackOff.String() { // the two alternate
+		reason = CodeErrImagePull.String()
+	}
+	return failure.Cause{Reason: reason, Message: message}
+}
+
+// CauseOfPod returns the cause that a pod shows on its own host, whose status is s. It has no reason if nothing has gone wrong with the pod.
+func CauseOfPod(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time) failure.Cause {
+	c := failure.Cause{Reason: p.Status.Reason, Message: p.Status.Message} // an eviction
+	if c.Reason == "" {
+		c = containerCause(ds, s, p, now)
+	}
+	c.Pod = p.Name
+	return c
+}
+
+func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time) (c failure.Cause) {
+	var last *corev1.ContainerStateTerminated
+	var unready failure.Cause
+	for _, status := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		running, waiting := status.State.Running, status.State.Waiting
+		exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
+		switch {
+		case waiting != nil && isCreationError(waiting.Reason) && (exit == nil || exit.Reason != CodeStartError.String()):
+			c = CauseOfTrouble(waiting.Reason + ": " + waiting.Message)
+			c.Container = status.Name
+			return c
+		case status.Ready && running == nil: // an init container that has completed
+			continue
+		case !status.Ready && running != nil && unready.Reason == "":
+			unready = failure.Cause{Reason: failure.NotReady, Container: status.Name, Message: p.Status.Message}
+			if now.Sub(running.StartedAt.Time) >= progressDeadline(ds)/2 {
+				continue // an earlier exit does not explain that
+			}
+		}
+		if exit != nil && (last == nil || exit.FinishedAt.After(last.FinishedAt.Time)) {
+			last, c = exit, exitCause(status.Name, exit)
+		}
+	}
+	if last == nil {
+		return unready
+	}
+	return c
+}
+
+// isCreationError reports whether the reason of a waiting container is an error that is not the container's own exit.
+func isCreationError(reason string) bool {
+	code, known := codeOf(reason)
+	return known && code.isError() && code != CodeCrashLoopBackOff
+}
+
+// exitCause omits the termination message, which may be a part of the log.
+func exitCause(container string, exit *corev1.ContainerStateTerminated) failure.Cause {
+	c := failure.Cause{Reason: exit.Reason, Container: container}
+	switch code, _ := codeOf(exit.Reason); code {
+	case CodeStartError:
+		c.Message = exit.Message
+		return c
+	case CodeError, CodeCompleted, CodeOther:
+		c.Reason = failure.Exited
+	}
+	c.SetExit(exit.ExitCode)
+	return c
+}

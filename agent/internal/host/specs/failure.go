@@ -1,0 +1,124 @@
+package specs
+
+import (
+	"cmp"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/wavecheck"
+)
+
+// This file decides for how long users see a stored failure.
+
+// Inquiry is a door's request to a failed host for the cause.
+type Inquiry struct {
+	Failure failure.Failure // with the host's answer, once it has arrived
+	Running bool
+}
+
+// LoadFailures reads the stored failures of a DaemonSet. It ignores those of a deleted DaemonSet with the same name.
+func (m *Manager) LoadFailures(name types.NamespacedName, d *Entry) (err error) {
+	d.Failures = nil
+	o, stored := m.Store.Get(objects.FailuresKey(name))
+	ds, _ := m.Store.Get(objects.WorkloadKey(name))
+	if stored && !objects.ImagesAreOlder(o.Version, ds.Birth) {
+		d.Failures, err = objects.ReadFailures(o)
+	}
+	return err
+}
+
+// ApplyFailures publishes a DaemonSet again after its stored failures have changed.
+func (m *Manager) ApplyFailures(name types.NamespacedName) error {
+	d, ok := m.Entries[name]
+	if !ok || d.Object == nil {
+		return nil // they are loaded with the DaemonSet
+	}
+	err := m.LoadFailures(name, d)
+	m.PublishRevisions(d)
+	m.PublishDaemonSet(d)
+	return err
+}
+
+// publishFailure adds the failure to the DaemonSet that clients see, and to its history. Both depend on the DaemonSet's status.
+func (m *Manager) publishFailure(d *Entry, shown *appsv1.DaemonSet) {
+	f := d.Failure()
+	if standing := f != nil; standing != d.failureShown {
+		d.failureShown = standing
+		m.PublishRevisions(d)
+		d.MarkDirty() // a retry may have passed
+	}
+	if f == nil {
+		return
+	}
+	message := f.String()
+	if f.State == failure.Retrying {
+		message += ". It was applied again, and no canary has passed yet"
+	}
+	shown.Status.Conditions = append(shown.Status.Conditions, appsv1.DaemonSetCondition{
+		Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: f.State, Message: message, LastTransitionTime: metav1.NewTime(f.At).Rfc3339Copy(),
+	})
+}
+
+// Failure returns the failure that has been neither corrected nor accepted; nil if there is none.
+func (d *Entry) Failure() *failure.Failure {
+	f, found := d.Failures.Of(cmp.Or(d.Object.Annotations[revisionmeta.AnnotationFailed], CurrentRevision(d.Revisions)))
+	switch {
+	case !found:
+		return nil
+	case revisionmeta.HasFailed(d.Object):
+		f.State = failure.RolledBack
+	case d.isRetry() && !d.HasRetryPassed():
+		f.State = failure.Retrying
+	case !d.isRetry() && d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, wavecheck.ReasonFailed):
+		f.State = failure.Halted
+	default:
+		return nil
+	}
+	return &f
+}
+
+// isRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
+func (d *Entry) isRetry() bool {
+	f, found := d.Failures.Of(CurrentRevision(d.Revisions))
+	if !found {
+		return false
+	}
+	current := d.Revisions[len(d.Revisions)-1]
+	return f.Revision < current.Revision && !revisionmeta.WasAvailable(current)
+}
+
+// HasRetryPassed reports whether the first wave of a retry has ended, or the whole update. A door then removes the failure.
+func (d *Entry) HasRetryPassed() bool {
+	observed := d.Object.Status.ObservedGeneration >= d.Object.Generation // otherwise the status and the stage may be of the rollback
+	passed := d.Common.Stage.Number > 1 || d.hasReason(daemonset.ConditionProgressing, "RolloutComplete")
+	return observed && passed && d.isRetry()
+}
+
+func (d *Entry) hasReason(kind appsv1.DaemonSetConditionType, reasons ...string) bool {
+	return slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool {
+		return c.Type == kind && slices.Contains(reasons, c.Reason)
+	})
+}
+
+// describeFailed returns why a revision has failed; "" if it has not, or has recovered.
+func (d *Entry) describeFailed(r *appsv1.ControllerRevision) string {
+	hash := daemonset.RevisionHash(r)
+	f, failed := d.Failures.Of(hash)
+	if hash == CurrentRevision(d.Revisions) {
+		failed = failed && !revisionmeta.HasFailed(d.Object) && d.Failure() != nil
+	} else {
+		failed = failed && revisionmeta.IsFailedRevision(d.Object, r)
+	}
+	if !failed {
+		return ""
+	}
+	return f.String()
+}

@@ -1,0 +1,152 @@
+package rollout
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/runtime"
+)
+
+// This file has what only a failed host knows: the details of the cause, and the end of the pod's log.
+
+// PathCause is where a door asks a host why a revision has failed on it.
+const PathCause route.Pattern = cluster.PeerPath + "cause/{namespace}/{name}/{revision}"
+
+// The end of a log has at most keptLines lines and keptBytes bytes. readBytes limits what is read for it.
+const (
+	keptLines = 20
+	keptBytes = 4 << 10
+	readBytes = 1 << 20
+)
+
+// ServeCause serves PathCause. The response has no log.
+func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
+	if caller, err := m.Fleet.CallerOf(r); err != nil || !m.Fleet.IsDoor(caller) {
+		http.Error(w, "only doors may ask for the cause of a failure", http.StatusForbidden)
+		return
+	}
+	revision, err := strconv.ParseInt(r.PathValue("revision"), 10, 64)
+	if err != nil {
+		http.Error(w, "the revision must be a number", http.StatusBadRequest)
+		return
+	}
+	e, err := m.Evidence(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}, revision)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(e.Cause) // the caller reports a failure
+}
+
+// Evidence returns what this host knows about the revision with a number; zero if it knows nothing. It is safe for concurrent use.
+func (m *Manager) Evidence(ctx context.Context, name types.NamespacedName, revision int64) (state.Evidence, error) {
+	var e state.Evidence
+	err := m.Do(ctx, func() error {
+		if d, ok := m.specs.Entries[name]; ok && d.Object != nil {
+			e = m.evidenceOf(ctx, name, d, revision)
+		}
+		return nil
+	})
+	if err != nil {
+		return state.Evidence{}, err // the loop may still write e
+	}
+	return e, nil
+}
+
+// evidenceOf prefers a pod that shows a cause to the saved evidence, and the saved evidence to a pod that has not failed, such as the
+// successor of an evicted pod.
+func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *specs.Entry, revision int64) state.Evidence {
+	saved, err := m.State.LoadEvidence(name.String())
+	if err != nil {
+		m.Log.Warn("cannot read the saved cause of a failed update", "daemonset", name, "error", err)
+	}
+	for _, h := range m.localPods.Pods.ByUID.Of(name) {
+		if numberOf(d, hashOf(h)) != revision || h.Stop != nil && saved.Revision == revision {
+			continue // picket's own signal is no cause
+		}
+		p := h.APIPod()
+		if cause := daemonset.CauseOfPod(d.Object, d.OwnStatus, p, m.Now()); cause.Reason != "" || saved.Revision != revision {
+			return state.Evidence{Revision: revision, Cause: cause, Log: m.readLogEnd(ctx, p, cause)}
+		}
+	}
+	if saved.Revision == revision {
+		return saved
+	}
+	for _, w := range m.localPods.Observed(name, d).Warm {
+		if w.Trouble != "" && numberOf(d, w.Revision) == revision {
+			return state.Evidence{Revision: revision, Cause: daemonset.CauseOfTrouble(w.Trouble)}
+		}
+	}
+	return state.Evidence{}
+}
+
+// keepEvidence saves the evidence of a pod that is about to be deleted, if it was evicted or its revision was rolled back.
+func (m *Manager) keepEvidence(ctx context.Context, name types.NamespacedName, d *specs.Entry, uid types.UID) {
+	h, ok := m.localPods.Pods.ByUID[uid]
+	if !ok || d.Object == nil || d.Job != nil || !m.storesFailures() {
+		return
+	}
+	if h.Evicted == nil && d.Object.Annotations[revisionmeta.AnnotationFailed] != hashOf(h) {
+		return
+	}
+	if err := m.State.SaveEvidence(name.String(), m.evidenceOf(ctx, name, d, numberOf(d, hashOf(h)))); err != nil {
+		m.Log.Warn("cannot save the log of a failed pod", "daemonset", name, "pod", h.Pod.Name, "error", err)
+	}
+}
+
+func hashOf(h *pods.Pod) string { return h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] }
+
+// numberOf returns the number of a revision; -1 if it is not in the history.
+func numberOf(d *specs.Entry, hash string) int64 {
+	r, err := specs.RevisionNamed(d.Revisions, hash)
+	if err != nil {
+		return -1
+	}
+	return r.Revision
+}
+
+// readLogEnd returns the end of the log of the container in the cause, or else of the first container; "" if it has none.
+func (m *Manager) readLogEnd(ctx context.Context, p *corev1.Pod, cause failure.Cause) string {
+	container, statuses := cmp.Or(cause.Container, p.Spec.Containers[0].Name), pods.ContainerStatuses(p)
+	i := slices.IndexFunc(statuses, func(s corev1.ContainerStatus) bool { return s.Name == container })
+	if i < 0 {
+		return ""
+	}
+	status := &statuses[i]
+	id := status.ContainerID
+	if exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated); exit != nil && cause.ExitCode != nil {
+		id = exit.ContainerID
+	}
+	attempt, ok := pod.Attempt(p, status, id)
+	if !ok {
+		return ""
+	}
+	var text bytes.Buffer
+	path := pod.LogPath(m.localPods.Pods.Config.PodLogs, p, container, attempt)
+	err := runtime.ReadLog(ctx, path, runtime.LogOptions{TailLines: keptLines, LimitBytes: readBytes}, &text)
+	if err != nil && !errors.Is(err, runtime.ErrNotFound) {
+		m.Log.Warn("cannot read the log of a failed pod", "pod", p.Name, "error", err)
+	}
+	return strings.ToValidUTF8(string(text.Bytes()[max(0, text.Len()-keptBytes):]), "\uFFFD")
+}

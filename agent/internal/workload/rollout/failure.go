@@ -1,0 +1,155 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/failure"
+)
+
+// This file is the doors' part in storing why an update has failed. evidence.go is the part of the failed host.
+
+const (
+	// inquiryTimeout limits how long a rollback waits for the failed host. The cause is then taken from the host's status.
+	inquiryTimeout = 2 * time.Second
+	maxCauseBytes  = 64 << 10
+)
+
+// recordFailure stores why the current revision has failed, if it has and this host is a door. It returns false while it waits for the
+// failed host, because a rollback would remove the pod.
+func (m *Manager) recordFailure(ctx context.Context, name types.NamespacedName, d *specs.Entry, rollsBack bool) (done bool) {
+	if !m.storesFailures() || m.CheckWritable(core.AnyKey) != nil {
+		return true
+	}
+	if d.HasRetryPassed() {
+		m.storeFailures(name, d, d.Failures.Without(specs.CurrentRevision(d.Revisions)))
+	}
+	if !rollsBack && !hasStuckHost(d) {
+		return true
+	}
+	f, isNew := m.newFailure(d, rollsBack)
+	if !isNew {
+		return true
+	}
+	if asked := d.Inquiry.Failure; asked.Revision != f.Revision || asked.Host != f.Host {
+		m.inquire(ctx, name, d, f)
+	}
+	if d.Inquiry.Running {
+		return false
+	}
+	f.Cause = d.Inquiry.Failure.Cause
+	if m.storeFailures(name, d, d.Failures.With(f)) {
+		d.Inquiry = specs.Inquiry{}
+	}
+	return true
+}
+
+func (m *Manager) storesFailures() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
+
+func hasStuckHost(d *specs.Entry) bool {
+	for _, peer := range d.Peers.ByHost {
+		if peer.Status.Stuck {
+			return true
+		}
+	}
+	return d.OwnStatus.Stuck
+}
+
+// newFailure returns the failure that the statuses show. isNew is false if there is none, or if it is stored. An attempt can fail more
+// than once: its pod may recover, or a Secret may change.
+func (m *Manager) newFailure(d *specs.Entry, rollsBack bool) (f failure.Failure, isNew bool) {
+	s, found := daemonset.FirstFailed(d.Object, m.progress.StatusesOf(d))
+	if !found || !s.Stuck && !rollsBack {
+		return f, false
+	}
+	f = ofCurrentRevision(d, failure.Failure{At: m.Now(), Host: s.Node, Cause: daemonset.CauseOfStatus(d.Object, s).Printable()})
+	dated := s.Stuck && !s.Terminating
+	if dated {
+		f.At = s.Since
+	}
+	f.At = f.At.UTC().Truncate(time.Second) // as in the statuses of other hosts
+	stored, _ := d.Failures.Of(f.RevisionHash)
+	return f, stored.Revision < f.Revision || dated && f.At.After(stored.At)
+}
+
+func ofCurrentRevision(d *specs.Entry, f failure.Failure) failure.Failure {
+	current := d.Revisions[len(d.Revisions)-1]
+	f.Revision, f.RevisionHash = current.Revision, daemonset.RevisionHash(current)
+	return f
+}
+
+// inquire asks the failed host for the cause, outside the loop. A status has no room for the text of an error.
+func (m *Manager) inquire(ctx context.Context, name types.NamespacedName, d *specs.Entry, f failure.Failure) {
+	d.Inquiry = specs.Inquiry{Failure: f, Running: true}
+	go func() {
+		cause, err := m.requestCause(ctx, name, f)
+		if err != nil {
+			m.Log.Warn("cannot get the details of a failed update from its host", "daemonset", name, "host", f.Host, "error", err)
+		}
+		_ = m.Do(ctx, func() error { // fails only when the agent stops
+			if q := &d.Inquiry; q.Failure.Revision == f.Revision && q.Failure.Host == f.Host {
+				q.Running = false
+				if err == nil && cause.Reason != "" {
+					q.Failure.Cause = cause.Printable()
+				}
+				d.MarkDirty()
+			}
+			return nil
+		})
+	}()
+}
+
+func (m *Manager) requestCause(ctx context.Context, name types.NamespacedName, f failure.Failure) (cause failure.Cause, err error) {
+	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
+	defer cancel()
+	if f.Host == m.Node.Name {
+		e, err := m.Evidence(ctx, name, f.Revision)
+		return e.Cause, err
+	}
+	path := PathCause.Path(name.Namespace, name.Name, strconv.FormatInt(f.Revision, 10))
+	err = m.Fleet.Call(ctx, f.Host, fleet.Request{Method: http.MethodGet, Path: path, Into: &cause, MaxBytes: maxCauseBytes})
+	return cause, err
+}
+
+// storeFailures replaces the stored failures, and reports whether it did. Otherwise it schedules another plan.
+func (m *Manager) storeFailures(name types.NamespacedName, d *specs.Entry, list objects.Failures) bool {
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return false
+	}
+	if err := m.commitWithFailures(name, d, list); err != nil {
+		m.ReportFailure("CauseNotStored", fmt.Errorf("cannot store why the update of DaemonSet %s has failed: %w", name, err))
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return false
+	}
+	return true
+}
+
+// commitFailedCheck stores a failed stage together with the values of the last round, which only this door knows.
+func (m *Manager) commitFailedCheck(name types.NamespacedName, d *specs.Entry, stage cluster.Write) error {
+	if !m.storesFailures() {
+		return m.Commit([]cluster.Write{stage})
+	}
+	return m.commitWithFailures(name, d, d.Failures.With(ofCurrentRevision(d, failure.OfCheck(d.Check.Round))), stage)
+}
+
+func (m *Manager) commitWithFailures(name types.NamespacedName, d *specs.Entry, list objects.Failures, others ...cluster.Write) error {
+	stored, _ := m.Store.Get(objects.FailuresKey(name))
+	w, err := list.Write(name, uint64(d.Object.Generation), stored.Version)
+	if err != nil {
+		return err
+	}
+	return m.Commit(append([]cluster.Write{w}, others...))
+}
