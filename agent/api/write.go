@@ -259,7 +259,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		}
 		c.liftsWindow = liftsWindow(before, after)
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
-			overrideWarnings(o.cache, before, after))
+			overrideWarnings(o.cache, before, after), canaryWarnings(o.cache, before, change))
 		if isNoOpUpdate(before, after) {
 			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)

@@ -209,7 +209,7 @@ func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 	if onlyConfig(b.statuses, cannot) {
 		if last := len(b.history) - 1; last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
 			return "; only Secrets changed, so fix them and apply them again. Secrets are never rolled back, and reach mounted files at once: " +
-				"for configuration in a Secret, use a new name for each content", ""
+				"for configuration in a Secret, use a new name for each content (with Helm, also helm.sh/resource-policy: keep)", ""
 		}
 		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
 	}

@@ -77,7 +77,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ref, ds, t.nodes))
 					r.addWaves(i, ds, t)
 					r.addGates(ctx, i, ds, t)
-					if err := r.addOverrideWarnings(ctx, i, ref, ds, t); err != nil {
+					if err := r.addApplyWarnings(ctx, i, ref, ds, t); err != nil {
 						return err
 					}
 				}

@@ -8,14 +8,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/nocanary"
 	"github.com/picketd/picket/internal/overridecheck"
 )
 
-// addOverrideWarnings adds the warnings about overrides that applying the workload would print. It needs a fleet, because the single host
-// of --node-labels leaves all other overrides unused.
-func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ref manifest.Ref, ds *appsv1.DaemonSet, t *checkTarget) error {
+// addApplyWarnings adds the warnings that applying the workload would print: about overrides, and about changes without a canary. It needs
+// a fleet, because the single host of --node-labels leaves all other overrides unused.
+func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manifest.Ref, ds *appsv1.DaemonSet, t *checkTarget) error {
 	if t.client == nil {
 		return nil
 	}
@@ -30,13 +30,27 @@ func (r *checkReport) addOverrideWarnings(ctx context.Context, file int, ref man
 	for _, w := range overridecheck.Warnings(before, after, nodes) {
 		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Field: w.Field, Message: w.Text})
 	}
+	if before == nil {
+		return nil
+	}
+	list, err := t.client.AppsV1().ControllerRevisions(ds.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(before.Spec.Selector)})
+	if err != nil {
+		return err
+	}
+	revisions := make([]*appsv1.ControllerRevision, len(list.Items))
+	for i := range list.Items {
+		revisions[i] = &list.Items[i]
+	}
+	for _, message := range nocanary.OfUpdate(before, after, revisions, nodes) {
+		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Message: message})
+	}
 	return nil
 }
 
-// previewApply returns the fleet's DaemonSet and the result of applying ds to it. Only waves need this comparison, so before is nil without
-// them, for a new DaemonSet, and for a Job.
+// previewApply returns the fleet's DaemonSet and the result of applying ds to it. Only waves and rollbacks need this comparison, so before
+// is nil without them, for a new DaemonSet, and for a Job.
 func (t *checkTarget) previewApply(ctx context.Context, ref manifest.Ref, ds *appsv1.DaemonSet) (before, after *appsv1.DaemonSet, err error) {
-	if ref.Kind == manifest.KindJob || daemonset.WavesOf(ds) == nil {
+	if ref.Kind == manifest.KindJob || !nocanary.IsProtected(ds) {
 		return nil, ds, nil
 	}
 	before, err = t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})

@@ -1,0 +1,42 @@
+package api
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/nocanary"
+)
+
+// canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.
+func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings []string) {
+	if ds, ok := change.object.(*appsv1.DaemonSet); ok && !change.undo && nocanary.IsProtected(ds) {
+		var revisions []*appsv1.ControllerRevision
+		for _, r := range cache.List(appsv1.Resource("controllerrevisions"), ds.Namespace, nil, nil) {
+			revisions = append(revisions, r.(*appsv1.ControllerRevision))
+		}
+		return nocanary.OfUpdate(before.(*appsv1.DaemonSet), ds, revisions, cachedNodes(cache))
+	}
+	if apiequality.Semantic.DeepEqual(configData(before), configData(change.object)) {
+		return nil
+	}
+	config := manifest.RefOf(change.object.(manifest.Object))
+	for _, ds := range cache.List(appsv1.Resource("daemonsets"), config.Namespace, nil, nil) {
+		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config); warning != "" {
+			warnings = append(warnings, "daemonset/"+ds.GetName()+": "+warning)
+		}
+	}
+	return warnings
+}
+
+// configData returns the data of a ConfigMap or Secret; nil for other kinds.
+func configData(obj Object) []any {
+	switch o := obj.(type) {
+	case *corev1.ConfigMap:
+		return []any{o.Data, o.BinaryData}
+	case *corev1.Secret:
+		return []any{o.Data}
+	}
+	return nil
+}
