@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -110,8 +111,10 @@ func TestCausesOfFailures(t *testing.T) {
 		state, want            string
 	}{
 		"pull error": {
-			lateRollback, "", func(f *lateFleet) {
-				f.canary.fake.SetFail("image busybox:2", errors.New("no such tag\nin the registry"))
+			lateRollback + lateSoak, "", func(f *lateFleet) {
+				for _, h := range f.hosts {
+					h.fake.SetFail("image busybox:2", errors.New("no such tag\nin the registry"))
+				}
 			},
 			failure.RolledBack, "no such tag in the registry",
 		},
@@ -120,21 +123,21 @@ func TestCausesOfFailures(t *testing.T) {
 			failure.RolledBack, `CreateContainerConfigError: configmap "absent" not found`,
 		},
 		"readiness": {
-			lateHalt, "", func(f *lateFleet) { f.canary.probesExitWith(1) },
+			lateHalt + lateSoak, "", func(f *lateFleet) { f.canary.probesExitWith(1) },
 			failure.Halted, "on host-02: the pod was not ready: readiness probe failed: container web",
 		},
 		"eviction": {
-			lateRollback, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *lateFleet) { f.canary.fake.SetLayer("web-0", 2<<20) },
+			lateRollback + lateSoak, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *lateFleet) { f.canary.fake.SetLayer("web-0", 2<<20) },
 			failure.RolledBack, "on host-02: the pod was evicted: Pod ephemeral local storage usage exceeds",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLateFleet(t, func(_ *testing.T, f *lateFleet) {
 				tt.prepare(f)
-				f.door.apply(strings.Replace(lateWeb("busybox:2", "1", tt.annotations+lateSoak), "image:", tt.container+"image:", 1))
+				f.door.apply(strings.Replace(lateWeb("busybox:2", "1", tt.annotations), "image:", tt.container+"image:", 1))
 				f.expectFailure(tt.state, tt.want)
 				f.canary.probesExitWith(0)
-				f.door.apply(lateWeb("busybox:3", "1", tt.annotations+lateSoak))
+				f.door.apply(lateWeb("busybox:3", "1", tt.annotations))
 				f.within(10*time.Second, "a correction ends the failure", f.reportsNoFailure)
 			})
 		})
@@ -154,7 +157,7 @@ func TestCauseWithoutAnAnswerFromTheHost(t *testing.T) {
 		f.completes("busybox:1")
 		f.door.apply(lateWeb("busybox:2", "1", lateRollback+lateSoak))
 		f.crashCanary(78, f.wants("busybox:1"))
-		f.expectFailure(failure.RolledBack, "revision 2 failed on host-02: a container exited")
+		f.expectFailure(failure.RolledBack, "revision 2 failed on host-02: a container exited with code 78")
 	})
 }
 
@@ -197,5 +200,65 @@ func TestRetryDoesNotHideTheFailure(t *testing.T) {
 		if left := f.door.entries()[web].Failures; len(left) > 0 {
 			t.Errorf("the failure is still stored: %v", left)
 		}
+	})
+}
+
+func TestOutlookOfAFailingCanary(t *testing.T) {
+	outlook := func(h *fleetHost) (found report.Problem) {
+		for _, p := range h.fleetStatus().Problems {
+			if p.Reason == string(failure.ConditionAtRisk) {
+				found = p
+			}
+		}
+		return found
+	}
+	const annotations = "picket.io/on-failure: Rollback" + lateSoak
+	t.Run("announces the rollback", func(t *testing.T) {
+		withLateFleet(t, func(t *testing.T, f *lateFleet) {
+			f.canary.probesExitWith(1)
+			f.door.apply(lateWeb("busybox:2", "1", annotations+`, picket.io/progress-deadline: "90"`))
+			f.during(20*time.Second, "a slow start is no trouble", func() bool { return outlook(f.door).Message == "" })
+			f.until(20*time.Second, "all hosts say what happens next", func() bool {
+				return f.everywhere(func(h *fleetHost) bool { return strings.Contains(outlook(h).Message, "rolls back to revision 1") })
+			})
+			announced, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(outlook(f.door).Message))
+			f.must(err)
+			f.until(2*time.Minute, "the rollback", f.wants("busybox:1"))
+			if late := time.Since(announced); late < 0 || late > 10*time.Second {
+				t.Errorf("the rollback comes %s after the announced time", late)
+			}
+		})
+	})
+	t.Run("keeps the age of the problem", func(t *testing.T) {
+		withLateFleet(t, func(t *testing.T, f *lateFleet) {
+			began := time.Now()
+			f.door.apply(lateWeb("busybox:2", "1", annotations))
+			f.crashCanary(78, func() bool { return time.Since(began) > 100*time.Second })
+			time.Sleep(2 * time.Second)
+			problems := f.door.fleetStatus().Problems
+			for _, p := range problems {
+				if p.Since == nil || p.Since.Sub(began) > 10*time.Second {
+					t.Errorf("%s has lasted since %v, want %v", p.Reason, p.Since, began)
+				}
+			}
+			if len(problems) != 2 || !strings.Contains(outlook(f.door).Message, "exit code 78") {
+				t.Errorf("the problems are %+v", problems)
+			}
+		})
+	})
+	t.Run("names a crash during the soak time", func(t *testing.T) {
+		longtest.SkipIfShort(t)
+		withLateFleet(t, func(t *testing.T, f *lateFleet) {
+			f.door.apply(lateWeb("busybox:2", "1", annotations))
+			time.Sleep(time.Minute)
+			f.canary.fake.Exit(f.canary.running()[0].ID, 3)
+			time.Sleep(time.Minute)
+			if got := outlook(f.door).Message; !strings.Contains(got, "exit code 3") || !strings.Contains(got, "more than 5 disruptions (1 so far)") {
+				t.Errorf("the outlook is %q", got)
+			}
+			time.Sleep(10 * time.Minute)
+			f.completes("busybox:2")
+			f.until(10*time.Second, "nothing is wrong", func() bool { return f.door.fleetStatus().OK })
+		})
 	})
 }

@@ -197,6 +197,10 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
 	}
+	troubled := h.State == HostNotReady || h.State == HostFailed || h.Reason == ReasonUnstable
+	if troubled && !w.Trial.Since.IsZero() {
+		h.Since = &metav1.Time{Time: w.Trial.Since} // a restart does not begin the problem again
+	}
 	return h
 }
 

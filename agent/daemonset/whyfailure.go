@@ -8,8 +8,10 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/trial"
 )
 
 // This file derives the cause of a failed update.
@@ -40,15 +42,19 @@ func CauseOfStatus(ds *appsv1.DaemonSet, s Status) failure.Cause {
 	if s.HasPod && s.Updated {
 		c.Pod = PodName(ds.Name, s.PodUID)
 	}
-	switch s.Code {
-	case CodeAside:
+	switch last := s.Trial.Cause; {
+	case s.Code == CodeAside:
 		c.Reason = CauseOfTrouble(s.Detail).Reason
-	case CodeCrashLoopBackOff, CodeError, CodeCompleted:
+	case s.Code.isCreationError():
+		c.Reason = CauseOfTrouble(s.Code.String()).Reason
+	case last.Reason == trial.Evicted:
+		c.Reason = failure.Evicted
+	case last.Reason == trial.Exited:
 		c.Reason = failure.Exited
-	default:
-		if s.Code.isContainerReason() && s.Code.isError() {
-			c.Reason = CauseOfTrouble(s.Code.String()).Reason
-		}
+		c.SetExit(int32(last.ExitCode))
+	case last.Reason == trial.OOMKilled:
+		c.Reason = CodeOOMKilled.String()
+		c.SetExit(int32(last.ExitCode))
 	}
 	return c
 }
@@ -78,8 +84,9 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 	for _, status := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		running, waiting := status.State.Running, status.State.Waiting
 		exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
+		code, _ := codeOf(ptr.Deref(waiting, corev1.ContainerStateWaiting{}).Reason)
 		switch {
-		case waiting != nil && isCreationError(waiting.Reason) && (exit == nil || exit.Reason != CodeStartError.String()):
+		case code.isCreationError() && (exit == nil || exit.Reason != CodeStartError.String()):
 			c = CauseOfTrouble(waiting.Reason + ": " + waiting.Message)
 			c.Container = status.Name
 			return c
@@ -95,17 +102,18 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 			last, c = exit, exitCause(status.Name, exit)
 		}
 	}
+	if s.Trial.Cause.Reason == trial.NotReady {
+		unready.Reason = failure.NotReady // the pod may be ready again
+		return unready
+	}
 	if last == nil {
 		return unready
 	}
 	return c
 }
 
-// isCreationError reports whether the reason of a waiting container is an error that is not the container's own exit.
-func isCreationError(reason string) bool {
-	code, known := codeOf(reason)
-	return known && code.isError() && code != CodeCrashLoopBackOff
-}
+// isCreationError reports whether the code is an error of a waiting container that is not the container's own exit.
+func (c Code) isCreationError() bool { return c > CodeCrashLoopBackOff && c < CodeCompleted }
 
 // exitCause omits the termination message, which may be a part of the log.
 func exitCause(container string, exit *corev1.ContainerStateTerminated) failure.Cause {

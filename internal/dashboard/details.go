@@ -121,6 +121,8 @@ type daemonSetPage struct {
 	Groups []group        `json:"groups"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
 	Overrides map[string]string `json:"overrides,omitempty"`
+	// Outlook is what happens next while a new pod is in trouble.
+	Outlook string `json:"outlook,omitempty"`
 	// Failure has the cause of a failed update and the end of its log, as picket why prints them.
 	Failure   string          `json:"failure,omitempty"`
 	Paused    bool            `json:"paused"`
@@ -171,7 +173,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	}
 	report.DiagnoseHosts(podReader(u), page.Why)
 	page.describeHosts()
-	page.Paused = daemonset.Paused(ds)
+	page.Paused, page.Outlook = daemonset.Paused(ds), report.ConditionOf(ds, failure.ConditionAtRisk).Message
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
 		page.Failure = failed.Message + report.DescribeFailureLog(ctx, page.Why, u.api.getText)
 	}

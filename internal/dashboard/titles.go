@@ -34,6 +34,7 @@ var daemonSetTitles = map[string]string{
 	daemonset.ReasonUnstable:                          "Pod is unstable",
 	daemonset.RolloutBlocked:                          "Rollout is blocked",
 	revisionmeta.ReasonRolledBack:                     "Update was rolled back",
+	string(failure.ConditionAtRisk):                   "Update may fail",
 	failure.Retrying:                                  "Failed update is retried",
 	revisionmeta.ConditionOutdated:                    "Configuration is outdated",
 	daemonset.ImagesFallback:                          "Image tag lookup failed",

@@ -37,6 +37,15 @@ const (
 	CheckFailed = "CheckFailed"
 )
 
+// ReasonTroubled is the reason of ConditionAtRisk.
+const ReasonTroubled = "PodInTrouble"
+
+// Outlook is the content of ConditionAtRisk; zero if no new pod is in trouble.
+type Outlook struct {
+	Since   time.Time // when the trouble began
+	Message string
+}
+
 // Failure is one failed attempt to roll out a revision.
 type Failure struct {
 	// State is not stored, because it follows from the DaemonSet.
@@ -91,8 +100,6 @@ func (c Cause) String() string {
 	switch {
 	case c.ExitCode != nil:
 		text = c.describeExit()
-	case c.Reason == Exited:
-		text = "a container exited"
 	case c.Reason == Evicted:
 		text = "the pod was evicted"
 	case c.Reason == NotReady:

@@ -62,6 +62,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
 	}
+	s.addOutlook(ds)
 	s.addFailure(ds)
 	if p, outdated := OutdatedConfig(ds); outdated {
 		s.add(p)

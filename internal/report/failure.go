@@ -28,6 +28,16 @@ func (s *Status) addFailure(ds *appsv1.DaemonSet) {
 	}
 }
 
+// addOutlook adds what happens next while a new pod is in trouble.
+func (s *Status) addOutlook(ds *appsv1.DaemonSet) {
+	if c := ConditionOf(ds, failure.ConditionAtRisk); c.Message != "" {
+		s.add(Problem{
+			DaemonSet: ds.Namespace + "/" + ds.Name, Reason: string(failure.ConditionAtRisk), Message: c.Message,
+			Since: timeOrNil(c.LastTransitionTime), Command: whyCommand(ds),
+		})
+	}
+}
+
 // failureLogTimeout limits the wait for the failed host, which may not respond.
 const failureLogTimeout = 5 * time.Second
 

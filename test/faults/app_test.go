@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -21,6 +22,7 @@ type app struct {
 const (
 	idle        = "sleep 1d & wait"
 	untilBroken = "until [ -e /flags/broken ]; do sleep 1; done; "
+	neverReady  = "readinessProbe: {exec: {command: [test, -e, /none]}}"
 	// listPods needs installClient.
 	listPods = "while sleep 2; do PICKET_KUBECONFIG=/flags/kubeconfig /flags/picket get --raw /api/v1/pods >/dev/null; done"
 )
@@ -56,6 +58,11 @@ var (
 	// restartApp ends the back-off, which may be longer than the time that a recovery may take.
 	restartApp = picket("rollout", "restart", "ds/app")
 )
+
+// closeWindow gives the app a maintenance window that opens in three days.
+func closeWindow(f *fleet) {
+	picket("annotate", "ds/app", "picket.io/window="+time.Now().UTC().Add(72*time.Hour).Format("Monday")+" 00:00-24:00 UTC")(f)
+}
 
 // installClient gives the app the program /flags/picket, and a kubeconfig with its token.
 func installClient(f *fleet) {

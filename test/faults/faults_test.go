@@ -351,7 +351,22 @@ var faults = []fault{
 		prepare: steps(app{}.run, picket("annotate", "ds/app", "picket.io/on-failure=Rollback", "picket.io/progress-deadline=10")),
 		inject:  steps(app{script: "exit 3"}.apply, picket("wait", "ds/app", "--for=condition=Stalled", "--timeout=2m")),
 		repair:  followAdvice,
-		want:    alarm{host: `default/app`, cause: `revision 2 failed and was rolled back`, command: `^picket annotate ds/app picket.io/update-failed-`},
+		want:    alarm{host: `default/app`, cause: `revision 2 failed and was rolled back.*exited with code 3`, command: `^picket annotate ds/app picket.io/update-failed-`},
+	},
+	{
+		name:    "update at risk",
+		prepare: steps(app{}.run, picket("annotate", "ds/app", "picket.io/on-failure=Rollback")),
+		inject:  app{script: "exit 3", container: neverReady}.apply,
+		repair:  app{}.apply,
+		want:    alarm{host: `default/app`, cause: `exit code 3.*fails at 2.*rolls back to revision 1`, command: `^picket why ds/app`},
+	},
+	{
+		name:    "failed update applied again while the window is closed",
+		prepare: steps(app{}.run, picket("annotate", "ds/app", "picket.io/on-failure=Rollback", "picket.io/progress-deadline=10")),
+		inject: steps(app{script: "exit 3"}.apply, picket("wait", "ds/app", "--for=condition=Stalled", "--timeout=2m"),
+			picket("wait", "ds/app", "--for=condition=Available", "--timeout=2m"), closeWindow, app{script: "exit 3"}.apply),
+		repair: app{}.apply,
+		want:   alarm{host: `default/app`, cause: `revision 2 failed on host-0\d.*code 3.*applied again`, command: `^picket why ds/app`},
 	},
 	{
 		name: "change of a ConfigMap undone", layout: onDoor,

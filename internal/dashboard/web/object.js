@@ -138,7 +138,7 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, failure, paused, revisions, events: happened }) => {
+  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, outlook, failure, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
@@ -150,6 +150,7 @@ export function daemonSetView(main, namespace, name) {
         act("restart", "Restart"), revisions.length > 1 && act("undo", "Undo"),
       ], [namespace]),
       r.command && command(r.command),
+      outlook && h("p", {}, h("strong", {}, "At risk: "), outlook),
       failure && h("section", {}, h("h2", {}, "Cause of the failure"), h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": "Cause of the failure" }, failure)),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
       why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, `Window: ${why.window.message}`),

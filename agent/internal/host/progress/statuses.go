@@ -99,7 +99,13 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	}
 	status, at := daemonset.SumWith(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
-	if doubts := d.DoubtsOf(statuses); doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
+	doubts := d.DoubtsOf(statuses)
+	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
+	doubts.Outlook = outlook
+	if !recheck.IsZero() {
+		d.WakeUpBy(recheck)
+	}
+	if doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
 		d.Object.Status, d.Doubts = status, doubts
 		m.specs.PublishDaemonSet(d)
 	}

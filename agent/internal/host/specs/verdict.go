@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/window"
 )
@@ -26,6 +27,8 @@ type Doubts struct {
 	Failing int32
 	// ConfigUnobserved is set while a reachable host has not acted on a change of a Secret or ConfigMap that creates no generation.
 	ConfigUnobserved bool
+	// Outlook is set while a new pod is in trouble, but has not failed yet.
+	Outlook failure.Outlook
 }
 
 // DoubtsOf returns the Doubts about the notable statuses.
@@ -57,6 +60,12 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 	}
 	if s.UpdatedNumberScheduled == s.DesiredNumberScheduled {
 		s.UpdatedNumberScheduled = max(0, s.UpdatedNumberScheduled-d.Doubts.Failing)
+	}
+	if o := d.Doubts.Outlook; o.Message != "" && s.ObservedGeneration >= shown.Generation {
+		s.Conditions = append(s.Conditions, appsv1.DaemonSetCondition{
+			Type: failure.ConditionAtRisk, Status: corev1.ConditionTrue, Reason: failure.ReasonTroubled, Message: o.Message,
+			LastTransitionTime: metav1.NewTime(o.Since).Rfc3339Copy(),
+		})
 	}
 	if failed {
 		s.UpdatedNumberScheduled = 0

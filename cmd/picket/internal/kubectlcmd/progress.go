@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/window"
 )
@@ -25,20 +26,20 @@ import (
 // kubectlViewer is kubectl's original StatusViewerFn.
 var kubectlViewer = polymorphichelpers.StatusViewerFn
 
-// AddRolloutProgress makes rollout status exit if a rollout is stalled, as it does for a Deployment. In a terminal it also prints the
-// progress of each host on stderr. kubectl's own lines on stdout are unchanged, but not repeated.
+// AddRolloutProgress makes rollout status exit if a rollout is stalled, as it does for a Deployment. On stderr it prints what happens
+// next while a new pod is in trouble and, in a terminal, the progress of each host.
+// kubectl's own lines on stdout are unchanged, but not repeated.
 func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer) {
 	polymorphichelpers.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
 		viewer, err := kubectlViewer(mapping)
 		if err != nil || mapping.GroupVersionKind.Kind != "DaemonSet" {
 			return viewer, err
 		}
-		v := &progressViewer{StatusViewer: viewer}
+		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut)}
 		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return cli.FetchDiagnosedWhy(context.Background(), f, name)
 			}
-			v.out = cli.Escaping(errOut)
 		}
 		return v, nil
 	}
@@ -47,7 +48,7 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 // progressViewer implements rollout status, which calls it whenever the DaemonSet has changed.
 type progressViewer struct {
 	polymorphichelpers.StatusViewer
-	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: no progress is printed
+	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: the progress of hosts is not printed
 	out      io.Writer
 
 	changed chan struct{} // signals that the DaemonSet has changed
@@ -56,6 +57,7 @@ type progressViewer struct {
 
 	heldMessage  string // the last status, if the rollout waits for a promotion or its window
 	lastText     string
+	lastOutlook  string
 	lastObserved appsv1.DaemonSet
 }
 
@@ -69,6 +71,11 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 		if held := heldMessage(&ds); held != "" && err == nil {
 			v.heldMessage, text, done = held, held, true
 		}
+	}
+	outlook := report.ConditionOf(&ds, failure.ConditionAtRisk).Message
+	if outlook != "" && outlook != v.lastOutlook {
+		v.lastOutlook = outlook
+		fmt.Fprintf(v.out, "Warning: daemon set %q: %s\n", ds.Name, outlook)
 	}
 	v.lastObserved = ds
 	if v.fetchWhy != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// printWhyNotes prints why an update has failed, and whether the DaemonSet runs earlier contents of its ConfigMaps.
+// printWhyNotes prints when an update will fail or why it has failed, and whether the DaemonSet runs earlier contents of its ConfigMaps.
 func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, out io.Writer) error {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
@@ -27,6 +27,9 @@ func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, o
 		return nil
 	} else if err != nil {
 		return err
+	}
+	if c := report.ConditionOf(ds, failure.ConditionAtRisk); c.Message != "" {
+		fmt.Fprintf(out, "\nAt risk: %s\n", c.Message)
 	}
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
 		fmt.Fprintf(out, "\nCause: %s%s\n", failed.Message, cli.DescribeFailureLog(ctx, f, why))

@@ -1,0 +1,99 @@
+//go:build realhost
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// parsingDaemon exits if its configuration is bad.
+const parsingDaemon = `apiVersion: v1
+kind: ConfigMap
+metadata: {name: web}
+data: {conf: CONF}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: web
+  annotations:
+    picket.io/waves: kubernetes.io/hostname=host-03
+    picket.io/wave-soak: 10m
+    picket.io/on-failure: Rollback
+    picket.io/restart-on-config: "true"
+    picket.io/max-restarts: "2"
+    picket.io/window: DAY 00:00-24:00 UTC
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
+      volumes: [{name: conf, configMap: {name: web}}]
+      containers:
+      - name: main
+        image: IMAGE
+        volumeMounts: [{name: conf, mountPath: /conf}]
+        command: [sh, -c, 'grep good /conf/conf || { echo "cannot parse /conf/conf"; exit 78; }; exec sleep 1d']
+`
+
+// The canary is a plain host. The window is closed, so each attempt begins only when the test lifts it.
+func TestRealCauseOfAFailure(t *testing.T) {
+	t.Parallel()
+	f := newRealFleet(t, 3, 0, lab.Options{NoDoor: func(i int) bool { return i == 2 }})
+	door, other := f.Hosts[0], f.Hosts[1]
+	f.pushVersion("parser:1", "")
+	day := time.Now().UTC().Add(72 * time.Hour).Format("Monday")
+	manifest := func(image, conf string) string {
+		return strings.NewReplacer("IMAGE", image, "CONF", conf, "DAY", day).Replace(parsingDaemon)
+	}
+	expectFailure := func(pattern string, h *lab.Host, stdin string, args ...string) {
+		t.Helper()
+		out, err := f.Try(h, stdin, args...)
+		if err == nil {
+			t.Errorf("picket %v succeeds", args)
+		}
+		f.matches(fmt.Sprint(out, err), pattern)
+	}
+	awaitRestored := func() {
+		f.Until("the canary runs the restored revision", func() bool {
+			out, _ := f.Try(door, "", "why", "ds/web")
+			return strings.Contains(out, "3 of 3 pods run the restored revision")
+		})
+	}
+	f.Run(door, manifest("parser:1", "good"), "apply", "-f", "-", "--wait")
+
+	const crash = "revision 2 failed on host-03: container main exited with code 78"
+	f.Run(door, manifest("parser:1", "bad"), "apply", "-f", "-", "--wait")
+	f.Run(door, "", "rollout", "resume", "ds/web", "--ignore-window")
+	f.Until("the canary is in trouble", func() bool {
+		out, _ := f.Try(door, "", "status")
+		return strings.Contains(out, "exit code 78") && strings.Contains(out, "rolls back to revision 1")
+	})
+	expectFailure(`(?s)rolls back to revision 1.*`+crash, door, "", "rollout", "status", "ds/web")
+	awaitRestored()
+	f.Must(door.Restart(t.Context()))
+	for _, h := range []*lab.Host{door, other} {
+		f.Until("why shows the cause and the log", func() bool {
+			out, _ := f.Try(h, "", "why", "ds/web")
+			return strings.Contains(out, "Cause: "+crash+"\nLast lines of the log on host-03:\n  | cannot parse /conf/conf\n")
+		})
+		f.matches(f.Run(h, "", "rollout", "history", "ds/web"), crash)
+		expectFailure(crash, h, "", "status")
+	}
+
+	expectFailure(`(?s)`+crash+`.*window opens.*cannot parse /conf/conf`, door, manifest("parser:1", "bad"), "apply", "-f", "-", "--wait")
+	expectFailure(crash+`\. It was applied again`, door, "", "status")
+
+	f.Run(door, manifest("praser:1", "good"), "apply", "-f", "-")
+	f.Run(door, "", "annotate", "ds/web", "picket.io/window-", "picket.io/progress-deadline=5")
+	awaitRestored()
+	f.Must(door.Restart(t.Context()))
+	f.matches(f.Run(door, "", "why", "ds/web"), `Cause: revision \d+ failed on host-03: ErrImagePull: .*praser`)
+}
