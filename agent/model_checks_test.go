@@ -273,10 +273,5 @@ func (m *modelRun) failf(format string, args ...any) {
 			m.logf("at the end, %s runs %v", h.name, p.view)
 		}
 	}
-	if m.door().end != nil && m.stored("DaemonSet/web") != nil {
-		why, _ := m.door().backend().Why(m.t.Context(), web)
-		m.logf("why: %s", m.encode(why))
-		m.logf("status: %s", m.encode(m.door().fleetStatus().Problems))
-	}
-	m.t.Fatalf(format, args...)
+	m.modelFleet.failf(format, args...)
 }

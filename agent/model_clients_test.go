@@ -3,9 +3,6 @@ package agent
 import (
 	"bytes"
 	"compress/gzip"
-	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -21,14 +18,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/strategicpatch"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
-	cmdutil "k8s.io/kubectl/pkg/cmd/util"
-	"k8s.io/kubectl/pkg/polymorphichelpers"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/prune"
@@ -39,50 +30,7 @@ var modelManagers = map[axisValue]string{
 	viaClientSide: "kubectl-client-side-apply", viaServerSide: "kubectl", viaHelm3: "helm", viaHelm4: "helm", viaSet: "kubectl-set",
 }
 
-// connect creates an admin's client for the door's API handler.
-func (m *modelRun) connect() {
-	h := m.door()
-	h.loop.Cache.Observe(objects.ResourceDaemonSets, func(types.NamespacedName, api.Object) { m.wake() })
-	b := h.backend()
-	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: modelBackend{b, m}, NodeName: h.name, Levels: b})
-	m.must(err)
-	admin := &x509.Certificate{Subject: pkix.Name{CommonName: "ana", Organization: []string{"picket:admins"}}, NotAfter: time.Now().AddDate(1, 0, 0)}
-	transport := server.Inside(&http.Request{TLS: &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{admin}}}})
-	m.client, err = kubernetes.NewForConfig(&rest.Config{Host: "http://picket", Transport: transport, QPS: -1, UserAgent: "kubectl", WarningHandler: rest.NoWarnings{}})
-	m.must(err)
-}
-
 func modelResource(id string) schema.GroupResource { return objects.Resources[path.Dir(id)] }
-
-// stored returns the object "Kind/name" as the door serves it; nil if it does not exist.
-func (m *modelRun) stored(id string) api.Object {
-	o, _ := m.door().loop.Cache.Get(modelResource(id), "default", path.Base(id))
-	return o
-}
-
-func (m *modelRun) encode(value any) []byte {
-	text, err := json.Marshal(value)
-	m.must(err)
-	return text
-}
-
-// send makes a request that must succeed.
-func (m *modelRun) send(client axisValue, method, id string, contentType types.PatchType, body []byte) {
-	resource, prefix := modelResource(id), "/api/v1"
-	if resource.Group != "" {
-		prefix = "/apis/" + resource.Group + "/v1"
-	}
-	r := m.client.CoreV1().RESTClient().Verb(method).AbsPath(prefix).Namespace("default").Resource(resource.Resource)
-	if method != http.MethodPost {
-		r.Name(path.Base(id))
-	}
-	if body != nil {
-		r.Param("fieldManager", modelManagers[client]).SetHeader("Content-Type", string(contentType)).Body(body)
-	}
-	if err := r.Do(m.t.Context()).Error(); err != nil {
-		m.failf("Repairable: %s cannot %s %s: %v\n%s", client, method, id, err, body)
-	}
-}
 
 // write sends the manifests as a client does. gap is the time before the last request, which in a change is for the DaemonSet.
 func (m *modelRun) write(client axisValue, a modelApp, gap time.Duration) {
@@ -178,11 +126,7 @@ func (m *modelRun) patchOf(client axisValue, id string, live api.Object, doc jso
 	case slices.Contains(m.deployed.uses(), id):
 		original = m.encode(m.document(m.deployed, id, client))
 	}
-	meta, err := strategicpatch.NewPatchMetaFromStruct(live)
-	m.must(err)
-	patch, err := strategicpatch.CreateThreeWayMergePatch(original, modified, m.encode(live), meta, true)
-	m.must(err)
-	return patch
+	return m.threeWayPatch(live, original, modified)
 }
 
 // withContent returns a copy of an object with the data or the pod of a manifest.
@@ -242,10 +186,6 @@ func (m *modelRun) dropOtherManagers(id string) {
 	m.patchMetadata(id, jsonMap{"managedFields": own})
 }
 
-func (m *modelRun) patchMetadata(id string, metadata jsonMap) {
-	m.send(viaSet, http.MethodPatch, id, types.MergePatchType, m.encode(jsonMap{"metadata": metadata}))
-}
-
 func (m *modelRun) setPaused(paused bool) {
 	m.logf("paused: %t", paused)
 	var value any
@@ -253,24 +193,4 @@ func (m *modelRun) setPaused(paused bool) {
 		value = "true"
 	}
 	m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/paused": value}})
-}
-
-func (m *modelRun) newestRevision() string {
-	all := core.ListCached[*appsv1.ControllerRevision](m.door().loop.Env, objects.ResourceRevisions)
-	return slices.MaxFunc(all, func(a, b *appsv1.ControllerRevision) int { return int(a.Revision - b.Revision) }).Name
-}
-
-// undo runs kubectl's `rollout undo`, with --to-revision unless the revision's name is empty.
-func (m *modelRun) undo(revision string) {
-	var number int64
-	if revision != "" {
-		r, err := m.client.AppsV1().ControllerRevisions("default").Get(m.t.Context(), revision, metav1.GetOptions{})
-		m.must(err)
-		number = r.Revision
-	}
-	rollbacker, err := polymorphichelpers.RollbackerFor(schema.GroupKind{Group: "apps", Kind: "DaemonSet"}, m.client)
-	m.must(err)
-	result, err := rollbacker.Rollback(m.door().daemonSet("web"), nil, number, cmdutil.DryRunNone)
-	m.must(err)
-	m.logf("undo --to-revision=%d: %s", number, result)
 }

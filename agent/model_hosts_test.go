@@ -107,7 +107,7 @@ func (m *modelRun) delayStatuses(h *modelHost, next http.Handler) http.Handler {
 func (m *modelRun) startAgent(h *modelHost) {
 	h.boot()
 	if h == m.door() {
-		m.connect()
+		m.connect(modelBackend{h.backend(), m})
 	}
 	m.scan(h)
 }
@@ -217,13 +217,6 @@ func (m *modelRun) crashTime(h *modelHost, p *modelProcess) time.Time {
 		return slices.MaxFunc([]time.Time{soon, h.brokenAt[key]}, time.Time.Compare)
 	}
 	return time.Time{}
-}
-
-func (m *modelRun) wake() {
-	select {
-	case m.woken <- struct{}{}:
-	default:
-	}
 }
 
 // advance waits until a container starts or exits or the DaemonSet changes, but at most for limit. It then checks the invariants,

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -10,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"k8s.io/client-go/kubernetes"
-
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -19,13 +16,10 @@ import (
 
 // modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf, joining and silent.
 type modelRun struct {
-	*testFleet
+	*modelFleet
 	modelSequence
 	modelExpectation
 	machines []*modelHost
-	registry runtimetest.Tags
-	woken    chan struct{}
-	began    time.Time
 	joining  atomic.Pointer[string] // the name of the host, during a slow join
 
 	prometheus string   // its URL
@@ -33,7 +27,6 @@ type modelRun struct {
 
 	beforeGood *modelVersion // the good version of the previous step
 
-	client   kubernetes.Interface
 	owner    axisValue
 	deployed modelApp // Helm's last successful release
 	shared   bool     // several clients have written the objects, so prune may keep them
@@ -48,7 +41,7 @@ type modelRun struct {
 
 // runSequence returns the values that each step has executed.
 func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
-	m := &modelRun{testFleet: f, modelSequence: q, woken: make(chan struct{}, 1), began: time.Now(), owner: q.installer, written: map[string]bool{}}
+	m := &modelRun{modelFleet: newModelFleet(f), modelSequence: q, owner: q.installer, written: map[string]bool{}}
 	m.logf("%+v", q)
 	m.prometheus = f.servePrometheus(func(host string) string {
 		if silent, _ := m.silent.Load(host); silent == true {
@@ -76,17 +69,6 @@ func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
 }
 
 func (m *modelRun) record(values ...axisValue) { m.executed = append(m.executed, values...) }
-
-func (m *modelRun) logf(format string, args ...any) {
-	fmt.Fprintf(m.t.Output(), "%8.3f %s\n", time.Since(m.began).Seconds(), fmt.Sprintf(format, args...))
-}
-
-func (m *modelRun) must(err error) {
-	if err != nil {
-		m.t.Helper()
-		m.t.Fatal(err)
-	}
-}
 
 func (m *modelRun) runStep(n int) {
 	step, good := m.steps[n], m.good

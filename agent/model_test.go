@@ -24,6 +24,7 @@ const soakSequences = 5000
 //	model_axes_test.go     draws a sequence from a seed
 //	model_app_test.go      the user's manifests, and what their containers must see
 //	model_steps_test.go    what the user does
+//	model_fleet_test.go    the user's connection to the fleet
 //	model_clients_test.go  the requests of kubectl and Helm, and manifest files
 //	model_hosts_test.go    the hosts, and the daemon in their containers
 //	model_checks_test.go   invariants 1, 2, 4 and 5
@@ -34,7 +35,7 @@ func TestChangeModel(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("subPath and Secret volumes need root")
 	}
-	seeds, selected := modelSeeds(t)
+	seeds, selected := modelSeeds(t, sampleSeeds)
 	missing, completed := allValuePairs(), 0
 	var mu sync.Mutex
 	simtest.ParallelHosts(t)
@@ -64,11 +65,11 @@ func TestChangeModel(t *testing.T) {
 }
 
 // modelSeeds returns the seeds to run, and whether PICKET_SEED has selected them.
-func modelSeeds(t *testing.T) (seeds []uint64, selected bool) {
+func modelSeeds(t *testing.T, sample func() []uint64) (seeds []uint64, selected bool) {
 	list := os.Getenv("PICKET_SEED")
 	if selected = list != ""; !selected {
 		if os.Getenv("PICKET_SOAK") == "" {
-			return sampleSeeds(), false
+			return sample(), false
 		}
 		list = fmt.Sprint("1-", soakSequences)
 	}
