@@ -147,7 +147,7 @@ func validateWaveAnnotations(annotations map[string]string, path *field.Path) (e
 	for _, key := range sortedKeys(waveAnnotations) {
 		if value, given := annotations[key]; given {
 			if err := waveAnnotations[key](value); err != nil {
-				errs = append(errs, field.Invalid(path.Key(key), value, err.Error()))
+				errs = append(errs, field.Invalid(path.Key(key), value, typo.ExplainPasted(value, err).Error()))
 			}
 		}
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/typo"
 	"github.com/picketd/picket/internal/window"
 )
 
@@ -132,7 +133,7 @@ func (c *rebootCommand) prepare(f cmdutil.Factory, cmd *cobra.Command, args []st
 	_, badWindow := window.Parse(c.window)
 	switch {
 	case badWindow != nil && cmd.Flags().Changed("window"):
-		return cmdutil.UsageErrorf(cmd, "--window %q: %v", c.window, badWindow)
+		return cmdutil.UsageErrorf(cmd, "--window %q: %v", c.window, typo.ExplainPasted(c.window, badWindow))
 	case badSettle != nil:
 		return cmdutil.UsageErrorf(cmd, "--settle %v", badSettle)
 	case cmd.Flags().Changed("before") && c.before == "", cmd.Flags().Changed("after") && c.after == "": // an unset variable in a script
