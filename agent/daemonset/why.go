@@ -98,6 +98,8 @@ type WhyHost struct {
 	// Message is why the host is not available or not up to date. Reason is the host's code for that, such as CrashLoopBackOff.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
+	// Disruptions counts the disruptions of the current revision's pod to which picket.io/max-restarts applies.
+	Disruptions int `json:"disruptions,omitempty"`
 	// Override is the number of the override in the revision of the host's pod, or of the override that a new pod would get; 0 for none.
 	// OverrideNodes is its selector. OverrideName is its name, or its selector if it has no name.
 	Override      int    `json:"override,omitempty"`
@@ -193,6 +195,7 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Since = &metav1.Time{Time: since}
 	}
 	h.Reason, h.Message = b.hostReason(w)
+	h.Disruptions = int(w.Trial.Disruptions)
 	if w.isUnstable() && !w.Code.isError() { // a container's error is more specific
 		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness

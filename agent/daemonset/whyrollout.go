@@ -136,6 +136,9 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		return wave + b.notRolledBack() + hint, command
 	case len(b.updatingHosts()) > 0:
 	case reason == wavecheck.ReasonNotPassed:
+		if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
+			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
+		}
 		return wave, promoteCommand(b.ds) + "  # ends the wave without its check"
 	case reason == BlockedByLostHost:
 		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
