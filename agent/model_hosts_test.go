@@ -72,7 +72,7 @@ func (m *modelRun) addHost(door bool) {
 		p.silent = p.failure == failsAtOnce && m.policy.has(policyCheck) && c.Name != taskName
 		h.started.Store(c.ID, p)
 		if c.Name != "sidecar" {
-			m.silent.Store(h.name, p.silent)
+			m.samples.report(h.name, map[bool]string{false: "1", true: "0"}[p.silent])
 		}
 		m.wake()
 	})

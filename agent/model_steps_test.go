@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
-// modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf, joining and silent.
+// modelRun executes a sequence. Only the test's goroutine uses it, except for wake, logf, joining and samples.
 type modelRun struct {
 	*modelFleet
 	modelSequence
@@ -22,8 +21,8 @@ type modelRun struct {
 	machines []*modelHost
 	joining  atomic.Pointer[string] // the name of the host, during a slow join
 
-	prometheus string   // its URL
-	silent     sync.Map // by host, whether its last daemon fails silently
+	prometheus string // its URL
+	samples    sampleLog
 
 	beforeGood *modelVersion // the good version of the previous step
 
@@ -43,12 +42,7 @@ type modelRun struct {
 func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
 	m := &modelRun{modelFleet: newModelFleet(f), modelSequence: q, owner: q.installer, written: map[string]bool{}}
 	m.logf("%+v", q)
-	m.prometheus = f.servePrometheus(func(host string) string {
-		if silent, _ := m.silent.Load(host); silent == true {
-			return "0"
-		}
-		return "1"
-	})
+	m.prometheus = f.servePrometheus(&m.samples)
 	for _, door := range []bool{true, q.twoDoors, false} {
 		m.addHost(door)
 	}

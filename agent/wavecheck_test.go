@@ -3,9 +3,10 @@ package agent
 import (
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/workload/promql/promqltest"
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/wavecheck"
@@ -23,23 +25,61 @@ import (
 
 const checkQuery = `healthy{node="$(NODE)"}`
 
-// servePrometheus answers checkQuery in virtual time, and returns its URL. value returns a host's sample, "" for none, or an HTTP status.
-// TestRealWaveCheck in test/e2e uses a real Prometheus.
-func (f *testFleet) servePrometheus(value func(host string) string) string {
-	machine, node := f.net.Host("prometheus"), regexp.MustCompile(`node="(.*)"`)
+// sampleLog has what each host has reported over time: a number, "" for a series that has ended, "silent" for no new samples, or the
+// fault "503" or "partial". It is safe for concurrent use.
+type sampleLog struct {
+	queries atomic.Int32
+
+	mu      sync.Mutex
+	reports []sampleReport // oldest first
+}
+
+type sampleReport struct {
+	since       time.Time
+	host, value string
+}
+
+func (l *sampleLog) report(host, value string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reports = append(l.reports, sampleReport{time.Now(), host, value})
+}
+
+func (l *sampleLog) reportAt(host string, at time.Time) sampleReport {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range slices.Backward(l.reports) {
+		if r.host == host && !r.since.After(at) {
+			return r
+		}
+	}
+	return sampleReport{}
+}
+
+func (l *sampleLog) last(host string, at time.Time) (promqltest.Sample, bool) {
+	r := l.reportAt(host, at)
+	if r.value == "silent" {
+		return l.last(host, r.since.Add(-time.Millisecond))
+	}
+	value, err := strconv.ParseFloat(r.value, 64)
+	return promqltest.Sample{At: at, Value: value}, err == nil
+}
+
+func (l *sampleLog) fault(host string) promqltest.Fault {
+	l.queries.Add(1)
+	value := l.reportAt(host, time.Now()).value
+	if value == "503" {
+		return promqltest.Fault{Status: http.StatusServiceUnavailable}
+	}
+	return promqltest.Fault{Partial: value == "partial", Hint: true}
+}
+
+// servePrometheus answers checkQuery in virtual time, and returns its URL. TestRealWaveCheck in test/e2e uses a real Prometheus.
+func (f *testFleet) servePrometheus(samples *sampleLog) string {
+	machine := f.net.Host("prometheus")
 	listener, err := machine.Listen(9090)
 	mustSucceed(f.t, err)
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		sample := value(node.FindStringSubmatch(r.FormValue("query"))[1])
-		if sample == "503" {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
-		}
-		if sample != "" {
-			sample = fmt.Sprintf(`{"metric": {}, "value": [1, %q]}`, sample)
-		}
-		fmt.Fprintf(w, `{"status": "success", "data": {"resultType": "vector", "result": [%s]}}`, sample)
-	})}
+	server := &http.Server{Handler: &promqltest.Server{Last: samples.last, Fault: samples.fault}}
 	go func() { _ = server.Serve(listener) }()
 	f.t.Cleanup(func() { _ = server.Close() })
 	return fmt.Sprintf("http://%s:9090", machine.Addr())
@@ -49,8 +89,13 @@ func (f *testFleet) servePrometheus(value func(host string) string) string {
 type checkedFleet struct {
 	*jobFleet
 	door, canary *fleetHost
-	samples      atomic.Pointer[[2]string] // of the canary, and of the other hosts
-	queries      atomic.Int32
+	samples      sampleLog
+}
+
+func (f *checkedFleet) report(canary, others string) {
+	f.samples.report("host-01", others)
+	f.samples.report("host-02", others)
+	f.samples.report("host-03", canary)
 }
 
 func withChecks(t *testing.T, test func(t *testing.T, f *checkedFleet)) {
@@ -58,12 +103,7 @@ func withChecks(t *testing.T, test func(t *testing.T, f *checkedFleet)) {
 	withJobs(t, 2, 1, func(t *testing.T, jobs *jobFleet) {
 		f := &checkedFleet{jobFleet: jobs, door: jobs.hosts[0], canary: jobs.hosts[2]}
 		f.report("1", "1")
-		url := f.servePrometheus(func(host string) string {
-			if f.queries.Add(1); host == "host-03" {
-				return f.samples.Load()[0]
-			}
-			return f.samples.Load()[1]
-		})
+		url := f.servePrometheus(&f.samples)
 		for _, h := range f.hosts[:2] {
 			h.cfg.Prometheus.URL = url
 			h.kill()
@@ -73,8 +113,6 @@ func withChecks(t *testing.T, test func(t *testing.T, f *checkedFleet)) {
 		test(t, f)
 	})
 }
-
-func (f *checkedFleet) report(canary, others string) { f.samples.Store(&[2]string{canary, others}) }
 
 func webChecked(image, soak, more string) string {
 	return webUpdating(image, "1", fmt.Sprintf(`picket.io/waves: "kubernetes.io/hostname=host-03", picket.io/wave-soak: %s, %s: '%s', %s`,
@@ -117,10 +155,63 @@ func TestFailedCheckRollsBack(t *testing.T) {
 		if took, _ := f.rollsOut(30*time.Second, "busybox:3", 1); took < 20*time.Second {
 			t.Errorf("the update took %s, which is less than the soak time", took)
 		}
-		queries := f.queries.Load()
-		if time.Sleep(2 * time.Minute); f.queries.Load() != queries {
+		queries := f.samples.queries.Load()
+		if time.Sleep(2 * time.Minute); f.samples.queries.Load() != queries {
 			t.Error("doors query Prometheus outside an update")
 		}
+	})
+}
+
+// The canary fails for 40 s of every minute. One door is restarted every minute, and the other door has no Prometheus.
+func TestFlappingCheckRollsBack(t *testing.T) {
+	longtest.SkipIfShort(t)
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		f.hosts[1].cfg.Prometheus.URL = ""
+		f.hosts[1].kill()
+		f.hosts[1].boot()
+		f.within(time.Minute, "all are ready", f.allReady)
+		before := f.containerIDs()[:2]
+		f.update("busybox:2", "2m", rollsBack+`, picket.io/max-restarts: "2"`)
+		for range 5 {
+			f.report("0", "1")
+			time.Sleep(40 * time.Second)
+			f.report("1", "1")
+			time.Sleep(20 * time.Second)
+			f.door.kill()
+			f.door.boot()
+		}
+		f.rollsOut(time.Minute, "busybox:1", 1)
+		if !slices.Equal(f.containerIDs()[:2], before) {
+			t.Error("the revision has left the canary")
+		}
+	})
+}
+
+func TestShortFailureOnlyDelaysTheWave(t *testing.T) {
+	longtest.SkipIfShort(t)
+	withChecks(t, func(_ *testing.T, f *checkedFleet) {
+		f.update("busybox:2", "4m", rollsBack)
+		time.Sleep(3 * time.Minute)
+		f.report("0", "1")
+		time.Sleep(50 * time.Second)
+		f.report("1", "1")
+		f.expectStay(90*time.Second, wavecheck.ReasonNotPassed, "has failed recently on host-03")
+		f.rollsOut(90*time.Second, "busybox:2", 1)
+	})
+}
+
+func TestOldSamplesDoNotPass(t *testing.T) {
+	longtest.SkipIfShort(t)
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		f.report("silent", "1")
+		f.door.apply(strings.Replace(webChecked("busybox:2", "10s", rollsBack), checkQuery, checkQuery+" or vector(1)", 1))
+		f.expectStay(2*time.Minute, wavecheck.ReasonNotPassed, "has only samples from before the pod started")
+		f.expectStay(4*time.Minute, wavecheck.ReasonNotPassed, "the pod is silent")
+		if command := f.door.why().Rollout.Command; !strings.Contains(command, "rollout undo") || !strings.Contains(command, "rollout promote") {
+			t.Errorf("the command is %q", command)
+		}
+		f.report("1", "1")
+		f.rollsOut(time.Minute, "busybox:2", 1)
 	})
 }
 
@@ -132,6 +223,7 @@ func TestCheckWithoutAResult(t *testing.T) {
 		for _, tt := range [][3]string{
 			{"503", "503", "cannot query http://"},
 			{"", "1", "no result on host-03: no data"},
+			{"partial", "1", "the answer is partial: remote_read"},
 			{"NaN", "1", "the value is NaN"},
 			{"0", "0", "also on hosts that are not updated"},
 		} {
@@ -172,8 +264,7 @@ func TestCorrectedQueryEndsTheFailure(t *testing.T) {
 		f.report("0", "1")
 		f.update("busybox:2", "2s", "")
 		f.expectStay(2*time.Minute, wavecheck.ReasonFailed, "the check fails on host-03")
-		f.report("1", "1")
-		f.door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[wavecheck.Annotation] += " > bool 0" })
+		f.door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[wavecheck.Annotation] += " == bool 0" })
 		f.rollsOut(time.Minute, "busybox:2", 1)
 	})
 }

@@ -1,10 +1,8 @@
 package wavecheck
 
 import (
-	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -18,11 +16,11 @@ const (
 )
 
 const (
-	// Interval is the time between two rounds of queries, and MaxHosts how many hosts one round checks.
-	Interval = 30 * time.Second
+	// Interval is how often a door judges a wave, and the longest time between two rounds. EarlyInterval applies while Round.Early is set.
+	Interval      = 30 * time.Second
+	EarlyInterval = 5 * time.Second
+	// MaxHosts is how many hosts one round checks.
 	MaxHosts = 20
-	// MaxFailures is the number of consecutive failed rounds that fail a revision.
-	MaxFailures = 3
 	// failureShare: after the first wave, one in this many hosts has to fail.
 	failureShare = 10
 )
@@ -32,10 +30,11 @@ type Outcome string
 
 // These are the outcomes.
 const (
-	Passed  Outcome = "Passed"
-	Failed  Outcome = "Failed"
-	Unknown Outcome = "Unknown" // an error, NaN or no data
-	Outage  Outcome = "Outage"  // hosts that are not updated fail too; only a round has this outcome
+	Passed     Outcome = "Passed"
+	Failed     Outcome = "Failed"
+	Unknown    Outcome = "Unknown"    // an error, NaN, no data, or no samples of the pod itself
+	Recovering Outcome = "Recovering" // the query passes, but a round has failed within half the soak time
+	Outage     Outcome = "Outage"     // hosts that are not updated fail too; only a round has this outcome
 )
 
 // Result is the result of the query for one host.
@@ -47,6 +46,23 @@ type Result struct {
 	Message string `json:"message,omitempty"`
 	// Error is set if the query has failed, so that the host may have data.
 	Error bool `json:"error,omitempty"`
+	// Disruptions counts against picket.io/max-restarts. FailedRuns of them are runs of failed rounds; the host has counted the others.
+	Disruptions int `json:"disruptions,omitempty"`
+	FailedRuns  int `json:"failedRuns,omitempty"`
+	// Failing is set if the host has failed steadily or too often, and so counts against the revision.
+	Failing bool `json:"failing,omitempty"`
+}
+
+// DescribeDisruptions returns a text such as "3 disruptions, 2 from failed checks".
+func (r Result) DescribeDisruptions() string {
+	text := fmt.Sprintf("%d disruptions", r.Disruptions)
+	if r.Disruptions == 1 {
+		text = "1 disruption"
+	}
+	if r.FailedRuns > 0 {
+		text += fmt.Sprintf(", %d from failed checks", r.FailedRuns)
+	}
+	return text
 }
 
 // String returns a text such as "host-01: Failed, value 0".
@@ -54,6 +70,9 @@ func (r Result) String() string {
 	text := r.Host + ": " + string(r.Outcome)
 	if r.Value != "" {
 		text += ", value " + r.Value
+	}
+	if r.FailedRuns > 0 && !r.Failing { // the message of a failing host has the count
+		text += ", " + r.DescribeDisruptions()
 	}
 	if r.Message != "" {
 		text += " (" + r.Message + ")"
@@ -83,48 +102,29 @@ type Round struct {
 	Outcome Outcome   `json:"outcome"`
 	Message string    `json:"message"`
 	Hosts   []Result  `json:"hosts,omitempty"`
+	// Early is set while the pods are so new that the door expects their first result soon.
+	Early bool `json:"early,omitempty"`
+	// FailsRevision is set if enough hosts are failing.
+	FailsRevision bool `json:"-"`
 }
 
 // Summarize returns the round with these results. err is why Prometheus could not run the query at all.
 func Summarize(at time.Time, results []Result, err error) Round {
 	r := Round{At: at, Outcome: Unknown, Hosts: results}
-	switch failed, unknown := filter(results, Failed), filter(results, Unknown); {
+	failed, unknown, recovering := filter(results, Failed), filter(results, Unknown), filter(results, Recovering)
+	switch {
 	case err != nil:
 		r.Message = "the check has no result: " + err.Error()
 	case len(failed) > 0:
 		r.Outcome, r.Message = Failed, "the check fails on "+named(failed)
 	case len(unknown) > 0:
 		r.Message = "the check has no result on " + named(unknown) + ": " + unknown[0].Message
+	case len(recovering) > 0:
+		r.Outcome, r.Message = Recovering, "the check has failed recently on "+named(recovering)+": "+recovering[0].Message
 	case len(results) == 0:
 		r.Outcome, r.Message = Passed, "there is no pod to check"
 	default:
 		r.Outcome, r.Message = Passed, "the check passes on "+named(results)
-	}
-	return r
-}
-
-// Blames reports whether enough hosts fail for the round to count against the revision. settled reports whether a host has run its pod for
-// so long that the query cannot see the previous pod.
-func (r Round) Blames(firstWave bool, settled func(host string) bool) bool {
-	failures := 0
-	for _, h := range filter(r.Hosts, Failed) {
-		if settled(h.Host) {
-			failures++
-		}
-	}
-	return failures > 0 && (firstWave || failures*failureShare >= len(r.Hosts))
-}
-
-// Against compares a failed round with the results of hosts that are not updated. One failure among several hosts is no outage.
-func (r Round) Against(old []Result, err error) Round {
-	if i := slices.IndexFunc(old, func(h Result) bool { return h.Error }); i >= 0 {
-		err = errors.New(old[i].Message)
-	}
-	switch failed := filter(old, Failed); {
-	case err != nil:
-		r.Outcome, r.Message = Unknown, fmt.Sprintf("%s, but has no result on the hosts that are not updated: %v", r.Message, err)
-	case len(failed) > 0 && len(failed) >= min(len(old), 2) && len(failed)*failureShare >= len(old):
-		r.Outcome, r.Message = Outage, r.Message+", but also on hosts that are not updated ("+named(failed)+"), so the update may not be the cause"
 	}
 	return r
 }

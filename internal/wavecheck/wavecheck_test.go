@@ -1,12 +1,10 @@
 package wavecheck
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestValidate(t *testing.T) {
@@ -56,36 +54,33 @@ func TestResultOf(t *testing.T) {
 	}
 }
 
-func TestBlame(t *testing.T) {
-	hosts := func(failed, all int) (results []Result) {
-		for i := range all {
-			results = append(results, ResultOf(fmt.Sprint(i), []float64{float64(max(0, i-failed+1))}))
-		}
-		return results
-	}
-	settled := func(string) bool { return true }
-	one, two := Summarize(time.Time{}, hosts(1, 20), nil), Summarize(time.Time{}, hosts(2, 20), nil)
-	if !one.Blames(true, settled) || one.Blames(false, settled) || !two.Blames(false, settled) || one.Outcome != Failed {
-		t.Error("one host must be enough in the first wave, and a tenth later; no failure may pass")
-	}
-	if two.Blames(true, func(string) bool { return false }) {
-		t.Error("hosts count although the query may see their previous pods")
-	}
-	for _, tt := range []struct {
-		old  []Result
-		err  error
-		want Outcome
-	}{
-		{nil, nil, Failed},
-		{hosts(1, 3), nil, Failed},
-		{hosts(2, 20), nil, Outage},
-		{hosts(1, 1), nil, Outage},
-		{[]Result{ResultOf("a", nil)}, nil, Failed},
-		{nil, errors.New("refused"), Unknown},
-		{[]Result{{Outcome: Unknown, Error: true}}, nil, Unknown},
+func TestSelectors(t *testing.T) {
+	for query, want := range map[string]string{
+		`rate(errors{node="$(NODE)"}[2m]) <= bool 0.05 * rate(a:b {pod='$(POD)'} [1h] offset 1m)`: `[{errors{node="$(NODE)"} [2m]} {a:b{pod='$(POD)'} [1h]}]`,
+		`up{job="a"} and {__name__=~"a|b{1}",node="$(NODE)"} or on(x) group_left{n="$(NODE)"}`:    `[{{__name__=~"a|b{1}",node="$(NODE)"} []} {{n="$(NODE)"} []}]`,
+		`min_over_time((up{node="$(NODE)",a="}[5m]"} > limit)[30m:1m])`:                           `[{up{node="$(NODE)",a="}[5m]"} [30m]}]`,
+		"up # was down{node=\"$(NODE)\"}\n{node=\"$(NODE)\"}":                                     `[{up{node="$(NODE)"} []}]`,
+		`label_replace(vector(1), "node", "$(NODE)", "", "")`:                                     `[]`,
 	} {
-		if got := two.Against(tt.old, tt.err); got.Outcome != tt.want {
-			t.Errorf("against %v, %v: got %s, want %s", tt.old, tt.err, got.Outcome, tt.want)
+		if got := fmt.Sprint(Selectors(query)); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+}
+
+func TestMayCompareNaN(t *testing.T) {
+	for query, want := range map[string]bool{
+		`rate(e[2m]) / rate(r[2m]) < bool 0.05`:         true,
+		`1 - e/r >= bool 0.95`:                          true,
+		`histogram_quantile(0.9, rate(b[2m])) < bool 1`: true,
+		`e <= bool 0.05 * r`:                            false,
+		`e / (r > 0) < bool 0.05`:                       false,
+		`e / clamp_min(r, 1) < bool 0.05`:               false,
+		`bytes / 1024 < bool 5`:                         false,
+		`free{path="/var/log"} > bool 0 # e/r`:          false,
+	} {
+		if got := MayCompareNaN(query); got != want {
+			t.Errorf("%s: got %t", query, got)
 		}
 	}
 }

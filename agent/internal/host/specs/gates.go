@@ -63,14 +63,14 @@ func (d *Entry) FollowWindow(now time.Time) {
 	}
 }
 
-// WaveCheck is this host's state of the check of the open wave. It is not saved: a restarted door counts failures again.
+// WaveCheck is this host's state of the check of the open wave. It is not saved: a restarted door reads the rounds from Prometheus again.
 type WaveCheck struct {
-	Plan     objects.Plan
-	Stage    uint
-	Round    wavecheck.Round // the last one; zero if there was none
-	Failures int             // consecutive rounds that blame the revision
-	Soaked   time.Time       // since when only the check keeps the wave from ending; zero if that is not so
-	Running  bool
+	Plan    objects.Plan
+	Stage   uint
+	Pods    []wavecheck.Target // those that must pass
+	Round   wavecheck.Round    // the last one; zero if there was none, and without a time while the first one for Pods runs
+	Soaked  time.Time          // since when only the check keeps the wave from ending; zero if that is not so
+	Running bool
 }
 
 // CheckQuery returns the query that waves must pass, or "". An earlier release would end waves without it.
@@ -117,7 +117,7 @@ func (d *Entry) LastCheck() *wavecheck.Round {
 	switch c := d.Check; {
 	case d.CheckedWave() == 0:
 		return nil
-	case c.Plan == d.PlanOf() && c.Stage == d.Common.Stage.Number && !c.Round.At.IsZero():
+	case c.Plan == d.PlanOf() && c.Stage == d.Common.Stage.Number && c.Round.Outcome != "":
 		return &c.Round
 	}
 	return &wavecheck.Round{Outcome: wavecheck.Unknown, Message: "this host has no result of the check, which doors run on the updated hosts"}

@@ -6,8 +6,11 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
@@ -16,9 +19,6 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/wavecheck"
 )
-
-// holdGrace is how long the failures of a new pod do not count in a held wave. Prometheus returns samples of that age.
-const holdGrace = 5 * time.Minute
 
 // checkWave runs the check of the open wave, if this host is a door. next is the stage that the planner allows. It returns next if the
 // check allows that stage too, and otherwise 0.
@@ -36,22 +36,47 @@ func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *s
 	} else if c.Soaked.IsZero() {
 		c.Soaked = now
 	}
-	due := c.Round.At.Add(wavecheck.Interval)
-	confirms := next != 0 && c.Round.Outcome == wavecheck.Passed
 	switch {
 	case m.CheckWritable(core.AnyKey) != nil:
 		noteOverdue(d, now)
-	case stage.Failed, daemonset.Paused(d.Object), c.Running:
-	case c.Failures >= wavecheck.MaxFailures:
+	case stage.Failed, daemonset.Paused(d.Object):
+	case c.Round.FailsRevision:
 		m.failWave(name, d, now)
-	case confirms && !c.Round.At.Before(c.Soaked) && now.Before(due):
+	case m.followRounds(ctx, d, wave, now):
 		return next
+	}
+	return 0
+}
+
+// followRounds starts a round when one is due. It reports whether a round has passed that began after the wave could have ended.
+func (m *Manager) followRounds(ctx context.Context, d *specs.Entry, wave uint, now time.Time) (passed bool) {
+	c, w := &d.Check, m.checkedWave(d, wave)
+	var pods []wavecheck.Target
+	for _, p := range w.Pods() {
+		pods = append(pods, p.Target)
+	}
+	if !slices.Equal(pods, c.Pods) { // a promotion must not rely on a round for other pods
+		c.Pods, c.Round, d.StatusStale = pods, wavecheck.Round{}, true
+		if len(pods) > 0 {
+			c.Round = wavecheck.Round{Outcome: wavecheck.Unknown, Message: "the check is about to run for the new pods", Early: true}
+		}
+	}
+	due := c.Round.At.Add(wavecheck.Interval)
+	if c.Round.Early {
+		due = c.Round.At.Add(wavecheck.EarlyInterval)
+	}
+	soaked := !c.Soaked.IsZero()
+	confirms := soaked && c.Round.Outcome == wavecheck.Passed
+	switch {
+	case c.Running, len(pods) == 0 && !soaked: // the result, or a status, will cause the next plan
+	case confirms && !c.Round.At.Before(c.Soaked) && now.Before(due):
+		return true
 	case confirms, !now.Before(due):
-		m.startRound(ctx, d, wave, now)
+		m.startRound(ctx, d, w, now)
 	default:
 		d.WakeUpBy(due)
 	}
-	return 0
+	return false
 }
 
 // noteOverdue lets a host that runs no queries report a wave that the doors should have ended by now.
@@ -68,72 +93,89 @@ func noteOverdue(d *specs.Entry, now time.Time) {
 }
 
 // startRound queries Prometheus outside the loop.
-func (m *Manager) startRound(ctx context.Context, d *specs.Entry, wave uint, now time.Time) {
-	t := m.checkTargets(d, wave, now)
-	if len(t.replaced)+len(t.kept) == 0 && d.Check.Soaked.IsZero() {
-		return // a status will cause the next plan
-	}
+func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wave, now time.Time) {
 	d.Check.Running = true
 	began, query, prometheus := d.Check, d.CheckQuery(), m.Prometheus
+	fleetNow := m.FleetNow() // the times of the pods are those of other hosts
 	go func() {
-		results, err := prometheus.Run(ctx, query, slices.Concat(t.replaced, t.kept))
-		round := wavecheck.Summarize(now, results, err)
-		replaced := wavecheck.Round{Hosts: results[:min(len(results), len(t.replaced))]}
-		blames := replaced.Blames(wave == 1, func(host string) bool { return t.settled[host] })
-		if blames {
-			round = round.Against(prometheus.Run(ctx, query, t.old))
-		}
+		round := w.Judge(fleetNow, prometheus.Asker(ctx, query, fleetNow, w.Step()))
+		round.At = now
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
-			if c := &d.Check; c.Running && c.Plan == began.Plan && c.Stage == began.Stage {
-				if c.Running, c.Round, c.Failures = false, round, 0; blames && round.Outcome == wavecheck.Failed {
-					c.Failures = began.Failures + 1
-				}
-				d.MarkDirty()
+			c := &d.Check
+			if !c.Running || c.Plan != began.Plan || c.Stage != began.Stage {
+				return nil
 			}
+			c.Running = false
+			if round.FailsRevision || slices.Equal(c.Pods, began.Pods) {
+				c.Round = round
+			}
+			d.MarkDirty()
 			return nil
 		})
 	}()
 }
 
-// roundTargets are the pods that one round queries.
-type roundTargets struct {
-	replaced []wavecheck.Target
-	// kept are the wave's unchanged pods. They must pass, because they may have a change of an earlier revision that the later waves lack.
-	// Their failure says nothing against this revision.
-	kept    []wavecheck.Target
-	old     []wavecheck.Target // the update has not reached them
-	settled map[string]bool    // the hosts that are in the second half of their soak time
-}
-
-// checkTargets selects the pods for a round. Unreachable hosts are checked only if the update has replaced no other pod of the wave.
-func (m *Manager) checkTargets(d *specs.Entry, wave uint, now time.Time) roundTargets {
-	grace, revision := d.Waves[wave-1].Soak/2, specs.CurrentRevision(d.Revisions)
-	if d.Waves[wave-1].Hold {
-		grace = holdGrace
-	}
-	var unreachable []wavecheck.Target
-	t := roundTargets{settled: map[string]bool{}}
+// checkedWave selects the pods for a round. Unreachable hosts are checked only if the update has replaced no other pod of the wave.
+func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
+	w := wavecheck.Wave{First: wave == 1, Soak: d.Waves[wave-1].Soak, Hold: d.Waves[wave-1].Hold}
+	w.MaxRestarts, w.MaxRestartsSet = daemonset.MaxRestarts(d.Object)
+	revision := specs.CurrentRevision(d.Revisions)
+	var unreachable, old []wavecheck.Pod
 	for _, s := range m.progress.StatusesOf(d) {
-		list := &t.replaced
+		list := &w.Replaced
 		switch current := s.Updated && s.Revision == revision; {
 		case !s.Placed || !s.Available || current && m.progress.WaveOf(d, s.Node) != wave || (!current || s.Kept) && s.Silent != "":
 			continue
 		case !current:
-			list = &t.old
+			list = &old
 		case s.Kept:
-			list = &t.kept
+			list = &w.Kept
 		case s.Silent != "":
 			list = &unreachable
 		}
 		if len(*list) < wavecheck.MaxHosts {
-			*list = append(*list, wavecheck.Target{Host: s.Node, Namespace: d.Object.Namespace, Pod: daemonset.PodName(d.Object.Name, s.PodUID)})
-			t.settled[s.Node] = !now.Before(s.Since.Add(grace))
+			*list = append(*list, checkedPod(d.Object, s))
 		}
 	}
-	if len(t.replaced) == 0 {
-		t.replaced = unreachable
+	if len(w.Replaced) == 0 {
+		w.Replaced = unreachable
 	}
-	return t
+	for _, p := range old {
+		w.Old = append(w.Old, p.Target)
+	}
+	return w
+}
+
+// checkedPod returns the available pod of a status.
+func checkedPod(ds *appsv1.DaemonSet, s daemonset.Status) wavecheck.Pod {
+	p := wavecheck.Pod{
+		Target:      wavecheck.Target{Host: s.Node, Namespace: ds.Namespace, Pod: daemonset.PodName(ds.Name, s.PodUID)},
+		Began:       s.Created,
+		Started:     s.Created.Add(time.Second), // a status has whole seconds
+		Ready:       s.Since.Add(-time.Duration(ds.Spec.MinReadySeconds) * time.Second),
+		Available:   s.Since,
+		Disruptions: int(s.Trial.Disruptions),
+	}
+	if first := s.Trial.Since; !first.IsZero() && first.Before(p.Began) { // an earlier pod of this attempt was disrupted
+		p.Began = first
+	}
+	if s.LastRestart.After(p.Available) { // the pod stayed ready, but its soak time began again
+		p.Ready, p.Available = s.LastRestart, s.LastRestart
+	}
+	if surges(ds) && !s.Kept { // the old pod runs until the new pod is available, and then has its grace period
+		grace := ptr.Deref(ds.Spec.Template.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)
+		p.Started = s.Since.Add(time.Duration(grace+1) * time.Second)
+	}
+	return p
+}
+
+func surges(ds *appsv1.DaemonSet) bool {
+	update := ds.Spec.UpdateStrategy.RollingUpdate
+	if update == nil {
+		return false
+	}
+	surge, _ := intstr.GetScaledValueFromIntOrPercent(update.MaxSurge, 1, true) // 0 if it is not set
+	return surge > 0
 }
 
 // failWave stores that the revision has failed its check. All hosts then halt, and a door rolls back if the DaemonSet asks for that.
