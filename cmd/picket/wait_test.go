@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,6 +107,28 @@ func TestPromotionPastACheckNeedsConfirmation(t *testing.T) {
 	}
 	if out, err := process(t, host, "rollout", "promote", "ds/web", "--yes").CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "promoted: wave 2\n") {
 		t.Errorf("with --yes: %v\n%s", err, out)
+	}
+}
+
+func TestPromotionWaitsForTheFirstResult(t *testing.T) {
+	host := startHost(t, func(o *api.Options) {
+		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "wave 2", nil })
+	})
+	var asked atomic.Bool
+	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+		why := &daemonset.Why{
+			Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld, Available: 1}, {State: daemonset.WaveWaiting}},
+			Hosts: []daemonset.WhyHost{{Host: "a", Wave: 1, Current: true, State: daemonset.HostAvailable, Disruptions: 2}},
+			Check: &wavecheck.Round{Outcome: wavecheck.Unknown, Early: true},
+		}
+		if asked.Swap(true) {
+			why.Check = &wavecheck.Round{Outcome: wavecheck.Passed, Hosts: []wavecheck.Result{{Host: "a", FailedRuns: 1}}}
+		}
+		return why, nil
+	}
+	const want = "Disrupted in this wave: a (3 disruptions, 1 from failed checks)\ndaemonset.apps/web promoted: wave 2\n"
+	if out, err := process(t, host, "rollout", "promote", "ds/web").CombinedOutput(); err != nil || !strings.HasSuffix(string(out), want) {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 

@@ -23,6 +23,14 @@ func (r *checkReport) addGates(ctx context.Context, file int, ds *appsv1.DaemonS
 	if query == "" {
 		return
 	}
+	warn := func(message string) {
+		at := field.NewPath("metadata", "annotations").Key(wavecheck.Annotation)
+		r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: at.String(), Message: message})
+	}
+	if wavecheck.MayCompareNaN(query) {
+		warn("a ratio is NaN on a host without traffic, and NaN < bool 0.05 is 0, which fails the revision. " +
+			"Multiply instead, as in errors <= bool 0.05 * requests, or keep only divisors > 0")
+	}
 	if t.client == nil {
 		p.Check = &wavecheck.Round{Outcome: wavecheck.Unknown, Message: "the check was not tried, because that needs a fleet"}
 		return
@@ -32,10 +40,7 @@ func (r *checkReport) addGates(ctx context.Context, file int, ds *appsv1.DaemonS
 		round = wavecheck.Summarize(time.Now(), nil, err)
 	}
 	if p.Check = &round; round.Outcome != wavecheck.Passed {
-		r.addFinding(file, finding{
-			Severity: severityWarning, Object: p.Object, Field: field.NewPath("metadata", "annotations").Key(wavecheck.Annotation).String(),
-			Message: "with the current pods, " + round.Message + ". A wave ends only if the query returns nonzero values for its hosts",
-		})
+		warn("with the current pods, " + round.Message + ". A wave ends only if the query returns nonzero values for its hosts")
 	}
 }
 

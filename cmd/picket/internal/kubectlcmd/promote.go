@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
@@ -23,6 +25,9 @@ import (
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/wavecheck"
 )
+
+// maxCheckWait limits the wait for a check's first result. The door gives up sooner, unless new pods keep starting.
+const maxCheckWait = 2 * wavecheck.FirstScrape
 
 // promotion holds the arguments of picket rollout promote.
 type promotion struct {
@@ -48,7 +53,8 @@ func NewPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			host is updating. Hosts of the current wave that were not updated yet move to the last wave.
 
 			If a host of the current wave or of an earlier wave is failing or unreachable, the command prints a warning. In a terminal,
-			it then asks for confirmation. Without a terminal, a wave that has not passed its check needs --yes.
+			it then asks for confirmation. Without a terminal, a wave that has not passed its check needs --yes. If the pods are so
+			new that the check has no result yet, the command waits for that result. It also prints how often the wave's pods were disrupted.
 
 			If the last wave has already started, the command does nothing and exits with code 0.`),
 		Example: templates.Examples(`
@@ -84,9 +90,12 @@ func NewPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 }
 
 func (p *promotion) run(ctx context.Context, streams genericiooptions.IOStreams) error {
-	state, err := p.fetchState(ctx)
+	state, err := p.awaitCheck(ctx, streams.ErrOut)
 	if err != nil && !apierrors.IsNotFound(err) { // the promotion reports a missing object
 		state.warning = "cannot check the state of the current wave: " + err.Error()
+	}
+	if state.disruptions != "" {
+		fmt.Fprintln(streams.ErrOut, "Disrupted in this wave: "+cli.EscapeControls(state.disruptions))
 	}
 	if state.warning != "" {
 		fmt.Fprintln(streams.ErrOut, "Warning: "+cli.EscapeControls(state.warning))
@@ -108,16 +117,37 @@ func (p *promotion) run(ctx context.Context, streams genericiooptions.IOStreams)
 	return err
 }
 
+// awaitCheck returns the state once the check has had the time for its first result, because a script promotes as soon as the pods are available.
+func (p *promotion) awaitCheck(ctx context.Context, out io.Writer) (waveState, error) {
+	state, err := p.fetchState(ctx)
+	if !state.early || p.yes {
+		return state, err
+	}
+	fmt.Fprintln(out, "Waiting for the first result of the wave's check...")
+	for deadline := time.Now().Add(maxCheckWait); state.early && time.Now().Before(deadline); {
+		select {
+		case <-ctx.Done():
+			return state, ctx.Err()
+		case <-time.After(time.Second):
+		}
+		state, err = p.fetchState(ctx)
+	}
+	state.unchecked = state.unchecked || err != nil
+	return state, err
+}
+
 func (p *promotion) notPromoted(reason string) error {
 	return fmt.Errorf("%ss.%s %q is not promoted: %s", p.kind, p.group, p.name.Name, reason)
 }
 
 // waveState is what a promotion needs to know about a DaemonSet or Job.
 type waveState struct {
-	warning    string // why a promotion is risky, or ""
-	generation int64
-	inLastWave bool
-	unchecked  bool // the wave has not passed its check
+	warning     string // why a promotion is risky, or ""
+	generation  int64
+	inLastWave  bool
+	unchecked   bool   // the wave has not passed its check
+	early       bool   // the check expects its first result soon
+	disruptions string // those of the current wave's hosts, or ""
 }
 
 func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
@@ -136,15 +166,38 @@ func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
 		if err != nil {
 			return waveState{}, err
 		}
-		return waveState{details(jobPromotionWarning(r), cli.TypeJob), r.Generation, inLastWave(r.Waves) && r.State != job.JobFailed, false}, nil
+		return waveState{
+			warning: details(jobPromotionWarning(r), cli.TypeJob), generation: r.Generation, inLastWave: inLastWave(r.Waves) && r.State != job.JobFailed,
+		}, nil
 	}
 	why, err := cli.FetchWhy(ctx, p.factory, p.name)
 	if err != nil {
 		return waveState{}, err
 	}
-	isStuck := func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveStuck }
-	unchecked := why.Check != nil && (why.Check.Outcome != wavecheck.Passed || slices.ContainsFunc(why.Waves, isStuck))
-	return waveState{details(why.PromotionWarning(), "ds"), why.Generation, inLastWave(why.Waves), unchecked}, nil
+	state := waveState{warning: details(why.PromotionWarning(), "ds"), generation: why.Generation, inLastWave: inLastWave(why.Waves)}
+	state.disruptions = describeDisruptions(why)
+	if why.Check != nil {
+		stuck := slices.ContainsFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveStuck })
+		state.unchecked, state.early = stuck || why.Check.Outcome != wavecheck.Passed, why.Check.Early && !stuck
+	}
+	return state, nil
+}
+
+// describeDisruptions lists the hosts of the current wave whose new pod was disrupted, with the count for picket.io/max-restarts.
+func describeDisruptions(why *daemonset.Why) string {
+	wave := 1 + slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+	failedRuns := map[string]int{}
+	for _, r := range cmp.Or(why.Check, &wavecheck.Round{}).Hosts {
+		failedRuns[r.Host] = r.FailedRuns
+	}
+	var hosts []string
+	for _, h := range why.Hosts {
+		r := wavecheck.Result{Disruptions: h.Disruptions + failedRuns[h.Host], FailedRuns: failedRuns[h.Host]}
+		if h.Wave == wave && h.Current && r.Disruptions > 0 {
+			hosts = append(hosts, h.Host+" ("+r.DescribeDisruptions()+")")
+		}
+	}
+	return daemonset.Named(hosts)
 }
 
 // jobPromotionWarning names the hosts of the started waves that have failed or are unreachable.
