@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -46,17 +47,28 @@ spec:
           while :; do echo "errors_total $n" >/www/new; mv /www/new /www/metrics; [ VERSION = bad ] && n=$$((n+1)); sleep 1; done
 `
 
-// startPrometheus runs Debian's Prometheus in the network of the first host, where it scrapes all hosts.
+// startPrometheus runs PICKET_PROMETHEUS, or Debian's Prometheus, in the network of the first host. It scrapes the ports 9100 to 9102 of
+// all hosts. Series with the label store="remote" are in a remote store, which is down.
 func (f *realFleet) startPrometheus() (stop func()) {
 	debian, err := runtimetest.DebianDir()
 	f.Must(err)
-	dir, config := f.T.TempDir(), "global: {scrape_interval: 1s}\nscrape_configs:\n- job_name: shipper\n  static_configs:\n"
+	dir, config := f.T.TempDir(), `global: {scrape_interval: 1s}
+remote_read: [{url: "http://127.0.0.1:9091/read", read_recent: true, required_matchers: {store: remote}}]
+scrape_configs:
+- job_name: shipper
+  static_configs:
+`
 	for _, h := range f.Hosts {
-		config += fmt.Sprintf("  - {targets: ['%s:9100'], labels: {node: %s}}\n", h.Address, h.Name)
+		for port := 9100; port <= 9102; port++ {
+			config += fmt.Sprintf("  - {targets: ['%s:%d'], labels: {node: %s, port: '%[2]d'}}\n", h.Address, port, h.Name)
+		}
+	}
+	program := cmp.Or(os.Getenv("PICKET_PROMETHEUS"), filepath.Join(debian, "usr/bin/prometheus"))
+	if program == os.Getenv("PICKET_PROMETHEUS") { // Prometheus 3 refuses an answer without a known Content-Type
+		config += "  fallback_scrape_protocol: PrometheusText0.0.4\n"
 	}
 	f.Must(os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
-	cmd := exec.Command(filepath.Join(debian, "usr/bin/prometheus"), "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data",
-		"--web.listen-address=127.0.0.1:9090")
+	cmd := exec.Command(program, "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address=127.0.0.1:9090")
 	ended, err := runtimetest.Launch(cmd, f.Hosts[0].Namespace)
 	f.Must(err)
 	stop = func() {
@@ -67,36 +79,47 @@ func (f *realFleet) startPrometheus() (stop func()) {
 	return stop
 }
 
-// A revision that is Ready but counts errors is rolled back from the canary. Good revisions wait for Prometheus and for their window.
-func TestRealWaveCheck(t *testing.T) {
-	t.Parallel()
+// newCheckedFleet has three hosts. The first is the only door, and asks the Prometheus of startPrometheus.
+func newCheckedFleet(t *testing.T) *realFleet {
+	t.Helper()
 	f := newRealFleet(t, 3, 0, lab.Options{
 		NoDoor: func(i int) bool { return i > 0 },
 		Config: func(_ int, config map[string]any) { config["prometheus.url"] = "http://127.0.0.1:9090" },
 	})
-	door := f.Hosts[0]
 	f.pushVersion("shipper:1", "")
+	return f
+}
+
+// awaitOutput repeats a command on the first host until it prints a text.
+func (f *realFleet) awaitOutput(want, stdin string, args ...string) {
+	f.T.Helper()
+	f.Must(polltest.Poll(3*time.Minute, func() error {
+		if out := fmt.Sprint(f.Try(f.Hosts[0], stdin, args...)); !strings.Contains(out, want) {
+			return fmt.Errorf("picket %v does not print %q: %s", args, want, out)
+		}
+		return nil
+	}))
+}
+
+// A revision that is Ready but counts errors is rolled back from the canary. Good revisions wait for Prometheus and for their window.
+func TestRealWaveCheck(t *testing.T) {
+	t.Parallel()
+	f := newCheckedFleet(t)
+	door := f.Hosts[0]
 	stop := f.startPrometheus()
 	manifest := func(version, window string) string {
 		return strings.NewReplacer("VERSION", version, "WINDOW", window).Replace(checkedDaemon)
 	}
-	await := func(want, stdin string, args ...string) {
-		t.Helper()
-		f.Must(polltest.Poll(3*time.Minute, func() error {
-			if out := fmt.Sprint(f.Try(door, stdin, args...)); !strings.Contains(out, want) {
-				return fmt.Errorf("picket %v does not print %q: %s", args, want, out)
-			}
-			return nil
-		}))
-	}
 	f.Run(door, manifest("first", ""), "apply", "-f", "-", "--wait")
-	await("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
-	await("1:42: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
+	f.awaitOutput("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
+	f.awaitOutput("1:42: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
+	f.awaitOutput(`unexpected character: '\u00a0'`, strings.Replace(manifest("bad", ""), "== bool", "==\u00a0bool", 1), "check", "-")
+	f.awaitOutput("NaN < bool 0.05 is 0", strings.Replace(manifest("bad", ""), "== bool 0", "/ up < bool 0.05", 1), "check", "-")
 	before := []map[string]uint32{f.containers(door), f.containers(f.Hosts[1])}
 
 	f.Run(door, manifest("bad", ""), "apply", "-f", "-")
-	await("host-03: Failed, value 0", "", "why", "ds/shipper")
-	await("3 of 3 pods run the restored revision", "", "why", "ds/shipper")
+	f.awaitOutput("host-03: Failed, value 0", "", "why", "ds/shipper")
+	f.awaitOutput("3 of 3 pods run the restored revision", "", "why", "ds/shipper")
 	if _, err := f.Try(door, "", "rollout", "status", "ds/shipper"); err == nil || f.versions(door) != "first first first" {
 		t.Errorf("rollout status ends with %v, and the hosts run %s", err, f.versions(door))
 	}
@@ -106,7 +129,7 @@ func TestRealWaveCheck(t *testing.T) {
 
 	stop()
 	f.Run(door, manifest("good", ""), "apply", "-f", "-")
-	await("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
+	f.awaitOutput("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
 	if got := f.versions(door); got != "first first good" {
 		t.Errorf("without Prometheus, the hosts run %s", got)
 	}
@@ -123,5 +146,5 @@ func TestRealWaveCheck(t *testing.T) {
 	f.Run(door, "", "status")
 	f.Run(door, "", "rollout", "resume", "ds/shipper", "--ignore-window")
 	f.matches(door.Log(), "window=ignored")
-	await("1 of 3 pods are updated", "", "why", "ds/shipper")
+	f.awaitOutput("1 of 3 pods are updated", "", "why", "ds/shipper")
 }
