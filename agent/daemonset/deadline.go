@@ -137,47 +137,31 @@ func (p *planner) hasExpired(since time.Time) bool {
 	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
 }
 
-// recordUnable maintains Memory.Unable and Memory.OthersUnable. They ignore views and versions, so that neither a host that joins nor a
-// write that keeps the revision restarts the deadline.
-func (p *planner) recordUnable() {
-	m, ds, update := &p.Memory, p.view.DaemonSet, p.view.Revision+p.view.Config
-	if m.UnableFor != update || Paused(ds) || !rollsBack(ds) || latestOf(m.Unable, m.OthersUnable).After(p.now) {
-		m.Unable, m.OthersUnable = time.Time{}, time.Time{}
-	}
-	if !Paused(ds) && rollsBack(ds) {
-		m.Unable, m.OthersUnable = p.unableSince(), p.othersUnableSince()
-	}
-	m.UnableFor = ""
-	if !m.Unable.IsZero() || !m.OthersUnable.IsZero() {
-		m.UnableFor = update
-	}
+// outage is what a host in an attempt knows about failures of the pods that the update has not reached.
+type outage struct {
+	// Unrelated: these pods already failed while this host's old pod worked, so the cause is not shared.
+	Unrelated bool `json:",omitempty"`
+	// Shared: they have failed during the attempt, until Ended. A missed limit then halts the update, but starts no rollback.
+	Shared bool      `json:",omitempty"`
+	Ended  time.Time `json:",omitzero"`
 }
 
-// unableSince returns since when this host has tried in vain to create the pod of the current revision; zero if it has not failed.
-func (p *planner) unableSince() (since time.Time) {
-	switch {
-	case !p.own.Old || p.isPrepared() || p.awaitsWindow():
-		return since
-	case !p.Memory.Unable.IsZero() || p.prepareFailure().code == CodeNone:
-		return p.Memory.Unable
+// followOutage maintains Memory.Outage. The watch does the same for a pod that fails later.
+func (p *planner) followOutage() {
+	m, o := &p.Memory, &p.Memory.Outage
+	if _, alone := p.soleAvailablePod(); alone || m.Since.IsZero() || p.view.Common.Level < watchLevel || p.awaitsStatuses() {
+		return
 	}
-	return slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since
-}
-
-// othersUnableSince returns since when this host, whose pod is relabeled, has known of a host that cannot create the pod. The status of a
-// host that has not acted on this version yet only keeps the time.
-func (p *planner) othersUnableSince() (since time.Time) {
-	if !slices.ContainsFunc(p.pods, p.view.isKept) {
-		return since
+	switch failing, _ := p.oldPodsFail(); {
+	case failing:
+		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated}
+	case o.Shared && (o.Ended.IsZero() || o.Ended.After(p.now)):
+		o.Ended = p.now
+		p.wakeAt(p.now.Add(outageRecovery))
+	case !o.Shared || p.hasPassed(o.Ended.Add(outageRecovery)):
+		*o = outage{}
 	}
-	for _, w := range p.view.Others {
-		switch s := &w.Status; {
-		case !s.Aside || s.Code != CodeAside || w.Failed || w.Reaped:
-		case !p.Memory.OthersUnable.IsZero():
-			return p.Memory.OthersUnable
-		case !isBehind(p.view.DaemonSet, s):
-			return p.now
-		}
+	if o.Shared {
+		m.Watch.Record = m.Watch.Record.Forgive()
 	}
-	return since
 }

@@ -228,7 +228,8 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.revisionToCreate()
 	p.Memory.Broken = !ran && (fresh || p.Memory.Broken)
 	p.Memory.OnlyConfig = onlyConfig && (ran || p.Memory.OnlyConfig)
-	p.Memory.Proven = ""
+	othersFail, _ := p.oldPodsFail()
+	p.Memory.Proven, p.Memory.Outage = "", outage{Unrelated: othersFail && (available && !old.Unstable || p.Memory.Outage.Unrelated)}
 	p.beginAttempt()
 	if surging && p.revisionToCreate() == p.view.Revision { // of two pods of older revisions, prunePair would delete the new one
 		p.createPod(why)

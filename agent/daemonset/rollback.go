@@ -187,8 +187,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, "", "there is no earlier revision"
 	}
 	current, earlier := history[last], slices.DeleteFunc(slices.Clone(history[:last]), func(r *appsv1.ControllerRevision) bool {
-		pods := healthOf(r, statuses) // they may have failed after the revision was replaced
-		return outcomeOf(r) == outcomeFailed || pods.isMajority(pods.failing)
+		pods := healthOf(r, statuses) // they may have failed or recovered after the revision was replaced
+		return outcomeOf(r) == outcomeFailed && !stillWorks(r, history[last], statuses) || pods.isMajority(pods.failing)
 	})
 	from = RevisionHash(current)
 	switch {
@@ -205,7 +205,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	}
 	to := earlier[len(earlier)-1]
 	for _, r := range earlier {
-		if outcomeOf(r) == outcomeAvailable {
+		if outcomeOf(r) == outcomeAvailable || stillWorks(r, current, statuses) {
 			to = r // later ones are newer
 		}
 	}
@@ -221,6 +221,24 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	back.Spec.Template = *template
 	setAnnotation(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
 	return back, from, ""
+}
+
+// stillWorks reports whether all pods that the failed revision has not replaced have an earlier revision, and most of them work. That
+// outweighs its outcome, which an outage may have spoiled.
+func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
+	var working, others int
+	for i := range statuses {
+		switch s := &statuses[i]; {
+		case !s.Placed || !s.HasPod || s.Revision == RevisionHash(failed):
+		case s.Revision != RevisionHash(r):
+			return false
+		case s.Available && !s.Unstable && s.Verdict < verdictFailing:
+			working++
+		default:
+			others++
+		}
+	}
+	return working > others
 }
 
 // reliesOnPrevious reports whether relabeled pods are available and none is stuck. The failure then says nothing against the revisions that

@@ -34,6 +34,7 @@ func (p *planner) applyRule() {
 	p.followAttempt()
 	p.settleTurn()
 	p.endGatedTurn()
+	p.followOutage()
 	p.checkDeadline()
 	p.recordProof()
 	p.updateWatch()
@@ -287,7 +288,7 @@ func waitDetail(nodes []string) string {
 
 // hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.
 func (p *planner) hasStuckHost() bool {
-	if p.own.Stuck && p.Memory.Watch.Verdict.allowsRollback() {
+	if p.own.Stuck && p.Memory.Watch.Verdict.allowsRollback() && !p.isStuckInOutage() {
 		return true
 	}
 	for _, node := range sortedKeys(p.view.Others) {
@@ -309,39 +310,4 @@ func (p *planner) hasStuckHost() bool {
 // hasFailedCheck reports whether a door has to roll back because the open wave has failed its check.
 func (p *planner) hasFailedCheck() bool {
 	return p.view.Common.Stage.Failed && p.ruling.Pending && !Paused(p.view.DaemonSet)
-}
-
-// isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
-// host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
-// the network may be the cause, and the other hosts may run the revision. Relabeled hosts do not try, but may be the only doors.
-func (p *planner) isUncreatable() bool {
-	kept := !p.Memory.Updating && slices.ContainsFunc(p.livePods(), p.view.isKept)
-	if Paused(p.view.DaemonSet) || !kept && (!p.own.Aside || p.prepareFailure().code == CodeNone) {
-		return false
-	}
-	observes := kept || p.heldByWave
-	limit, tried := progressDeadline(p.view.DaemonSet), !observes
-	hosts, unreachable := 1, 0
-	for node, w := range p.view.Others {
-		hosts += int(oneIf(!w.Reaped))
-		switch s := w.Status; {
-		case w.Reaped:
-		case w.Failed || !p.view.Common.isCounted(node):
-			unreachable++
-		case s.View == p.view.Digest && s.Kept && !s.Updating:
-		case s.View != p.view.Digest || s.Placed && s.Available && !s.Aside || s.hasSteppedAside():
-			return false // it may be able to create the pod, or has done so
-		case s.Code == CodeWave: // it does not try yet
-		case s.Aside && (observes || orderByName(node, p.self.Node.Name)):
-			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.Code == CodeAside
-		}
-	}
-	if !tried || 2*unreachable >= hosts {
-		return false // no host of the open wave has failed to create the pod, or too few hosts are reachable
-	}
-	since := p.Memory.Unable
-	if kept {
-		since = p.Memory.OthersUnable
-	}
-	return !since.IsZero() && p.hasPassed(since.Add(limit))
 }

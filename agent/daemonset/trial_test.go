@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/trial"
@@ -373,5 +374,61 @@ func TestTheLargestStatusHasRoomForAReport(t *testing.T) {
 	s.Trial = trial.Report{Proven: true, WasDown: true, WasUnstable: true, Disruptions: 255, Cause: trial.Cause{Reason: trial.OOMKilled, ExitCode: 137}, Since: t0, FailsAt: t0}
 	if size, got := len(s.Encode()), heard(t, s).Trial; size > maxStatus || got != s.Trial {
 		t.Errorf("%d bytes are decoded as %+v", size, got)
+	}
+}
+
+func TestAnOutageBeforeThePodIsAvailable(t *testing.T) {
+	oldPodsFail := func(fail bool) func(*updater) {
+		return func(u *updater) {
+			for node := range u.view.Others {
+				u.hear(node, tells(func(s *Status) { s.Unstable = fail }))
+			}
+		}
+	}
+	c := newCanary(t, nil)
+	oldPodsFail(true)(c.updater)
+	if d := c.wait(time.Hour); !d.Status.Stuck || d.Rollback || d.Status.allowsRollback() {
+		t.Errorf("during the outage: stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
+	}
+	oldPodsFail(false)(c.updater)
+	if c.wait(6*time.Minute).Rollback || !c.wait(2*time.Minute).Rollback {
+		t.Error("the rollback does not follow 7 minutes after the outage")
+	}
+	if !newCanary(t, nil, oldPodsFail(true)).wait(defaultDeadline).Rollback {
+		t.Error("pods that failed beside a working canary prevent the rollback")
+	}
+}
+
+func TestADoorThatDoesNotTryRollsBack(t *testing.T) {
+	for reason, want := range map[string]bool{"CreateContainerConfigErr": true, "ContainerdUnavailable": false, "NotStarted": false} {
+		for name, change := range map[string]func(*appsv1.DaemonSet){"waits": func(*appsv1.DaemonSet) {}, "is not placed": selecting("a", "b")} {
+			u := newGated(t, change)
+			u.view.DaemonSet.Annotations[AnnotationOnFailure] = "Rollback"
+			u.hear("host-02", tells(func(s *Status) {
+				s.Revision, s.Updated, s.Aside, s.Code, s.Detail = revA, false, true, CodeAside, reason
+			}))
+			u.hear("host-03", tells(func(s *Status) { s.Aside, s.Code = true, CodeWave }))
+			if early, got := u.plan().Rollback, u.planAfter(2*time.Minute).Rollback; early || got != want {
+				t.Errorf("the door %s, and the canary reports %s: rollback %t, then %t", name, reason, early, got)
+			}
+		}
+	}
+}
+
+func TestARollbackPrefersTheRevisionThatStillWorks(t *testing.T) {
+	first, second := makeDS(image("first")), makeDS(image("second"))
+	history := NextHistory(Judge(NextHistory(nil, first, nil), first, became(well)), second, nil)
+	statuses := became(well)
+	for i := range statuses {
+		statuses[i].Revision, statuses[i].Unstable = RevisionHash(history[1]), true // an outage
+	}
+	third := makeDS(image("third"))
+	history = NextHistory(Judge(history, second, statuses), third, nil)
+	statuses[0].Revision, statuses[0].Stuck, statuses[1].Updated = RevisionHash(history[2]), true, false
+	for recovered, want := range map[bool]string{true: "second", false: "first"} {
+		statuses[1].Unstable = !recovered
+		if back, _, whyNot := Rollback(third, history, statuses); back == nil || back.Spec.Template.Spec.Containers[0].Image != want {
+			t.Errorf("recovered %t: no rollback to %s: %s", recovered, want, whyNot)
+		}
 	}
 }

@@ -84,6 +84,7 @@ type Memory struct {
 	// Stuck: the attempt missed its limit at StuckAt, and no pod has been available since then.
 	Stuck   bool
 	StuckAt time.Time `json:",omitzero"`
+	Outage  outage    `json:",omitzero"`
 	// Restarted is set by the agent when it loads the memory. The next plan clears it.
 	Restarted bool `json:"-"`
 	// Proven is the revision of the host's pod if that revision has been available here.
@@ -98,8 +99,8 @@ type Memory struct {
 	Last string `json:",omitempty"`
 	// Isolation is the time that does not count as soak time.
 	Isolation Isolation `json:",omitzero"`
-	// Unable is since when this host cannot create the next pod. OthersUnable is since when this host, whose pod is relabeled, has known of
-	// a host that cannot. UnableFor is the revision and View.Config of that pod.
+	// Unable is since when this host cannot create the next pod. OthersUnable is since when this host, which does not try, has known of a
+	// host that cannot. UnableFor is the revision and View.Config of that pod.
 	Unable, OthersUnable time.Time `json:",omitzero"`
 	UnableFor            string    `json:",omitempty"`
 	// Watch is the state of the new pod after the turn.

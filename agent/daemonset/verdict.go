@@ -27,6 +27,8 @@ const (
 	failureShare = 10
 	// outageDelay is how long a host waits for the statuses of old pods that failed together with its own pod.
 	outageDelay = 5 * time.Second
+	// outageRecovery is how long a pod may still fail after the old pods have recovered. It may be in a long back-off.
+	outageRecovery = repeatTime + minWatchTime
 )
 
 // haltsUpdate reports whether this host's pod has the current revision, and has failed in a way that halts the update.
@@ -58,8 +60,7 @@ func (p *planner) judgeUpdate(pod Pod) {
 		if w.OutageEnded.IsZero() {
 			w.OutageEnded = p.now
 		}
-		// The pod may be in a long back-off when the outage ends.
-		if end := w.OutageEnded.Add(repeatTime + minWatchTime); p.hasPassed(end) && (!pod.Ready || pod.lastDisruption().After(end)) {
+		if end := w.OutageEnded.Add(outageRecovery); p.hasPassed(end) && (!pod.Ready || pod.lastDisruption().After(end)) {
 			w.setVerdict(verdictFailed, p.now)
 		}
 	case !disrupted && p.hasPassed(w.Changed.Add(outageDelay)), p.hasPassed(w.Changed.Add(minWatchTime)):
@@ -108,11 +109,18 @@ func (p *planner) oldPodsFail() (failing, disrupted bool) {
 	return enough(failures), enough(failures + disruptions)
 }
 
+// isStuckInOutage reports whether the attempt has missed its limit while old pods fail too.
+func (p *planner) isStuckInOutage() bool { return p.Memory.Stuck && p.Memory.Outage.Shared }
+
 // setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
 func (p *planner) setVerdictFields(s *Status) {
 	w := p.Memory.Watch
 	if !s.HasPod && p.haltsUpdate() {
 		s.OnlyConfig, s.Since = w.OnlyConfig, w.Changed
+	}
+	if s.Stuck && s.Updated && p.isStuckInOutage() {
+		s.Verdict = verdictOutage
+		return
 	}
 	if w.Verdict == verdictNone || w.Revision != s.Revision {
 		return

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/internal/podreason"
 	"github.com/picketd/picket/internal/window"
 )
 
@@ -177,7 +178,7 @@ func (d *Entry) RestartConfig() string {
 
 // StartFailed records that the host's turn could not begin, and schedules a plan immediately: the other hosts wait for its status.
 func (d *Entry) StartFailed(err error, now time.Time) {
-	d.Failed = FailedStart{Reason: "NotStarted: " + err.Error(), since: now, Retry: now.Add(RetryStartAfter)}
+	d.Failed = FailedStart{Reason: podreason.NotStarted + ": " + err.Error(), since: now, Retry: now.Add(RetryStartAfter)}
 	d.WakeUpBy(now)
 }
 
