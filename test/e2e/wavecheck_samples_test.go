@@ -62,7 +62,7 @@ func TestRealCheckNeedsEvidence(t *testing.T) {
 		return fmt.Sprintf(gaugeDaemon, "partial", 9102, "2s", `(sum(errors{store="remote",node="$(NODE)"}) or vector(0)) == bool 0`, version)
 	}
 	f.Run(door, flapping("first")+"---\n"+held("first")+"---\n"+partial("first"), "apply", "-f", "-", "--wait")
-	f.awaitOutput("the check passes on host-01, host-02, host-03", held("first"), "check", "-")
+	f.awaitOnDoor("the check passes on host-01, host-02, host-03", held("first"), "check", "-")
 	f.Run(door, flapping("flaps")+"---\n"+held("mute")+"---\n"+partial("second"), "apply", "-f", "-")
 
 	f.Run(door, "", "rollout", "status", "ds/held", "--timeout=3m")
@@ -74,11 +74,11 @@ func TestRealCheckNeedsEvidence(t *testing.T) {
 	f.Run(door, "", "rollout", "status", "ds/held", "--timeout=3m")
 	f.Run(door, "", "rollout", "promote", "ds/held")
 
-	f.awaitOutput("3 of 3 pods run the restored revision", "", "why", "ds/flapping")
+	f.awaitOnDoor("3 of 3 pods run the restored revision", "", "why", "ds/flapping")
 	f.matches(f.Run(door, "", "get", "events"), "from failed checks, and picket.io/max-restarts is 5")
 
 	f.matches(f.Run(door, "", "why", "ds/partial"), "1 of 3 pods are updated.*the answer is partial")
-	f.awaitOutput("picket rollout undo ds/partial", "", "status")
+	f.awaitOnDoor("picket rollout undo ds/partial", "", "status")
 }
 
 func TestRealRatioOfTheManual(t *testing.T) {

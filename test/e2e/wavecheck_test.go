@@ -90,8 +90,8 @@ func newCheckedFleet(t *testing.T) *realFleet {
 	return f
 }
 
-// awaitOutput repeats a command on the first host until it prints a text.
-func (f *realFleet) awaitOutput(want, stdin string, args ...string) {
+// awaitOnDoor repeats a command on the first host until it prints a text.
+func (f *realFleet) awaitOnDoor(want, stdin string, args ...string) {
 	f.T.Helper()
 	f.Must(polltest.Poll(3*time.Minute, func() error {
 		if out := fmt.Sprint(f.Try(f.Hosts[0], stdin, args...)); !strings.Contains(out, want) {
@@ -111,15 +111,15 @@ func TestRealWaveCheck(t *testing.T) {
 		return strings.NewReplacer("VERSION", version, "WINDOW", window).Replace(checkedDaemon)
 	}
 	f.Run(door, manifest("first", ""), "apply", "-f", "-", "--wait")
-	f.awaitOutput("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
-	f.awaitOutput("1:42: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
-	f.awaitOutput(`unexpected character: '\u00a0'`, strings.Replace(manifest("bad", ""), "== bool", "==\u00a0bool", 1), "check", "-")
-	f.awaitOutput("NaN < bool 0.05 is 0", strings.Replace(manifest("bad", ""), "== bool 0", "/ up < bool 0.05", 1), "check", "-")
+	f.awaitOnDoor("the check passes on host-01, host-02, host-03", manifest("bad", ""), "check", "-")
+	f.awaitOnDoor("1:42: parse error", strings.Replace(manifest("bad", ""), "== bool", "=== bool", 1), "check", "-")
+	f.awaitOnDoor(`unexpected character: '\u00a0'`, strings.Replace(manifest("bad", ""), "== bool", "==\u00a0bool", 1), "check", "-")
+	f.awaitOnDoor("NaN < bool 0.05 is 0", strings.Replace(manifest("bad", ""), "== bool 0", "/ up < bool 0.05", 1), "check", "-")
 	before := []map[string]uint32{f.containers(door), f.containers(f.Hosts[1])}
 
 	f.Run(door, manifest("bad", ""), "apply", "-f", "-")
-	f.awaitOutput("host-03: Failed, value 0", "", "why", "ds/shipper")
-	f.awaitOutput("3 of 3 pods run the restored revision", "", "why", "ds/shipper")
+	f.awaitOnDoor("host-03: Failed, value 0", "", "why", "ds/shipper")
+	f.awaitOnDoor("3 of 3 pods run the restored revision", "", "why", "ds/shipper")
 	if _, err := f.Try(door, "", "rollout", "status", "ds/shipper"); err == nil || f.versions(door) != "first first first" {
 		t.Errorf("rollout status ends with %v, and the hosts run %s", err, f.versions(door))
 	}
@@ -129,7 +129,7 @@ func TestRealWaveCheck(t *testing.T) {
 
 	stop()
 	f.Run(door, manifest("good", ""), "apply", "-f", "-")
-	f.awaitOutput("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
+	f.awaitOnDoor("ends when its check passes on a door; the check has no result: host-01 cannot query", "", "status")
 	if got := f.versions(door); got != "first first good" {
 		t.Errorf("without Prometheus, the hosts run %s", got)
 	}
@@ -146,5 +146,5 @@ func TestRealWaveCheck(t *testing.T) {
 	f.Run(door, "", "status")
 	f.Run(door, "", "rollout", "resume", "ds/shipper", "--ignore-window")
 	f.matches(door.Log(), "window=ignored")
-	f.awaitOutput("1 of 3 pods are updated", "", "why", "ds/shipper")
+	f.awaitOnDoor("1 of 3 pods are updated", "", "why", "ds/shipper")
 }
