@@ -16,6 +16,7 @@ type WaveProgress struct {
 	Stage   Stage
 	TooOld  string // see View
 	Untried bool   // see Decision
+	Recent  bool   // this host has just started or received the version, so it may still lack statuses
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
 }
@@ -134,7 +135,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	case !p.Until.IsZero():
 		p.State = WaveSoaking
 	case c.Untried, wave == 1 && !tried:
-		p.State, p.WaitsFor = untriedWave(ds, statuses)
+		p.State, p.WaitsFor = c.untriedWave(ds, statuses)
 	case c.Waves[wave-1].Hold:
 		p.State = WaveHeld
 	default:
@@ -144,11 +145,11 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 }
 
 // untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
-// may belong to the wave, and may still try it.
-func untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
+// may belong to the wave, and may still try it. A host whose status has not arrived may have tried it.
+func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
 	state = WaveStuck
 	for i := range statuses {
-		if s := &statuses[i]; s.HostRebooting && isBehind(ds, s) {
+		if s := &statuses[i]; s.HostRebooting && isBehind(ds, s) || c.Recent && s.Generation == 0 {
 			state, waitsFor = WaveOpen, append(waitsFor, s.Node)
 		}
 	}

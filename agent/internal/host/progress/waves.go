@@ -37,8 +37,14 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 
 // CourseOf returns the waves of a DaemonSet's update, its stage and its gates.
 func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
+	settled := d.ChangedAt.Add(LateAfter)
+	recent := len(d.Waves) > 0 && m.Now().Before(settled)
+	if recent {
+		d.WakeUpBy(settled)
+	}
 	return daemonset.WaveProgress{
 		Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
+		Recent: recent,
 	}
 }
 
