@@ -365,7 +365,7 @@ func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 			_, err := h.write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: c.Name, Object: c, Create: !exists})
 			return err
 		}
-		if err := write(configMapOfSize("ship", size)); err == nil || !strings.Contains(err.Error(), "revisionHistoryLimit of DaemonSet web") {
+		if err := write(configMapOfSize("ship", size)); err == nil || !strings.Contains(err.Error(), "revisionHistoryLimit of the DaemonSets that use it") {
 			t.Fatalf("the ConfigMap fits, but its snapshot does not: %v", err)
 		}
 		h.storeUnlimited(1, func(string) manifest.Object { return configMapOfSize("old-66", size) })

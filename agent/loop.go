@@ -104,7 +104,7 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 		}
 	}
 	grants := fleet.Grants{Cache: l.Cache, Fleet: f}
-	f.Grants, f.IsReadHere = grants.MayRead, grants.IsReadHere
+	f.Grants, f.IsUsedHere = grants.MayRead, grants.IsUsedHere
 	l.hosts.ReadRoster()
 	l.loadObjects()
 	l.recovery.FindLosses()

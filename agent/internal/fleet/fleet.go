@@ -36,6 +36,7 @@ type Connection struct {
 	log      *slog.Logger
 	Identity func() *pki.Identity
 	DB       *bbolt.DB
+	now      func() time.Time // the clock of Store
 	auth     cluster.Authenticator
 	Store    *cluster.Store
 	Roster   *cluster.Roster
@@ -45,8 +46,8 @@ type Connection struct {
 	// then the host keeps the contents that it has.
 	Needs  atomic.Pointer[map[string]Need]
 	Grants func(node, key string) bool // set by the loop before Join
-	// IsReadHere is Grants.IsReadHere. The loop sets it with Grants.
-	IsReadHere func(objects.Snapshot) bool
+	// IsUsedHere is Grants.IsUsedHere. The loop sets it with Grants.
+	IsUsedHere func(objects.Snapshot) bool
 
 	// Wire replaces the network in tests. A nil field means the real one.
 	Wire struct {
@@ -101,6 +102,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if err := f.Store.Decrypt(f.Settings.StateKeys.Keys...); err != nil {
 		return nil, err
 	}
+	f.now = now
 	f.Store.ForgetWhen(f.IsObsolete)
 	f.Store.ApplyUnsaved(withdrawsAccess)
 	f.Store.KeepOnlyLost(objects.IsJobKey)

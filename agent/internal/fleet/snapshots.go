@@ -2,42 +2,88 @@ package fleet
 
 import (
 	"slices"
+	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// mayReadSnapshot reports whether a host may read a snapshot's ConfigMap, and runs the snapshot's DaemonSet.
+const (
+	// awaitListing is how long a host keeps a new shared snapshot that no DaemonSet lists yet. If the DaemonSet arrives later, the host
+	// fetches the snapshot again.
+	awaitListing = time.Minute
+	// awaitRestore replaces awaitListing for the snapshots of a backup, whose DaemonSets come in later requests.
+	awaitRestore = 15 * time.Minute
+)
+
+// mayReadSnapshot reports whether a host may read a snapshot's ConfigMap, and runs a DaemonSet that uses the snapshot.
 func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 	n, known := g.Cache.Get(nodes.Resource, "", node)
-	ds, exists := g.Cache.Get(objects.ResourceDaemonSets, s.DaemonSet.Namespace, s.DaemonSet.Name)
-	return known && exists && daemonset.Place(ds.(*appsv1.DaemonSet), nodes.ForPlacement(n.(*corev1.Node))).ShouldContinue &&
-		g.MayRead(node, objects.Key(s.Source()))
+	if !known {
+		return false
+	}
+	placement := nodes.ForPlacement(n.(*corev1.Node))
+	runsUser := slices.ContainsFunc(g.Cache.List(objects.ResourceDaemonSets, s.DaemonSet.Namespace, nil, nil), func(o api.Object) bool {
+		ds := o.(*appsv1.DaemonSet)
+		stored, _ := g.Fleet.Store.Get(objects.Key(manifest.RefOf(ds)))
+		uses := ds.Name == s.DaemonSet.Name || s.IsShared() && s.IsListedIn(stored.Body)
+		return uses && daemonset.Place(ds, placement).ShouldContinue
+	})
+	return runsUser && g.MayRead(node, objects.Key(s.Source()))
 }
 
-// IsReadHere reports whether a pod of this host may read a snapshot. A pod whose revision is gone keeps all snapshots of its DaemonSet,
-// because the cache does not have its list.
-func (g Grants) IsReadHere(s objects.Snapshot) bool {
-	return slices.ContainsFunc(g.Cache.Stored(pods.Resource), func(o api.Object) bool {
-		p := o.(*corev1.Pod)
-		if p.Spec.NodeName != g.Fleet.Settings.Node || pods.Owner(p) != s.DaemonSet {
+// IsUsedHere reports whether a revision in the cache lists a snapshot, or a pod of this host may read it. A pod whose revision is gone
+// keeps all snapshots of its ConfigMaps, because the cache does not have its list.
+func (g Grants) IsUsedHere(s objects.Snapshot) bool {
+	isUser := func(namespace, name string) bool {
+		return namespace == s.DaemonSet.Namespace && (s.IsShared() || name == s.DaemonSet.Name)
+	}
+	listing := revisionmeta.Contents{s.ConfigMap: s.ID}.String()
+	lists := func(r api.Object) bool {
+		if !strings.Contains(r.GetAnnotations()[revisionmeta.AnnotationContents], listing) {
 			return false
 		}
-		_, listed := g.Cache.Get(objects.ResourceRevisions, p.Namespace, s.DaemonSet.Name+"-"+p.Labels[appsv1.ControllerRevisionHashLabelKey])
-		return !listed || objects.PodContents(g.Cache, p)[s.ConfigMap] == s.ID
-	})
+		owner := metav1.GetControllerOfNoCopy(r)
+		return owner != nil && isUser(r.GetNamespace(), owner.Name)
+	}
+	mayRead := func(o api.Object) bool {
+		p := o.(*corev1.Pod)
+		owner := metav1.GetControllerOfNoCopy(p)
+		if p.Spec.NodeName != g.Fleet.Settings.Node || owner == nil || owner.Kind != manifest.KindDaemonSet || !isUser(p.Namespace, owner.Name) {
+			return false
+		}
+		_, listed := g.Cache.Get(objects.ResourceRevisions, p.Namespace, owner.Name+"-"+p.Labels[appsv1.ControllerRevisionHashLabelKey])
+		return !listed && slices.Contains(manifest.PodConfigRefs(p.Namespace, &p.Spec), s.Source())
+	}
+	return slices.ContainsFunc(g.Cache.List(objects.ResourceRevisions, s.DaemonSet.Namespace, nil, nil), lists) ||
+		slices.ContainsFunc(g.Cache.Stored(pods.Resource), mayRead)
 }
 
-// isUnusedSnapshot reports whether the DaemonSet has stopped listing a snapshot, and no pod of this host reads it. A door that needs the
-// snapshot again writes it with a later birth.
+// isUnusedSnapshot reports whether a shared snapshot has replaced a snapshot, or no DaemonSet lists it and no pod of this host reads it. A
+// door that needs the snapshot again writes it again.
 func (f *Connection) isUnusedSnapshot(s objects.Snapshot, o cluster.Object) bool {
-	ds, known := f.Store.Get(objects.WorkloadKey(s.DaemonSet))
-	return known && ds.Version.Generation >= o.Birth && !s.IsListedIn(ds.Body) && f.IsReadHere != nil && !f.IsReadHere(s)
+	if f.IsUsedHere == nil {
+		return false
+	}
+	parent, known := f.Store.Get(s.BirthKey())
+	isAhead := !known || parent.Version.Generation < o.Birth
+	if !s.IsShared() {
+		shared, exists := f.Store.Get(s.Shared().Key())
+		isReplaced := exists && (!shared.Withheld || o.Withheld)
+		return isReplaced || !isAhead && !s.IsListedIn(parent.Body) && !f.IsUsedHere(s)
+	}
+	age := f.now().Sub(o.Time).Abs()
+	isAwaited := isAhead && age < awaitRestore || parent.Version.Generation == o.Birth && age < awaitListing
+	return !isAwaited && !f.IsUsedHere(s) && !s.IsListedBy(f.Store.All()) // the cache is cheaper to search, but lags behind the store
 }

@@ -164,8 +164,8 @@ func (b *Binding) hasSameData(x, y objects.Snapshot) bool {
 	if x == y {
 		return true
 	}
-	before, okBefore := b.tx.dataOf(x)
-	after, okAfter := b.tx.dataOf(y)
+	before, okBefore := b.tx.digestOf(x)
+	after, okAfter := b.tx.digestOf(y)
 	return okBefore && okAfter && maps.Equal(before, after)
 }
 

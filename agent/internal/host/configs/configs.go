@@ -4,21 +4,33 @@ package configs
 
 import (
 	"slices"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
+// Store is the part of cluster.Store that this package reads.
+type Store interface {
+	objects.Getter
+	All() []cluster.Object
+	Ancestors(cluster.Object) []cluster.Object
+}
+
 // Transaction is the store as it will be after some writes.
 type Transaction struct {
-	Store  objects.Getter
-	Writes []cluster.Write
+	Store   Store
+	Writes  []cluster.Write
+	Level   uint      // of the fleet
+	Now     time.Time // by the clock of the store
+	Digests Digests
 }
 
 // Get implements objects.Getter. An object of the writes has only its key, version and content.
@@ -43,30 +55,68 @@ func (t Transaction) Changes(ref manifest.Ref) bool {
 	return slices.ContainsFunc(t.Writes, func(w cluster.Write) bool { return w.Key == key })
 }
 
-// read returns the data of a snapshot, also if only a ConfigMap has it that the transaction replaces.
-func (t Transaction) read(s objects.Snapshot) (*corev1.ConfigMap, error) {
-	if data, err := s.Read(t); err == nil {
-		return data, nil
+// find returns the object with the data of a snapshot, also if that is a version of the ConfigMap which has been replaced.
+func (t Transaction) find(s objects.Snapshot) (cluster.Object, bool) {
+	for _, from := range []objects.Getter{t, t.Store} {
+		if o, ok := s.Find(from); ok {
+			return o, true
+		}
 	}
-	return s.Read(t.Store)
+	live, _ := t.Store.Get(objects.Key(s.Source()))
+	for _, o := range t.Store.Ancestors(live) {
+		if !o.Withheld && !o.Deleted && objects.SnapshotID(o) == s.ID {
+			return o, true
+		}
+	}
+	return cluster.Object{}, false
 }
 
-// MissingSnapshots returns the writes of the snapshots that a version of a DaemonSet lists, and that other hosts may lack. That includes
-// stored snapshots which the stored version does not list: other hosts may have deleted them already.
+// read returns the data of a snapshot, and false if this host does not have it.
+func (t Transaction) read(s objects.Snapshot) (*corev1.ConfigMap, bool) {
+	o, ok := t.find(s)
+	if !ok {
+		return nil, false
+	}
+	data, err := objects.DecodeSnapshot(o)
+	return data, err == nil // the pods that need the snapshot report the error
+}
+
+// StoredAs returns the snapshot that a door writes for s at the fleet's level.
+func (t Transaction) StoredAs(s objects.Snapshot) objects.Snapshot {
+	if fleetlevel.Level9.EnabledAt(t.Level) {
+		return s.Shared()
+	}
+	return s
+}
+
+// IsPresent reports whether all hosts have a snapshot, or will get it from the transaction. They may have deleted a stored snapshot that no
+// stored DaemonSet lists.
+func (t Transaction) IsPresent(s objects.Snapshot) bool {
+	key := t.StoredAs(s).Key()
+	if slices.ContainsFunc(t.Writes, func(w cluster.Write) bool { return w.Key == key }) {
+		return true
+	}
+	if stored, exists := t.Store.Get(key); !exists || stored.Withheld {
+		return false
+	}
+	ds, _ := t.Store.Get(objects.WorkloadKey(s.DaemonSet))
+	return s.IsListedIn(ds.Body) || t.StoredAs(s).IsListedBy(t.Store.All())
+}
+
+// MissingSnapshots returns the writes of the snapshots that a version of a DaemonSet lists, and that other hosts may lack.
 func (t Transaction) MissingSnapshots(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, author string) (writes []cluster.Write, _ error) {
-	key := objects.Key(manifest.RefOf(ds))
-	before, _ := t.Store.Get(key)
-	after, _ := t.Get(key)
 	for _, s := range listedSnapshots(ds, history) {
-		stored, exists := t.Get(s.Key())
-		if exists && !stored.Withheld && s.IsListedIn(before.Body) {
+		if t.IsPresent(s) {
 			continue
 		}
-		data, err := t.read(s)
-		if err != nil {
+		data, ok := t.read(s)
+		if !ok {
 			continue // another door may have it; otherwise the pods that need it report the error
 		}
-		w, err := s.Write(data, after.Version.Generation, stored.Version, author)
+		s = t.StoredAs(s)
+		stored, _ := t.Get(s.Key())
+		parent, _ := t.Get(s.BirthKey())
+		w, err := s.Write(data, parent.Version.Generation, stored.Version, author)
 		if err != nil {
 			return nil, err
 		}
@@ -78,8 +128,8 @@ func (t Transaction) MissingSnapshots(ds *appsv1.DaemonSet, history []*appsv1.Co
 // CanCompare reports whether this host has the snapshots that tell whether a DaemonSet's ConfigMaps have changed.
 func (t Transaction) CanCompare(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) bool {
 	return !slices.ContainsFunc(listedSnapshots(ds, history[max(0, len(history)-1):]), func(s objects.Snapshot) bool {
-		_, err := t.read(s)
-		return err != nil
+		_, ok := t.digestOf(s)
+		return !ok
 	})
 }
 
@@ -115,11 +165,11 @@ func Current(history []*appsv1.ControllerRevision) revisionmeta.Contents {
 	return revisionmeta.ContentsOf(history[len(history)-1])
 }
 
-// SnapshotKeys returns the store's keys of the snapshots that a pod of a DaemonSet reads.
+// SnapshotKeys returns the store's keys of the snapshots that a pod of a DaemonSet may read.
 func SnapshotKeys(daemonSet types.NamespacedName, spec *corev1.PodSpec, contents revisionmeta.Contents) (keys []string) {
 	for _, ref := range manifest.PodConfigRefs(daemonSet.Namespace, spec) {
 		if id := contents[ref.Name]; ref.Kind == manifest.KindConfigMap && id != revisionmeta.Absent {
-			keys = append(keys, objects.Snapshot{DaemonSet: daemonSet, ConfigMap: ref.Name, ID: id}.Key())
+			keys = append(keys, objects.Snapshot{DaemonSet: daemonSet, ConfigMap: ref.Name, ID: id}.Keys()...)
 		}
 	}
 	return keys

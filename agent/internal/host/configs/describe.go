@@ -43,8 +43,8 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 
 // describeChange names the keys that differ. It has no values, because all hosts and all viewers can read revisions.
 func (t Transaction) describeChange(from, to objects.Snapshot) string {
-	before, okBefore := t.dataOf(from)
-	after, okAfter := t.dataOf(to)
+	before, okBefore := t.digestOf(from)
+	after, okAfter := t.digestOf(to)
 	switch {
 	case from.ID == revisionmeta.Absent:
 		return "created"
@@ -68,28 +68,6 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 	}
 	slices.Sort(changes)
 	return shortlist.Commas.Join(changes, maxNamedKeys)
-}
-
-// value is that of a ConfigMap's key. Variables cannot read binary values.
-type value struct {
-	text   string
-	binary bool
-}
-
-// dataOf returns the values of a snapshot, and false if this host does not have them.
-func (t Transaction) dataOf(s objects.Snapshot) (map[string]value, bool) {
-	c, err := t.read(s)
-	if err != nil {
-		return nil, false
-	}
-	data := map[string]value{}
-	for key, text := range c.Data {
-		data[key] = value{text: text}
-	}
-	for key, bytes := range c.BinaryData {
-		data[key] = value{text: string(bytes), binary: true}
-	}
-	return data, true
 }
 
 // AddCondition adds revisionmeta.ConditionOutdated to the status of a DaemonSet that does not use the live contents.

@@ -2,9 +2,11 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,11 +17,26 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// Snapshot names a private, immutable copy of a ConfigMap's data, which revisions of one DaemonSet use. See docs/design/configuration.md.
+// Snapshot names a private, immutable copy of a ConfigMap's data, which revisions of a DaemonSet use. See docs/design/configuration.md.
 type Snapshot struct {
 	DaemonSet     types.NamespacedName
 	ConfigMap, ID string
 }
+
+// anyDaemonSet takes the place of the DaemonSet's name in a shared snapshot.
+const anyDaemonSet = "*"
+
+// Shared returns the snapshot with the same data that all DaemonSets of the namespace use from fleetlevel.Level9 on.
+func (s Snapshot) Shared() Snapshot {
+	s.DaemonSet.Name = anyDaemonSet
+	return s
+}
+
+// IsShared reports whether the snapshot belongs to no single DaemonSet.
+func (s Snapshot) IsShared() bool { return s.DaemonSet.Name == anyDaemonSet }
+
+// Keys returns the keys under which a host may have the snapshot's data.
+func (s Snapshot) Keys() []string { return []string{s.Shared().Key(), s.Key()} }
 
 // Key returns the store's key of the snapshot.
 func (s Snapshot) Key() string {
@@ -53,8 +70,34 @@ func (s Snapshot) IsListedIn(daemonSet []byte) bool {
 	return bytes.Contains(daemonSet, []byte(revisionmeta.Contents{s.ConfigMap: s.ID}.String()))
 }
 
-// Write returns the write that stores the snapshot. Its birth is the generation of the DaemonSet that begins to list it, so that a host with
-// an earlier version of the DaemonSet accepts it. stored is the snapshot's present version, if any.
+// IsListedBy reports whether a DaemonSet that may use the snapshot lists it. stored is sorted by key.
+func (s Snapshot) IsListedBy(stored []cluster.Object) bool {
+	prefix := strings.TrimSuffix(WorkloadKey(s.DaemonSet), anyDaemonSet)
+	first, found := slices.BinarySearchFunc(stored, prefix, func(o cluster.Object, key string) int { return cmp.Compare(o.Key, key) })
+	if !s.IsShared() {
+		return found && s.IsListedIn(stored[first].Body)
+	}
+	for _, o := range stored[first:] {
+		if !strings.HasPrefix(o.Key, prefix) {
+			break
+		}
+		if s.IsListedIn(o.Body) {
+			return true
+		}
+	}
+	return false
+}
+
+// BirthKey returns the key of the object whose generation is the snapshot's birth: its DaemonSet or, if it is shared, its ConfigMap. A
+// host compares the two, so that it keeps a snapshot that arrives before the DaemonSet which lists it.
+func (s Snapshot) BirthKey() string {
+	if s.IsShared() {
+		return Key(s.Source())
+	}
+	return WorkloadKey(s.DaemonSet)
+}
+
+// Write returns the write that stores the snapshot. For birth, see BirthKey. stored is the snapshot's present version, if any.
 func (s Snapshot) Write(data *corev1.ConfigMap, birth uint64, stored cluster.Version, author string) (cluster.Write, error) {
 	hash, err := hex.DecodeString(s.ID)
 	if err != nil || len(hash) != len(Content{}) {
@@ -70,20 +113,37 @@ type Getter interface {
 	Get(key string) (cluster.Object, bool)
 }
 
-// Read returns the snapshot's data. Without the snapshot, it reads the ConfigMap if that still has the same version.
-func (s Snapshot) Read(from Getter) (*corev1.ConfigMap, error) {
-	if o, ok := from.Get(s.Key()); ok && !o.Withheld {
-		data := &corev1.ConfigMap{}
-		if err := json.Unmarshal(o.Body, data); err != nil {
-			return nil, fmt.Errorf("cannot read the snapshot of configmap %q: %w", s.ConfigMap, err)
+// Find returns the object that has the snapshot's data. Without the snapshot, that is the ConfigMap if it still has the same version.
+func (s Snapshot) Find(from Getter) (cluster.Object, bool) {
+	for _, key := range s.Keys() {
+		if o, ok := from.Get(key); ok && !o.Withheld {
+			return o, true
 		}
-		return data, nil
 	}
-	if o, ok := from.Get(Key(s.Source())); ok && !o.Withheld && SnapshotID(o) == s.ID {
+	o, ok := from.Get(Key(s.Source()))
+	return o, ok && !o.Withheld && !o.Deleted && SnapshotID(o) == s.ID
+}
+
+// DecodeSnapshot returns the data of a snapshot, or of a version of a ConfigMap.
+func DecodeSnapshot(o cluster.Object) (*corev1.ConfigMap, error) {
+	if !IsSnapshotKey(o.Key) {
 		object, _, err := Read(o)
 		if data, ok := object.(*corev1.ConfigMap); ok || err != nil {
 			return data, err
 		}
+		return nil, fmt.Errorf("%s is not a ConfigMap", o.Key)
+	}
+	data := &corev1.ConfigMap{}
+	if err := json.Unmarshal(o.Body, data); err != nil {
+		return nil, fmt.Errorf("cannot read %s: %w", o.Key, err)
+	}
+	return data, nil
+}
+
+// Read returns the snapshot's data.
+func (s Snapshot) Read(from Getter) (*corev1.ConfigMap, error) {
+	if o, ok := s.Find(from); ok {
+		return DecodeSnapshot(o)
 	}
 	return nil, fmt.Errorf("this host has not received the revision's snapshot of configmap %q: check that a door is reachable, or "+
 		"use the current content with picket rollout restart", s.ConfigMap)

@@ -73,7 +73,7 @@ func (u *Usage) Add(w cluster.Write) error {
 	ref, _ := objects.RefOf(w.Key)
 	fix := "delete or shrink large ConfigMaps and Secrets"
 	if s, ok := objects.ParseSnapshotKey(w.Key); ok { // it is a part of an update, and only its bytes count
-		ref, isNew, fix = s.Source(), false, fix+", or lower the revisionHistoryLimit of DaemonSet "+s.DaemonSet.Name+", whose revisions have copies"
+		ref, isNew, fix = s.Source(), false, fix+", or lower the revisionHistoryLimit of the DaemonSets that use it, whose revisions have copies"
 	}
 	switch {
 	case isNew && u.objects >= MaxObjects:

@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -70,7 +71,7 @@ func (m *Manager) backupProblems(withheld []cluster.Object) (problems []string) 
 	}
 	var keys []string
 	for _, o := range withheld {
-		if !objects.IsSnapshotKey(o.Key) || m.isBackedUpSnapshot(o) {
+		if !objects.IsSnapshotKey(o.Key) || m.isCurrentSnapshot(o.Key) {
 			keys = append(keys, o.Key)
 		}
 	}
@@ -135,7 +136,7 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options, r
 // restoreOne returns the write that restores an object; the write is empty if there is nothing to do. after are the writes so far.
 func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cluster.Write) (w cluster.Write, _ backup.Outcome, err error) {
 	if s, ok := objects.ParseSnapshotKey(o.Key); ok {
-		w, err = m.restoreSnapshot(s, o)
+		w, err = m.restoreSnapshot(s, o, after)
 		return w, backup.Restored, err
 	}
 	if name, ok := nodes.OfRangeKey(o.Key); ok {
@@ -146,7 +147,10 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 		return w, "", err
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
-	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object), m.checkSnapshotLevel(len(configs.Current(b.Revisions)) > 0)); err != nil {
+	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object)); err != nil {
+		return w, "", err
+	}
+	if err := m.checkSnapshotLevel(fleetlevel.Level8); err != nil && len(configs.Current(b.Revisions)) > 0 {
 		return w, "", err
 	}
 	if is := manifest.RefOf(object); is != ref {

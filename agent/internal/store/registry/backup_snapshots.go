@@ -19,42 +19,49 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// isBackedUpSnapshot reports whether an object is a snapshot that its DaemonSet lists. The lost snapshot of an earlier revision does not
-// count, because no user could make the backup complete again.
-func (m *Manager) isBackedUpSnapshot(o cluster.Object) bool {
-	s, ok := objects.ParseSnapshotKey(o.Key)
-	d, known := m.specs.Entries[s.DaemonSet]
-	ds, _ := m.Store.Get(objects.WorkloadKey(s.DaemonSet))
-	return ok && s.IsListedIn(ds.Body) && (!o.Withheld || known && configs.Current(d.Revisions)[s.ConfigMap] == s.ID)
+// isCurrentSnapshot reports whether the current revision of a DaemonSet uses a snapshot. A backup does not count the lost snapshot of an
+// earlier revision as missing, because no user could make the backup complete again.
+func (m *Manager) isCurrentSnapshot(key string) bool {
+	s, _ := objects.ParseSnapshotKey(key)
+	for name, d := range m.specs.Entries {
+		used := objects.Snapshot{DaemonSet: name, ConfigMap: s.ConfigMap, ID: configs.Current(d.Revisions)[s.ConfigMap]}
+		if slices.Contains(used.Keys(), key) {
+			return true
+		}
+	}
+	return false
 }
 
-// isListedSnapshot reports whether a key is that of a snapshot whose DaemonSet lists it. stored is sorted by key.
+// isListedSnapshot reports whether a key is that of a snapshot that a DaemonSet lists. stored is sorted by key.
 func isListedSnapshot(key string, stored []cluster.Object) bool {
 	s, ok := objects.ParseSnapshotKey(key)
-	if !ok {
-		return false
-	}
-	i, found := slices.BinarySearchFunc(stored, objects.WorkloadKey(s.DaemonSet), func(o cluster.Object, key string) int { return cmp.Compare(o.Key, key) })
-	return found && s.IsListedIn(stored[i].Body)
+	return ok && s.IsListedBy(stored)
 }
 
-// restoreSnapshot returns the write of a missing snapshot. Hosts keep it at least until the next version of its DaemonSet.
-func (m *Manager) restoreSnapshot(s objects.Snapshot, o backup.Object) (cluster.Write, error) {
+// restoreSnapshot returns the write of a missing snapshot. Its birth lies ahead, so that hosts keep it until its DaemonSet is restored.
+// after are the writes so far.
+func (m *Manager) restoreSnapshot(s objects.Snapshot, o backup.Object, after []cluster.Write) (cluster.Write, error) {
+	needed := fleetlevel.Level8
+	if s.IsShared() {
+		needed = fleetlevel.Level9
+	}
 	data := &corev1.ConfigMap{}
-	if err := cmp.Or(m.checkSnapshotLevel(true), o.Verify(), json.Unmarshal(o.Body, data)); err != nil {
+	if err := cmp.Or(m.checkSnapshotLevel(needed), o.Verify(), json.Unmarshal(o.Body, data)); err != nil {
 		return cluster.Write{}, err
 	}
-	stored, exists := m.Store.Get(o.Key)
-	if exists && !stored.Withheld && m.isBackedUpSnapshot(stored) {
+	tx := m.transaction(after)
+	if tx.IsPresent(s) {
 		return cluster.Write{}, nil
 	}
-	ds, _ := m.Store.Get(objects.WorkloadKey(s.DaemonSet))
-	return s.Write(data, ds.Version.Generation+1, stored.Version, o.Author)
+	s = tx.StoredAs(s)
+	stored, _ := tx.Get(s.Key())
+	parent, _ := tx.Get(s.BirthKey())
+	return s.Write(data, parent.Version.Generation+1, stored.Version, o.Author)
 }
 
-// checkSnapshotLevel rejects snapshots while hosts may run a release whose pods read the ConfigMaps themselves.
-func (m *Manager) checkSnapshotLevel(needed bool) error {
-	if !needed || fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+// checkSnapshotLevel rejects snapshots while hosts may run a release that does not read them.
+func (m *Manager) checkSnapshotLevel(needed fleetlevel.Features) error {
+	if needed.EnabledAt(m.Fleet.Level()) {
 		return nil
 	}
 	return errors.New("snapshots of ConfigMaps cannot be restored, because " + fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts)).Unfinished())

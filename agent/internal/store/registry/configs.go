@@ -36,7 +36,7 @@ func (m *Manager) hasSnapshots(ds *appsv1.DaemonSet) bool {
 }
 
 func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
-	return configs.Transaction{Store: m.Store, Writes: writes}
+	return configs.Transaction{Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(), Digests: m.digests}
 }
 
 // WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps and DaemonSets.
@@ -121,6 +121,10 @@ func (m *Manager) ConfigsTask() core.Task {
 func (m *Manager) checkConfigs() {
 	m.nextConfigCheck = time.Time{}
 	maps.DeleteFunc(m.corrected, func(_ string, at time.Time) bool { return m.Now().Sub(at) > repeatCorrectionAfter })
+	if len(m.digests) > 0 { // only a door that writes or compares snapshots has digests
+		m.hosts.ForgetObsolete() // unused snapshots count against the quota
+		m.digests.Prune(m.Store)
+	}
 	for name, d := range m.specs.Entries {
 		if !m.hasSnapshots(d.Object) || m.CheckWritable(core.AnyKey) != nil {
 			continue

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/progress"
@@ -27,6 +28,7 @@ type Manager struct {
 
 	nextConfigCheck time.Time            // see ConfigsTask; zero is never
 	corrected       map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
+	digests         configs.Digests
 }
 
 // New returns a Manager.
@@ -36,5 +38,6 @@ func New(
 ) *Manager {
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
+	m.digests = configs.Digests{}
 	return m
 }
