@@ -60,6 +60,9 @@ func (o *objectWriter) recordUndo(before *appsv1.DaemonSet, change *objectChange
 	if revisionmeta.IsFailedRevision(before, to) {
 		change.warnings = append(change.warnings, fmt.Sprintf("revision %d has failed before; this undo repeats that update", to.Revision))
 	}
+	if warning := revisionmeta.NotRestored(to); warning != "" {
+		change.warnings = append(change.warnings, warning)
+	}
 	delete(after.Annotations, revisionmeta.AnnotationFailed)
 	Manage(before, after, restored.ByUndo)
 	restored.RequestPatch(after)

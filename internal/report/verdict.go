@@ -59,7 +59,7 @@ func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
 		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap",
 	}
-	if c.Reason == revisionmeta.ReasonDeleted {
+	if c.Reason == revisionmeta.ReasonDeleted || c.Reason == revisionmeta.ReasonNotRestored {
 		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap"
 	}
 	return p, c.Status == corev1.ConditionTrue

@@ -1,10 +1,12 @@
 package revisionmeta
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -44,6 +46,16 @@ func (c Contents) String() string {
 
 // Names returns the names of the ConfigMaps, sorted.
 func (c Contents) Names() []string { return slices.Sorted(maps.Keys(c)) }
+
+// NotRestored explains which contents a return to a revision does not restore; "" if it restores all.
+func NotRestored(r *appsv1.ControllerRevision) string {
+	names := r.Annotations[AnnotationUnknown]
+	if names == "" {
+		return ""
+	}
+	return fmt.Sprintf("the earlier contents of ConfigMap %s cannot be restored, because they were replaced before picket recorded the contents "+
+		"of this revision; the pods get later contents, so apply the ConfigMap that they need", strings.ReplaceAll(names, ",", ", "))
+}
 
 // Fingerprint returns a template's AnnotationSnapshots.
 func Fingerprint(t *corev1.PodTemplateSpec) string { return t.Annotations[AnnotationSnapshots] }

@@ -6,6 +6,9 @@ const (
 	AnnotationSnapshots = "picket.io/config-snapshots"
 	// AnnotationContents, on a ControllerRevision and on its pods, lists the Contents that the pods read. The API hides it on pods.
 	AnnotationContents = "picket.io/config-contents"
+	// AnnotationUnknown, on a ControllerRevision, lists the ConfigMaps that had changed before the revision got its Contents. So the
+	// revision has later contents than those that its pods have run with.
+	AnnotationUnknown = "picket.io/config-unknown"
 	// AnnotationChanges, on a ControllerRevision, names the keys of ConfigMaps that changed when the revision became current.
 	AnnotationChanges = "picket.io/config-changes"
 	// AnnotationSkipped, on a DaemonSet, lists the contents that its ConfigMaps had when an undo or a rollback restored other contents.
@@ -14,11 +17,15 @@ const (
 	AnnotationFailed = "picket.io/update-failed"
 )
 
-// ConditionOutdated is the condition of a DaemonSet whose current revision has earlier contents than its ConfigMaps.
+// ConditionOutdated is the condition of a DaemonSet whose current revision has earlier contents than its ConfigMaps, or
+// should have them.
 const ConditionOutdated = "ConfigOutdated"
 
 // ReasonDeleted is the reason of ConditionOutdated if a required ConfigMap no longer exists. A restart of the rollout does not help then.
 const ReasonDeleted = "ConfigMapDeleted"
+
+// ReasonNotRestored is the reason of ConditionOutdated if an undo or a rollback has returned to a revision with AnnotationUnknown.
+const ReasonNotRestored = "ContentsNotRestored"
 
 // KindSnapshot begins the key of a snapshot in the store and in backups. It is not a kind of the API.
 const KindSnapshot = "ConfigSnapshot"

@@ -99,6 +99,7 @@ func TestRealBadChange(t *testing.T) {
 			}
 		}
 	}
+	cases["kubectl-annotation"] = (*shipper).expectFirstProtectedRollback
 	for _, client := range []string{"helm3", "helm4"} {
 		f.Must(exec.Command("../../scripts/tool", client, "version").Run()) // builds it if it is missing
 		cases[client+"-job"] = (*shipper).expectJobResults
@@ -138,21 +139,37 @@ func (s *shipper) expectRollback(bad shipment) {
 			s.fail(fmt.Sprintf("the hosts that are not canaries have changed from %q to %q", before, now))
 		}
 	}
-	s.expectFailure(s.deploy(shippedDaemon, bad), func() {
-		s.await("the canary fails", func() bool {
-			checkSpared()
-			failures, _ := os.ReadFile(filepath.Join(s.dir, "failures"))
-			return len(failures) > 0
-		})
-		// A short deadline in the manifest would also fail good updates on a busy machine.
-		s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline=5")
-		s.await("the canary returns", func() bool { checkSpared(); return s.allRun(goodShipment) })
-		s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline-")
-		s.waitWith("wait", "ds/"+s.name, "--for=jsonpath={.status.numberAvailable}=3")
-	})
+	s.expectFailure(s.deploy(shippedDaemon, bad), func() { s.awaitRollback(checkSpared) })
 	checkSpared()
 	if out, err := s.Try(s.Hosts[0], "", "rollout", "status", "ds/"+s.name); err == nil || !strings.Contains(err.Error(), "rolled back") {
 		s.T.Errorf("after the rollback, rollout status returns %v: %s", err, out)
+	}
+}
+
+// awaitRollback waits until the canary has failed, and all hosts run goodShipment. It calls checkSpared meanwhile.
+func (s *shipper) awaitRollback(checkSpared func()) {
+	s.T.Helper()
+	s.await("the canary fails", func() bool {
+		checkSpared()
+		failures, _ := os.ReadFile(filepath.Join(s.dir, "failures"))
+		return len(failures) > 0
+	})
+	// A short deadline in the manifest would also fail good updates on a busy machine.
+	s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline=5")
+	s.await("the canary returns", func() bool { checkSpared(); return s.allRun(goodShipment) })
+	s.Run(s.Hosts[0], "", "annotate", "ds/"+s.name, "picket.io/progress-deadline-")
+	s.waitWith("wait", "ds/"+s.name, "--for=jsonpath={.status.numberAvailable}=3")
+}
+
+// expectFirstProtectedRollback adds picket.io/restart-on-config in the apply that breaks the ConfigMap. All pods may see the bad file until
+// the DaemonSet is written, but only the canary restarts, and all return to the good file.
+func (s *shipper) expectFirstProtectedRollback() {
+	s.expectSuccess(s.deploy(strings.Replace(shippedDaemon, `    picket.io/restart-on-config: "true"`+"\n", "", 1), goodShipment))
+	s.await("all hosts run the first version", func() bool { return s.allRun(goodShipment) })
+	spared := s.observe(s.Hosts[:2]...)
+	s.expectFailure(s.deploy(shippedDaemon, shipment{"good", "bad"}), func() { s.awaitRollback(func() {}) })
+	if now := s.observe(s.Hosts[:2]...); !slices.Equal(now, spared) {
+		s.fail(fmt.Sprintf("the hosts that are not canaries have changed from %q to %q", spared, now))
 	}
 }
 

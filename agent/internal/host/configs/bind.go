@@ -28,6 +28,7 @@ type Binding struct {
 
 	tx        Transaction
 	templates []*corev1.PodTemplateSpec // of History; empty if a revision is unreadable
+	proven    string                    // the name of the stored current revision, if its pods already read its snapshots
 }
 
 // Bind chooses the contents for a write of a DaemonSet. undo is set if the write returns to a stored revision, whose contents it then gets.
@@ -51,6 +52,7 @@ func Unbind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo boo
 	delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped)
 	for _, r := range b.History {
 		delete(r.Annotations, revisionmeta.AnnotationContents)
+		delete(r.Annotations, revisionmeta.AnnotationUnknown)
 	}
 	if !undo {
 		revisionmeta.SetFingerprint(&b.DaemonSet.Spec.Template, b.fingerprint())
@@ -69,25 +71,6 @@ func newBinding(t Transaction, ds *appsv1.DaemonSet, history []*appsv1.Controlle
 		b.History, b.templates = append(b.History, r.DeepCopy()), append(b.templates, template)
 	}
 	return b
-}
-
-// completeHistory gives each stored revision the contents that its pods have read so far, where it lists none: the revision is older than the
-// annotation, than the fleet level, or than a required ConfigMap.
-func (b *Binding) completeHistory() {
-	for i, r := range slices.Backward(b.History) {
-		contents := revisionmeta.ContentsOf(r)
-		for _, from := range []objects.Getter{b.tx.Store, b.tx} {
-			for _, name := range b.configMaps(b.templates[i]) {
-				if _, listed := contents[name]; listed {
-					continue
-				}
-				if id := b.versionID(from, name); id != revisionmeta.Absent || !b.isRequired(b.templates[i], name) {
-					contents[name] = id
-				}
-			}
-		}
-		metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationContents, contents.String())
-	}
 }
 
 // chooseContents returns the live content of each ConfigMap, unless an undo or a rollback has skipped it.
@@ -151,7 +134,7 @@ func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Co
 			live[name] = seen // a ConfigMap that is damaged, late or locked is neither deleted nor known to have other data
 			continue
 		}
-		now := snapshotOf(b.DaemonSet, name, b.versionID(b.tx, name))
+		now := snapshotOf(b.DaemonSet, name, b.versionID(name))
 		if i := slices.IndexFunc(known, func(s objects.Snapshot) bool { return s.ConfigMap == name && b.hasSameData(s, now) }); i >= 0 {
 			now = known[i]
 		}
@@ -169,9 +152,9 @@ func (b *Binding) hasSameData(x, y objects.Snapshot) bool {
 	return okBefore && okAfter && maps.Equal(before, after)
 }
 
-func (b *Binding) versionID(from objects.Getter, name string) string {
-	if o, exists := from.Get(objects.Key(b.refOf(name))); exists && !o.Deleted {
-		return objects.SnapshotID(o)
+func (b *Binding) versionID(name string) string {
+	if o, exists := b.tx.Get(objects.Key(b.refOf(name))); exists {
+		return idOf(o)
 	}
 	return revisionmeta.Absent
 }

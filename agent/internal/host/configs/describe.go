@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/shortlist"
 )
@@ -24,6 +25,12 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 	last := len(history) - 1
 	current := &history[last].ObjectMeta
 	delete(current.Annotations, revisionmeta.AnnotationContents) // a new revision has the annotations of its DaemonSet
+	for i, r := range history {
+		isNew := !slices.ContainsFunc(b.History, func(stored *appsv1.ControllerRevision) bool { return stored.Name == r.Name })
+		if isNew || r.Name == b.proven && i < last { // a later undo restores what its pods have run with until now
+			delete(r.Annotations, revisionmeta.AnnotationUnknown)
+		}
+	}
 	if b.Contents == nil {
 		return
 	}
@@ -70,23 +77,36 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 	return shortlist.Commas.Join(changes, maxNamedKeys)
 }
 
-// AddCondition adds revisionmeta.ConditionOutdated to the status of a DaemonSet that does not use the live contents.
+// AddCondition adds revisionmeta.ConditionOutdated to the status of a DaemonSet that does not use the live contents, or that has returned
+// to a revision without its contents.
 func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, since metav1.Time) {
+	c := appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since}
+	if len(history) > 0 && restored.IsPending(ds) {
+		c.Reason, c.Message = revisionmeta.ReasonNotRestored, revisionmeta.NotRestored(history[len(history)-1])
+	}
+	if c.Message == "" {
+		c.Reason, c.Message = describeSkipped(ds, history)
+	}
+	if c.Message != "" {
+		ds.Status.Conditions = append(ds.Status.Conditions, c)
+	}
+}
+
+// describeSkipped explains why a DaemonSet does not use the live contents. The message is empty if it does.
+func describeSkipped(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (reason, message string) {
 	live := skippedContents(ds)
 	names := differing(Current(history), live)
 	if len(names) == 0 {
-		return
+		return "", ""
 	}
-	c := appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since, Reason: "EarlierContents"}
-	c.Message = "the pods use the earlier contents of ConfigMap " + objects.ListKeys(names) + ", which an undo or a rollback restored; " +
-		"apply a corrected or the earlier ConfigMap, or restart the rollout to try the change again"
 	required := manifest.NeededConfigs(ds)
-	if deleted := slices.DeleteFunc(names, func(name string) bool {
+	deleted := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return live[name] != revisionmeta.Absent || !slices.Contains(required, snapshotOf(ds, name, "").Source())
-	}); len(deleted) > 0 {
-		c.Reason = revisionmeta.ReasonDeleted
-		c.Message = "the pods use the last contents of ConfigMap " + objects.ListKeys(deleted) + ", which was deleted; " +
+	})
+	if len(deleted) > 0 {
+		return revisionmeta.ReasonDeleted, "the pods use the last contents of ConfigMap " + objects.ListKeys(deleted) + ", which was deleted; " +
 			"apply the ConfigMap again, or remove it from the pod template"
 	}
-	ds.Status.Conditions = append(ds.Status.Conditions, c)
+	return "EarlierContents", "the pods use the earlier contents of ConfigMap " + objects.ListKeys(names) + ", which an undo or a rollback restored; " +
+		"apply a corrected or the earlier ConfigMap, or restart the rollout to try the change again"
 }
