@@ -209,6 +209,10 @@ func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
 
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
+	hint = b.unrecordedConfigHint()
+	if hint != "" && onlyConfig(b.statuses, cannot) {
+		return hint, ""
+	}
 	if onlyConfig(b.statuses, cannot) {
 		if last := len(b.history) - 1; last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
 			return "; only Secrets changed, so fix them and apply them again. Secrets are never rolled back, and reach mounted files at once: " +
