@@ -244,6 +244,11 @@ func (b *backend) runQuery(ctx context.Context, query string, targets []wavechec
 	return prometheus.Run(ctx, query, targets)
 }
 
+// baseline implements api.Options.Baseline.
+func (b *backend) baseline(object, old api.Object) api.Object {
+	return objects.Baseline(b.loop.Store, object, old)
+}
+
 // jobReport implements api.Options.JobReport.
 func (b *backend) jobReport(ctx context.Context, name types.NamespacedName) (*job.Report, error) {
 	var report *job.Report

@@ -70,7 +70,7 @@ func (o *objectWriter) adoptUnpatched(c *call, ref manifest.Ref, release helm.Re
 		after.Annotations[revisionmeta.AnnotationSkipped] = skipped // the failed contents must not run while Helm's hooks do
 	}
 	Manage(before, after, "helm")
-	if errs := manifest.Validate(after, before); len(errs) > 0 || isNoOpUpdate(before, after) {
+	if errs := o.validate(after, before); len(errs) > 0 || isNoOpUpdate(before, after) {
 		return errs.ToAggregate()
 	}
 	_, err := o.backend.Write(c.Context(), Write{

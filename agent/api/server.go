@@ -82,6 +82,8 @@ type Options struct {
 	RunQuery func(ctx context.Context, query string, targets []wavecheck.Target) ([]wavecheck.Result, error)
 	// FailureLog returns the last lines of the log of a revision's failed pod on this host; nil disables its path.
 	FailureLog func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
+	// Baseline returns the object that a write is validated against, if old is the stored object; nil means old.
+	Baseline func(object, old Object) Object
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -200,7 +202,7 @@ func New(o Options) (*Server, error) {
 		fleetKnown: o.FleetKnown,
 		hosts:      h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images},
-		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
+		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, baseline: o.Baseline, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, observePod: o.ObservePod,
 		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return, recovery: o.Recovery, reset: o.Reset,

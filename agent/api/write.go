@@ -41,6 +41,8 @@ type objectWriter struct {
 	proxy   *ServiceProxy
 	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
+
+	baseline func(object, old Object) Object // Options.Baseline
 }
 
 // objectChange is a decoded write.
@@ -140,7 +142,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	}
 	obj.SetResourceVersion("")
 	c.maintainRevisionMeta(change, nil)
-	warnings, err := defaultAndValidate(c, obj, nil, change.warnings)
+	warnings, err := o.defaultAndValidate(c, obj, nil, change.warnings)
 	if err == nil {
 		err = cmp.Or(admitRuntimeClass(o.hostClient, c, obj), o.checkRestartPolicies(c, obj))
 	}
@@ -219,7 +221,7 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
-	if _, err := defaultAndValidate(c, lease, nil, nil); err != nil {
+	if _, err := o.defaultAndValidate(c, lease, nil, nil); err != nil {
 		return err
 	}
 	written, err := o.write(c, Write{Name: c.name, Object: lease, DryRun: c.dryRun})
@@ -247,7 +249,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			return err
 		}
 		c.maintainRevisionMeta(change, before)
-		warnings, err := defaultAndValidate(c, after, before, change.warnings)
+		warnings, err := o.defaultAndValidate(c, after, before, change.warnings)
 		if err != nil {
 			response.Warn(w, warnings)
 			return err
@@ -333,7 +335,7 @@ func copyStatus(to, from Object) {
 }
 
 // defaultAndValidate prepares an object for the Backend and adds warnings about fields that picket does not support.
-func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
+func (o *objectWriter) defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
 	manifest.Default(obj)
 	manifest.KeepAddresses(obj, before)
 	manifest.KeepJobSelector(obj, before)
@@ -347,7 +349,7 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "cannot be changed by a pod update: use picket debug")})
 		}
 	}
-	errs := manifest.Validate(obj, before)
+	errs := o.validate(obj, before)
 	if before != nil {
 		errs = append(errs, apivalidation.ValidateObjectMetaAccessorUpdate(obj, before, field.NewPath("metadata"))...)
 	}
@@ -360,6 +362,14 @@ func defaultAndValidate(c *call, obj, before Object, warnings []string) ([]strin
 		}
 	}
 	return warnings, nil
+}
+
+// validate checks a defaulted object. before is nil on create.
+func (o *objectWriter) validate(obj, before Object) field.ErrorList {
+	if o.baseline != nil {
+		return manifest.Validate(obj, o.baseline(obj, before))
+	}
+	return manifest.Validate(obj, before)
 }
 
 // unprotectedSecretWarnings returns a warning if the object is a Secret and the fleet does not protect Secrets yet.

@@ -348,6 +348,11 @@ func (p *parser) validate() {
 		Default(defaulted)
 		for _, e := range Validate(defaulted, nil) {
 			line, text := at.tree().locate(e.Field, e.ErrorBody())
+			if e.Origin == originCost { // only the write knows the stored object
+				text += ". A fleet refuses them, unless an earlier release has stored overrides that merge as many"
+				p.file.Warnings = append(p.file.Warnings, Warning{Ref: ref, Field: e.Field, Line: line, Text: text})
+				continue
+			}
 			p.addError(at.doc, line, ref, e.Field, text)
 		}
 		for _, w := range addDroppedWarnings(append(Warnings(obj), Doubts(obj)...), obj) {

@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
 )
 
@@ -54,6 +56,22 @@ func TestCostlyOverridesAreRefused(t *testing.T) {
 		if patch == patchOrder && len(refusals(ds, ds)) > 0 {
 			t.Errorf("a stored DaemonSet is refused: %s", refusals(ds, ds))
 		}
+	}
+}
+
+func TestCostlyOverridesOfAJobAreRefused(t *testing.T) {
+	template := withOverridesOfAList(2, 1600, patchOneMount).Spec.Template
+	template.Spec.RestartPolicy = corev1.RestartPolicyNever
+	j := &batchv1.Job{
+		ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "default", Annotations: map[string]string{job.AnnotationRunOn: job.RunOnEveryHost}},
+		Spec:       batchv1.JobSpec{Template: template},
+	}
+	Default(j)
+	if got := refusals(j, nil); len(got) != 1 || !strings.Contains(got[0], "merge too many") {
+		t.Errorf("the errors are %s", got)
+	}
+	if got := refusals(j, j); len(got) > 0 {
+		t.Errorf("a stored Job is refused: %s", got)
 	}
 }
 

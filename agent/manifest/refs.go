@@ -29,8 +29,8 @@ func PodConfigRefs(namespace string, spec *corev1.PodSpec) []Ref {
 // NeededConfigs returns the ConfigMaps and Secrets without which some of a DaemonSet's pods do not start.
 func NeededConfigs(ds *appsv1.DaemonSet) []Ref {
 	var refs []podspec.Ref
-	for _, t := range overrides.Of(&ds.Spec.Template).Variants(&ds.Spec.Template) {
-		refs = append(refs, podspec.RequiredConfigs(ds.Namespace, &t.Spec)...)
+	for spec := range overrides.Specs(&ds.Spec.Template) {
+		refs = append(refs, podspec.RequiredConfigs(ds.Namespace, spec)...)
 	}
 	return toRefs(podspec.Sorted(refs))
 }
@@ -38,8 +38,8 @@ func NeededConfigs(ds *appsv1.DaemonSet) []Ref {
 // NeededAccounts returns the ServiceAccounts whose tokens a DaemonSet's pods get, except the default one, which always exists.
 func NeededAccounts(ds *appsv1.DaemonSet) []Ref {
 	var refs []podspec.Ref
-	for _, t := range overrides.Of(&ds.Spec.Template).Variants(&ds.Spec.Template) {
-		if name := podspec.Account(&t.Spec); name != podspec.DefaultAccount && ptr.Deref(t.Spec.AutomountServiceAccountToken, true) {
+	for spec := range overrides.Specs(&ds.Spec.Template) {
+		if name := podspec.Account(spec); name != podspec.DefaultAccount && ptr.Deref(spec.AutomountServiceAccountToken, true) {
 			refs = append(refs, podspec.Ref{Kind: KindServiceAccount, Namespace: ds.Namespace, Name: name})
 		}
 	}

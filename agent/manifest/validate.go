@@ -47,7 +47,7 @@ func validateDaemonSetWrite(ds, old *appsv1.DaemonSet) (errs field.ErrorList) {
 	}
 	errs = append(errs, validateAnnotations(ds, field.NewPath("metadata", "annotations"))...)
 	errs = append(errs, validateWithSupport(ds)...)
-	return append(errs, validateOverridesWrite(ds, old)...)
+	return append(errs, validateOverridesWrite(ds, old, validateWithSupport)...)
 }
 
 // firstErrors returns the message of an error that may aggregate thousands of others.

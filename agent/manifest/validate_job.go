@@ -65,7 +65,7 @@ func validateJob(j, old *batchv1.Job) field.ErrorList {
 	ds := templateOfJob(j)
 	errs = append(errs, validateJobTemplate(ds)...)
 	ds.Spec.Template = job.AsDaemonSet(j).Spec.Template // overrides and picket.io/from-node apply to this template
-	return append(errs, validateOverrides(ds, validateJobVariant)...)
+	return append(errs, validateOverridesWrite(ds, nil, validateJobVariant)...)
 }
 
 // validateJobVariant checks a template as hosts run it. Each attempt is a new pod, so the pod itself must not restart its containers.

@@ -27,13 +27,21 @@ func ValidateOverrides(ds *appsv1.DaemonSet) field.ErrorList {
 	return validateOverrides(ds, validateWithSupport)
 }
 
-// validateOverridesWrite is ValidateOverrides with a limit on their cost. A template that old has stored is exempt; old may be nil.
-func validateOverridesWrite(ds, old *appsv1.DaemonSet) field.ErrorList {
+// originCost is the Origin of the error for overrides that exceed the limit on their cost.
+const originCost = "overridesCost"
+
+// validateOverridesWrite is validateOverrides with a limit on their cost. Earlier releases had no limit, so overrides may cost as much as
+// those of old, which may be nil.
+func validateOverridesWrite(ds, old *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) field.ErrorList) field.ErrorList {
 	template := &ds.Spec.Template
-	if err := overrides.Of(template).CheckCost(template); err != nil && (old == nil || !apiequality.Semantic.DeepEqual(template, &old.Spec.Template)) {
-		return annotationErrors(err)
+	switch err := overrides.Of(template).CheckCost(template); {
+	case err == nil:
+	case old != nil && overrides.SameVariants(template, &old.Spec.Template):
+		return validateFromNode(ds, overrides.Of(template)) // rendering them again could take minutes
+	case old == nil || overrides.CostsMore(template, &old.Spec.Template):
+		return annotationErrors(err).WithOrigin(originCost)
 	}
-	return ValidateOverrides(ds)
+	return validateOverrides(ds, validate)
 }
 
 // validateOverrides is ValidateOverrides with the rules that each pod template must pass.

@@ -18,6 +18,9 @@ func untouchedFirstWave(before, after *appsv1.DaemonSet, placed []*corev1.Node) 
 	if before == nil || waves == nil || equality.Semantic.DeepEqual(before.Spec.Template, after.Spec.Template) {
 		return nil
 	}
+	if overrides.IsCostly(&before.Spec.Template) || overrides.IsCostly(&after.Spec.Template) {
+		return nil
+	}
 	ignorePlacement := ignoresPlacement(before) || ignoresPlacement(after)
 	old, current := newVariants(before, ignorePlacement), newVariants(after, ignorePlacement)
 	hasCanary, changed := false, []string{}

@@ -47,6 +47,20 @@ func Parts(template *corev1.PodTemplateSpec) iter.Seq[*corev1.PodSpec] {
 	}
 }
 
+// Specs yields the spec of each variant of a stored template. If the overrides are costly, it yields the Parts instead.
+func Specs(template *corev1.PodTemplateSpec) iter.Seq[*corev1.PodSpec] {
+	if IsCostly(template) {
+		return Parts(template)
+	}
+	return func(yield func(*corev1.PodSpec) bool) {
+		for _, variant := range Of(template).Variants(template) {
+			if !yield(&variant.Spec) {
+				return
+			}
+		}
+	}
+}
+
 // Spec returns the spec that override i gives a stored template, or nil if the override cannot be rendered. The caller must not change it.
 func Spec(template *corev1.PodTemplateSpec, i int) *corev1.PodSpec {
 	if i == 0 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // addUncheckedAnnotations reports the template annotations that only a door of an earlier release accepts. Their pods look healthy and
@@ -31,8 +32,12 @@ func (s *Status) addUncheckedAnnotations(ds DaemonSet, level *fleetlevel.Status)
 	}
 }
 
-// ValidateOverrides returns the first error in the overrides of a stored daemon set. It renders every override.
+// ValidateOverrides returns the first error in the overrides of a stored daemon set. It renders every override, unless that could take
+// minutes. A host that cannot render its own override reports that anyway.
 func ValidateOverrides(ds *appsv1.DaemonSet) error {
+	if overrides.IsCostly(&ds.Spec.Template) {
+		return nil
+	}
 	ds = ds.DeepCopy()
 	manifest.Default(ds)
 	if errs := manifest.ValidateOverrides(ds); len(errs) > 0 {

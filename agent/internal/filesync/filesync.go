@@ -135,10 +135,14 @@ func (m *Manager) mergeFile(author string, object manifest.Object, previous clus
 		}
 	}
 	merged, changed, err := applyObject(current, object, author)
+	baseline := objects.Baseline(m.Store, merged, current)
+	if baseline != current {
+		err = nil // it comes from the validation against current
+	}
 	if err != nil || !changed {
 		return current, nil, err
 	}
-	if errs := manifest.Validate(merged, current); len(errs) > 0 {
+	if errs := manifest.Validate(merged, baseline); len(errs) > 0 {
 		return nil, nil, fmt.Errorf("%s: %w", manifest.RefOf(object), errs.ToAggregate())
 	}
 	if n, ok := merged.(*corev1.Node); ok {

@@ -45,7 +45,7 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 		return p, true, err
 	}
 	p.Clashes = slices.DeleteFunc(p.Clashes, func(c api.Clash) bool { return services.WasReassigned(p.Object, c.Field) || isDerived(c.Field) })
-	if errs := manifest.Validate(p.Object, into); len(errs) > 0 {
+	if errs := manifest.Validate(p.Object, objects.Baseline(m.Store, p.Object, into)); len(errs) > 0 {
 		return p, false, errs.ToAggregate()
 	}
 	return p, false, nil

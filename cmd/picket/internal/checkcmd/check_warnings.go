@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/nocanary"
 	"github.com/picketd/picket/internal/overridecheck"
+	"github.com/picketd/picket/internal/overrides"
 )
 
 // addApplyWarnings adds the warnings that applying the workload would print: about overrides, and about changes without a canary. It needs
@@ -18,6 +19,9 @@ import (
 func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manifest.Ref, ds *appsv1.DaemonSet, t *checkTarget) error {
 	if t.client == nil {
 		return nil
+	}
+	if overrides.IsCostly(&ds.Spec.Template) {
+		return r.addCostError(ctx, file, ref, ds, t)
 	}
 	before, after, err := t.previewApply(ctx, ref, ds)
 	if err != nil {
