@@ -235,7 +235,7 @@ func (a *Agent) joinFleet() (err error) {
 		Joins: a.loop.admission, Revocations: b, Confirmations: fleet.Confirmations{Fleet: a.fleet}, Refuse: a.fleet.RefuseCaller, Keeper: a.loop.leases.Keeper.Host,
 		Joiner: a.joining, Return: a.followDoor().ServeReturn, ServiceProxy: &a.loop.services.Proxy, Leases: &a.loop.leases.Access,
 		PodHosts: fleet.PodHosts{Fleet: a.fleet}, JobReport: b.jobReport, RunQuery: b.runQuery, FailureLog: b.failureLog, Recovery: a.loop.recovery, Reset: a.beginReset,
-		Baseline: b.baseline,
+		Baseline: b.baseline, Changes: b.changes,
 	})
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/host/usage"
 	"github.com/picketd/picket/agent/internal/images/tags"
@@ -36,6 +37,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/prunedlog"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/runtime"
 )
@@ -247,6 +249,11 @@ func (b *backend) runQuery(ctx context.Context, query string, targets []wavechec
 // baseline implements api.Options.Baseline.
 func (b *backend) baseline(object, old api.Object) api.Object {
 	return objects.Baseline(b.loop.Store, object, old)
+}
+
+// changes implements api.Options.Changes.
+func (b *backend) changes(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change {
+	return configs.Compare(b.loop.Store, ds, from, to)
 }
 
 // jobReport implements api.Options.JobReport.

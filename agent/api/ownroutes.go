@@ -40,6 +40,8 @@ var ownRoutes = routeTable{
 	{method: "GET", pattern: route.DaemonSetCheck, role: operator, enabled: hasQueries, serve: (*Server).serveWaveCheck},
 	// It has the role of a pod's log.
 	{method: "GET", pattern: route.FailureLog, role: viewer, enabled: hasFailureLog, serve: (*Server).serveFailureLog},
+	// The response has values of ConfigMaps, which viewers may read.
+	{method: "GET", pattern: route.DaemonSetChanges, role: viewer, enabled: hasChanges, serve: (*Server).serveChanges},
 	{method: "GET", pattern: route.JobWhy, role: viewer, enabled: hasJobReport, serve: (*Server).serveJobReport},
 	// Promoting a Job runs a command on more hosts, or reboots them.
 	{method: "POST", pattern: route.JobPromote, role: admin, enabled: hasPromoter, serve: (*Server).promoteJob},
@@ -84,6 +86,7 @@ var ownRoutes = routeTable{
 
 func canRaise(s *Server) bool       { return hasFleet(s) && hasLevels(s) }
 func hasBackups(s *Server) bool     { return s.backups != nil }
+func hasChanges(s *Server) bool     { return s.changes != nil }
 func hasDescribe(s *Server) bool    { return s.describe != nil }
 func hasFailureLog(s *Server) bool  { return s.failureLog != nil }
 func hasFleet(s *Server) bool       { return s.fleet != nil }

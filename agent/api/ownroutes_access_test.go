@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 )
 
@@ -32,6 +34,9 @@ func enableOwnRoutes(o *api.Options) {
 	o.Describe = func() fleetinfo.Info { return fleetinfo.Info{} }
 	o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) { return &job.Report{}, nil }
 	o.RunQuery = func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error) { return nil, nil }
+	o.Changes = func(*appsv1.DaemonSet, *appsv1.ControllerRevision, *appsv1.ControllerRevision) []revisionmeta.Change {
+		return nil
+	}
 	o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "promoted", nil })
 }
 

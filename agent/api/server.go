@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -28,6 +29,7 @@ import (
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/losses"
 	"github.com/picketd/picket/internal/release"
+	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 )
 
@@ -84,6 +86,8 @@ type Options struct {
 	FailureLog func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
 	// Baseline returns the object that a write is validated against, if old is the stored object; nil means old.
 	Baseline func(object, old Object) Object
+	// Changes compares the contents of the ConfigMaps in two revisions; nil disables its path.
+	Changes func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -139,6 +143,7 @@ type Server struct {
 	promoter  Promoter
 	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
 	runQuery  func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error)
+	changes   func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change
 	joiner    Joiner
 	recovery  losses.Service
 	reset     func() error
@@ -197,7 +202,7 @@ func New(o Options) (*Server, error) {
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport,
-		runQuery: o.RunQuery, failureLog: o.FailureLog, backups: o.Backups, node: o.NodeName,
+		runQuery: o.RunQuery, failureLog: o.FailureLog, changes: o.Changes, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		fleetKnown: o.FleetKnown,
 		hosts:      h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},

@@ -159,7 +159,10 @@ func planUndo(ctx context.Context, u user, namespace, name string) (plan, error)
 	}
 	p := planPatch(daemonSetPath(namespace, name), types.StrategicMergePatchType, string(to.Data.Raw))
 	p.exactly = fmt.Sprintf("This restores revision %d (%s).", to.Revision, strings.Join(imagesOf(to), ", "))
-	p.diff = diffRevisions(revisions[len(revisions)-1], to)
+	if warning := revisionmeta.NotRestored(&to); warning != "" {
+		p.exactly += " Warning: " + warning + "."
+	}
+	p.diff = u.diffRevisions(ctx, ds, revisions[len(revisions)-1], to)
 	return p, nil
 }
 

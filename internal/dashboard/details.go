@@ -181,7 +181,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page.Revisions = describeRevisions(revisions)
+	page.Revisions = u.describeRevisions(ctx, ds, revisions)
 	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=DaemonSet,involvedObject.name="+name)
 	return page, nil
 }

@@ -5,15 +5,21 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/aymanbagabas/go-udiff"
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
+	"github.com/picketd/picket/internal/linediff"
 	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/route"
 )
 
 type revision struct {
@@ -24,78 +30,79 @@ type revision struct {
 	Diff    *diff       `json:"diff,omitempty"` // from the previous revision; nil for the oldest
 }
 
-// diff is the difference between the pod templates of two revisions.
+// diff is the difference between the pod templates of two revisions, and between the contents of their ConfigMaps.
 type diff struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Lines are lines of YAML with the prefix "-", "+" or " ", as in a unified diff. The line "@" separates the hunks.
-	Lines []string `json:"lines"`
-	Error string   `json:"error,omitempty"`
+	// Lines are lines of YAML, see linediff.Compare.
+	Lines    []string              `json:"lines"`
+	Error    string                `json:"error,omitempty"`
+	Contents []revisionmeta.Change `json:"contents,omitempty"`
 }
 
 // describeRevisions converts a history, and returns the newest revision first.
-func describeRevisions(history []appsv1.ControllerRevision) []revision {
+func (u user) describeRevisions(ctx context.Context, ds *appsv1.DaemonSet, history []appsv1.ControllerRevision) []revision {
 	list := []revision{}
 	for i, r := range slices.Backward(history) {
 		v := revision{Number: r.Revision, Created: r.CreationTimestamp, Cause: r.Annotations["kubernetes.io/change-cause"], Images: imagesOf(r)}
 		if i > 0 {
-			v.Diff = diffRevisions(history[i-1], r)
+			v.Diff = u.diffRevisions(ctx, ds, history[i-1], r)
 		}
 		list = append(list, v)
 	}
 	return list
 }
 
-const (
-	// maxDiffLines limits the templates that are compared, because the time for a comparison is quadratic in the worst case.
-	maxDiffLines = 5000
-	// diffContext is the number of unchanged lines around a change.
-	diffContext = 3
-)
-
-func diffRevisions(from, to appsv1.ControllerRevision) *diff {
-	d := &diff{From: from.Revision, To: to.Revision, Lines: []string{}}
-	a, errFrom := templateLines(from)
-	b, errTo := templateLines(to)
-	if err := cmp.Or(errFrom, errTo); err != nil {
-		d.Error = "Cannot compare the revisions: " + err.Error()
+func (u user) diffRevisions(ctx context.Context, ds *appsv1.DaemonSet, from, to appsv1.ControllerRevision) *diff {
+	d := &diff{From: from.Revision, To: to.Revision, Lines: []string{}, Contents: u.diffContents(ctx, ds, from, to)}
+	before, errFrom := templateText(from)
+	after, errTo := templateText(to)
+	lines, err := linediff.Compare(before, after)
+	if err = cmp.Or(errFrom, errTo, err); err != nil {
+		d.Error = "Cannot compare the pod templates: " + err.Error()
 		return d
 	}
-	before, after := strings.Join(a, "\n")+"\n", strings.Join(b, "\n")+"\n"
-	changes, err := udiff.ToUnifiedDiff("", "", before, udiff.Lines(before, after), diffContext)
-	if err != nil {
-		d.Error = "Cannot compare the revisions: " + err.Error()
-	}
-	prefixes := map[udiff.OpKind]string{udiff.Equal: " ", udiff.Delete: "-", udiff.Insert: "+"}
-	for i, hunk := range changes.Hunks {
-		if i > 0 {
-			d.Lines = append(d.Lines, "@")
-		}
-		for _, line := range hunk.Lines {
-			d.Lines = append(d.Lines, prefixes[line.Kind]+strings.TrimSuffix(line.Content, "\n"))
-		}
-	}
+	d.Lines = append(d.Lines, lines...)
 	return d
 }
 
-// templateLines returns the pod template of a revision as YAML. It keeps the fields that this release does not know.
-func templateLines(r appsv1.ControllerRevision) ([]string, error) {
+// diffContents asks the API how the ConfigMaps of two revisions differ, so the user's permissions apply. The page is useful without the
+// answer, so an error becomes a note.
+func (u user) diffContents(ctx context.Context, ds *appsv1.DaemonSet, from, to appsv1.ControllerRevision) []revisionmeta.Change {
+	names := revisionmeta.ContentsOf(&from).Differing(revisionmeta.ContentsOf(&to))
+	if len(names) == 0 {
+		return nil
+	}
+	var list revisionmeta.ChangeList
+	query := url.Values{"from": {strconv.FormatInt(from.Revision, 10)}, "to": {strconv.FormatInt(to.Revision, 10)}}
+	if err := u.api.get(ctx, route.DaemonSetChanges.Path(ds.Namespace, ds.Name), query, &list); err != nil {
+		return []revisionmeta.Change{{ConfigMap: strings.Join(names, ", "), Note: "Cannot compare the contents: " + err.Error()}}
+	}
+	return list.Changes
+}
+
+// templateText returns the pod template of a revision as YAML, without the fingerprint of its contents. It keeps the fields that this
+// release does not know.
+func templateText(r appsv1.ControllerRevision) (string, error) {
 	var patch struct {
-		Spec struct{ Template map[string]json.RawMessage }
+		Spec struct {
+			Template map[string]any `json:"template"`
+		} `json:"spec"`
 	}
-	if err := json.Unmarshal(r.Data.Raw, &patch); err != nil {
-		return nil, fmt.Errorf("revision %d: %w", r.Revision, err)
+	if err := kjson.UnmarshalCaseSensitivePreserveInts(r.Data.Raw, &patch); err != nil {
+		return "", fmt.Errorf("revision %d: %w", r.Revision, err)
 	}
-	delete(patch.Spec.Template, "$patch")
-	text, err := yaml.Marshal(patch.Spec.Template)
+	template := patch.Spec.Template
+	delete(template, "$patch")
+	unstructured.RemoveNestedField(template, "metadata", "annotations", revisionmeta.AnnotationSnapshots)
+	if rest, _, _ := unstructured.NestedMap(template, "metadata", "annotations"); len(rest) == 0 {
+		unstructured.RemoveNestedField(template, "metadata", "annotations")
+	}
+	text, err := yaml.Marshal(template)
 	if err != nil {
-		return nil, fmt.Errorf("revision %d: %w", r.Revision, err)
+		return "", fmt.Errorf("revision %d: %w", r.Revision, err)
 	}
-	lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
-	if len(lines) > maxDiffLines {
-		return nil, fmt.Errorf("the pod template of revision %d has more than %d lines", r.Revision, maxDiffLines)
-	}
-	return lines, nil
+	return string(text), nil
 }
 
 // listRevisions returns the history of a daemon set, the oldest first.

@@ -47,6 +47,11 @@ func (c Contents) String() string {
 // Names returns the names of the ConfigMaps, sorted.
 func (c Contents) Names() []string { return slices.Sorted(maps.Keys(c)) }
 
+// Differing returns the ConfigMaps that both lists have, with different contents.
+func (c Contents) Differing(other Contents) []string {
+	return slices.DeleteFunc(c.Names(), func(name string) bool { id, listed := other[name]; return !listed || id == c[name] })
+}
+
 // NotRestored explains which contents a return to a revision does not restore; "" if it restores all.
 func NotRestored(r *appsv1.ControllerRevision) string {
 	names := r.Annotations[AnnotationUnknown]

@@ -3,7 +3,8 @@
 import { h } from "./dom.js";
 import { age } from "./words.js";
 
-/** @typedef {{from: number, to: number, lines: string[], error?: string}} Diff */
+/** @typedef {{configMap: string, key?: string, lines?: string[], note?: string}} Change */
+/** @typedef {{from: number, to: number, lines: string[], error?: string, contents?: Change[]}} Diff */
 /** @typedef {{number: number, created?: string, cause?: string, images: string[], diff?: Diff}} Revision */
 
 /**
@@ -19,10 +20,38 @@ export function revisionList(revisions, undo) {
     r.diff && h("details", { open: i === 0 }, h("summary", {}, `Changes from revision ${r.diff.from}`), diffView(r.diff))))));
 }
 
-/** @param {Diff} diff */
-export function diffView({ from, to, lines, error }) {
-  if (error || lines.length === 0) return h("p", { class: "quiet" }, error ?? "The pod templates are identical.");
-  return h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": `Changes from revision ${from} to revision ${to}` }, lines.map((line) => {
+/**
+ * diffView shows the changes of the pod template, and then those of the ConfigMaps.
+ * @param {Diff} diff
+ */
+export function diffView({ from, to, lines, error, contents = [] }) {
+  const range = `from revision ${from} to revision ${to}`;
+  const isSame = !error && lines.length === 0;
+  return h("div", {},
+    error && note(error),
+    isSame && contents.length === 0 && note("The pod templates are identical."),
+    lines.length > 0 && linesView(lines, `Changes ${range}`),
+    contents.map((change) => changeView(change, range)));
+}
+
+/**
+ * @param {Change} change
+ * @param {string} range
+ */
+function changeView({ configMap, key, lines, note: text }, range) {
+  const title = `ConfigMap ${configMap}${key ? `, key ${key}` : ""}`;
+  return h("div", {}, h("p", {}, h("strong", {}, title)), lines && linesView(lines, `Changes of ${title} ${range}`), text && note(text));
+}
+
+/** @param {string} text */
+const note = (text) => h("p", { class: "quiet" }, text);
+
+/**
+ * @param {string[]} lines
+ * @param {string} label
+ */
+function linesView(lines, label) {
+  return h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": label }, lines.map((line) => {
     if (line === "@") return h("span", { class: "quiet" }, "  …\n");
     return h(line[0] === "+" ? "ins" : line[0] === "-" ? "del" : "span", {}, `${line[0]} ${line.slice(1)}\n`);
   }));

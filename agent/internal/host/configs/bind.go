@@ -40,7 +40,7 @@ func (t Transaction) Bind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevi
 	live := b.liveContents(template)
 	b.Contents = b.chooseContents(live, undo)
 	revisionmeta.SetFingerprint(template, b.fingerprint())
-	if delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped); len(differing(b.Contents, live)) > 0 {
+	if delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped); len(b.Contents.Differing(live)) > 0 {
 		metav1.SetMetaDataAnnotation(&b.DaemonSet.ObjectMeta, revisionmeta.AnnotationSkipped, live.String())
 	}
 	return b
@@ -179,9 +179,4 @@ func (b *Binding) with(template *corev1.PodTemplateSpec) *appsv1.DaemonSet {
 
 func (b *Binding) refOf(name string) manifest.Ref {
 	return manifest.Ref{Kind: manifest.KindConfigMap, Namespace: b.DaemonSet.Namespace, Name: name}
-}
-
-// differing returns the ConfigMaps that both lists have, with different contents.
-func differing(a, b revisionmeta.Contents) []string {
-	return slices.DeleteFunc(a.Names(), func(name string) bool { id, listed := b[name]; return !listed || id == a[name] })
 }

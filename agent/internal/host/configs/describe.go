@@ -40,7 +40,7 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 	}
 	var changes []string
 	before := revisionmeta.ContentsOf(history[last-1])
-	for _, name := range differing(before, b.Contents) {
+	for _, name := range before.Differing(b.Contents) {
 		changes = append(changes, "configmap/"+name+": "+b.tx.describeChange(snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])))
 	}
 	if delete(current.Annotations, revisionmeta.AnnotationChanges); len(changes) > 0 {
@@ -95,7 +95,7 @@ func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, si
 // describeSkipped explains why a DaemonSet does not use the live contents. The message is empty if it does.
 func describeSkipped(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (reason, message string) {
 	live := skippedContents(ds)
-	names := differing(Current(history), live)
+	names := Current(history).Differing(live)
 	if len(names) == 0 {
 		return "", ""
 	}

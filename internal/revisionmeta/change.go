@@ -1,0 +1,17 @@
+package revisionmeta
+
+// Change is a difference between the contents of two revisions. It has values, so it is only for users who may read ConfigMaps.
+type Change struct {
+	ConfigMap string `json:"configMap"`
+	// Key is empty if Note is about the whole ConfigMap.
+	Key string `json:"key,omitempty"`
+	// Lines are the result of linediff.Compare.
+	Lines []string `json:"lines,omitempty"`
+	// Note says what Lines do not show, or why there are none.
+	Note string `json:"note,omitempty"`
+}
+
+// ChangeList is the response of route.DaemonSetChanges.
+type ChangeList struct {
+	Changes []Change `json:"changes"`
+}
