@@ -21,6 +21,8 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/route"
 	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // expectFailure waits until all hosts report a failure in a state, and checks that every view of it has a text.
@@ -127,7 +129,9 @@ func TestCausesOfFailures(t *testing.T) {
 			failure.Halted, "on host-02: the pod was not ready: readiness probe failed: container web",
 		},
 		"eviction": {
-			lateRollback + lateSoak, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *lateFleet) { f.canary.fake.SetLayer("web-0", 2<<20) },
+			lateRollback + lateSoak, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *lateFleet) {
+				f.canary.fake.SetOnStart(func(c runtime.ContainerConfig) { go f.canary.fake.SetLayer(runtimetest.ShortID(c.ID), 2<<20) })
+			},
 			failure.RolledBack, "on host-02: the pod was evicted: Pod ephemeral local storage usage exceeds",
 		},
 	} {
@@ -232,6 +236,7 @@ func TestOutlookOfAFailingCanary(t *testing.T) {
 	t.Run("keeps the age of the problem", func(t *testing.T) {
 		withLateFleet(t, func(t *testing.T, f *lateFleet) {
 			began := time.Now()
+			f.canary.probesExitWith(1)
 			f.door.apply(lateWeb("busybox:2", "1", annotations))
 			f.crashCanary(78, func() bool { return time.Since(began) > 100*time.Second })
 			time.Sleep(2 * time.Second)

@@ -33,6 +33,7 @@ func enableOwnRoutes(o *api.Options) {
 	o.Return = func(http.ResponseWriter, *http.Request) {}
 	o.Describe = func() fleetinfo.Info { return fleetinfo.Info{} }
 	o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) { return &job.Report{}, nil }
+	o.FailureLog = func(context.Context, types.NamespacedName, int64) (string, error) { return "", nil }
 	o.RunQuery = func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error) { return nil, nil }
 	o.Changes = func(*appsv1.DaemonSet, *appsv1.ControllerRevision, *appsv1.ControllerRevision) []revisionmeta.Change {
 		return nil
