@@ -267,3 +267,22 @@ func TestOutlookOfAFailingCanary(t *testing.T) {
 		})
 	})
 }
+
+func TestEarlierContentsGetAWarning(t *testing.T) {
+	withLateFleet(t, func(t *testing.T, f *lateFleet) {
+		f.door.apply("---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {a: first}}\n---\n" +
+			strings.Replace(lateWeb("busybox:2", "1", lateRollback+`, picket.io/restart-on-config: "true"`), "image:", "envFrom: [{configMapRef: {name: conf}}], image:", 1))
+		for _, tt := range []struct {
+			value    string
+			warnings int
+		}{{"second", 0}, {"first", 1}} {
+			time.Sleep(20 * time.Second)
+			f.completes("busybox:2")
+			result := f.client(f.door, pki.Admin).CoreV1().RESTClient().Patch("application/merge-patch+json").Namespace("default").
+				Resource("configmaps").Name("conf").Body([]byte(`{"data":{"a":"` + tt.value + `"}}`)).Do(t.Context())
+			if result.Error() != nil || len(result.Warnings()) != tt.warnings {
+				t.Errorf("the value %s gets the warnings %v, and the error %v", tt.value, result.Warnings(), result.Error())
+			}
+		}
+	})
+}

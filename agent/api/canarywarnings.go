@@ -12,11 +12,7 @@ import (
 // canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.
 func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings []string) {
 	if ds, ok := change.object.(*appsv1.DaemonSet); ok && !change.undo && nocanary.IsProtected(ds) {
-		var revisions []*appsv1.ControllerRevision
-		for _, r := range cache.List(appsv1.Resource("controllerrevisions"), ds.Namespace, nil, nil) {
-			revisions = append(revisions, r.(*appsv1.ControllerRevision))
-		}
-		return nocanary.OfUpdate(before.(*appsv1.DaemonSet), ds, revisions, cachedNodes(cache))
+		return nocanary.OfUpdate(before.(*appsv1.DaemonSet), ds, cachedRevisions(cache, ds.Namespace), cachedNodes(cache))
 	}
 	if apiequality.Semantic.DeepEqual(configData(before), configData(change.object)) {
 		return nil
@@ -28,6 +24,31 @@ func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings 
 		}
 	}
 	return warnings
+}
+
+// watchReturns returns a function to call after the write of an object. It warns about the DaemonSets that a ConfigMap's earlier contents
+// have returned to an earlier revision. Only the store can compare the contents.
+func watchReturns(cache *Cache, obj Object) func() []string {
+	if _, ok := obj.(*corev1.ConfigMap); !ok {
+		return func() []string { return nil }
+	}
+	before := cachedRevisions(cache, obj.GetNamespace())
+	return func() (warnings []string) {
+		after := cachedRevisions(cache, obj.GetNamespace())
+		for _, ds := range cache.List(appsv1.Resource("daemonsets"), obj.GetNamespace(), nil, nil) {
+			if warning := nocanary.OfReturn(ds.(*appsv1.DaemonSet), before, after); warning != "" {
+				warnings = append(warnings, "daemonset/"+ds.GetName()+": "+warning)
+			}
+		}
+		return warnings
+	}
+}
+
+func cachedRevisions(cache *Cache, namespace string) (revisions []*appsv1.ControllerRevision) {
+	for _, r := range cache.List(appsv1.Resource("controllerrevisions"), namespace, nil, nil) {
+		revisions = append(revisions, r.(*appsv1.ControllerRevision))
+	}
+	return revisions
 }
 
 // configData returns the data of a ConfigMap or Secret; nil for other kinds.

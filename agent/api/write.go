@@ -266,6 +266,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
 			return c.writeObject(w, http.StatusOK, before)
 		}
+		returns := watchReturns(o.cache, after)
 		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), Undo: change.undo, DryRun: c.dryRun})
 		if apierrors.IsConflict(err) && !pinned && attempt < writeAttempts {
 			continue
@@ -273,7 +274,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		if err != nil {
 			return err
 		}
-		warnings = append(warnings, o.proxy.warnings(o.node, after, written)...)
+		warnings = slices.Concat(warnings, o.proxy.warnings(o.node, after, written), returns())
 		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings, o.unprotectedSecretWarnings(c, written)))
 		return c.writeObject(w, http.StatusOK, written)
 	}

@@ -87,8 +87,34 @@ func ofEarlierTemplate(before, after *appsv1.DaemonSet, revisions []*appsv1.Cont
 	if daemonset.RestartsOnConfig(after) {
 		condition = "if the ConfigMaps are also those of that revision, "
 	}
-	return fmt.Sprintf("this is the pod template of the earlier revision %d, which ran on all hosts: %sthe update counts as an undo, and proceeds "+
-		"without %s. Check that the manifest is not outdated", number, condition, safeguards(after))
+	return fmt.Sprintf("this is the pod template of the earlier revision %d, which ran on all hosts: %s%s", number, condition, describeUndo(after))
+}
+
+func describeUndo(ds *appsv1.DaemonSet) string {
+	return "the update counts as an undo, and proceeds without " + safeguards(ds) + ". Check that the manifest is not outdated"
+}
+
+// OfReturn returns a warning if the write of a ConfigMap has made a revision current again that ran on all hosts, and "" otherwise. before
+// and after are the revisions around the write, and may include those of other DaemonSets.
+func OfReturn(ds *appsv1.DaemonSet, before, after []*appsv1.ControllerRevision) string {
+	if !IsProtected(ds) {
+		return ""
+	}
+	was, now := currentOf(ds, before), currentOf(ds, after)
+	if was.Name == now.Name || !revisionmeta.WasAvailable(now) {
+		return ""
+	}
+	return "these are the contents of an earlier revision, which ran on all hosts: " + describeUndo(ds)
+}
+
+func currentOf(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision) *appsv1.ControllerRevision {
+	current := &appsv1.ControllerRevision{}
+	for _, r := range revisions {
+		if metav1.IsControlledBy(r, ds) && r.Revision > current.Revision {
+			current = r
+		}
+	}
+	return current
 }
 
 func hasTemplate(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) bool {

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +27,6 @@ metadata:
     picket.io/wave-soak: 10m
     picket.io/on-failure: Rollback
     picket.io/restart-on-config: "true"
-    picket.io/max-restarts: "2"
     picket.io/window: DAY 00:00-24:00 UTC
 spec:
   selector: {matchLabels: {app: web}}
@@ -40,6 +40,7 @@ spec:
       - name: main
         image: IMAGE
         volumeMounts: [{name: conf, mountPath: /conf}]
+        readinessProbe: {exec: {command: [grep, good, /conf/conf]}, periodSeconds: 1, timeoutSeconds: 60}
         command: [sh, -c, 'grep good /conf/conf || { echo "cannot parse /conf/conf"; exit 78; }; exec sleep 1d']
 `
 
@@ -72,12 +73,15 @@ func TestRealCauseOfAFailure(t *testing.T) {
 	const crash = "revision 2 failed on host-03: container main exited with code 78"
 	f.Run(door, manifest("parser:1", "bad"), "apply", "-f", "-", "--wait")
 	f.Run(door, "", "rollout", "resume", "ds/web", "--ignore-window")
-	f.Until("the canary is in trouble", func() bool {
+	const outlook = `exit code 78.*fails at 2.*rolls back to revision 1`
+	f.Until("status says what happens next", func() bool {
 		out, _ := f.Try(door, "", "status")
-		return strings.Contains(out, "exit code 78") && strings.Contains(out, "rolls back to revision 1")
+		return regexp.MustCompile(outlook).MatchString(out)
 	})
-	expectFailure(`(?s)rolls back to revision 1.*`+crash, door, "", "rollout", "status", "ds/web")
+	expectFailure(outlook, door, "", "rollout", "status", "ds/web", "--timeout=3s")
+	f.Run(door, "", "annotate", "ds/web", "picket.io/max-restarts=1")
 	awaitRestored()
+	expectFailure(crash, door, "", "rollout", "status", "ds/web")
 	f.Must(door.Restart(t.Context()))
 	for _, h := range []*lab.Host{door, other} {
 		f.Until("why shows the cause and the log", func() bool {

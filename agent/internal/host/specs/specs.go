@@ -37,9 +37,7 @@ func (m *Manager) PublishDaemonSet(d *Entry) {
 	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
 	configs.AddCondition(shown, d.Revisions, metav1.NewTime(d.ChangedAt).Rfc3339Copy())
 	d.addVerdict(shown)
-	if len(d.Failures) > 0 {
-		m.publishFailure(d, shown)
-	}
+	m.publishFailure(d, shown)
 	m.completeStatus(shown, CurrentRevision(d.Revisions))
 	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
 }

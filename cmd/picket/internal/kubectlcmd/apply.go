@@ -30,6 +30,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -219,6 +220,9 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		return nil
 	case wait.Interrupted(err): // kubectl gives no reason
 		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)
+	}
+	if why.Failure != nil && report.ConditionOf(&viewer.lastObserved, failure.ConditionFailed).Type == "" {
+		err = fmt.Errorf("%w\nCause: %s", err, why.Failure) // a halt is published before a door has stored its cause
 	}
 	return fmt.Errorf("%w%s%s", err, cli.DescribeFailureLog(context.Background(), f, why), rolloutDetails(why))
 }
