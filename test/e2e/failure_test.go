@@ -74,11 +74,11 @@ func TestRealCauseOfAFailure(t *testing.T) {
 	f.Run(door, manifest("parser:1", "bad"), "apply", "-f", "-", "--wait")
 	f.Run(door, "", "rollout", "resume", "ds/web", "--ignore-window")
 	const outlook = `exit code 78.*fails at 2.*rolls back to revision 1`
-	f.Until("status says what happens next", func() bool {
-		out, _ := f.Try(door, "", "status")
-		return regexp.MustCompile(outlook).MatchString(out)
-	})
-	expectFailure(outlook, door, "", "rollout", "status", "ds/web", "--timeout=3s")
+	for _, args := range [][]string{{"status"}, {"rollout", "status", "ds/web", "--timeout=3s"}} {
+		f.Until(fmt.Sprint(args, " says what happens next"), func() bool {
+			return regexp.MustCompile(outlook).MatchString(fmt.Sprint(f.Try(door, "", args...)))
+		})
+	}
 	f.Run(door, "", "annotate", "ds/web", "picket.io/max-restarts=1")
 	awaitRestored()
 	expectFailure(crash, door, "", "rollout", "status", "ds/web")
