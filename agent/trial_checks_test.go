@@ -21,7 +21,7 @@ const (
 
 // checkProven checks that every host of the earlier waves has had a clean soak, when a host gets another version. A version that has
 // completed before needs no proof, if the user was warned.
-func (m *trialRun) checkProven(tr *trial, h *trialHost) {
+func (m *trialRun) checkProven(tr *revisionTrial, h *trialHost) {
 	if m.good == nil || tr.version == m.good.version || m.hasCompleted(tr.version) && tr.warned {
 		return
 	}
@@ -40,7 +40,7 @@ func (m *trialRun) checkProven(tr *trial, h *trialHost) {
 }
 
 func (m *trialRun) hasCompleted(v trialVersion) bool {
-	return slices.ContainsFunc(m.trials, func(tr *trial) bool { return tr.completed && tr.version == v })
+	return slices.ContainsFunc(m.trials, func(tr *revisionTrial) bool { return tr.completed && tr.version == v })
 }
 
 // hasCleanSamples reports whether Prometheus, at some time after the soak, gave a whole answer that had a sample of the new daemon, and no
@@ -62,7 +62,7 @@ func (m *trialRun) hasCleanSamples(h *trialHost, t *tenure) bool {
 }
 
 // checkPromotion checks a promotion without --yes. The user answers for the soak, but relies on the check.
-func (m *trialRun) checkPromotion(tr *trial, wave int) {
+func (m *trialRun) checkPromotion(tr *revisionTrial, wave int) {
 	for _, i := range m.hostsOf(wave) {
 		h := m.machines[i]
 		t := tr.tenures[h]
@@ -74,7 +74,7 @@ func (m *trialRun) checkPromotion(tr *trial, wave int) {
 }
 
 // checkEnds checks that an update is not overdue. The user ends every wait that is named and real, and all causes elsewhere end too.
-func (m *trialRun) checkEnds(tr *trial) {
+func (m *trialRun) checkEnds(tr *revisionTrial) {
 	limit := cmp.Or(m.maxRestarts, defaultMaxRestarts)
 	for h, t := range tr.tenures {
 		if t.disruptions > limit && m.soakOf(h) > 0 && tr.outageEnds.IsZero() {
@@ -94,7 +94,7 @@ func (m *trialRun) checkEnds(tr *trial) {
 }
 
 // lacksAnswer reports whether a daemon of a wave has had no samples for some rounds, and will never have any again.
-func (m *trialRun) lacksAnswer(tr *trial, wave int) bool {
+func (m *trialRun) lacksAnswer(tr *revisionTrial, wave int) bool {
 	for h, t := range tr.tenures {
 		silent := func(e episode) bool {
 			return (e.does == doesNoSamples || e.does == doesOldSamples) && e.length == forever && time.Since(t.began) > e.at+3*roundTime
@@ -107,7 +107,7 @@ func (m *trialRun) lacksAnswer(tr *trial, wave int) bool {
 }
 
 // isGood reports whether the timelines of a trial are clean, except for a slow start and rare blips.
-func (m *trialRun) isGood(tr *trial) bool {
+func (m *trialRun) isGood(tr *revisionTrial) bool {
 	return !tr.unpullable && !slices.ContainsFunc(tr.timelines, func(t timeline) bool { return !m.isClean(t) })
 }
 
@@ -129,14 +129,14 @@ func (m *trialRun) isClean(t timeline) bool {
 }
 
 // checkFair checks a trial that was rolled back.
-func (m *trialRun) checkFair(tr *trial) {
+func (m *trialRun) checkFair(tr *revisionTrial) {
 	if m.isGood(tr) {
 		m.failf("Fair: %v is rolled back, although its timelines are clean", tr.version)
 	}
 }
 
 // hadNoise reports whether anything has disturbed a trial.
-func (tr *trial) hadNoise() bool {
+func (tr *revisionTrial) hadNoise() bool {
 	for _, t := range tr.tenures {
 		if len(t.causes) > 0 {
 			return true
@@ -146,7 +146,9 @@ func (tr *trial) hadNoise() bool {
 }
 
 func (m *trialRun) hadGoodRevisionWithNoise() bool {
-	return slices.ContainsFunc(m.trials[1:], func(tr *trial) bool { return tr.completed && tr.timelines != nil && m.isGood(tr) && tr.hadNoise() })
+	return slices.ContainsFunc(m.trials[1:], func(tr *revisionTrial) bool {
+		return tr.completed && tr.timelines != nil && m.isGood(tr) && tr.hadNoise()
+	})
 }
 
 // checkExact checks that all hosts return to the last version that had completed, and keep it.
@@ -164,7 +166,7 @@ func (m *trialRun) checkExact() {
 }
 
 // checkExplained checks that the cause that a host shows has really happened in the trial.
-func (m *trialRun) checkExplained(tr *trial, asked *trialHost) {
+func (m *trialRun) checkExplained(tr *revisionTrial, asked *trialHost) {
 	m.await(roundTime, "Explained: "+asked.name+" shows a cause", func() bool { return asked.end != nil && m.why(asked).Failure != nil })
 	f := m.why(asked).Failure
 	shown := trialCause{reason: f.Reason}
@@ -187,7 +189,7 @@ func (m *trialRun) checkExplained(tr *trial, asked *trialHost) {
 }
 
 // checkStaysExplained checks the cause of a rollback on all hosts, after the failed pods are gone and the door has lost its memory.
-func (m *trialRun) checkStaysExplained(tr *trial) {
+func (m *trialRun) checkStaysExplained(tr *revisionTrial) {
 	if tr.transient {
 		m.machines[0].kill()
 		m.startAgent(m.machines[0])
@@ -208,7 +210,7 @@ func (m *trialRun) checkHeldRetry() {
 }
 
 // checkRetryReported checks that a retry does not hide the failure until a canary has passed.
-func (m *trialRun) checkRetryReported(tr *trial) {
+func (m *trialRun) checkRetryReported(tr *revisionTrial) {
 	if !tr.retries || m.doorIsDown() || len(tr.promoted) > 0 {
 		return
 	}

@@ -50,7 +50,7 @@ func (p *trialProcess) version() trialVersion {
 
 // tenure is the record of one trial on one host. It outlasts containers, pods, agents and reboots.
 type tenure struct {
-	trial    *trial
+	trial    *revisionTrial
 	began    time.Time
 	timeline timeline
 

@@ -147,7 +147,7 @@ func (m *trialRun) calmDown() {
 }
 
 // beginEvent causes an event if that is possible now, and schedules its end.
-func (m *trialRun) beginEvent(tr *trial, e trialEvent) {
+func (m *trialRun) beginEvent(tr *revisionTrial, e trialEvent) {
 	var end func()
 	switch e.kind {
 	case amidAgentRestart, amidReboot:
@@ -182,7 +182,7 @@ func (m *trialRun) stopHost(h *trialHost, reboots bool) (start func()) {
 }
 
 // beginOutage needs the old pods of all later waves as witnesses: without them, nobody can tell an outage from a bad revision.
-func (m *trialRun) beginOutage(tr *trial, e trialEvent) (end func()) {
+func (m *trialRun) beginOutage(tr *revisionTrial, e trialEvent) (end func()) {
 	for h, t := range tr.tenures {
 		soak := m.soakOf(h)
 		if h.wave > 0 || tr.promoted[0] || soak != hold && time.Since(t.began) > soak-2*scrapeInterval {

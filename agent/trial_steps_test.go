@@ -22,13 +22,13 @@ type trialRun struct {
 	nextScrape, lastAnswer time.Time
 
 	step, build int // the number of the change, and the value of a changing annotation
-	trials      []*trial
-	good        *trial // the last trial that has completed
+	trials      []*revisionTrial
+	good        *revisionTrial // the last trial that has completed
 	lastStatus  trialStatus
 }
 
-// trial is one attempt of the user to roll out a version.
-type trial struct {
+// revisionTrial is one attempt of the user to roll out a version.
+type revisionTrial struct {
 	trialChange
 	version  trialVersion
 	revision string // the name of its ControllerRevision
@@ -74,8 +74,8 @@ func runTrials(f *testFleet, q trialSequence) *trialRun {
 	return m
 }
 
-func (m *trialRun) newTrial(v trialVersion, c trialChange) *trial {
-	tr := &trial{trialChange: c, version: v, began: time.Now(), tenures: map[*trialHost]*tenure{}, promoted: map[int]bool{}}
+func (m *trialRun) newTrial(v trialVersion, c trialChange) *revisionTrial {
+	tr := &revisionTrial{trialChange: c, version: v, began: time.Now(), tenures: map[*trialHost]*tenure{}, promoted: map[int]bool{}}
 	m.trials = append(m.trials, tr)
 	return tr
 }
@@ -115,7 +115,7 @@ func (m *trialRun) runChange(c trialChange) {
 }
 
 // retry applies the file of a trial that was rolled back.
-func (m *trialRun) retry(failed *trial) trialEnd {
+func (m *trialRun) retry(failed *revisionTrial) trialEnd {
 	c := failed.trialChange
 	c.before, c.events = trialEvent{}, nil
 	if c.transient {
@@ -134,7 +134,7 @@ func (m *trialRun) retry(failed *trial) trialEnd {
 }
 
 // try writes a version, follows its update, and checks how it has ended.
-func (m *trialRun) try(tr *trial) trialEnd {
+func (m *trialRun) try(tr *revisionTrial) trialEnd {
 	for _, e := range tr.events {
 		m.agenda = append(m.agenda, appointment{at: time.Now().Add(e.at), run: func() { m.beginEvent(tr, e) }})
 	}
@@ -165,7 +165,7 @@ func (m *trialRun) try(tr *trial) trialEnd {
 }
 
 // follow acts as the user and the pipeline until the update has ended.
-func (m *trialRun) follow(tr *trial) trialEnd {
+func (m *trialRun) follow(tr *revisionTrial) trialEnd {
 	status, since, repeated := m.watch(), time.Now(), time.Now()
 	for ; ; m.advance(scrapeInterval) {
 		if next := m.watch(); next != status {
@@ -184,7 +184,7 @@ func (m *trialRun) follow(tr *trial) trialEnd {
 	}
 }
 
-func (m *trialRun) repeat(tr *trial) {
+func (m *trialRun) repeat(tr *revisionTrial) {
 	if tr.repeats == repeatsAnnotation {
 		m.build++
 	}
@@ -193,7 +193,7 @@ func (m *trialRun) repeat(tr *trial) {
 }
 
 // reactTo acts on a status that has lasted for some time. It returns "" if the user keeps waiting.
-func (m *trialRun) reactTo(tr *trial, s trialStatus, lasted time.Duration) trialEnd {
+func (m *trialRun) reactTo(tr *revisionTrial, s trialStatus, lasted time.Duration) trialEnd {
 	patient := lasted < min(tr.patience, tr.period/2) || time.Since(tr.began) < tr.patience
 	switch {
 	case s.rolledBack:
@@ -230,7 +230,7 @@ func (m *trialRun) haltTime() time.Duration {
 }
 
 // trialOf returns the last trial of the version that a host has started.
-func (m *trialRun) trialOf(h *trialHost, v trialVersion) *trial {
+func (m *trialRun) trialOf(h *trialHost, v trialVersion) *revisionTrial {
 	for _, tr := range slices.Backward(m.trials) {
 		if tr.version == v {
 			return tr
@@ -241,7 +241,7 @@ func (m *trialRun) trialOf(h *trialHost, v trialVersion) *trial {
 }
 
 // allRun reports whether each host runs the version of a trial.
-func (m *trialRun) allRun(tr *trial) bool {
+func (m *trialRun) allRun(tr *revisionTrial) bool {
 	return !slices.ContainsFunc(m.machines, func(h *trialHost) bool { return h.process == nil || h.tenure.trial.version != tr.version })
 }
 

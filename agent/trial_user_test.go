@@ -149,7 +149,7 @@ func (w trialWhy) openWave() int {
 }
 
 // promote does what a script does: `picket rollout promote` without --yes, which refuses a wave that has not passed its check.
-func (m *trialRun) promote(tr *trial) {
+func (m *trialRun) promote(tr *revisionTrial) {
 	why := m.why(m.machines[0])
 	if why.Check != nil && why.Check.Outcome != "Passed" {
 		return
