@@ -190,14 +190,15 @@ func (m *trialRun) beginOutage(tr *revisionTrial, e trialEvent) (end func()) {
 		}
 	}
 	for _, h := range m.machines {
-		h.addFault(episode{does: e.does, length: e.length, count: 1, code: 111}, nil)
+		m.addFault(h, episode{does: e.does, length: e.length, count: 1, code: 111}, nil)
 	}
 	tr.outageEnds = time.Now().Add(e.length)
 	return func() {}
 }
 
-func (h *trialHost) addFault(e episode, only *tenure) {
+func (m *trialRun) addFault(h *trialHost, e episode, only *tenure) {
 	h.faults = append(h.faults, hostFault{e, time.Now(), only})
+	m.wake()
 }
 
 // breakHost gives one host a fault before a change is written. The running revision first has to be beyond suspicion.
@@ -212,11 +213,11 @@ func (m *trialRun) breakHost(e trialEvent) {
 	m.logf("%s: %s", h.name, e.kind)
 	switch e.kind {
 	case beforeUnready:
-		h.addFault(episode{does: doesUnready, length: e.length, count: 1}, h.tenure)
+		m.addFault(h, episode{does: doesUnready, length: e.length, count: 1}, h.tenure)
 	case beforeBroken:
-		h.addFault(episode{does: doesUnready, length: e.length + m.span(), count: 1}, nil)
+		m.addFault(h, episode{does: doesUnready, length: e.length + m.span(), count: 1}, nil)
 	case beforeUnstable:
-		h.addFault(episode{does: doesExit, length: instant, every: steady, count: 2, code: 112}, h.tenure)
+		m.addFault(h, episode{does: doesExit, length: instant, every: steady, count: 2, code: 112}, h.tenure)
 	}
 	m.pass(steady + 3*time.Second)
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -44,7 +45,24 @@ func TestTrialModel(t *testing.T) {
 	})
 }
 
-func trialSample() (seeds []uint64) {
+// pinnedTrials have rarer situations. Each fails without one of the rules of a trial.
+var pinnedTrials = []uint64{
+	297,        // a changing annotation must not restart the progress deadline
+	412,        // the evictions of several pods add up
+	133,        // one exit begins the soak again
+	2195, 3043, // a pod crashes less often than every five minutes, also across a restart of its agent
+	313,       // bad samples come and go
+	450,       // Prometheus answers in part at the end of the soak
+	349, 1699, // the canary has only the old pod's samples, or none
+	791, 1245, // one pod of the last good revision is not ready when a bad revision is applied
+	161, 248, // the cause is a missing image, or an exit code
+	2673, // the window holds a retry
+	232,  // an earlier file skips the waves
+	1061, // one apply adds restart-on-config and a bad ConfigMap
+}
+
+func trialSample() []uint64 {
+	seeds := slices.Clone(pinnedTrials)
 	for seed := range uint64(60) {
 		seeds = append(seeds, seed+1)
 	}
