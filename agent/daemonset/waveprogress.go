@@ -195,6 +195,11 @@ func (c WaveProgress) isCheckBlocking(p Position) bool {
 	return c.awaitsCheck(p) && !c.Check.At.IsZero() && c.Check.Outcome != wavecheck.Passed
 }
 
+// isCheckInDoubt reports whether the check has had the time for a result, and has not passed.
+func (c WaveProgress) isCheckInDoubt() bool {
+	return c.Check != nil && !c.Check.At.IsZero() && !c.Check.Early && c.Check.Outcome != wavecheck.Passed
+}
+
 func (c WaveProgress) describeWave(p Position) string {
 	title := c.waveTitle(p.Wave)
 	switch {

@@ -135,7 +135,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		hint, command := b.undoAdvice((*Status).isOld)
 		return wave + b.notRolledBack() + hint, command
 	case len(b.updatingHosts()) > 0:
-	case reason == wavecheck.ReasonNotPassed:
+	case reason == wavecheck.ReasonNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
 		if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}

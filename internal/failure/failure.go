@@ -147,7 +147,7 @@ func (f Failure) String() string {
 func OfCheck(round wavecheck.Round) Failure {
 	f := Failure{At: round.At, Cause: Cause{Reason: CheckFailed}}
 	for _, r := range round.Hosts {
-		if r.Outcome == wavecheck.Failed {
+		if r.Failing {
 			f.Host = cmp.Or(f.Host, r.Host)
 			f.Check = append(f.Check, wavecheck.Result{Host: r.Host, Outcome: r.Outcome, Value: r.Value})
 		}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/scripts/promtest"
@@ -50,6 +51,7 @@ spec:
 func TestRealCheckNeedsEvidence(t *testing.T) {
 	t.Parallel()
 	f := newCheckedFleet(t)
+	f.Timeout = 3 * time.Minute // promote waits for the first samples of a pod
 	door := f.Hosts[0]
 	f.startPrometheus()
 	flapping := func(version string) string {
@@ -69,7 +71,7 @@ func TestRealCheckNeedsEvidence(t *testing.T) {
 	if out, err := f.Try(door, "", "rollout", "promote", "ds/held"); err == nil || !strings.Contains(fmt.Sprint(out, err), "has not passed its check") {
 		t.Errorf("the promotion of a pod without samples ends with %v: %s", err, out)
 	}
-	f.matches(f.Run(door, "", "why", "ds/held"), "has only samples from before the pod started")
+	f.matches(f.Run(door, "", "why", "ds/held"), "has only samples from before the pod started\n.*picket rollout undo ds/held")
 	f.Run(door, held("second"), "apply", "-f", "-")
 	f.Run(door, "", "rollout", "status", "ds/held", "--timeout=3m")
 	f.Run(door, "", "rollout", "promote", "ds/held")

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -63,8 +62,9 @@ scrape_configs:
 			config += fmt.Sprintf("  - {targets: ['%s:%d'], labels: {node: %s, port: '%[2]d'}}\n", h.Address, port, h.Name)
 		}
 	}
-	program := cmp.Or(os.Getenv("PICKET_PROMETHEUS"), filepath.Join(debian, "usr/bin/prometheus"))
-	if program == os.Getenv("PICKET_PROMETHEUS") { // Prometheus 3 refuses an answer without a known Content-Type
+	program := filepath.Join(debian, "usr/bin/prometheus")
+	if newest := os.Getenv("PICKET_PROMETHEUS"); newest != "" { // Prometheus 3 refuses an answer without a known Content-Type
+		program = newest
 		config += "  fallback_scrape_protocol: PrometheusText0.0.4\n"
 	}
 	f.Must(os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
