@@ -39,6 +39,13 @@ func (m *trialRun) checkProven(tr *revisionTrial, h *trialHost) {
 	}
 }
 
+// checkNotOutdated checks that no host returns by itself to a version that another completed version has replaced.
+func (m *trialRun) checkNotOutdated(tr *revisionTrial, h *trialHost) {
+	if tr.completed && tr.version != m.good.version {
+		m.failf("Exact: %s has returned to %v, although %v has completed since then", h.name, tr.version, m.good.version)
+	}
+}
+
 func (m *trialRun) hasCompleted(v trialVersion) bool {
 	return slices.ContainsFunc(m.trials, func(tr *revisionTrial) bool { return tr.completed && tr.version == v })
 }

@@ -57,6 +57,7 @@ type tenure struct {
 	workingSince time.Time // it has run and been ready since then; zero if it does not work
 	cleanSince   time.Time // the same, but a reboot does not interrupt it
 	soakedAt     time.Time // when it had worked for a whole soak time
+	stoppedAt    time.Time // when it last stopped working
 	disruptions  int       // before soakedAt; only those that the agent cannot have missed
 	causes       []trialCause
 }
@@ -182,6 +183,7 @@ func (m *trialRun) noteStart(h *trialHost) {
 	if h.tenure != nil && h.tenure.trial == tr {
 		return
 	}
+	m.checkNotOutdated(tr, h)
 	m.checkProven(tr, h)
 	h.tenure = &tenure{trial: tr, began: h.process.began}
 	if tr.timelines != nil {
@@ -210,7 +212,7 @@ func (m *trialRun) noteWorking(h *trialHost, works bool) {
 		if t.soakedAt.IsZero() && now.Sub(t.workingSince) >= steady && h.end != nil {
 			t.disruptions++
 		}
-		t.workingSince, t.cleanSince = time.Time{}, time.Time{}
+		t.workingSince, t.cleanSince, t.stoppedAt = time.Time{}, time.Time{}, now
 	}
 }
 

@@ -96,6 +96,7 @@ func (m *trialRun) runChange(c trialChange) {
 	if c.unpullable {
 		m.registry.Remove(runtimetest.Digest(v.image, ""))
 	}
+	m.await(2*rarely, "the last good version is beyond suspicion", func() bool { return !m.isGoodSuspect() })
 	m.breakHost(c.before)
 	tr := m.newTrial(v, c)
 	end := m.try(tr)
@@ -112,6 +113,18 @@ func (m *trialRun) runChange(c trialChange) {
 		m.checkExact()
 		m.await(5*time.Minute, "Explained: the correction ends the failure", func() bool { return m.watch().complete && m.why(m.machines[0]).Failure == nil })
 	}
+}
+
+// isGoodSuspect reports whether most pods of the last good version have just been disrupted. If the user replaced that version now, nobody
+// could know whether they would have failed again. TestChangeModel requires that a rollback then skips the version.
+func (m *trialRun) isGoodSuspect() bool {
+	disrupted := 0
+	for h, t := range m.good.tenures {
+		if h.tenure == t && time.Since(t.stoppedAt) < rarely {
+			disrupted++
+		}
+	}
+	return 2*disrupted > len(m.machines)
 }
 
 // retry applies the file of a trial that was rolled back.

@@ -54,7 +54,7 @@ var pinnedTrials = []uint64{
 	313,       // bad samples come and go
 	450,       // Prometheus answers in part at the end of the soak
 	349, 1699, // the canary has only the old pod's samples, or none
-	791, 1245, // one pod of the last good revision is not ready when a bad revision is applied
+	6253, 7854, // one pod of the last good revision is not ready when a bad revision is applied
 	161, 248, // the cause is a missing image, or an exit code
 	2673, // the window holds a retry
 	232,  // an earlier file skips the waves
