@@ -167,7 +167,7 @@ func (m *trialRun) checkExact() {
 			h.process.readFiles()
 		}
 		if h.tenure.trial.version != m.good.version || h.process != nil && h.process.version() != m.good.version {
-			m.failf("Exact: %s does not keep %v", h.name, m.good.version)
+			m.failf("Exact: %s does not keep %v, or its files have changed", h.name, m.good.version)
 		}
 	}
 }
@@ -226,7 +226,8 @@ func (m *trialRun) checkRetryReported(tr *revisionTrial) {
 			return
 		}
 	}
-	if m.why(m.machines[0]).Failure == nil || m.hosts[0].fleetStatus().OK {
-		m.failf("Explained: the retry hides the failure, although no canary has passed")
-	}
+	// When the retry fails too, the new failure takes a moment to appear.
+	m.await(time.Second, "Explained: the failure is shown during the retry, while no canary has passed", func() bool {
+		return m.why(m.machines[0]).Failure != nil && !m.hosts[0].fleetStatus().OK
+	})
 }
