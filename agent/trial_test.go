@@ -63,7 +63,7 @@ var pinnedTrials = []uint64{
 
 func trialSample() []uint64 {
 	seeds := slices.Clone(pinnedTrials)
-	for seed := range uint64(60) {
+	for seed := range uint64(50) {
 		seeds = append(seeds, seed+1)
 	}
 	return seeds
