@@ -157,7 +157,7 @@ func (l *loop) applyConfigChange(namespace string) {
 		if name.Namespace == namespace {
 			d.InvalidateView()
 			l.progress.ConfigChanged(name, d)
-			l.specs.PublishRevisions(d)
+			l.specs.PublishCurrentRevision(d)
 		}
 	}
 }

@@ -1,16 +1,19 @@
 package api
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 	"sync"
 
 	"github.com/google/btree"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/conversion"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -79,7 +82,7 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 			return old
 		}
 		obj.SetResourceVersion(old.GetResourceVersion())
-		if apiequality.Semantic.DeepEqual(old, obj) {
+		if sameContent.DeepEqual(old, obj) {
 			return old
 		}
 		shareUnchanged(obj, old)
@@ -89,6 +92,13 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 	s.put(entry{obj, c.last})
 	return obj
 }
+
+// sameContent is Kubernetes' semantic equality, which by itself compares bytes one by one through reflection.
+var sameContent = func() conversion.Equalities {
+	e := apiequality.Semantic.Copy()
+	utilruntime.Must(e.AddFunc(bytes.Equal))
+	return e
+}()
 
 func (s *resourceStore) put(e entry) {
 	previous, exists := s.entries.ReplaceOrInsert(e)

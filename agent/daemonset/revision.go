@@ -86,6 +86,9 @@ func revisionOf(template *corev1.PodTemplateSpec, data []byte, complete func(*co
 		if bytes.Equal(r.Data.Raw, data) {
 			return true
 		}
+		if !bytes.Contains(r.Data.Raw, []byte(revisionmeta.Fingerprint(template))) {
+			return false // it has other contents of ConfigMaps, and need not be decoded
+		}
 		stored, err := Template(r)
 		if err != nil {
 			return false

@@ -26,28 +26,35 @@ func Encode(obj Object) ([]byte, error) {
 
 // DecodeBody decodes a body that Encode returned. It is not strict, because another version of picket may have written more fields.
 func DecodeBody(body []byte) (Object, error) {
-	var h header
-	if err := kjson.UnmarshalCaseSensitivePreserveInts(body, &h); err != nil {
-		return nil, fmt.Errorf("cannot read stored object: %w", err)
+	obj, h, err := newOfBody(body)
+	if err != nil {
+		return nil, err
 	}
-	k, ok := kindNamed(h.Kind)
-	if !ok || h.APIVersion != k.gv.String() {
-		return nil, fmt.Errorf("cannot read stored object: unknown kind %q in %q", h.Kind, h.APIVersion)
-	}
-	obj := k.new()
 	if err := kjson.UnmarshalCaseSensitivePreserveInts(body, obj); err != nil {
 		return nil, fmt.Errorf("cannot read stored %s %s/%s: %w", h.Kind, h.Metadata.Namespace, h.Metadata.Name, err)
 	}
 	return obj, nil
 }
 
+// newOfBody returns an empty object of a stored body's kind.
+func newOfBody(body []byte) (_ Object, h header, _ error) {
+	if err := kjson.UnmarshalCaseSensitivePreserveInts(body, &h); err != nil {
+		return nil, h, fmt.Errorf("cannot read stored object: %w", err)
+	}
+	k, ok := kindNamed(h.Kind)
+	if !ok || h.APIVersion != k.gv.String() {
+		return nil, h, fmt.Errorf("cannot read stored object: unknown kind %q in %q", h.Kind, h.APIVersion)
+	}
+	return k.new(), h, nil
+}
+
 // UnknownFields returns the fields of a stored body that DecodeBody drops because another version of picket wrote them, five at most.
 func UnknownFields(body []byte) []string {
-	obj, err := DecodeBody(body)
+	obj, _, err := newOfBody(body)
 	if err != nil {
 		return nil
 	}
-	problems, _ := kjson.UnmarshalStrict(body, kindOf(obj).new())
+	problems, _ := kjson.UnmarshalStrict(body, obj) // none if the body is unreadable
 	var fields []string
 	for _, problem := range problems {
 		if field, ok := errors.AsType[kjson.FieldError](problem); ok && len(fields) < 5 {

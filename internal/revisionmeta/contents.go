@@ -65,6 +65,17 @@ func NotRestored(r *appsv1.ControllerRevision) string {
 // Fingerprint returns a template's AnnotationSnapshots.
 func Fingerprint(t *corev1.PodTemplateSpec) string { return t.Annotations[AnnotationSnapshots] }
 
+// CutFingerprint returns the JSON of a revision without the value of its template's AnnotationSnapshots, and that value.
+func CutFingerprint(data []byte) (rest, fingerprint string) {
+	const key = `"` + AnnotationSnapshots + `":"`
+	before, after, found := strings.Cut(string(data), key)
+	if !found {
+		return before, ""
+	}
+	fingerprint, after, _ = strings.Cut(after, `"`)
+	return before + key + after, fingerprint
+}
+
 // SetFingerprint sets a template's AnnotationSnapshots; "" removes it.
 func SetFingerprint(t *corev1.PodTemplateSpec, value string) {
 	t.Annotations = maps.Clone(t.Annotations)

@@ -62,15 +62,30 @@ func Unbind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo boo
 
 func newBinding(t Transaction, ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) Binding {
 	b := Binding{DaemonSet: ds.DeepCopy(), tx: t}
+	decoded := map[string]corev1.PodTemplateSpec{} // the revisions of a changing ConfigMap differ only in their fingerprints
 	for _, r := range history {
-		template, err := daemonset.Template(r)
-		if err != nil {
-			template = &corev1.PodTemplateSpec{} // the error is reported when a pod is created from the revision
+		rest, fingerprint := revisionmeta.CutFingerprint(r.Data.Raw)
+		template, isKnown := decoded[rest]
+		if isKnown {
+			revisionmeta.SetFingerprint(&template, fingerprint)
+		} else {
+			template = defaultedTemplate(r)
 		}
-		manifest.DefaultTemplate(template)
-		b.History, b.templates = append(b.History, r.DeepCopy()), append(b.templates, template)
+		if revisionmeta.Fingerprint(&template) == fingerprint {
+			decoded[rest] = template
+		}
+		b.History, b.templates = append(b.History, r.DeepCopy()), append(b.templates, &template)
 	}
 	return b
+}
+
+func defaultedTemplate(r *appsv1.ControllerRevision) corev1.PodTemplateSpec {
+	template, err := daemonset.Template(r)
+	if err != nil {
+		template = &corev1.PodTemplateSpec{} // the error is reported when a pod is created from the revision
+	}
+	manifest.DefaultTemplate(template)
+	return *template
 }
 
 // chooseContents returns the live content of each ConfigMap, unless an undo or a rollback has skipped it.

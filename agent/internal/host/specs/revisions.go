@@ -28,14 +28,21 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 }
 
 // PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps, and the causes of failures.
-func (m *Manager) PublishRevisions(d *Entry) {
+func (m *Manager) PublishRevisions(d *Entry) { m.publishRevisions(d, d.Revisions) }
+
+// PublishCurrentRevision publishes the only revision whose change cause depends on the present ConfigMaps and Secrets.
+func (m *Manager) PublishCurrentRevision(d *Entry) {
+	m.publishRevisions(d, d.Revisions[max(0, len(d.Revisions)-1):])
+}
+
+func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision) {
 	if d.Job != nil {
 		return
 	}
 	const cause = "kubernetes.io/change-cause"
-	for i, r := range d.Revisions {
+	for i, r := range newest {
 		causes := []string{r.Annotations[cause], r.Annotations[revisionmeta.AnnotationChanges]}
-		if i == len(d.Revisions)-1 && daemonset.RestartsOnConfig(d.Object) {
+		if i == len(newest)-1 && daemonset.RestartsOnConfig(d.Object) {
 			causes = append(causes, m.LastRestart(d))
 		}
 		causes = append(causes, d.describeFailed(r))

@@ -34,20 +34,25 @@ type history []Content
 
 // HistoryOf returns an object's history. It recomputes the mark of the current content, which a release without marks may have written.
 func HistoryOf(o cluster.Object) history {
+	var object manifest.Object
+	if !o.Deleted && !o.Withheld {
+		object, _, _ = Read(o)
+	}
+	return HistoryOfDecoded(o, object)
+}
+
+// HistoryOfDecoded is HistoryOf for a caller that has the result of Read; nil if the object is deleted or unreadable.
+func HistoryOfDecoded(o cluster.Object, object manifest.Object) history {
 	if o.Key == "" || o.Withheld {
 		return nil // there is no object, or its content is not here
 	}
 	contents := o.Contents()
-	if o.Deleted {
+	if object == nil {
 		return contents
 	}
-	object, _, err := Read(o)
-	if err != nil {
-		return contents
-	}
-	past, present := contents[:len(contents)-1], contents[len(contents)-1]
-	last := newMark(markFile, manifest.WrittenHash(object))
-	if hand := newMark(markHand, manifest.WrittenHash(object)); slices.Contains(past, hand) && !slices.Contains(past, last) {
+	past, present, written := contents[:len(contents)-1], contents[len(contents)-1], manifest.WrittenHash(object)
+	last := newMark(markFile, written)
+	if hand := newMark(markHand, written); slices.Contains(past, hand) && !slices.Contains(past, last) {
 		last = hand
 	}
 	past = slices.DeleteFunc(slices.Clone(past), func(c Content) bool { return c == last })

@@ -45,8 +45,12 @@ func (m *Manager) NewerHosts(o cluster.Object, fields []string) *api.Newer {
 	}}}
 }
 
-// NewerHostsForConfig is NewerHosts for the DaemonSets that a change of a ConfigMap rewrites. It returns nil if this host can write them all.
+// NewerHostsForConfig is NewerHosts for the DaemonSets that a change of a ConfigMap rewrites. It returns nil if this host can write them
+// all, or if no host runs another release: the write itself then refuses unknown fields.
 func (m *Manager) NewerHostsForConfig(ref manifest.Ref) *api.Newer {
+	if len(m.NewerHosts(cluster.Object{}, nil).Hosts) == 0 {
+		return nil
+	}
 	for name, d := range m.specs.Entries {
 		if !m.hasSnapshots(d.Object) || !slices.Contains(d.ConfigRefs(), ref) {
 			continue

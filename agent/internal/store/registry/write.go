@@ -179,10 +179,10 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 	}
 	var was manifest.Object
 	if exists && !previous.Deleted {
-		if fields := objects.UnknownFields(previous); len(fields) > 0 {
-			return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
-		}
 		if stored, old, err := objects.Read(previous); err == nil {
+			if fields := manifest.UnknownFields(old.Object); len(fields) > 0 {
+				return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
+			}
 			was, b.Since, b.Created, b.Revisions = stored, old.Since, old.Created, withEarlier(old.Revisions, c.earlier)
 		}
 	}
@@ -204,7 +204,7 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
 	return cluster.Write{
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
-		Content: manifest.AppliedHash(object), Past: objects.HistoryOf(previous).Before(object, author), Seen: true,
+		Content: manifest.AppliedHash(object), Past: objects.HistoryOfDecoded(previous, was).Before(object, author), Seen: true,
 	}, nil
 }
 
