@@ -136,32 +136,3 @@ func (p *planner) deadlineStart() time.Time {
 func (p *planner) hasExpired(since time.Time) bool {
 	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
 }
-
-// outage is what a host in an attempt knows about failures of the pods that the update has not reached.
-type outage struct {
-	// Unrelated: these pods already failed while this host's old pod worked, so the cause is not shared.
-	Unrelated bool `json:",omitempty"`
-	// Shared: they have failed during the attempt, until Ended. A missed limit then halts the update, but starts no rollback.
-	Shared bool      `json:",omitempty"`
-	Ended  time.Time `json:",omitzero"`
-}
-
-// followOutage maintains Memory.Outage. The watch does the same for a pod that fails later.
-func (p *planner) followOutage() {
-	m, o := &p.Memory, &p.Memory.Outage
-	if _, alone := p.soleAvailablePod(); alone || m.Since.IsZero() || p.view.Common.Level < watchLevel || p.awaitsStatuses() {
-		return
-	}
-	switch failing, _ := p.oldPodsFail(); {
-	case failing:
-		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated}
-	case o.Shared && (o.Ended.IsZero() || o.Ended.After(p.now)):
-		o.Ended = p.now
-		p.wakeAt(p.now.Add(outageRecovery))
-	case !o.Shared || p.hasPassed(o.Ended.Add(outageRecovery)):
-		*o = outage{}
-	}
-	if o.Shared {
-		m.Watch.Record = m.Watch.Record.Forgive()
-	}
-}

@@ -30,6 +30,7 @@ var allowedImports = map[string][]string{
 	"time":            {"Time", "Duration", "Millisecond", "Second", "Minute", "RFC3339", "Unix", "ParseDuration", "Parse", "TimeOnly"},
 
 	"github.com/google/uuid":                          {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
+	"github.com/picketd/picket/internal/failure":      nil,
 	"github.com/picketd/picket/internal/overrides":    nil,
 	"github.com/picketd/picket/internal/podreason":    nil,
 	"github.com/picketd/picket/internal/podspec":      nil,
@@ -54,6 +55,7 @@ var allowedImports = map[string][]string{
 	"k8s.io/component-helpers/scheduling/corev1":              nil,
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity": nil,
 	"k8s.io/klog/v2":                                          {"Logger"}, // a type that component-helpers asks for; its zero value is silent
+	"k8s.io/utils/ptr":                                        nil,
 }
 
 // TestPure keeps clocks, randomness, I/O, goroutines and channels out of the core.

@@ -377,7 +377,7 @@ func TestTheLargestStatusHasRoomForAReport(t *testing.T) {
 	}
 }
 
-func TestAnOutageBeforeThePodIsAvailable(t *testing.T) {
+func TestAnOutageFailsNoRevision(t *testing.T) {
 	oldPodsFail := func(fail bool) func(*updater) {
 		return func(u *updater) {
 			for node := range u.view.Others {
@@ -393,6 +393,15 @@ func TestAnOutageBeforeThePodIsAvailable(t *testing.T) {
 	oldPodsFail(false)(c.updater)
 	if c.wait(6*time.Minute).Rollback || !c.wait(2*time.Minute).Rollback {
 		t.Error("the rollback does not follow 7 minutes after the outage")
+	}
+	c = newCanary(t, nil)
+	c.readyFor(time.Minute)
+	c.loseReadiness()
+	oldPodsFail(true)(c.updater)
+	c.wait(defaultDeadline - 3*time.Second)
+	oldPodsFail(false)(c.updater)
+	if c.wait(10*time.Second).Rollback || c.readyFor(11*time.Minute).Stage != 2 {
+		t.Error("a pod that recovers after the old pods fails the revision")
 	}
 	if !newCanary(t, nil, oldPodsFail(true)).wait(defaultDeadline).Rollback {
 		t.Error("pods that failed beside a working canary prevent the rollback")

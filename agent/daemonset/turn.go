@@ -113,7 +113,7 @@ type Memory struct {
 
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory {
-	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven}
+	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven, Outage: m.Outage.afterTurn()}
 }
 
 // AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.

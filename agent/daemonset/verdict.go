@@ -55,7 +55,8 @@ func (p *planner) judgeUpdate(pod Pod) {
 	case failing:
 		w.setVerdict(verdictOutage, p.now)
 		w.OutageEnded, w.Record = time.Time{}, w.Record.Forgive()
-	case w.Verdict == verdictOutage:
+	case w.Verdict == verdictOutage, w.Verdict == verdictHalted && p.Memory.Outage.Shared:
+		w.setVerdict(verdictOutage, p.now)
 		w.Record = w.Record.Forgive()
 		if w.OutageEnded.IsZero() {
 			w.OutageEnded = p.now
@@ -108,9 +109,6 @@ func (p *planner) oldPodsFail() (failing, disrupted bool) {
 	enough := func(n int) bool { return n > 0 && n >= min(old, 2) && n*failureShare >= old }
 	return enough(failures), enough(failures + disruptions)
 }
-
-// isStuckInOutage reports whether the attempt has missed its limit while old pods fail too.
-func (p *planner) isStuckInOutage() bool { return p.Memory.Stuck && p.Memory.Outage.Shared }
 
 // setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
 func (p *planner) setVerdictFields(s *Status) {

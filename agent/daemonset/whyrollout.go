@@ -122,9 +122,9 @@ func reasonOf(s appsv1.DaemonSetStatus, condition appsv1.DaemonSetConditionType)
 // describeBlocker returns what blocks the rollout, and a command that helps: undo for a revision that cannot run, deletion for a host that
 // failed in its turn. why is "" if nothing blocks it or other hosts are still updating. wave describes the current wave.
 func (b whyBuilder) describeBlocker(wave string) (why, command string) {
+	stuck := func(w *Status) bool { return isStuck(b.ds, w) }
 	switch reason := reasonOf(b.ds.Status, ConditionBlocked); {
-	case reason == BlockedByStuckHost:
-		stuck := func(w *Status) bool { return isStuck(b.ds, w) }
+	case reason == BlockedByStuckHost && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
 		hint, command := b.undoAdvice(stuck)
 		failure := " did not become available in time"
 		if hasLateFailure(b.ds, b.statuses) {
