@@ -63,7 +63,8 @@ func (l *loop) applyDaemonSet(o userObject) error {
 	}
 	l.specs.PublishRevisions(d)
 	l.registry.CheckConfigsSoon()
-	if hadSnapshots && !daemonset.RestartsOnConfig(object) {
+	gotSnapshots := !hadSnapshots && len(configs.Current(d.Revisions)) > 0 // they may have arrived before the DaemonSet
+	if gotSnapshots || hadSnapshots && !daemonset.RestartsOnConfig(object) {
 		l.localPods.Pods.ByUID.ObjectsChanged(object.Namespace)
 	}
 	l.localPods.Pods.UpdateOwner(object)

@@ -56,9 +56,10 @@ var pinnedTrials = []uint64{
 	349, 1699, // the canary has only the old pod's samples, or none
 	6253, 7854, // one pod of the last good revision is not ready when a bad revision is applied
 	161, 248, // the cause is a missing image, or an exit code
-	2673, // the window holds a retry
-	232,  // an earlier file skips the waves
-	1061, // one apply adds restart-on-config and a bad ConfigMap
+	2673,     // the window holds a retry
+	232,      // an earlier file skips the waves
+	221,      // an outage ends just before the progress deadline
+	73, 1061, // one apply adds restart-on-config and a bad ConfigMap
 }
 
 func trialSample() []uint64 {
