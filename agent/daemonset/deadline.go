@@ -30,14 +30,24 @@ func (p *planner) followAttempt() {
 	switch {
 	case m.Since.IsZero():
 		return
-	// A pod that was broken before halts no update while the version is available elsewhere. The other hosts have yet to report that again.
-	case m.For != version && (m.Broken || m.Paused || !p.isSameAttempt()), m.Since.After(p.now):
+	case m.For != version && (m.Broken && p.mayRunElsewhere() || m.Paused || !p.isSameAttempt()), m.Since.After(p.now):
 		p.beginAttempt()
 		m.Anew = false
 	case m.For != version && m.Stuck && !p.hasMissedLimit():
 		m.Stuck, m.StuckAt = false, time.Time{} // the version has raised the limit
 	}
 	m.For, m.Paused = version, paused
+}
+
+// mayRunElsewhere reports whether other hosts may report for a new version that the revision is available. A pod that was broken before then
+// halts no update, so its host must wait for these reports.
+func (p *planner) mayRunElsewhere() bool {
+	for _, w := range p.view.Others {
+		if s := &w.Status; !w.Failed && (!w.Told || s.Revision == p.view.Revision && s.Available && !s.Kept) {
+			return true
+		}
+	}
+	return false
 }
 
 // isSameAttempt reports whether the attempt is one of the current revision. The pod or its watch shows whether ConfigMaps and Secrets have

@@ -277,6 +277,15 @@ func TestNothingPostponesTheDeadline(t *testing.T) {
 	}
 }
 
+func TestWritesDoNotPostponeTheDeadlineOfABrokenCanary(t *testing.T) {
+	c := newCanary(t, nil, func(u *updater) { u.o.Pods[0].Ready = false })
+	c.wait(8 * time.Minute)
+	c.write(nil)
+	if !c.wait(2 * time.Minute).Rollback {
+		t.Error("the update does not end")
+	}
+}
+
 func TestAResumedUpdateHasAWholeDeadline(t *testing.T) {
 	c := newCanary(t, nil)
 	c.write(map[string]string{AnnotationPaused: "true"})
