@@ -46,6 +46,7 @@ linters:
             - github.com/picketd/picket/internal/trial$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
+            - github.com/picketd/picket/internal/failure$
         job: # the planner of Jobs
           list-mode: lax
           files: ["**/internal/job/*.go", "!$test"]
@@ -152,6 +153,7 @@ linters:
             - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
+            - github.com/picketd/picket/internal/nocanary$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
@@ -194,6 +196,10 @@ linters:
             - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
+            - github.com/picketd/picket/internal/failure$
+            - github.com/picketd/picket/internal/linediff$
+            - github.com/picketd/picket/internal/podreason$
+            - github.com/picketd/picket/internal/trial$
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
         before-metrics:
           files: ["**/agent/internal/model/**.go", "!$test"]

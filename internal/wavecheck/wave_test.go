@@ -50,10 +50,9 @@ func verdictOf(r Round) Outcome {
 	return r.Outcome
 }
 
-const (
-	revisionFails Outcome = "the revision fails"
-	firstHalf             = ".........."
-)
+const revisionFails Outcome = "the revision fails"
+
+const firstHalf = ".........."
 
 func TestVerdictOfACanary(t *testing.T) {
 	hold := func(w *Wave) { w.Hold, w.Soak = true, 0 }
