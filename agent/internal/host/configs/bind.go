@@ -60,6 +60,12 @@ func Unbind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo boo
 	return b
 }
 
+// IsSameAs reports whether Bind has changed nothing in its arguments. It changes only annotations.
+func (b *Binding) IsSameAs(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) bool {
+	return maps.Equal(b.DaemonSet.Annotations, ds.Annotations) && maps.Equal(b.DaemonSet.Spec.Template.Annotations, ds.Spec.Template.Annotations) &&
+		slices.EqualFunc(b.History, history, func(x, y *appsv1.ControllerRevision) bool { return maps.Equal(x.Annotations, y.Annotations) })
+}
+
 func newBinding(t Transaction, ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) Binding {
 	b := Binding{DaemonSet: ds.DeepCopy(), tx: t}
 	decoded := map[string]corev1.PodTemplateSpec{} // the revisions of a changing ConfigMap differ only in their fingerprints

@@ -21,6 +21,14 @@ const (
 // Content is the hash that identifies one content of an object in the store.
 type Content = [sha256.Size]byte
 
+// Hashes are an object's manifest.WrittenHash and manifest.AppliedHash, which are expensive.
+type Hashes struct{ Written, Applied Content }
+
+// HashesOf returns the hashes of an object.
+func HashesOf(object manifest.Object) Hashes {
+	return Hashes{Written: manifest.WrittenHash(object), Applied: manifest.AppliedHash(object)}
+}
+
 func newMark(kind string, written Content) Content {
 	copy(written[:], kind)
 	return written
@@ -60,10 +68,9 @@ func HistoryOfDecoded(o cluster.Object, object manifest.Object) history {
 }
 
 // Before returns the history to store with a new content: h, followed by the mark of the new content.
-func (h history) Before(object manifest.Object, author string) history {
-	written := manifest.WrittenHash(object)
-	file, hand := newMark(markFile, written), newMark(markHand, written)
-	if !strings.HasPrefix(author, FileAuthor) && (h.ByHand(object) || !h.Has(object)) {
+func (h history) Before(object Hashes, author string) history {
+	file, hand := newMark(markFile, object.Written), newMark(markHand, object.Written)
+	if !strings.HasPrefix(author, FileAuthor) && (h.byHand(object) || h.index(object) < 0) {
 		return append(slices.Clone(h), hand)
 	}
 	return append(slices.DeleteFunc(slices.Clone(h), func(c Content) bool { return c == hand }), file)
@@ -73,16 +80,19 @@ func (h history) Before(object manifest.Object, author string) history {
 func (h history) Has(object manifest.Object) bool { return h.Index(object) >= 0 }
 
 // Index returns the position of an object's content in the history, or -1.
-func (h history) Index(object manifest.Object) int {
-	written := manifest.WrittenHash(object)
-	known := []Content{manifest.AppliedHash(object), newMark(markFile, written), newMark(markHand, written)}
+func (h history) Index(object manifest.Object) int { return h.index(HashesOf(object)) }
+
+func (h history) index(object Hashes) int {
+	known := []Content{object.Applied, newMark(markFile, object.Written), newMark(markHand, object.Written)}
 	return slices.IndexFunc(h, func(c Content) bool { return slices.Contains(known, c) })
 }
 
 // ByHand reports whether the object had this content, but never from a file.
-func (h history) ByHand(object manifest.Object) bool {
+func (h history) ByHand(object manifest.Object) bool { return h.byHand(HashesOf(object)) }
+
+func (h history) byHand(object Hashes) bool {
 	hand := false
-	for _, written := range []Content{manifest.WrittenHash(object), manifest.AppliedHash(object)} { // the second hash if it was created, not applied
+	for _, written := range []Content{object.Written, object.Applied} { // the second hash if it was created, not applied
 		if slices.Contains(h, newMark(markFile, written)) {
 			return false
 		}

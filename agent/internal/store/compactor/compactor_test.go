@@ -14,7 +14,7 @@ import (
 func TestWhichTombstonesAreCompacted(t *testing.T) {
 	const key = "ConfigMap/default/web"
 	writtenBy := func(author string) []objects.Content {
-		return append(objects.HistoryOf(cluster.Object{}).Before(&corev1.ConfigMap{}, author), objects.Content{1})
+		return append(objects.HistoryOf(cluster.Object{}).Before(objects.HashesOf(&corev1.ConfigMap{}), author), objects.Content{1})
 	}
 	for _, c := range []struct {
 		what   string

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
@@ -91,7 +90,7 @@ func (m *Manager) withSnapshots(writes []cluster.Write) ([]cluster.Write, error)
 // followConfigs returns the write that gives a DaemonSet the contents that its ConfigMaps have after a transaction, if it needs one.
 func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]cluster.Write, error) {
 	b := tx.Bind(d.Object, d.Revisions, false)
-	if equality.Semantic.DeepEqual(b.DaemonSet, d.Object) && equality.Semantic.DeepEqual(b.History, d.Revisions) {
+	if b.IsSameAs(d.Object, d.Revisions) {
 		return nil, nil
 	}
 	ds := d.Object.DeepCopy()

@@ -202,9 +202,10 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
 	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
+	content := objects.HashesOf(object)
 	return cluster.Write{
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
-		Content: manifest.AppliedHash(object), Past: objects.HistoryOfDecoded(previous, was).Before(object, author), Seen: true,
+		Content: content.Applied, Past: objects.HistoryOfDecoded(previous, was).Before(content, author), Seen: true,
 	}, nil
 }
 
