@@ -30,7 +30,7 @@ func (p *planner) recordEvidence() {
 		if pod.Ready {
 			seen.Changed = pod.ReadySince
 		}
-		if pod.Created.After(w.Started) && !w.Started.IsZero() {
+		if !w.Started.IsZero() && pod.Created.After(w.Started) && !pod.Created.After(p.now) {
 			w.Restart(p.now) // a new pod
 		}
 	}
@@ -160,6 +160,8 @@ func (p *planner) trialReport(s *Status) (r trial.Report) {
 func (p *planner) waitingSince(hasCurrent bool) (began time.Time) {
 	m := p.Memory
 	switch {
+	case !hasCurrent && p.heldByWave:
+		return began // it only pulls the images
 	case !hasCurrent:
 		return m.Unable
 	case slices.ContainsFunc(p.pods, func(pod Pod) bool { return pod.Ready && p.isCurrent(pod) }):

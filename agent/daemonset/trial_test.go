@@ -465,3 +465,22 @@ func TestAWaveIsNotStuckBeforeTheStatusesArrive(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAHostThatTriesAnnouncesAFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		trouble, waves string
+		want           bool
+	}{
+		"a missing image":        {"ErrImagePull: not found", "!other", true},
+		"a fault of the host":    {"ContainerdUnavailable: containerd does not answer", "!other", false},
+		"a host before its wave": {"ErrImagePull: not found", "other", false},
+	} {
+		u := newUpdater(t, makeDS(withRollback), "host-02")
+		u.view.DaemonSet.Annotations[AnnotationWaves] = c.waves
+		u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}, reportLevel
+		u.o.Warm = []Warm{{UID: "warm", Revision: revB, Since: t0, Trouble: c.trouble, TroubleSince: t0}}
+		if at := u.planAfter(time.Minute).Status.Trial.FailsAt; at.Equal(t0.Add(defaultDeadline)) != c.want {
+			t.Errorf("%s: the update fails at %v", name, at)
+		}
+	}
+}

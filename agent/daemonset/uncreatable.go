@@ -28,7 +28,7 @@ func (p *planner) recordUnable() {
 // unableSince returns since when this host has tried in vain to create the pod of the current revision; zero if it has not failed.
 func (p *planner) unableSince() (since time.Time) {
 	switch {
-	case !p.own.Old || p.isPrepared() || p.awaitsWindow():
+	case !p.own.Old || p.isPrepared() || p.awaitsWindow() || p.hasHostFault():
 		return since
 	case !p.Memory.Unable.IsZero() || p.prepareFailure().code == CodeNone:
 		return p.Memory.Unable
@@ -54,12 +54,15 @@ func (p *planner) othersUnableSince() (since time.Time) {
 	return since
 }
 
-// onlyObserves reports whether this host does not try to create the pod: it is relabeled, waits for its wave, or is not placed. That may be
-// true of all doors.
+// onlyObserves reports whether this host does not try to create the pod: it is relabeled, waits for its wave, is not placed, or has a
+// fault of its own. That may be true of all doors.
 func (p *planner) onlyObserves() bool {
 	kept := slices.ContainsFunc(p.livePods(), p.view.isKept)
-	return !p.Memory.Updating && (kept || !p.Placement.ShouldRun || p.heldByWave && !slices.ContainsFunc(p.pods, p.isCurrent))
+	waits := p.heldByWave && !slices.ContainsFunc(p.pods, p.isCurrent)
+	return !p.Memory.Updating && (kept || waits || !p.Placement.ShouldRun || p.hasHostFault())
 }
+
+func (p *planner) hasHostFault() bool { return isHostFault(p.prepareFailure().detail) }
 
 // isUnable reports whether the host cannot create the next pod, for a reason that the revision may have caused.
 func (s *Status) isUnable() bool { return s.Aside && s.Code == CodeAside && !isHostFault(s.Detail) }
@@ -72,12 +75,11 @@ func isHostFault(reason string) bool {
 // host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
 // the network may be the cause, and the other hosts may run the revision.
 func (p *planner) isUncreatable() bool {
-	observes, failure := p.onlyObserves(), p.prepareFailure()
-	since := earliest(p.Memory.Unable, p.Memory.OthersUnable)
-	if since.IsZero() || !observes && (!p.own.Aside || failure.code == CodeNone) {
+	observes, since := p.onlyObserves(), earliest(p.Memory.Unable, p.Memory.OthersUnable)
+	if since.IsZero() || !observes && (!p.own.Aside || p.prepareFailure().code == CodeNone) {
 		return false
 	}
-	limit, tried := progressDeadline(p.view.DaemonSet), !observes && !isHostFault(failure.detail)
+	limit, tried := progressDeadline(p.view.DaemonSet), !observes
 	hosts, unreachable := 1, 0
 	for node, w := range p.view.Others {
 		hosts += int(oneIf(!w.Reaped))
@@ -89,7 +91,7 @@ func (p *planner) isUncreatable() bool {
 		case s.View != p.view.Digest || s.Placed && s.Available && (!s.Aside || s.Updated) || s.Updating || s.hasSteppedAside():
 			return false // it may be able to create the pod, or has done so
 		case s.Code == CodeWave: // it does not try yet
-		case s.Aside && (!tried || observes || orderByName(node, p.self.Node.Name)):
+		case s.Aside && (observes || orderByName(node, p.self.Node.Name)):
 			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.isUnable()
 		}
 	}
