@@ -53,7 +53,7 @@ const (
 	endCompleted  trialEnd = "has completed"
 	endRolledBack trialEnd = "is rolled back"
 	endHalted     trialEnd = "has halted"
-	endWaiting    trialEnd = "waits for an answer or an image that will never come"
+	endWaiting    trialEnd = "waits for an answer, an image or a host that will never come"
 )
 
 func runTrials(f *testFleet, q trialSequence) *trialRun {
@@ -217,6 +217,8 @@ func (m *trialRun) reactTo(tr *revisionTrial, s trialStatus, lasted time.Duratio
 		}
 	case s.blockedBy == "CannotMakePod" && tr.unpullable && !m.rollback:
 		return endWaiting
+	case s.blockedBy == "HostUnavailable" && m.staysBroken(tr):
+		return endWaiting
 	case s.complete && m.allRun(tr):
 		if tr.healed && m.allWork() && m.hosts[0].fleetStatus().OK {
 			return endCompleted
@@ -224,7 +226,7 @@ func (m *trialRun) reactTo(tr *revisionTrial, s trialStatus, lasted time.Duratio
 		tr.healed = tr.healed || !patient
 	case s.blockedBy == "WaveHeld" || s.blockedBy == "CheckNotPassed":
 		wave := m.why(m.machines[0]).openWave()
-		if m.lacksAnswer(tr, wave) {
+		if m.lacksAnswer(tr, wave) || s.blockedBy == "WaveHeld" && m.needsDecision(tr, wave) {
 			return endWaiting
 		}
 		if s.blockedBy == "WaveHeld" && !patient && time.Now().After(tr.outageEnds) {
@@ -232,6 +234,26 @@ func (m *trialRun) reactTo(tr *revisionTrial, s trialStatus, lasted time.Duratio
 		}
 	}
 	return ""
+}
+
+// userPatience is how long the user watches a wait that only a person can end.
+const userPatience = 25 * time.Minute
+
+// staysBroken reports whether the host that was broken before the update has the new version, and has still not worked.
+func (m *trialRun) staysBroken(tr *revisionTrial) bool {
+	t := tr.tenures[m.machines[tr.before.host]]
+	return tr.before.kind != "" && t != nil && t.workingSince.IsZero() && !m.isClean(t.timeline) && time.Since(tr.began) > userPatience
+}
+
+// needsDecision reports whether a held canary keeps having bad samples, so that no script promotes it. Without a limit, a person decides.
+func (m *trialRun) needsDecision(tr *revisionTrial, wave int) bool {
+	for h := range tr.tenures {
+		recentlyBad := func(s trialScrape) bool { return s.isBad() && time.Since(s.at) < rarely }
+		if h.wave == wave && slices.ContainsFunc(m.samples.byHost[h.name], recentlyBad) {
+			return m.maxRestarts == 0 && !m.isGood(tr) && time.Since(tr.began) > userPatience
+		}
+	}
+	return false
 }
 
 // haltTime is how long a halt has to last before the user intervenes. A rollback may wait for the end of an outage.

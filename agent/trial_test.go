@@ -59,6 +59,7 @@ var pinnedTrials = []uint64{
 	2673,     // the window holds a retry
 	232,      // an earlier file skips the waves
 	221,      // an outage ends just before the progress deadline
+	295,      // writes must not postpone the deadline of a canary that was broken before
 	73, 1061, // one apply adds restart-on-config and a bad ConfigMap
 }
 
