@@ -454,14 +454,16 @@ func TestARollbackPrefersTheRevisionThatStillWorks(t *testing.T) {
 func TestAWaveIsNotStuckBeforeTheStatusesArrive(t *testing.T) {
 	ds := makeDS()
 	ds.Annotations = map[string]string{AnnotationWaves: "canary", AnnotationWaveSoak: "10m"}
-	for recent, want := range map[bool]string{true: WaveOpen, false: WaveStuck} {
-		statuses := []Status{
-			{Node: "door", Generation: 1, Placed: true, HasPod: true, Available: true, Aside: true, Revision: revA, Code: CodeWave, Detail: "2/2"},
-			{Node: "canary", Unheard: true, Silent: "unreachable"},
-		}
-		course := WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}, Recent: recent}
-		if _, at := SumWith(ds, statuses, Rest{Course: course}); at.State != want {
-			t.Errorf("recent %t: the wave is %s, want %s", recent, at.State, want)
+	door := Status{Node: "door", Generation: 1, Placed: true, HasPod: true, Available: true, Aside: true, Revision: revA, Code: CodeWave, Detail: "2/2"}
+	for name, canary := range map[string]Status{
+		"has sent no status": {Unheard: true, Silent: "unreachable"},
+		"has a broken pod":   {Generation: 1, Placed: true, HasPod: true, Aside: true, Revision: revA, Code: CodeErrImagePull},
+	} {
+		for recent, want := range map[bool]string{true: WaveOpen, false: WaveStuck} {
+			course := WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}, Recent: recent}
+			if _, at := SumWith(ds, []Status{door, canary}, Rest{Course: course}); at.State != want {
+				t.Errorf("the canary %s, recent %t: the wave is %s, want %s", name, recent, at.State, want)
+			}
 		}
 	}
 }

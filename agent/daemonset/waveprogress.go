@@ -145,11 +145,13 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 }
 
 // untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
-// may belong to the wave, and may still try it. A host whose status has not arrived may have tried it.
+// may belong to the wave, and may still try it. So may a host whose status has not arrived, or whose unavailable pod hides its wave.
 func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
 	state = WaveStuck
 	for i := range statuses {
-		if s := &statuses[i]; s.HostRebooting && isBehind(ds, s) || c.Recent && s.Generation == 0 {
+		s := &statuses[i]
+		waveUnknown := s.Generation == 0 || s.isHeldByWave() && !s.Available && s.Silent == ""
+		if s.HostRebooting && isBehind(ds, s) || c.Recent && waveUnknown {
 			state, waitsFor = WaveOpen, append(waitsFor, s.Node)
 		}
 	}
