@@ -417,6 +417,39 @@ func TestAnOutageFailsNoRevision(t *testing.T) {
 	}
 }
 
+func TestPodsOfAnUnprovenRevisionShowNoOutage(t *testing.T) {
+	for lastGood, want := range map[string]bool{revA: false, "earlier": true} {
+		c := newCanary(t, nil)
+		c.view.Fallback = lastGood
+		for node := range c.view.Others {
+			c.hear(node, tells(func(s *Status) { s.Unstable, s.Verdict = true, verdictFailing }))
+		}
+		if got := c.wait(defaultDeadline).Rollback; got != want {
+			t.Errorf("the old pods have %s, and the last good revision is %s: rollback %t", revA, lastGood, got)
+		}
+	}
+}
+
+func TestOneFailingOldPodDelaysTheRollback(t *testing.T) {
+	for secondFails, want := range map[bool]bool{false: true, true: false} {
+		c := newCanary(t, nil)
+		c.readyFor(time.Minute)
+		c.hear("host-02", tells(func(s *Status) { s.Unstable = true }))
+		for range 2 {
+			c.exit(1)
+			c.readyFor(5 * time.Second)
+		}
+		if d := c.wait(30 * time.Second); !d.Status.Stuck || d.Rollback {
+			t.Fatalf("while host-03 may have no agent: stuck %t, rollback %t", d.Status.Stuck, d.Rollback)
+		}
+		c.hear("host-03", tells(func(s *Status) { s.Unstable = secondFails }))
+		c.exit(1)
+		if got := c.wait(2 * time.Minute).Rollback; got != want {
+			t.Errorf("the second old pod fails: %t; rollback %t", secondFails, got)
+		}
+	}
+}
+
 func TestADoorThatDoesNotTryRollsBack(t *testing.T) {
 	for reason, want := range map[string]bool{"CreateContainerConfigErr": true, "ContainerdUnavailable": false, "NotStarted": false} {
 		for name, change := range map[string]func(*appsv1.DaemonSet){"waits": func(*appsv1.DaemonSet) {}, "is not placed": selecting("a", "b")} {

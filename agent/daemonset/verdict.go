@@ -90,12 +90,12 @@ func (p *planner) isFailingShare(isUpdated, isFailing bool) bool {
 }
 
 // oldPodsFail reports whether the pods that the update has not reached fail too, or have been disrupted and may be about to fail. One pod
-// among several is not enough. Pods that an earlier update broke do not count.
+// among several is not enough, but it may be the first: the status of a host without an agent looks healthy until the host is unreachable.
 func (p *planner) oldPodsFail() (failing, disrupted bool) {
 	var old, failures, disruptions int
 	for _, w := range p.view.Others {
 		s := &w.Status
-		if w.Failed || !s.Placed || !s.HasPod || s.Terminating || s.Updating || s.Updated && s.Revision == p.view.Revision || s.Verdict == verdictFailed {
+		if w.Failed || !s.Placed || !s.HasPod || s.Terminating || s.Updating || s.Updated && s.Revision == p.view.Revision || p.failsOwnTrial(s) {
 			continue
 		}
 		old++
@@ -107,7 +107,12 @@ func (p *planner) oldPodsFail() (failing, disrupted bool) {
 		}
 	}
 	enough := func(n int) bool { return n > 0 && n >= min(old, 2) && n*failureShare >= old }
-	return enough(failures), enough(failures + disruptions)
+	return enough(failures), enough(failures+disruptions) || failures > 0 && failures*failureShare >= old
+}
+
+// failsOwnTrial reports whether an earlier update broke an old pod: its revision has failed, or it is failing and has not been proven.
+func (p *planner) failsOwnTrial(s *Status) bool {
+	return s.Verdict == verdictFailed || s.Verdict == verdictFailing && s.Revision != p.view.Fallback
 }
 
 // setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
