@@ -60,6 +60,8 @@ var pinnedTrials = []uint64{
 	232,      // an earlier file skips the waves
 	221,      // an outage ends just before the progress deadline
 	295,      // writes must not postpone the deadline of a canary that was broken before
+	832,      // an outage begins while one of two old hosts has no agent
+	1235,     // a broken pod is replaced just before its wave opens
 	73, 1061, // one apply adds restart-on-config and a bad ConfigMap
 }
 

@@ -140,8 +140,12 @@ func (s *simulation) advance(i int) bool {
 			}
 		case noHome:
 			p.Home = 1
-		case noCanary, noKeptGate:
-			p.Kept = p.Kept && (p.Home == 1) == (s.without == noKeptGate)
+		case noCanary:
+			p.Kept = p.Kept && p.Home != 1
+		case noKeptGate:
+			if p.Kept && p.Home != 1 {
+				p.Home = 0
+			}
 		}
 		t.Peers[name] = p
 	}

@@ -64,7 +64,7 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	next, pending := s.Waves, false
 	for _, node := range t.View.sortedNames() {
 		p := t.peerOrSelf(node, self)
-		if p.Kept && p.Home >= wave && waves[p.Home-1].isGate() && t.isMember(node) {
+		if (p.Kept || p.Placed && t.View.isCounted(node)) && p.Home >= wave && waves[p.Home-1].isGate() && t.isMember(node) {
 			next = min(next, p.Home) // clause p
 		}
 		switch {

@@ -137,3 +137,20 @@ func TestAWaveIsNotStuckWhileItsHostTries(t *testing.T) {
 		}
 	}
 }
+
+// A pod that has missed its deadline is replaced when its wave is next, so the wave may have no old pod when it would open.
+func TestAWaveWhosePodWasReplacedIsNotSkipped(t *testing.T) {
+	for soaks, want := range map[string]uint{"1m,1m": 3, "1m,Hold": 3, "1m,0s": 5} {
+		u := newUpdater(t, makeDS(), "host-02", "host-03")
+		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "first; second", AnnotationWaveSoak: soaks}
+		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 2}
+		u.hear("host-02", func(w *PeerStatus) { done(w); w.Wave = 1 })
+		u.hear("host-03", func(w *PeerStatus) {
+			done(w)
+			w.Wave, w.Status.Available, w.Status.Aside = 2, false, true
+		})
+		if got := u.plan().Stage; got != want {
+			t.Errorf("with the soak times %s, the next stage is %d, want %d", soaks, got, want)
+		}
+	}
+}
