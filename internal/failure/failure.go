@@ -55,6 +55,8 @@ type Failure struct {
 	RevisionHash string    `json:"revisionHash"`
 	At           time.Time `json:"at"`
 	Host         string    `json:"host"` // the first host that failed
+	// Again is set if the attempt is a retry, and no canary had passed. The failure then stands even if the pod recovers.
+	Again bool `json:"again,omitempty"`
 	Cause
 	// Check has the results of the hosts that failed the check of their wave.
 	Check []wavecheck.Result `json:"check,omitempty"`

@@ -75,31 +75,35 @@ func (d *Entry) Failure() *failure.Failure {
 		return nil
 	case revisionmeta.HasFailed(d.Object):
 		f.State = failure.RolledBack
-	case d.isRetry() && !d.HasRetryPassed():
-		f.State = failure.Retrying
-	case !d.isRetry() && d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, wavecheck.ReasonFailed):
+	case (f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision || !d.IsRetry()) && d.isHalted():
 		f.State = failure.Halted
+	case d.IsRetry() && !d.HasRetryPassed():
+		f.State = failure.Retrying
 	default:
 		return nil
 	}
 	return &f
 }
 
-// isRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
-func (d *Entry) isRetry() bool {
+func (d *Entry) isHalted() bool {
+	return d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, wavecheck.ReasonFailed)
+}
+
+// IsRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
+func (d *Entry) IsRetry() bool {
 	f, found := d.Failures.Of(CurrentRevision(d.Revisions))
 	if !found {
 		return false
 	}
 	current := d.Revisions[len(d.Revisions)-1]
-	return f.Revision < current.Revision && !revisionmeta.WasAvailable(current)
+	return (f.Revision < current.Revision || f.Again) && !revisionmeta.WasAvailable(current)
 }
 
 // HasRetryPassed reports whether the first wave of a retry has ended, or the whole update. A door then removes the failure.
 func (d *Entry) HasRetryPassed() bool {
 	observed := d.Object.Status.ObservedGeneration >= d.Object.Generation // otherwise the status and the stage may be of the rollback
 	passed := d.Common.Stage.Number > 1 || d.hasReason(daemonset.ConditionProgressing, "RolloutComplete")
-	return observed && passed && d.isRetry()
+	return observed && passed && d.IsRetry()
 }
 
 func (d *Entry) hasReason(kind appsv1.DaemonSetConditionType, reasons ...string) bool {

@@ -86,7 +86,7 @@ func (m *Manager) newFailure(d *specs.Entry, rollsBack bool) (f failure.Failure,
 
 func ofCurrentRevision(d *specs.Entry, f failure.Failure) failure.Failure {
 	current := d.Revisions[len(d.Revisions)-1]
-	f.Revision, f.RevisionHash = current.Revision, daemonset.RevisionHash(current)
+	f.Revision, f.RevisionHash, f.Again = current.Revision, daemonset.RevisionHash(current), d.IsRetry()
 	return f
 }
 
