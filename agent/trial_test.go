@@ -56,6 +56,8 @@ var pinnedTrials = []uint64{
 	349, 1699, // the canary has only the old pod's samples, or none
 	6253, 7854, // one pod of the last good revision is not ready when a bad revision is applied
 	161, 248, // the cause is a missing image, or an exit code
+	1906,     // a retry halts, and then recovers
+	2329,     // the failed pod of a later wave is evicted again and again during the rollback
 	2673,     // the window holds a retry
 	232,      // an earlier file skips the waves
 	221,      // an outage ends just before the progress deadline

@@ -197,10 +197,12 @@ func (p *planner) awaitsRecovery(old Pod) bool {
 	if p.Memory.Halted != "" || p.awaitsWindow() {
 		return true
 	}
-	if !p.awaitsWave() || p.Memory.Updating && !old.Ready && old.Revision != p.revisionToCreate() {
+	starting := p.Memory.Updating && !old.Ready
+	if !p.awaitsWave() || starting && old.Revision != p.revisionToCreate() {
 		return false
 	}
-	return p.isGated() || !p.hasExpired(old.unavailableSince())
+	neverWorked := starting && p.Memory.Watch.Revision == old.Revision // each eviction would begin its deadline again
+	return p.isGated() || !neverWorked && !p.hasExpired(old.unavailableSince())
 }
 
 // endGatedTurn ends the turn of a gated host that has returned to an earlier revision, if that pod misses the deadline too. Only the host's
