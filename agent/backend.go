@@ -275,16 +275,20 @@ func (b *backend) newerHosts(ctx context.Context, resource schema.GroupResource,
 		}
 		ref := manifest.Ref{Kind: kind, Namespace: namespace, Name: name}
 		o, _ := l.Store.Get(objects.Key(ref))
+		var forUsers *api.Newer
+		if kind == manifest.KindConfigMap {
+			var isOwn bool
+			if err := l.Do(ctx, func() error { forUsers, isOwn = l.registry.NewerHostsForConfig(ref), l.Written.Has(o); return nil }); err != nil {
+				return nil, err
+			}
+			if isOwn {
+				return forUsers, nil
+			}
+		}
 		if fields := objects.UnknownFields(o); len(fields) > 0 {
 			return newer, l.Do(ctx, func() error { newer = l.registry.NewerHosts(o, fields); return nil })
 		}
-		if kind == manifest.KindConfigMap {
-			var found *api.Newer
-			if err := l.Do(ctx, func() error { found = l.registry.NewerHostsForConfig(ref); return nil }); err != nil {
-				return nil, err
-			}
-			return found, nil
-		}
+		return forUsers, nil
 	}
 	return nil, nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -135,7 +136,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
 		Runtime: rt, Now: cfg.platform().now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
 		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
-		PodCIDR: cfg.podCIDR(), UsesBridge: cfg.Runtime.CNIConf == "",
+		PodCIDR: cfg.podCIDR(), UsesBridge: cfg.Runtime.CNIConf == "", Written: objects.Written{},
 	}, nil
 }
 

@@ -125,7 +125,7 @@ func (l *loop) Apply(o cluster.Object) error {
 
 // applyUserObject decodes an object of a kind that users write, and passes it to the manager of its kind.
 func (l *loop) applyUserObject(ref manifest.Ref, o cluster.Object) error {
-	object, b, err := objects.Read(o)
+	object, b, err := l.Written.Read(o)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (c *Cache) Set(gr schema.GroupResource, obj Object) Object {
 			return old
 		}
 		obj.SetResourceVersion(old.GetResourceVersion())
-		if sameContent.DeepEqual(old, obj) {
+		if !differsInStatus(old, obj) && sameContent.DeepEqual(old, obj) {
 			return old
 		}
 		shareUnchanged(obj, old)

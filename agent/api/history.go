@@ -75,6 +75,13 @@ func (s *resourceStore) recordChange(ch change) {
 	}
 }
 
+// differsInStatus saves most comparisons of a whole DaemonSet, which would reach the status last.
+func differsInStatus(old, obj Object) bool {
+	was, ok := old.(*appsv1.DaemonSet)
+	is, both := obj.(*appsv1.DaemonSet)
+	return ok && both && !sameContent.DeepEqual(&was.Status, &is.Status)
+}
+
 // shareUnchanged makes obj share unchanged parts with old, which the history retains. During a rollout only the status changes often.
 func shareUnchanged(obj, old Object) {
 	switch old := old.(type) {

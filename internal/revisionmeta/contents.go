@@ -3,6 +3,7 @@ package revisionmeta
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -88,5 +89,5 @@ func SetFingerprint(t *corev1.PodTemplateSpec, value string) {
 func SameTemplate(a, b *corev1.PodTemplateSpec) bool {
 	other := *b
 	SetFingerprint(&other, Fingerprint(a))
-	return equality.Semantic.DeepEqual(a, &other)
+	return reflect.DeepEqual(a, &other) || equality.Semantic.DeepEqual(a, &other) // the first is much faster, and usually decides
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/pod"
@@ -32,7 +33,8 @@ import (
 type Env struct {
 	Log          *slog.Logger
 	Fleet        *fleet.Connection
-	Store        *cluster.Store // the fleet's objects
+	Store        *cluster.Store  // the fleet's objects
+	Written      objects.Written // package registry maintains it
 	State        *state.State
 	Cache        *api.Cache
 	Defaults     podapi.Defaults // the objects that every namespace has

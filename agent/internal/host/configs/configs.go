@@ -31,6 +31,7 @@ type Transaction struct {
 	Level   uint      // of the fleet
 	Now     time.Time // by the clock of the store
 	Digests Digests
+	Written objects.Written
 }
 
 // Get implements objects.Getter. An object of the writes has only its key, version and content.
@@ -77,7 +78,7 @@ func (t Transaction) read(s objects.Snapshot) (*corev1.ConfigMap, bool) {
 	if !ok {
 		return nil, false
 	}
-	data, err := objects.DecodeSnapshot(o)
+	data, err := objects.DecodeSnapshot(o, t.Written)
 	return data, err == nil // the pods that need the snapshot report the error
 }
 

@@ -52,7 +52,7 @@ func (m *Manager) ConfigChanged(name types.NamespacedName, d *specs.Entry) {
 	if d.Object == nil || d.Job != nil || !daemonset.RestartsOnConfig(d.Object) {
 		return
 	}
-	if now, _ := m.CommonOf(name, d); now.Changes != d.Common.Changes {
+	if now, _ := m.CommonOf(name, d); now.Changes != d.Common.Changes && (!d.Doubts.ConfigUnobserved || !d.ClassesStale) {
 		d.Doubts.ConfigUnobserved, d.ClassesStale = true, true
 		m.specs.PublishDaemonSet(d)
 	}

@@ -65,7 +65,7 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
 		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
 	}
-	if d.Job == nil {
+	if d.Job == nil && !reflect.DeepEqual(images, before) {
 		m.specs.PublishDaemonSet(d)
 	}
 	c := now.Condition()
@@ -96,7 +96,7 @@ func (m *Manager) AddImageWrites(writes []cluster.Write) []cluster.Write {
 		if !m.Digests.IsEnabled() && len(m.Digests.Get(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}).Revisions) == 0 {
 			continue
 		}
-		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
+		object, b, err := m.Written.Peek(w)
 		if err != nil {
 			continue // not possible for a write that this host has prepared
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
@@ -26,6 +28,10 @@ type Hashes struct{ Written, Applied Content }
 
 // HashesOf returns the hashes of an object.
 func HashesOf(object manifest.Object) Hashes {
+	if object.GetAnnotations()[corev1.LastAppliedConfigAnnotation] == "" {
+		hash := manifest.Hash(object)
+		return Hashes{Written: hash, Applied: hash}
+	}
 	return Hashes{Written: manifest.WrittenHash(object), Applied: manifest.AppliedHash(object)}
 }
 

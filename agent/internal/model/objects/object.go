@@ -54,19 +54,36 @@ func RefOf(key string) (manifest.Ref, error) {
 
 // Read decodes a stored object and fills in its defaults, uid, creation time and the version's generation.
 func Read(o cluster.Object) (manifest.Object, Body, error) {
+	d, err := decode(o)
+	if err != nil {
+		return nil, Body{}, err
+	}
+	return d.asVersion(o)
+}
+
+func decode(o cluster.Object) (decoded, error) {
+	ref, err := RefOf(o.Key)
+	if err != nil {
+		return decoded{}, err
+	}
+	d := decoded{encoded: o.Body}
+	if err = json.Unmarshal(o.Body, &d.body); err == nil {
+		d.object, err = manifest.DecodeBody(d.body.Object)
+	}
+	if err != nil {
+		return decoded{}, fmt.Errorf("cannot read %s: %w", ref, err)
+	}
+	manifest.DefaultStored(d.object) // the release that wrote it may have had fewer defaults
+	return d, nil
+}
+
+// asVersion fills in the fields that depend on the version.
+func (d decoded) asVersion(o cluster.Object) (manifest.Object, Body, error) {
 	ref, err := RefOf(o.Key)
 	if err != nil {
 		return nil, Body{}, err
 	}
-	var b Body
-	if err := json.Unmarshal(o.Body, &b); err != nil {
-		return nil, Body{}, fmt.Errorf("cannot read %s: %w", ref, err)
-	}
-	object, err := manifest.DecodeBody(b.Object)
-	if err != nil {
-		return nil, Body{}, fmt.Errorf("cannot read %s: %w", ref, err)
-	}
-	manifest.DefaultStored(object) // the release that wrote it may have had fewer defaults
+	object, b := d.object, d.body
 	object.SetUID(daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth))
 	if ref.Kind == manifest.KindJob && b.UID != "" {
 		object.SetUID(b.UID)

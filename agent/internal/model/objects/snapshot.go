@@ -125,9 +125,9 @@ func (s Snapshot) Find(from Getter) (cluster.Object, bool) {
 }
 
 // DecodeSnapshot returns the data of a snapshot, or of a version of a ConfigMap.
-func DecodeSnapshot(o cluster.Object) (*corev1.ConfigMap, error) {
+func DecodeSnapshot(o cluster.Object, written Written) (*corev1.ConfigMap, error) {
 	if !IsSnapshotKey(o.Key) {
-		object, _, err := Read(o)
+		object, _, err := written.Read(o)
 		if data, ok := object.(*corev1.ConfigMap); ok || err != nil {
 			return data, err
 		}
@@ -143,7 +143,7 @@ func DecodeSnapshot(o cluster.Object) (*corev1.ConfigMap, error) {
 // Read returns the snapshot's data.
 func (s Snapshot) Read(from Getter) (*corev1.ConfigMap, error) {
 	if o, ok := s.Find(from); ok {
-		return DecodeSnapshot(o)
+		return DecodeSnapshot(o, nil)
 	}
 	return nil, fmt.Errorf("this host has not received the revision's snapshot of configmap %q: check that a door is reachable, or "+
 		"use the current content with picket rollout restart", s.ConfigMap)

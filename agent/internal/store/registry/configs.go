@@ -35,16 +35,28 @@ func (m *Manager) hasSnapshots(ds *appsv1.DaemonSet) bool {
 }
 
 func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
-	return configs.Transaction{Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(), Digests: m.digests}
+	return configs.Transaction{Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(), Digests: m.digests, Written: m.Written}
 }
 
 // WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps and DaemonSets.
 func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error) {
+	m.Written.Prune(m.Store)
 	tx := m.transaction(writes)
 	for _, d := range m.specs.Entries {
-		if !m.hasSnapshots(d.Object) || tx.Changes(manifest.RefOf(d.Object)) ||
-			!slices.ContainsFunc(d.ConfigRefs(), func(ref manifest.Ref) bool { return ref.Kind == manifest.KindConfigMap && tx.Changes(ref) }) {
+		if !m.hasSnapshots(d.Object) || tx.Changes(manifest.RefOf(d.Object)) {
 			continue
+		}
+		refs := d.ConfigRefs()
+		i := slices.IndexFunc(tx.Writes, func(w cluster.Write) bool {
+			return slices.ContainsFunc(refs, func(ref manifest.Ref) bool { return ref.Kind == manifest.KindConfigMap && objects.Key(ref) == w.Key })
+		})
+		if i < 0 {
+			continue
+		}
+		if w := tx.Writes[i]; !w.Deleted {
+			if err := m.Written.Add(w); err != nil {
+				return nil, err
+			}
 		}
 		more, err := m.followConfigs(tx, d)
 		if err != nil {
@@ -74,7 +86,7 @@ func (m *Manager) withSnapshots(writes []cluster.Write) ([]cluster.Write, error)
 		if w.Deleted || !strings.HasPrefix(w.Key, manifest.KindDaemonSet+"/") {
 			continue
 		}
-		object, b, err := objects.Read(cluster.Object{Key: w.Key, Body: w.Body})
+		object, b, err := m.Written.Peek(w)
 		if err != nil {
 			return nil, err
 		}
@@ -93,12 +105,15 @@ func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]clust
 	if b.IsSameAs(d.Object, d.Revisions) {
 		return nil, nil
 	}
-	ds := d.Object.DeepCopy()
-	if skipsContents(ds) && !skipsContents(b.DaemonSet) {
+	ds := b.DaemonSet
+	if skipsContents(d.Object) && !skipsContents(ds) {
 		delete(ds.Annotations, revisionmeta.AnnotationFailed) // the user has corrected or reverted the change
 	}
 	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
-	w, err := m.prepare(change{author: stored.Author, object: ds, after: tx.Writes}) // the author still owns the DaemonSet
+	w, err := m.prepare(change{author: stored.Author, object: ds, bound: &b}) // the author still owns the DaemonSet
+	if err == nil {
+		err = m.Written.Add(w)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot add a revision to %s: %w", manifest.RefOf(ds), err)
 	}
@@ -123,6 +138,7 @@ func (m *Manager) checkConfigs() {
 	if len(m.digests) > 0 { // only a door that writes or compares snapshots has digests
 		m.hosts.ForgetObsolete() // unused snapshots count against the quota
 		m.digests.Prune(m.Store)
+		m.Written.Prune(m.Store)
 	}
 	for name, d := range m.specs.Entries {
 		if !m.hasSnapshots(d.Object) || m.CheckWritable(core.AnyKey) != nil {

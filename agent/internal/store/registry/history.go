@@ -26,9 +26,12 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_
 		}
 	}
 	var binding configs.Binding
-	if m.hasSnapshots(ds) {
+	switch {
+	case c.bound != nil:
+		binding = *c.bound
+	case m.hasSnapshots(ds):
 		binding = m.transaction(c.after).Bind(ds, b.Revisions, c.undo)
-	} else {
+	default:
 		binding = configs.Unbind(ds, b.Revisions, c.undo)
 	}
 	ds = binding.DaemonSet
@@ -47,8 +50,9 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_
 			b.Tentative.FormerNumber = former.Revision
 		}
 	}
-	if b.Object, err = manifest.Encode(ds); err == nil {
-		b.Object, err = daemonset.WithTemplate(b.Object, b.Revisions[len(b.Revisions)-1])
+	current := b.Revisions[len(b.Revisions)-1]
+	if b.Object, err = manifest.Encode(ds); err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
+		b.Object, err = daemonset.WithTemplate(b.Object, current)
 	}
 	return ds, err
 }

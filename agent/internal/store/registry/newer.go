@@ -62,3 +62,14 @@ func (m *Manager) NewerHostsForConfig(ref manifest.Ref) *api.Newer {
 	}
 	return nil
 }
+
+// checkFieldsKnown refuses to replace an object with fields that this host does not know.
+func (m *Manager) checkFieldsKnown(stored cluster.Object, b objects.Body) error {
+	if m.Written.Has(stored) {
+		return nil
+	}
+	if fields := manifest.UnknownFields(b.Object); len(fields) > 0 {
+		return m.NewerHosts(stored, fields).Refusal
+	}
+	return nil
+}

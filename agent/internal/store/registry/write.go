@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/internal/store/quota"
@@ -156,6 +157,7 @@ type change struct {
 	undo    bool                         // see PutEarlier
 	merge   bool                         // see PrepareMerge
 	after   []cluster.Write              // the earlier writes of its transaction
+	bound   *configs.Binding             // has the object, if its contents have been chosen
 	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
 }
 
@@ -179,9 +181,9 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 	}
 	var was manifest.Object
 	if exists && !previous.Deleted {
-		if stored, old, err := objects.Read(previous); err == nil {
-			if fields := manifest.UnknownFields(old.Object); len(fields) > 0 {
-				return cluster.Write{}, m.NewerHosts(previous, fields).Refusal
+		if stored, old, err := m.Written.Read(previous); err == nil {
+			if err := m.checkFieldsKnown(previous, old); err != nil {
+				return cluster.Write{}, err
 			}
 			was, b.Since, b.Created, b.Revisions = stored, old.Since, old.Created, withEarlier(old.Revisions, c.earlier)
 		}
