@@ -60,14 +60,23 @@ func (o *objectWriter) recordUndo(before *appsv1.DaemonSet, change *objectChange
 	if revisionmeta.IsFailedRevision(before, to) {
 		change.warnings = append(change.warnings, fmt.Sprintf("revision %d has failed before; this undo repeats that update", to.Revision))
 	}
-	if warning := revisionmeta.NotRestored(to); warning != "" {
-		change.warnings = append(change.warnings, warning)
-	}
 	delete(after.Annotations, revisionmeta.AnnotationFailed)
 	Manage(before, after, restored.ByUndo)
 	restored.RequestPatch(after)
 	change.undo = true
 	return true
+}
+
+// notRestoredWarnings warns after an undo about contents that are unknown. The write itself may have been the first to record that.
+func (o *objectWriter) notRestoredWarnings(change objectChange) []string {
+	if !change.undo {
+		return nil
+	}
+	ds := change.object.(*appsv1.DaemonSet)
+	if to := o.revisionOf(ds, ds); to != nil && revisionmeta.NotRestored(to) != "" {
+		return []string{revisionmeta.NotRestored(to)}
+	}
+	return nil
 }
 
 // mergeRestored is mergeApplied for an object that may have restored fields.

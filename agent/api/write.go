@@ -274,7 +274,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		if err != nil {
 			return err
 		}
-		warnings = slices.Concat(warnings, o.proxy.warnings(o.node, after, written), returns())
+		warnings = slices.Concat(warnings, o.proxy.warnings(o.node, after, written), returns(), o.notRestoredWarnings(change))
 		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings, o.unprotectedSecretWarnings(c, written)))
 		return c.writeObject(w, http.StatusOK, written)
 	}
