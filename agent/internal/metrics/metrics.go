@@ -230,7 +230,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 		if ds.Annotations[window.Annotation] != "" {
 			reasons = slices.Concat(reasons, []string{window.Reason})
 		}
-		if ds.Annotations[daemonset.AnnotationOnFailure] == "Rollback" || revisionmeta.HasFailed(ds) {
+		if strings.EqualFold(ds.Annotations[daemonset.AnnotationOnFailure], "Rollback") || revisionmeta.HasFailed(ds) {
 			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, revisionmeta.ReasonRolledBack)
 		}
 		for _, reason := range reasons {
