@@ -58,6 +58,7 @@ var pinnedTrials = []uint64{
 	161, 248, // the cause is a missing image, or an exit code
 	1906,     // a retry halts, and then recovers
 	2329,     // the failed pod of a later wave is evicted again and again during the rollback
+	2910,     // a write follows while a broken host is stuck with an earlier file
 	2673,     // the window holds a retry
 	232,      // an earlier file skips the waves
 	221,      // an outage ends just before the progress deadline

@@ -72,6 +72,9 @@ func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, st
 		return history
 	}
 	before := outcomeOf(history[last])
+	if before == outcomeAvailable { // a host whose pod was broken before cannot spoil that, even if no other host has tried
+		statuses = slices.DeleteFunc(slices.Clone(statuses), func(s Status) bool { return s.Trial.WasDown })
+	}
 	outcome := cmp.Or(revisionOutcome(ds, statuses, stage), before)
 	switch pods := healthOf(history[last], statuses); {
 	case pods.halting > 0, before != outcomeAvailable && pods.isMajority(pods.unstable):
