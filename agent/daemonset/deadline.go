@@ -17,7 +17,7 @@ const restartGrace = time.Minute
 // beginAttempt starts the progress deadline for the current revision.
 func (p *planner) beginAttempt() {
 	m := &p.Memory
-	m.Since, m.For, m.Revision = p.now, p.view.Common.Version(), p.view.Revision
+	m.Since, m.For, m.Revision, m.Config = p.now, p.view.Common.Version(), p.view.Revision, p.view.Config
 	m.Stuck, m.StuckAt, m.HadPod = false, time.Time{}, false
 }
 
@@ -50,10 +50,10 @@ func (p *planner) mayRunElsewhere() bool {
 	return false
 }
 
-// isSameAttempt reports whether the attempt is one of the current revision. The pod or its watch shows whether ConfigMaps and Secrets have
-// changed, because doors also rewrite unchanged objects to re-sign them.
+// isSameAttempt reports whether the attempt is one of the current revision and contents. If only the contents of an override for other hosts
+// have changed, the pod or its watch shows that.
 func (p *planner) isSameAttempt() bool {
-	sameContents := p.view.Config == "" || slices.ContainsFunc(p.pods, p.isCurrent) || p.watchesCurrent()
+	sameContents := p.view.Config == "" || p.view.Config == p.Memory.Config || slices.ContainsFunc(p.pods, p.isCurrent) || p.watchesCurrent()
 	return p.Memory.Revision == p.view.Revision && sameContents
 }
 

@@ -78,6 +78,7 @@ type Memory struct {
 	// Since is the start of the attempt's progress deadline. It is kept during probationTime. The rule does not read it.
 	Since    time.Time
 	Revision string  `json:",omitempty"` // of the attempt
+	Config   string  `json:",omitempty"` // its View.Config
 	For      Version // the latest version in the attempt
 	// Paused: that version is paused. HadPod: Since is not before the creation of the attempt's first pod, so later pods do not move it.
 	Paused, HadPod bool `json:",omitempty"`
