@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/podreason"
 	"github.com/picketd/picket/internal/trial"
 )
 
@@ -97,6 +98,9 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 			if now.Sub(running.StartedAt.Time) >= progressDeadline(ds)/2 {
 				continue // an earlier exit does not explain that
 			}
+		}
+		if exit != nil && exit.Reason == podreason.Lost && s.Trial.Cause.Reason != trial.None {
+			return CauseOfStatus(ds, s) // a reboot is no cause, and has replaced the container's last state
 		}
 		if exit != nil && (last == nil || exit.FinishedAt.After(last.FinishedAt.Time)) {
 			last, c = exit, exitCause(status.Name, exit)
