@@ -51,7 +51,7 @@ func (m *Manager) Await(d *specs.Entry, due []string, now time.Time) {
 func (m *Manager) interruptTimers(d *specs.Entry, due []string, now time.Time) {
 	for node, a := range d.Awaited {
 		switch _, isDue := slices.BinarySearch(due, node); {
-		case a.Entry != m.hosts.Roster[node].Number:
+		case a.Entry != m.hosts.Roster[node].Number, a.Reported && m.hasNothingToAcknowledge(d, node):
 			delete(d.Awaited, node)
 			m.refreshAwaited(d, node)
 		case a.Unresponsive:
@@ -64,6 +64,13 @@ func (m *Manager) interruptTimers(d *specs.Entry, due []string, now time.Time) {
 	}
 }
 
+// hasNothingToAcknowledge reports whether the update is over, also on a host. That host then repeats its last view, even if it works again.
+func (m *Manager) hasNothingToAcknowledge(d *specs.Entry, node string) bool {
+	s, _ := m.ReportedStatus(d, node)
+	version := d.Common.Version()
+	return !d.IsPending() && uint64(max(s.Generation, 0)) == version.Generation && s.Tag == version.Tag && !s.Updating && (s.Updated || !s.HasPod)
+}
+
 func (m *Manager) refreshAwaited(d *specs.Entry, node string) {
 	d.Peers.InvalidateStatus(node)
 	m.classifyHost(d, node)
@@ -72,10 +79,15 @@ func (m *Manager) refreshAwaited(d *specs.Entry, node string) {
 
 // endAwait stops the timer of a host whose status shows that it receives changes.
 func endAwait(d *specs.Entry, s daemonset.Status) {
-	if a, running := d.Awaited[s.Node]; running && a.Last != s.View {
+	switch a, running := d.Awaited[s.Node]; {
+	case running && a.Last != s.View:
 		if delete(d.Awaited, s.Node); len(d.Awaited) == 0 {
 			d.Awaited = nil // a map never releases its buckets, and half of the fleet may have been in it
 		}
+	case a.Unresponsive:
+		a.Reported = true
+		d.Awaited[s.Node] = a
+		d.MarkDirty()
 	}
 }
 

@@ -36,6 +36,7 @@ type Awaited struct {
 	Entry        uint64           // its entry in the roster at that time
 	Interrupted  time.Time        // since when its acknowledgment is no longer due; zero if it is
 	Unresponsive bool             // it counts as failed until it acknowledges another view or raises its entry
+	Reported     bool             // it has sent a status since it became unresponsive
 }
 
 // PeerCache has the decoded statuses of other hosts for one DaemonSet. It exists only during an update, when every plan and every status
