@@ -217,7 +217,7 @@ func (m *trialRun) reactTo(tr *revisionTrial, s trialStatus, lasted time.Duratio
 		}
 	case s.blockedBy == "CannotMakePod" && tr.unpullable && !m.rollback:
 		return endWaiting
-	case s.blockedBy == "HostUnavailable" && m.staysBroken(tr):
+	case (s.blockedBy == "HostUnavailable" || s.awaitsPods) && m.staysBroken(tr):
 		return endWaiting
 	case s.complete && m.allRun(tr):
 		if tr.healed && m.allWork() && m.hosts[0].fleetStatus().OK {

@@ -56,9 +56,13 @@ var pinnedTrials = []uint64{
 	349, 1699, // the canary has only the old pod's samples, or none
 	6253, 7854, // one pod of the last good revision is not ready when a bad revision is applied
 	161, 248, // the cause is a missing image, or an exit code
-	1906,     // a retry halts, and then recovers
-	2329,     // the failed pod of a later wave is evicted again and again during the rollback
-	2910,     // a write follows while a broken host is stuck with an earlier file
+	1906,       // a retry halts, and then recovers
+	2329,       // the failed pod of a later wave is evicted again and again during the rollback
+	2910,       // a write follows while a broken host is stuck with an earlier file
+	3713,       // writes must not keep a broken host of a later wave in its turn
+	3773,       // a host misses the last stage while it reboots
+	3863, 4620, // a host that was broken before stays broken, and maxUnavailable has room
+	4758,     // a reboot follows the failure
 	2673,     // the window holds a retry
 	232,      // an earlier file skips the waves
 	221,      // an outage ends just before the progress deadline

@@ -102,6 +102,7 @@ type trialStatus struct {
 	complete, rolledBack bool
 	fails                bool   // `apply --wait` exits with an error
 	blockedBy            string // the reason of the condition RolloutBlocked
+	awaitsPods           bool   // all pods are updated, and the conditions name the hosts on which they are not available
 }
 
 // watch returns the zero value if the door is down.
@@ -113,6 +114,7 @@ func (m *trialRun) watch() (s trialStatus) {
 	progress := report.ConditionOf(ds, "Progressing").Reason
 	s.complete = progress == "RolloutComplete" && ds.Status.ObservedGeneration == ds.Generation
 	s.rolledBack, s.fails = progress == "RolledBack", report.RolloutError(ds) != nil
+	s.awaitsPods = progress == "WaitingForAvailability"
 	s.blockedBy, _ = report.BlockedReason(ds)
 	if s != m.lastStatus {
 		m.logf("status %+v", s)

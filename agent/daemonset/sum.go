@@ -231,10 +231,14 @@ func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 	}
 }
 
-// failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for.
-func failingHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
+// failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for,
+// or that keep their wave open.
+func failingHosts(ds *appsv1.DaemonSet, statuses []Status, stage Stage) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeUnavailable)
-	return func(s *Status) bool { return s.Late && !s.Unheard && !s.HostRebooting && waitedFor(s) }
+	return func(s *Status) bool {
+		holdsWave := !stage.isReleased() && s.staysBroken() && !s.isHeldByWave()
+		return s.Late && !s.Unheard && !s.HostRebooting && (waitedFor(s) || holdsWave)
+	}
 }
 
 // awaitedHosts returns a predicate for hosts that other hosts wait for with the code. A status lists only the first awaited host.
@@ -270,7 +274,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
 		{wavecheck.ReasonFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
 		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
-		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses), false},
+		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
 		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == WaveHeld},
 		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},

@@ -149,7 +149,8 @@ func (p *planner) trialReport(s *Status) (r trial.Report) {
 	}
 	if began := p.waitingSince(hasCurrent); !began.IsZero() {
 		r.Since = earliest(r.Since, began)
-		if !s.Stuck && m.Watch.Verdict < verdictFailing && !Paused(p.view.DaemonSet) {
+		isHostsFault := r.WasDown && p.runsElsewhere()
+		if !s.Stuck && m.Watch.Verdict < verdictFailing && !Paused(p.view.DaemonSet) && !isHostsFault {
 			r.FailsAt = began.Add(progressDeadline(p.view.DaemonSet))
 		}
 	}
@@ -172,6 +173,11 @@ func (p *planner) waitingSince(hasCurrent bool) (began time.Time) {
 		return m.Watch.Record.Down
 	}
 	return began
+}
+
+// staysBroken reports whether the host's pod was broken before the update, still is, and cannot fail the revision. Only a user ends that.
+func (s *Status) staysBroken() bool {
+	return s.Trial.WasDown && !s.Kept && !s.Available && !s.Stuck && s.Trial.FailsAt.IsZero()
 }
 
 // hasProof reports whether the current revision has ever been available on the host, as far as the status shows.

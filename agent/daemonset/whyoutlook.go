@@ -53,7 +53,7 @@ func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statu
 // troubleShownAt returns from when users are told about the host's new pod. ok is false if the pod is in no trouble.
 func (s *Status) troubleShownAt(ds *appsv1.DaemonSet) (at time.Time, ok bool) {
 	switch t := s.Trial; {
-	case s.Silent != "" || s.HostRebooting || isBehind(ds, s) || s.Code == CodeAside && !rollsBack(ds):
+	case s.Silent != "" || s.HostRebooting || isBehind(ds, s) || s.Code == CodeAside && !rollsBack(ds) || s.staysBroken():
 		return at, false
 	case t.FailsAt.IsZero():
 		return at, t.Disruptions > 0 && (s.Code == CodeSoaking || !s.Available)

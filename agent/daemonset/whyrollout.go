@@ -145,7 +145,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 			return b.describeLostHosts(lost)
 		}
 	case reason == BlockedByFailingHost:
-		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses))), ""
+		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses, b.course.Stage))), ""
 	case reason == BlockedByLateHost:
 		if late := b.matchingHosts(isLate); len(late) > 0 {
 			return b.describeLateHosts(late)
