@@ -229,7 +229,7 @@ func (m *trialRun) act(h *trialHost) {
 	if unready {
 		h.tenure.addCause(trialCause{reason: "NotReady"})
 	}
-	if _, overflows := active[doesOverflow]; overflows {
+	if e, overflows := active[doesOverflow]; overflows && (e.length > instant || time.Since(p.began) >= instant) { // not the successor too
 		h.tenure.addCause(trialCause{reason: "Evicted"})
 		h.fake.SetLayer(runtimetest.ShortID(p.config.ID), 1<<30)
 	}
