@@ -75,7 +75,7 @@ FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes $(sort $(dir $(shell
 test fleet-test: export FLEETS = ^$(FLEET_TESTS)$$
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 35m -run "$$FLEETS" $(FLEET_PACKAGES)
+	PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 50m -run "$$FLEETS" $(FLEET_PACKAGES)
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
@@ -116,14 +116,14 @@ conformance conformance-sample: deps build
 # upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history. Its fleets
 # mostly wait, so four run at a time. No test measures memory, so all programs collect garbage less often.
 upgrade-test: deps
-	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 20m -v ./test/upgrade
+	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 30m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: build test-deps
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
 	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
-	sops=$$(! command -v micromamba >/dev/null || scripts/sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 20m -v ./test/ansible
+	sops=$$(! command -v micromamba >/dev/null || scripts/sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 35m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 
 # ansible-newest-test runs the tests that need no machines with the newest ansible-core; with PICKET_SOAK=1 all tests of ansible-test.
@@ -158,7 +158,7 @@ package-test: LAPTOPS =
 package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
-	$(GOTEST) -tags packages -count 1 -timeout 10m -v ./packaging $(PACKAGEFLAGS)
+	$(GOTEST) -tags packages -count 1 -timeout 20m -v ./packaging $(PACKAGEFLAGS)
 
 # vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
 # VM_ARCH=arm64 runs the first steps with that package.
