@@ -23,7 +23,7 @@ linters:
       rules:
         leaves: # they need no other part of picket
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,cpuwait,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,cpuwait,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,protect,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
           allow: [github.com/picketd/picket/internal/file$]
         logger: # every container has one, so it stays small
@@ -42,6 +42,7 @@ linters:
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/podreason$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/protect$
             - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/internal/trial$
             - github.com/picketd/picket/internal/wavecheck$
@@ -109,6 +110,7 @@ linters:
             - github.com/picketd/picket/internal/poddefaults$
             - github.com/picketd/picket/internal/typo$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/protect$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
@@ -150,6 +152,7 @@ linters:
             - github.com/picketd/picket/internal/join$
             - github.com/picketd/picket/internal/release$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/protect$
             - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
@@ -193,6 +196,7 @@ linters:
             - github.com/picketd/picket/internal/route$
             - github.com/picketd/picket/runtime$
             - github.com/picketd/picket/internal/revisionmeta$
+            - github.com/picketd/picket/internal/protect$
             - github.com/picketd/picket/internal/shortlist$
             - github.com/picketd/picket/internal/wavecheck$
             - github.com/picketd/picket/internal/window$
