@@ -7,6 +7,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/picketd/picket/internal/protect"
 )
 
 // These annotations of a DaemonSet control its rolling updates.
@@ -14,15 +16,15 @@ const (
 	// AnnotationPaused, if "true", keeps an update from stopping healthy pods.
 	AnnotationPaused = "picket.io/paused"
 	// AnnotationOnFailure is Halt or Rollback: what happens if a host is stuck in its turn. Halt is the default.
-	AnnotationOnFailure = "picket.io/on-failure"
+	AnnotationOnFailure = protect.OnFailure
 	// AnnotationDeadline (seconds, default 600) is how long a host's turn may take before the host counts as stuck.
-	AnnotationDeadline = "picket.io/progress-deadline"
+	AnnotationDeadline = protect.Deadline
 	// AnnotationMaxRestarts (default 5) is how often a new pod may be disrupted before it has completed a soak time.
-	AnnotationMaxRestarts = "picket.io/max-restarts"
+	AnnotationMaxRestarts = protect.MaxRestarts
 	// AnnotationUnreachable is Exclude (default) or Count: whether an update skips hosts that became unreachable before their turn.
 	AnnotationUnreachable = "picket.io/unreachable"
 	// AnnotationRestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
-	AnnotationRestartOnConfig = "picket.io/restart-on-config"
+	AnnotationRestartOnConfig = protect.RestartOnConfig
 	// AnnotationRestartOnPlacement on a pod template, if "false", keeps the pods that a revision changes only in nodeSelector, affinity or
 	// tolerations.
 	AnnotationRestartOnPlacement = "picket.io/restart-on-placement"
@@ -42,7 +44,7 @@ const (
 // MaxRestarts returns how often a new pod may be disrupted before it has passed, and whether the DaemonSet sets that limit. Only a limit that
 // is set applies before the pod is first available, and in a wave with Hold.
 func MaxRestarts(ds *appsv1.DaemonSet) (limit int, set bool) {
-	n, err := strconv.ParseUint(ds.Annotations[AnnotationMaxRestarts], 10, 31)
+	n, err := strconv.ParseUint(protect.Get(ds.Annotations, AnnotationMaxRestarts), 10, 31)
 	if err != nil {
 		return defaultMaxRestarts, false
 	}
@@ -51,7 +53,7 @@ func MaxRestarts(ds *appsv1.DaemonSet) (limit int, set bool) {
 
 // progressDeadline returns how long a host's turn may take.
 func progressDeadline(ds *appsv1.DaemonSet) time.Duration {
-	n, err := strconv.ParseInt(strings.TrimSuffix(ds.Annotations[AnnotationDeadline], "s"), 10, 64)
+	n, err := strconv.ParseInt(strings.TrimSuffix(protect.Get(ds.Annotations, AnnotationDeadline), "s"), 10, 64)
 	if err != nil || n <= 0 {
 		return defaultDeadline
 	}
@@ -59,7 +61,7 @@ func progressDeadline(ds *appsv1.DaemonSet) time.Duration {
 }
 
 func rollsBack(ds *appsv1.DaemonSet) bool {
-	return strings.EqualFold(ds.Annotations[AnnotationOnFailure], "Rollback")
+	return strings.EqualFold(protect.Get(ds.Annotations, AnnotationOnFailure), "Rollback")
 }
 
 // CountsUnreachable reports whether unreachable hosts are never excluded from an update of the DaemonSet.
@@ -69,7 +71,7 @@ func CountsUnreachable(ds *appsv1.DaemonSet) bool {
 
 // RestartsOnConfig reports whether the contents of ConfigMaps and Secrets belong to the DaemonSet's revision.
 func RestartsOnConfig(ds *appsv1.DaemonSet) bool {
-	return strings.EqualFold(ds.Annotations[AnnotationRestartOnConfig], "true")
+	return strings.EqualFold(protect.Get(ds.Annotations, AnnotationRestartOnConfig), "true")
 }
 
 // Paused reports whether updates are paused. Only "true" pauses them.

@@ -34,6 +34,7 @@ var allowedImports = map[string][]string{
 	"github.com/picketd/picket/internal/overrides":    nil,
 	"github.com/picketd/picket/internal/podreason":    nil,
 	"github.com/picketd/picket/internal/podspec":      nil,
+	"github.com/picketd/picket/internal/protect":      nil,
 	"github.com/picketd/picket/internal/revisionmeta": nil,
 	"github.com/picketd/picket/internal/shortlist":    nil,
 	"github.com/picketd/picket/internal/trial":        nil,

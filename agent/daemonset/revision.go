@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/rand"
 
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -152,6 +153,7 @@ func newRevision(ds *appsv1.DaemonSet, data []byte, number int64, history []*app
 	delete(annotations, AnnotationRolledBack)
 	delete(annotations, revisionmeta.AnnotationFailed)
 	delete(annotations, revisionmeta.AnnotationSkipped)
+	delete(annotations, protect.AnnotationCopy)
 	name := ds.Name + "-" + hash
 	return &appsv1.ControllerRevision{
 		ObjectMeta: metav1.ObjectMeta{

@@ -35,8 +35,10 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 		}
 	}
 	for i := range all[:len(all)-1] {
-		if w := &all[i]; placed && len(w.Hosts) == 0 {
-			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.selects, nodes)
+		w := &all[i]
+		isNormal := w.share.Hosts > 0 || w.share.Percent > 0 && i > 0 // a door chooses the hosts, or the fleet is small
+		if placed && len(w.Hosts) == 0 && !isNormal {
+			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.Wave, nodes)
 			if i == 0 {
 				w.Doubt += "; a new revision waits in this wave until you run picket rollout promote"
 			}
@@ -45,9 +47,12 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 	return all
 }
 
-// whyEmpty returns why no host belongs to the wave with a selector.
-func whyEmpty(ds *appsv1.DaemonSet, selector labels.Selector, nodes []*corev1.Node) string {
-	matching := 0
+// whyEmpty returns why no host belongs to the wave with a selector or a percentage.
+func whyEmpty(ds *appsv1.DaemonSet, w Wave, nodes []*corev1.Node) string {
+	if w.share.Percent > 0 {
+		return `a percentage may be empty in a small fleet, so begin with "1 host"`
+	}
+	selector, matching := w.selects, 0
 	for _, node := range nodes {
 		if selector.Matches(labels.Set(node.Labels)) {
 			matching++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
@@ -19,8 +20,10 @@ type Why struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata"` // namespace, name, uid and generation of the DaemonSet
 	Rollout           WhyRollout        `json:"rollout"`
-	// Waves are those of the annotation picket.io/waves; none if the DaemonSet has no such annotation.
+	// Waves are those of the annotation picket.io/waves; none if the DaemonSet has no waves.
 	Waves []WhyWave `json:"waves,omitempty"`
+	// Settings are those of a protected DaemonSet, with their sources.
+	Settings []protect.Setting `json:"settings,omitempty"`
 	// Window is the maintenance window. Check is the responding host's last result of the open wave's check.
 	Window window.State     `json:"window,omitzero"`
 	Check  *wavecheck.Round `json:"check,omitempty"`
@@ -136,7 +139,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 	}
 	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
-	why.Window, why.Check = course.Window, course.Check
+	why.Window, why.Check, why.Settings = course.Window, course.Check, protect.Settings(ds.Annotations)
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/typo"
 	"github.com/picketd/picket/internal/wavecheck"
@@ -56,6 +57,7 @@ func AnnotationNeedingUpgrade(ds *appsv1.DaemonSet) string {
 // rolloutAnnotations maps the annotations that control rollouts to their allowed values; nil means a number of seconds.
 var rolloutAnnotations = map[string][]string{
 	daemonset.AnnotationPaused:          {"true", "false"},
+	protect.Annotation:                  {"true", "false"},
 	daemonset.AnnotationOnFailure:       {"Halt", "Rollback"},
 	daemonset.AnnotationDeadline:        nil,
 	daemonset.AnnotationUnreachable:     {"Exclude", "Count"},
@@ -157,16 +159,21 @@ func validateWaveAnnotations(annotations map[string]string, path *field.Path) (e
 // checkWaves adds warnings about waves and gates that have no effect.
 func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	_, waves := ds.Annotations[daemonset.AnnotationWaves]
+	isProtected, orProtection := protect.IsOn(ds.Annotations), ""
+	if d.ref.Kind != KindJob {
+		orProtection = ", unless the DaemonSet is protected"
+	}
 	_, soak := ds.Annotations[daemonset.AnnotationWaveSoak]
 	switch {
-	case soak && !waves:
-		d.warn(path.Key(daemonset.AnnotationWaveSoak), "has no effect without "+daemonset.AnnotationWaves)
+	case soak && !waves && !isProtected:
+		d.warn(path.Key(daemonset.AnnotationWaveSoak), "has no effect without %s%s", daemonset.AnnotationWaves, orProtection)
 	case waves && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
 		d.warn(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
 	}
 	soaks := slices.ContainsFunc(daemonset.WavesOf(ds), func(w daemonset.Wave) bool { return w.Hold || w.Soak > 0 })
-	if _, check := ds.Annotations[wavecheck.Annotation]; check && !soaks {
-		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s", daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak)
+	if _, check := ds.Annotations[wavecheck.Annotation]; check && !soaks && (soak || !isProtected) {
+		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s%s", daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak,
+			orProtection)
 	}
 	if _, given := ds.Annotations[window.Annotation]; given && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType {
 		d.warn(path.Key(window.Annotation), "has no effect with the update strategy OnDelete")
@@ -185,7 +192,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 			d.warn(path.Key(key), "has no effect on the %s itself: move it to spec.template.metadata.annotations", d.ref.Kind)
 		} else if isJobOnlyAnnotation(key) && d.ref.Kind != KindJob {
 			d.warn(path.Key(key), "has an effect only on a Job")
-		} else if !slices.Contains(rollbackAnnotations, key) && !slices.Contains(jobCountAnnotations, key) {
+		} else if !slices.Contains(rollbackAnnotations, key) && !slices.Contains(jobCountAnnotations, key) && key != protect.AnnotationCopy {
 			d.checkSpelling(key, path)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
@@ -34,6 +35,7 @@ var daemonSetOnlyAnnotations = map[string]string{
 	daemonset.AnnotationMaxRestarts:     "to limit the attempts of a Job, set spec.backoffLimit",
 	daemonset.AnnotationUnreachable:     "a Job skips only the hosts that are unreachable when it is created",
 	daemonset.AnnotationRestartOnConfig: "a Job never runs again when a ConfigMap or Secret changes",
+	protect.Annotation:                  "set " + daemonset.AnnotationWaves + " on the Job",
 	wavecheck.Annotation:                "a Job is judged by its exit codes, and a reboot by " + job.AnnotationAfter,
 	window.AnnotationIgnore:             "to run a Job now, remove " + window.Annotation,
 	AnnotationImageSource:               "set it in spec.template.metadata.annotations",
@@ -80,6 +82,10 @@ func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
 	errs := validateAnnotationValues(j.Annotations, jobAnnotations, annotationsPath)
 	errs = append(errs, validateWaveAnnotations(j.Annotations, annotationsPath)...)
 	errs = append(errs, validateRebootChecks(j)...)
+	if protect.CanaryCount(job.AsDaemonSet(j).Annotations) > 0 {
+		errs = append(errs, field.Invalid(annotationsPath.Key(daemonset.AnnotationWaves), j.Annotations[daemonset.AnnotationWaves],
+			`a number of hosts applies only to DaemonSets: use a label selector, or a percentage such as "10%"`))
+	}
 	for _, key := range sortedKeys(daemonSetOnlyAnnotations) {
 		if _, given := j.Annotations[key]; given {
 			errs = append(errs, field.Forbidden(annotationsPath.Key(key), "applies only to DaemonSets: "+daemonSetOnlyAnnotations[key]))

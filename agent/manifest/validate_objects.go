@@ -13,7 +13,7 @@ import (
 )
 
 func validateConfigMap(cm *corev1.ConfigMap) field.ErrorList {
-	var errs field.ErrorList
+	errs := validateDefaults(cm)
 	size := 0
 	for _, key := range sortedKeys(cm.Data) {
 		errs = append(errs, validateKey(field.NewPath("data"), key)...)

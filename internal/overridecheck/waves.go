@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // untouchedFirstWave warns if a change replaces pods, but none in the first wave. An empty first wave has its own warning.
@@ -17,6 +18,9 @@ func untouchedFirstWave(before, after *appsv1.DaemonSet, placed []*corev1.Node) 
 	waves := daemonset.WavesOf(after)
 	if before == nil || waves == nil || equality.Semantic.DeepEqual(before.Spec.Template, after.Spec.Template) {
 		return nil
+	}
+	if protect.CanaryCount(after.Annotations) > 0 {
+		return nil // the door chooses hosts whose pods change
 	}
 	if overrides.IsCostly(&before.Spec.Template) || overrides.IsCostly(&after.Spec.Template) {
 		return nil

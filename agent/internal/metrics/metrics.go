@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -221,7 +222,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		reasons := daemonset.BlockedReasons[:]
-		if ds.Annotations[daemonset.AnnotationWaves] != "" {
+		if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
 			reasons = slices.Concat(reasons, daemonset.WaveReasons[:])
 		}
 		if ds.Annotations[wavecheck.Annotation] != "" {
@@ -230,7 +231,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 		if ds.Annotations[window.Annotation] != "" {
 			reasons = slices.Concat(reasons, []string{window.Reason})
 		}
-		if strings.EqualFold(ds.Annotations[daemonset.AnnotationOnFailure], "Rollback") || revisionmeta.HasFailed(ds) {
+		if strings.EqualFold(protect.Get(ds.Annotations, daemonset.AnnotationOnFailure), "Rollback") || revisionmeta.HasFailed(ds) {
 			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, revisionmeta.ReasonRolledBack)
 		}
 		for _, reason := range reasons {

@@ -1,6 +1,7 @@
 package specs
 
 import (
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -10,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/window"
 )
 
@@ -189,7 +191,8 @@ func (d *Entry) WakeUpBy(t time.Time) {
 	}
 }
 
-// PlanOf identifies the current revision of a DaemonSet, with its waves and their check.
+// PlanOf identifies the current revision of a DaemonSet, with its waves, their canaries and their check.
 func (d *Entry) PlanOf() objects.Plan {
-	return objects.NewPlan(d.Object.UID, CurrentRevision(d.Revisions), d.RestartConfig(), d.Object.Annotations[daemonset.AnnotationWaves]+d.CheckQuery())
+	waves := protect.Get(d.Object.Annotations, daemonset.AnnotationWaves) + strings.Join(protect.CopyOf(d.Object.Annotations).Canaries, ",")
+	return objects.NewPlan(d.Object.UID, CurrentRevision(d.Revisions), d.RestartConfig(), waves+d.CheckQuery())
 }
