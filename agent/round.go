@@ -38,6 +38,7 @@ func (l *loop) newRound(ctx context.Context) *core.Round {
 		l.services.CheckTask(),
 		l.jobs.ForgetTask(),
 		l.registry.ConfigsTask(),
+		l.registry.DefaultsTask(),
 
 		// Plan, execute and publish.
 		everyRound(func() { l.localPods.AssignFreedPorts() }), // the planner must know if a port that a warm pod needs is in use

@@ -130,6 +130,6 @@ func (o *objectWriter) createApplied(w http.ResponseWriter, c *call, opts writeO
 		return err
 	}
 	clearServerFields(change.object)
-	c.created = change.object // the audit log reads c, not its copy
+	c.audited = creationAttrs(change.object) // the audit log reads c, not its copy
 	return o.createObject(w, &creation, change)
 }

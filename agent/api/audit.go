@@ -19,7 +19,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/window"
 )
 
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
@@ -144,7 +143,7 @@ func (r *auditEntry) logOnce(err error, more ...any) {
 // targetAttrs returns the log attributes for the object or path of the request.
 func (c *call) targetAttrs() []any {
 	if c.resource == nil {
-		return []any{"path", c.URL.Path}
+		return append([]any{"path", c.URL.Path}, c.audited...)
 	}
 	attrs := []any{"resource", c.resourceName(), "namespace", c.namespace, "name", c.name}
 	query := c.URL.Query()
@@ -159,17 +158,7 @@ func (c *call) targetAttrs() []any {
 			attrs = append(attrs, a[0], a[1])
 		}
 	}
-	if c.liftsWindow {
-		attrs = append(attrs, "window", "ignored")
-	}
-	return append(attrs, jobAttrs(c.created)...)
-}
-
-// liftsWindow reports whether an update lets hosts take their turns outside the maintenance window.
-func liftsWindow(before, after Object) bool {
-	was, is := before.GetAnnotations(), after.GetAnnotations()
-	ignored := is[window.AnnotationIgnore] != "" && is[window.AnnotationIgnore] != was[window.AnnotationIgnore]
-	return was[window.Annotation] != "" && (is[window.Annotation] == "" || ignored)
+	return append(attrs, c.audited...)
 }
 
 // sourceAttr returns the log attribute for the origin of the request.

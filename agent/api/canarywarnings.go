@@ -11,7 +11,7 @@ import (
 
 // canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.
 func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings []string) {
-	if ds, ok := change.object.(*appsv1.DaemonSet); ok && !change.undo && nocanary.IsProtected(ds) {
+	if ds, ok := change.object.(*appsv1.DaemonSet); ok && !change.undo && nocanary.HasSafeguards(ds) {
 		return nocanary.OfUpdate(before.(*appsv1.DaemonSet), ds, cachedRevisions(cache, ds.Namespace), cachedNodes(cache))
 	}
 	if apiequality.Semantic.DeepEqual(configData(before), configData(change.object)) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.
@@ -42,6 +43,9 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 		rest.(*corev1.Node).Spec.Unschedulable = was.Spec.Unschedulable
 		allowed += ", and cordon or uncordon the node"
 	case *appsv1.DaemonSet:
+		if key := changedProtection(was.Annotations, after.GetAnnotations()); key != "" {
+			return "only admins may change " + key + ", because that could turn the DaemonSet's protection off"
+		}
 		now := rest.(*appsv1.DaemonSet)
 		if isRestartOnly(was, now) || o.revisionOf(was, now) != nil {
 			now.Spec.Template = was.Spec.Template
@@ -50,6 +54,22 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	}
 	if !apiequality.Semantic.DeepEqual(before, rest) {
 		return "operators may only " + allowed
+	}
+	return ""
+}
+
+// changedProtection returns an annotation whose change weakens or may weaken the protection of a DaemonSet, or "".
+func changedProtection(was, is map[string]string) string {
+	if !protect.IsOn(was) {
+		if was[protect.Annotation] != is[protect.Annotation] && strings.EqualFold(is[protect.Annotation], "false") {
+			return protect.Annotation // the fleet may be protected later
+		}
+		return ""
+	}
+	for _, key := range protect.Keys() {
+		if was[key] != is[key] {
+			return key
+		}
 	}
 	return ""
 }

@@ -52,12 +52,15 @@ func (s *Server) promoteAction(c *call, isJob bool) *action {
 	if isJob {
 		resource = batchv1.Resource("jobs")
 	}
+	query := c.URL.Query()
+	p := Promotion{All: query.Get("all") == "true", Job: isJob}
+	if p.All {
+		c.audited = []any{"waves", "all"}
+	}
 	return &action{run: func(ctx context.Context, author string) (string, error) {
 		if err := s.hosts.checkDoor(c, resource, name.Name); err != nil {
 			return "", err
 		}
-		query := c.URL.Query()
-		p := Promotion{All: query.Get("all") == "true", Job: isJob}
 		if generation := query.Get("generation"); generation != "" {
 			var err error
 			if p.Generation, err = strconv.ParseInt(generation, 10, 64); err != nil || p.Generation < 1 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -114,6 +115,10 @@ func (c *call) maintainRevisionMeta(change objectChange, before Object) {
 		} else if metav1.HasAnnotation(ds.ObjectMeta, key) { // a client can only remove it
 			ds.Annotations[key] = was.Annotations[key]
 		}
+	}
+	protect.SetCopy(&ds.ObjectMeta, "")
+	if exists {
+		protect.SetCopy(&ds.ObjectMeta, was.Annotations[protect.AnnotationCopy])
 	}
 	if exists && !change.undo && c.user.role >= admin { // an operator's change of it is refused
 		revisionmeta.SetFingerprint(&ds.Spec.Template, revisionmeta.Fingerprint(&was.Spec.Template))

@@ -36,9 +36,8 @@ type call struct {
 	// container and exitCode are set by local exec and attach handlers, for the audit log.
 	container string
 	exitCode  *int
-	// created is the object that the request creates, for the audit log.
-	created     Object
-	liftsWindow bool // for the audit log
+	// audited are the attributes of the audit log that show what the request changes.
+	audited []any
 	// memory accounts for the body. objectSize is the size of the object that the body changes.
 	memory     *limit.Body
 	objectSize int

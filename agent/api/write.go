@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/droppedfields"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // writeAttempts bounds the retries of an update without a resourceVersion when the object changes meanwhile.
@@ -136,7 +137,7 @@ func (o *objectWriter) checkRestartPolicies(c *call, obj Object) error {
 // createObject defaults, validates and stores a new object.
 func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objectChange) error {
 	obj := change.object
-	c.name, c.created = obj.GetName(), obj // for the audit log
+	c.name, c.audited = obj.GetName(), creationAttrs(obj) // for the audit log
 	if version := obj.GetResourceVersion(); version != "" && version != "0" {
 		return apierrors.NewBadRequest("resourceVersion should not be set on objects to be created")
 	}
@@ -254,12 +255,12 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			response.Warn(w, warnings)
 			return err
 		}
+		c.audited = gateAttrs(before, after)
 		if c.user.role < admin {
 			if refused := o.operatorRefusal(before, after); refused != "" {
 				return c.errForbidden(refused)
 			}
 		}
-		c.liftsWindow = liftsWindow(before, after)
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
 			overrideWarnings(o.cache, before, after), canaryWarnings(o.cache, before, change))
 		if isNoOpUpdate(before, after) {
@@ -401,7 +402,7 @@ func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []strin
 // emptyWaveWarnings returns warnings about the waves of a DaemonSet or Job that no host belongs to.
 func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
 	ds, ok := manifest.Workload(obj)
-	if !ok || ds.Annotations[daemonset.AnnotationWaves] == "" {
+	if !ok || protect.Get(ds.Annotations, daemonset.AnnotationWaves) == "" {
 		return nil
 	}
 	path := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves)

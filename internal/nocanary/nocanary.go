@@ -16,27 +16,28 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // safeguards names the protections of a DaemonSet's updates; "" if it has none.
 func safeguards(ds *appsv1.DaemonSet) string {
 	var names []string
-	if ds.Annotations[daemonset.AnnotationWaves] != "" {
+	if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
 		names = append(names, "the waves")
 	}
-	if strings.EqualFold(ds.Annotations[daemonset.AnnotationOnFailure], "Rollback") {
+	if strings.EqualFold(protect.Get(ds.Annotations, daemonset.AnnotationOnFailure), "Rollback") {
 		names = append(names, "the automatic rollback")
 	}
 	return strings.Join(names, " and ")
 }
 
-// IsProtected reports whether a DaemonSet has waves or an automatic rollback. Only such DaemonSets get warnings.
-func IsProtected(ds *appsv1.DaemonSet) bool { return safeguards(ds) != "" }
+// HasSafeguards reports whether a DaemonSet has waves or an automatic rollback. Only such DaemonSets get warnings.
+func HasSafeguards(ds *appsv1.DaemonSet) bool { return safeguards(ds) != "" }
 
 // OfConfig returns a warning if a change of a ConfigMap or Secret bypasses the protections of a DaemonSet, and "" otherwise.
 func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref) string {
-	if !IsProtected(ds) || !slices.Contains(manifest.ConfigRefs(ds), config) {
+	if !HasSafeguards(ds) || !slices.Contains(manifest.ConfigRefs(ds), config) {
 		return ""
 	}
 	fix := "give each content a new name and immutable: true (with Helm, also the annotation helm.sh/resource-policy: keep)"
@@ -61,7 +62,7 @@ func isMounted(ds *appsv1.DaemonSet, config manifest.Ref) bool {
 // OfUpdate returns the warnings about a change of a DaemonSet. Both versions have their defaults. revisions may include those of other
 // DaemonSets.
 func OfUpdate(before, after *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision, nodes []*corev1.Node) (warnings []string) {
-	if !IsProtected(after) || revisionmeta.SameTemplate(&before.Spec.Template, &after.Spec.Template) {
+	if !HasSafeguards(after) || revisionmeta.SameTemplate(&before.Spec.Template, &after.Spec.Template) {
 		return nil
 	}
 	for _, warning := range []string{ofEarlierTemplate(before, after, revisions), ofPlacement(before, after, nodes)} {
@@ -97,7 +98,7 @@ func describeUndo(ds *appsv1.DaemonSet) string {
 // OfReturn returns a warning if the write of a ConfigMap has made a revision current again that ran on all hosts, and "" otherwise. before
 // and after are the revisions around the write, and may include those of other DaemonSets.
 func OfReturn(ds *appsv1.DaemonSet, before, after []*appsv1.ControllerRevision) string {
-	if !IsProtected(ds) {
+	if !HasSafeguards(ds) {
 		return ""
 	}
 	was, now := currentOf(ds, before), currentOf(ds, after)

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -32,7 +33,9 @@ func applyObject(current, object manifest.Object, author string) (merged manifes
 	if ds, ok := merged.(*appsv1.DaemonSet); ok {
 		delete(ds.Annotations, revisionmeta.AnnotationFailed)
 		delete(ds.Annotations, revisionmeta.AnnotationSkipped)
+		protect.SetCopy(&ds.ObjectMeta, "")
 		if exists {
+			protect.SetCopy(&ds.ObjectMeta, was.Annotations[protect.AnnotationCopy])
 			revisionmeta.SetFingerprint(&ds.Spec.Template, revisionmeta.Fingerprint(&was.Spec.Template))
 			differs = differs && !apiequality.Semantic.DeepEqual(was, ds)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -70,7 +71,7 @@ func (b *Binding) formerContent(r *appsv1.ControllerRevision, isCurrent bool, na
 		return idOf(live), isCurrent || isFirstContent(live)
 	}
 	isOfThisChange := func(o cluster.Object) bool { return isLater(o) && b.tx.Now.Sub(o.Time) < sameChangeWithin }
-	if !isOfThisChange(live) {
+	if !isOfThisChange(live) || protect.IsFromFleet(b.DaemonSet.Annotations, protect.RestartOnConfig) { // protection begins no update
 		return idOf(live), isFirstContent(live) || isCurrent && b.tx.Changes(b.refOf(name))
 	}
 	for _, o := range slices.Backward(b.tx.Store.Ancestors(live)) {

@@ -332,6 +332,15 @@ func (s *Set) BackfillConfig(name types.NamespacedName, configOf func(*corev1.Po
 	}
 }
 
+// AdoptConfig lets the pods of a DaemonSet count as having the current config, whichever they have started with.
+func (s *Set) AdoptConfig(name types.NamespacedName, configOf func(*corev1.Pod) string) {
+	for _, h := range s.ByUID.Of(name) {
+		if config := configOf(h.Pod); config != "" && config != h.Pod.Annotations[daemonset.AnnotationConfig] {
+			s.setConfig(h, config)
+		}
+	}
+}
+
 // mixedConfig is a value of the config annotation that equals no hash.
 const mixedConfig = "mixed"
 

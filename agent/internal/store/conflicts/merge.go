@@ -6,11 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
+
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/services"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -51,9 +54,10 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 	return p, false, nil
 }
 
-// isDerived reports whether the registry computes a field from the merged ConfigMaps, so that no user's change is lost with it.
+// isDerived reports whether the registry computes a field from the merged ConfigMaps or the fleet, so that no user's change is lost with it.
 func isDerived(field string) bool {
-	return strings.HasSuffix(field, revisionmeta.AnnotationSnapshots) || strings.HasSuffix(field, revisionmeta.AnnotationSkipped)
+	return strings.HasSuffix(field, revisionmeta.AnnotationSnapshots) || strings.HasSuffix(field, revisionmeta.AnnotationSkipped) ||
+		strings.HasSuffix(field, protect.AnnotationCopy)
 }
 
 // sameContent returns the object if two versions have the same content, and nil otherwise. The versions of a ConfigMap or Secret then differ
@@ -63,6 +67,9 @@ func sameContent(a, b cluster.Object) manifest.Object {
 	y, errB := readStrict(b)
 	if errA != nil || errB != nil {
 		return nil
+	}
+	if ds, ok := y.(*appsv1.DaemonSet); ok { // the doors may have chosen different canaries
+		protect.SetCopy(&ds.ObjectMeta, x.GetAnnotations()[protect.AnnotationCopy])
 	}
 	if manifest.Hash(x) != manifest.Hash(y) {
 		return services.ChooseAssignment(x, y)

@@ -232,7 +232,7 @@ func (m *Manager) restoreOver(
 	if err != nil {
 		return w, "", err
 	}
-	equal := manifest.Hash(withoutFingerprint(current)) == manifest.Hash(withoutFingerprint(object))
+	equal := manifest.Hash(withoutDerived(current)) == manifest.Hash(withoutDerived(object))
 	unknown := append(objects.UnknownFields(previous), manifest.UnknownFields(b.Object)...)
 	if len(unknown) > 0 {
 		equal = SameJSON(old.Object, b.Object)

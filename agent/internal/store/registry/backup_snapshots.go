@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -67,13 +68,14 @@ func (m *Manager) checkSnapshotLevel(needed fleetlevel.Features) error {
 	return errors.New("snapshots of ConfigMaps cannot be restored, because " + fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts)).Unfinished())
 }
 
-// withoutFingerprint returns an object as another fleet would store it for the same manifests.
-func withoutFingerprint(object manifest.Object) manifest.Object {
+// withoutDerived returns an object as another fleet would store it for the same manifests.
+func withoutDerived(object manifest.Object) manifest.Object {
 	ds, ok := object.(*appsv1.DaemonSet)
 	if !ok {
 		return object
 	}
 	ds = ds.DeepCopy()
 	revisionmeta.SetFingerprint(&ds.Spec.Template, "")
+	protect.SetCopy(&ds.ObjectMeta, "")
 	return ds
 }

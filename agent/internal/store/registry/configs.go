@@ -64,7 +64,19 @@ func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error)
 		}
 		writes = append(writes, more...)
 	}
+	writes, err := m.withDefaultsCopied(writes)
+	if err != nil {
+		return nil, err
+	}
 	return m.withSnapshots(writes)
+}
+
+func (m *Manager) commitWithSnapshots(writes []cluster.Write) error {
+	writes, err := m.withSnapshots(writes)
+	if err != nil {
+		return err
+	}
+	return m.Commit(writes)
 }
 
 // PrepareMerge is PrepareWrite for the result of a merge. If the losing version had returned to earlier contents, its revision is kept.
@@ -120,8 +132,9 @@ func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]clust
 	return []cluster.Write{w}, nil
 }
 
-// CheckConfigsSoon schedules ConfigsTask after a ConfigMap, a DaemonSet or the fleet level has changed.
+// CheckConfigsSoon schedules ConfigsTask and DefaultsTask after a ConfigMap, a DaemonSet or the fleet level has changed.
 func (m *Manager) CheckConfigsSoon() {
+	m.CheckDefaultsSoon()
 	if m.nextConfigCheck.IsZero() {
 		m.nextConfigCheck = m.Now().Add(checkConfigsAfter)
 	}
@@ -174,10 +187,7 @@ func (m *Manager) correctConfigs(d *specs.Entry) error {
 	if _, again := m.corrected[state]; again && len(configs.Current(d.Revisions)) > 0 {
 		return fmt.Errorf("%s has other versions of them: apply the ConfigMaps again", m.specs.OriginOf(d))
 	}
-	if writes, err = m.withSnapshots(writes); err == nil {
-		err = m.Commit(writes)
-	}
-	if err == nil {
+	if err = m.commitWithSnapshots(writes); err == nil {
 		m.corrected[state] = m.Now()
 	}
 	return err

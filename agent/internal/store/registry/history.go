@@ -15,10 +15,11 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// addHistory puts a DaemonSet and its revisions into a body, and returns the DaemonSet with the marks of its ConfigMaps' contents. The
-// DaemonSet is stored with the exact bytes of its current revision's template, so that a host that can only compare bytes does not see a new
-// revision.
-func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_ *appsv1.DaemonSet, err error) {
+// addHistory puts a DaemonSet and its revisions into a body, and returns the DaemonSet with its defaults and the marks of its ConfigMaps'
+// contents. stored is nil for a new DaemonSet. The DaemonSet is stored with the exact bytes of its current revision's template, so that a
+// host that can only compare bytes does not see a new revision.
+func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c change) (_ *appsv1.DaemonSet, err error) {
+	ds = m.withDefaults(ds, stored, c)
 	if len(configs.Current(c.earlier)) > 0 && skipsContents(ds) {
 		// A first revision has no fingerprint, so a recreated DaemonSet may have it with the contents that the backup had skipped.
 		if own, err := specs.RevisionNamed(b.Revisions, specs.CurrentRevision(c.earlier)); err == nil {
@@ -50,6 +51,11 @@ func (m *Manager) addHistory(b *objects.Body, ds *appsv1.DaemonSet, c change) (_
 			b.Tentative.FormerNumber = former.Revision
 		}
 	}
+	var u *update
+	if stored != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History) {
+		u = &update{from: stored, configMaps: configs.Current(binding.History).Differing(binding.Contents)}
+	}
+	m.completeCopy(ds, stored, u, c)
 	current := b.Revisions[len(b.Revisions)-1]
 	if b.Object, err = manifest.Encode(ds); err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
 		b.Object, err = daemonset.WithTemplate(b.Object, current)

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
@@ -46,6 +47,9 @@ func (m *Manager) checkLevel(ref manifest.Ref, object manifest.Object) error {
 // checkGates rejects the annotations without which a host of an earlier release would update or reboot. An older door stores any annotation,
 // so a value that is already stored may stay.
 func (m *Manager) checkGates(ref manifest.Ref, object manifest.Object) error {
+	if ref == defaultsRef && !m.copiesDefaults() {
+		return m.errUnfinished(ref, "the fleet cannot have defaults, because ")
+	}
 	if _, ok := manifest.Workload(object); !ok {
 		return nil
 	}
@@ -57,7 +61,10 @@ func (m *Manager) checkGates(ref manifest.Ref, object manifest.Object) error {
 		}
 	}
 	if !fleetlevel.Level9.EnabledAt(m.Fleet.Level()) {
-		keys = append(keys, daemonset.AnnotationMaxRestarts)
+		keys = append(keys, daemonset.AnnotationMaxRestarts, protect.Annotation, protect.AnnotationCopy)
+		if protect.HasShare(object.GetAnnotations()[daemonset.AnnotationWaves]) {
+			return m.errUnfinished(ref, "a wave cannot be a number of hosts or a percentage, because ")
+		}
 	}
 	stored, exists := m.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 	for _, key := range keys {

@@ -26,9 +26,10 @@ type Manager struct {
 	terminating       map[manifest.Ref]bool // deleted objects that users see until their pods are gone
 	DeletedNamespaces map[string]time.Time  // deleted namespaces that still had objects then, see loop.deleteEmptiedNamespaces
 
-	nextConfigCheck time.Time            // see ConfigsTask; zero is never
-	corrected       map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
-	digests         configs.Digests
+	nextConfigCheck   time.Time            // see ConfigsTask; zero is never
+	nextDefaultsCheck time.Time            // see DefaultsTask; zero is never
+	corrected         map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
+	digests           configs.Digests
 }
 
 // New returns a Manager.

@@ -159,6 +159,8 @@ type change struct {
 	after   []cluster.Write              // the earlier writes of its transaction
 	bound   *configs.Binding             // has the object, if its contents have been chosen
 	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
+
+	newCanaries bool // see needsOtherCanaries
 }
 
 // PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.
@@ -189,7 +191,8 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 		}
 	}
 	if ds, ok := object.(*appsv1.DaemonSet); ok {
-		object, err = m.addHistory(&b, ds, c)
+		stored, _ := was.(*appsv1.DaemonSet)
+		object, err = m.addHistory(&b, ds, stored, c)
 	} else {
 		b.Object, err = manifest.Encode(object)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // RunDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.
@@ -95,6 +96,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		d.WakeUpBy(d.TentativeUntil())
 	} else if d.Object != nil {
 		m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
+		if adopted := protect.CopyOf(d.Object.Annotations).Adopted; adopted > 0 && adopted == d.Common.Changes {
+			m.localPods.Pods.AdoptConfig(name, m.specs.InitialConfigOf)
+		}
 		if d.RestartConfig() != "" {
 			m.localPods.Pods.MarkMixedConfig(name, m.specs.HasCurrentConfig, now)
 		}
@@ -161,7 +165,9 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	m.recordRollout(d, d.OwnStatus, decision.Status)
 	waiting := m.DirectRecipients(d, decision)
 	d.SetOwnStatus(decision.Status)
-	d.Stage.Untried = decision.Untried
+	if d.Stage.Untried = decision.Untried; decision.Untried {
+		m.registry.CheckDefaultsSoon() // the first wave may need other canaries
+	}
 	m.startProbe(ctx, name, d)
 	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode(), waiting...); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))

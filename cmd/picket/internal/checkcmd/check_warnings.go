@@ -54,7 +54,7 @@ func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manife
 // previewApply returns the fleet's DaemonSet and the result of applying ds to it. Only waves and rollbacks need this comparison, so before
 // is nil without them, for a new DaemonSet, and for a Job.
 func (t *checkTarget) previewApply(ctx context.Context, ref manifest.Ref, ds *appsv1.DaemonSet) (before, after *appsv1.DaemonSet, err error) {
-	if ref.Kind == manifest.KindJob || !nocanary.IsProtected(ds) {
+	if ref.Kind == manifest.KindJob || !nocanary.HasSafeguards(ds) {
 		return nil, ds, nil
 	}
 	before, err = t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})

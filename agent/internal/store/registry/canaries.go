@@ -1,0 +1,171 @@
+package registry
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/protect"
+)
+
+// This file chooses the hosts of a first wave that is a number of hosts.
+
+// update is the change of a stored DaemonSet to another revision.
+type update struct {
+	from       *appsv1.DaemonSet
+	configMaps []string // those with other contents
+}
+
+// chooseCanaries returns the hosts of the first wave, sorted. previous are the canaries so far, and u is nil if the revision stays.
+func (m *Manager) chooseCanaries(ds *appsv1.DaemonSet, previous []string, u *update) []string {
+	candidates := m.rankHosts(m.entryOf(ds), previous)
+	var chosen []*corev1.Node
+	add := func(wanted func(*corev1.Node) bool) bool {
+		for _, name := range candidates {
+			node := m.cachedNode(name)
+			isChosen := slices.ContainsFunc(chosen, func(n *corev1.Node) bool { return n.Name == name })
+			isSelectable := node != nil && node.Labels[corev1.LabelHostname] == name
+			if isSelectable && !isChosen && wanted(node) && daemonset.Place(ds, node).ShouldRun {
+				chosen = append(chosen, node)
+				return true
+			}
+		}
+		return false
+	}
+	for _, group := range u.groupsToTry(ds) {
+		if !slices.ContainsFunc(chosen, group) {
+			add(group)
+		}
+	}
+	for len(chosen) < protect.CanaryCount(ds.Annotations) {
+		if !add(func(*corev1.Node) bool { return true }) {
+			break
+		}
+	}
+	names := make([]string, len(chosen))
+	for i, node := range chosen {
+		names[i] = node.Name
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (m *Manager) cachedNode(name string) *corev1.Node {
+	object, _ := m.Cache.Get(nodes.Resource, "", name)
+	node, _ := object.(*corev1.Node)
+	return node
+}
+
+// rankHosts returns all hosts, the best canary first. d is nil for a new DaemonSet. A canary of an unfinished update stays, even with a
+// broken pod: otherwise each correction would risk another host.
+func (m *Manager) rankHosts(d *specs.Entry, previous []string) []string {
+	healthy, stays := map[string]bool{}, false
+	if d != nil {
+		for _, s := range m.progress.StatusesOf(d) {
+			healthy[s.Node] = s.Available && !s.Unstable
+		}
+		stays = m.keepsDefaults(d)
+	}
+	penalties := map[string]int{}
+	names := slices.Clone(m.hosts.MemberNames())
+	for _, name := range names {
+		n, wasCanary := m.hosts.Nodes[name], slices.Contains(previous, name)
+		isReachable := name == m.Node.Name || m.hosts.Members[name].Alive
+		for _, merit := range []bool{isReachable, wasCanary && stays, healthy[name], n != nil && !n.Ephemeral, n != nil && !n.Door, wasCanary} {
+			penalties[name] *= 2
+			if !merit {
+				penalties[name]++
+			}
+		}
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(penalties[a]-penalties[b], cmp.Compare(a, b)) })
+	return names
+}
+
+// groupsToTry returns the groups of hosts for which the update is another change than for the rest. Each needs a canary of its own.
+func (u *update) groupsToTry(ds *appsv1.DaemonSet) (groups []func(*corev1.Node) bool) {
+	if u == nil {
+		return nil
+	}
+	was, is := &u.from.Spec.Template, &ds.Spec.Template
+	set, earlier := overrides.Of(is), overrides.Of(was)
+	hadPod := func(node *corev1.Node) bool { return daemonset.Place(u.from, node).ShouldRun }
+	withOverride := func(i int) func(*corev1.Node) bool {
+		return func(node *corev1.Node) bool { return set.Match(node.Labels) == i && hadPod(node) }
+	}
+	if !apiequality.Semantic.DeepEqual(was.Spec, is.Spec) || u.changesConfigOf(ds.Namespace, &is.Spec) {
+		groups = append(groups, withOverride(0)) // an override may hide the change
+	}
+	for i := 1; i <= set.Len(); i++ {
+		var part corev1.PodSpec
+		_ = json.Unmarshal(set.Patch(i), &part) // a stored override is valid
+		if !hasOverride(earlier, set.Selector(i), set.Patch(i)) || u.changesConfigOf(ds.Namespace, &part) {
+			groups = append(groups, withOverride(i))
+		}
+	}
+	if !apiequality.Semantic.DeepEqual(placementOf(&was.Spec), placementOf(&is.Spec)) {
+		groups = append(groups, func(node *corev1.Node) bool { return !hadPod(node) })
+	}
+	return groups
+}
+
+func (u *update) changesConfigOf(namespace string, spec *corev1.PodSpec) bool {
+	return slices.ContainsFunc(manifest.PodConfigRefs(namespace, spec), func(ref manifest.Ref) bool {
+		return ref.Kind == manifest.KindConfigMap && slices.Contains(u.configMaps, ref.Name)
+	})
+}
+
+func hasOverride(set *overrides.Set, selector string, patch []byte) bool {
+	for i := 1; i <= set.Len(); i++ {
+		if set.Selector(i) == selector && bytes.Equal(set.Patch(i), patch) {
+			return true
+		}
+	}
+	return false
+}
+
+func placementOf(spec *corev1.PodSpec) corev1.PodSpec {
+	return corev1.PodSpec{NodeName: spec.NodeName, NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Tolerations: spec.Tolerations}
+}
+
+// needsOtherCanaries reports whether the first wave waits for canaries that are gone and never began the update, and other hosts can take
+// their place. A canary that began stays, because the update may be why it is gone.
+func (m *Manager) needsOtherCanaries(d *specs.Entry, canaries []string) bool {
+	if stage := d.Common.Stage; protect.CanaryCount(d.Object.Annotations) == 0 || !d.Stage.Untried || stage.Number != 1 || stage.Failed {
+		return false
+	}
+	secretChanged := m.lastSecretChange(d)
+	for _, s := range m.progress.StatusesOf(d) {
+		if !slices.Contains(canaries, s.Node) {
+			continue
+		}
+		node := m.cachedNode(s.Node)
+		began := s.Updating || s.Revision == specs.CurrentRevision(d.Revisions) && s.Created.After(secretChanged)
+		if node != nil && daemonset.Place(d.Object, node).ShouldRun && (began || !d.Common.Excluded(s.Node)) {
+			return false
+		}
+	}
+	return !slices.Equal(m.chooseCanaries(d.Object, canaries, nil), canaries)
+}
+
+// lastSecretChange returns when a Secret last began an update of the DaemonSet; zero if none can.
+func (m *Manager) lastSecretChange(d *specs.Entry) (last time.Time) {
+	for _, ref := range d.ConfigRefs() {
+		if o, _ := m.Store.Get(objects.Key(ref)); ref.Kind == manifest.KindSecret && d.RestartConfig() != "" && o.Time.After(last) {
+			last = o.Time
+		}
+	}
+	return last.Truncate(time.Second).Add(-time.Nanosecond) // a status has whole seconds
+}

@@ -1,0 +1,247 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// This file copies the fleet's defaults into DaemonSets. See "Protection" in docs/design/rollouts.md.
+
+// recheckDefaultsAfter is how often a door looks whether an update has ended that keeps earlier defaults.
+const recheckDefaultsAfter = 10 * time.Second
+
+var defaultsRef = manifest.Ref{Kind: manifest.KindConfigMap, Namespace: protect.Namespace, Name: protect.ConfigMap}
+
+// fleetDefaults are the defaults that the store has after some writes.
+type fleetDefaults struct {
+	values protect.Values // nil if the ConfigMap does not supply them
+	lost   string         // why not; "" if this host only lacks its content
+}
+
+func (m *Manager) defaultsAfter(writes []cluster.Write) fleetDefaults {
+	switch o, exists := m.transaction(writes).Get(objects.Key(defaultsRef)); {
+	case !exists, o.Deleted:
+		return fleetDefaults{lost: protect.LostDeleted}
+	case o.Withheld:
+		return fleetDefaults{}
+	default:
+		object, _, err := objects.Read(o)
+		if err != nil || len(manifest.Validate(object, object)) > 0 {
+			return fleetDefaults{lost: protect.LostInvalid}
+		}
+		return fleetDefaults{values: protect.OfConfigMap(object.(*corev1.ConfigMap).Data)}
+	}
+}
+
+// copyFor returns the Copy that replaces the stored Copy of a DaemonSet. Without the ConfigMap, a protected fleet stays protected.
+func (f fleetDefaults) copyFor(ds *appsv1.DaemonSet, stored protect.Copy) protect.Copy {
+	values := f.values
+	switch {
+	case values != nil:
+	case stored.Values.ProtectsFleet(), stored.Values != nil && f.lost == "":
+		values = stored.Values
+	default:
+		values = protect.OfConfigMap(nil)
+	}
+	stored.Values = values.For(ds.Annotations)
+	if f.values != nil || f.lost != "" {
+		stored.Lost = ""
+		if stored.Values.ProtectsFleet() {
+			stored.Lost = f.lost
+		}
+	}
+	return stored
+}
+
+// nextCopy is copyFor for a write that keeps the pod template. waits is set if the DaemonSet gets other defaults only after its update.
+func (m *Manager) nextCopy(f fleetDefaults, ds *appsv1.DaemonSet, stored protect.Copy) (next protect.Copy, waits bool) {
+	next = f.copyFor(ds, stored)
+	if waits = !maps.Equal(next.Values, stored.Values) && m.keepsDefaults(m.entryOf(ds)); waits {
+		next.Values = stored.Values
+	}
+	return next, waits
+}
+
+// copiedDefaults returns the defaults that protect the fleet according to its DaemonSets; nil if there are none.
+func (m *Manager) copiedDefaults() (values protect.Values) {
+	var first string // doors must choose the same
+	for _, d := range m.specs.Entries {
+		if d.Object == nil || values != nil && d.StatusUnit > first {
+			continue
+		}
+		if copied := protect.CopyOf(d.Object.Annotations).Values; copied.ProtectsFleet() {
+			values, first = copied, d.StatusUnit
+		}
+	}
+	return values
+}
+
+func (m *Manager) copiesDefaults() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
+
+// withDefaults returns the DaemonSet of a change with the defaults that apply to it. was is the stored DaemonSet, or nil. Concurrent
+// rollbacks and merges must be equal on all doors, so they keep their Copy.
+func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.DaemonSet {
+	if c.merge || c.bound != nil || !m.copiesDefaults() {
+		return ds
+	}
+	var next protect.Copy
+	if was != nil {
+		next = protect.CopyOf(was.Annotations)
+	}
+	switch defaults := m.defaultsAfter(c.after); {
+	case c.undo:
+	case was == nil && defaults.values == nil:
+		next = defaults.copyFor(ds, protect.Copy{Values: m.copiedDefaults()})
+	case was != nil && was.Annotations[protect.Annotation] == ds.Annotations[protect.Annotation] && revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template):
+		next, _ = m.nextCopy(defaults, ds, next)
+	default:
+		next = defaults.copyFor(ds, next)
+	}
+	if next.String() != ds.Annotations[protect.AnnotationCopy] {
+		ds = ds.DeepCopy()
+		next.Store(&ds.ObjectMeta)
+	}
+	return ds
+}
+
+// completeCopy adds the parts of a DaemonSet's Copy that depend on whether the write begins an update.
+func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, u *update, c change) {
+	if c.merge || !m.copiesDefaults() {
+		return
+	}
+	next := protect.CopyOf(ds.Annotations)
+	switch byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""; {
+	case u != nil || !byDefault:
+		next.Adopted = 0
+	case was != nil && !daemonset.RestartsOnConfig(was):
+		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
+	}
+	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
+	switch {
+	case protect.CanaryCount(ds.Annotations) == 0:
+		next.Canaries = nil
+	case c.undo && !hasNewWaves:
+	case u != nil, hasNewWaves, c.newCanaries:
+		next.Canaries = m.chooseCanaries(ds, next.Canaries, u)
+	}
+	next.Store(&ds.ObjectMeta)
+}
+
+// entryOf returns the entry of a stored DaemonSet, or nil.
+func (m *Manager) entryOf(ds *appsv1.DaemonSet) *specs.Entry {
+	if d := m.specs.Entries[types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}]; d != nil && d.Object != nil {
+		return d
+	}
+	return nil
+}
+
+// keepsDefaults reports whether an update is unfinished: other waves would begin it again. After a rollback of a ConfigMap, the end of
+// protection would give the pods the contents that have failed.
+func (m *Manager) keepsDefaults(d *specs.Entry) bool {
+	switch {
+	case d == nil:
+		return false
+	case d.Tentative(m.Now()) != nil, skipsContents(d.Object):
+		return true
+	case d.Object.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
+		return false
+	}
+	current := specs.CurrentRevision(d.Revisions)
+	return slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool {
+		return s.Silent == "" && s.Placed && (s.Updating || s.HasPod && (!s.Updated || s.Revision != current))
+	})
+}
+
+// followDefaults returns the write that gives a DaemonSet the fleet's defaults or other canaries, if it needs one. waits is set if it
+// needs the defaults after its update.
+func (m *Manager) followDefaults(d *specs.Entry, defaults fleetDefaults, after []cluster.Write) (_ []cluster.Write, waits bool, _ error) {
+	ds := d.Object
+	stored := protect.CopyOf(ds.Annotations)
+	next, waits := m.nextCopy(defaults, ds, stored)
+	newCanaries := m.needsOtherCanaries(d, stored.Canaries)
+	if !newCanaries && next.String() == stored.String() {
+		return nil, waits, nil
+	}
+	previous, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
+	w, err := m.prepare(change{author: previous.Author, object: ds.DeepCopy(), after: after, newCanaries: newCanaries}) // the author still owns it
+	if err != nil {
+		return nil, waits, fmt.Errorf("cannot give %s the fleet's defaults: %w", manifest.RefOf(ds), err)
+	}
+	return []cluster.Write{w}, waits, nil
+}
+
+// withDefaultsCopied adds the DaemonSets to a transaction that changes the fleet's defaults. The next change is then already protected.
+func (m *Manager) withDefaultsCopied(writes []cluster.Write) ([]cluster.Write, error) {
+	tx := m.transaction(writes)
+	if !tx.Changes(defaultsRef) || !m.copiesDefaults() {
+		return writes, nil
+	}
+	defaults := m.defaultsAfter(writes)
+	for _, d := range m.specs.Entries {
+		if d.Object == nil || d.Job != nil || tx.Changes(manifest.RefOf(d.Object)) {
+			continue
+		}
+		more, _, err := m.followDefaults(d, defaults, tx.Writes)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, more...)
+	}
+	return writes, nil
+}
+
+// CheckDefaultsSoon schedules DefaultsTask. The delay lets the rest of another door's transaction arrive.
+func (m *Manager) CheckDefaultsSoon() {
+	if soon := m.Now().Add(checkConfigsAfter); m.nextDefaultsCheck.IsZero() || soon.Before(m.nextDefaultsCheck) {
+		m.nextDefaultsCheck = soon
+	}
+}
+
+// DefaultsTask copies the defaults that are missing after an update, a merge or a restore, and replaces canaries that are lost.
+func (m *Manager) DefaultsTask() core.Task {
+	return core.Task{Due: &m.nextDefaultsCheck, Run: m.checkDefaults}
+}
+
+func (m *Manager) checkDefaults() {
+	m.nextDefaultsCheck = time.Time{}
+	if !m.copiesDefaults() || m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	defaults, isCurrent := m.defaultsAfter(nil), m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync)
+	for _, d := range m.specs.Entries {
+		if d.Object == nil || d.Job != nil {
+			continue
+		}
+		writes, waits, err := m.followDefaults(d, defaults, nil)
+		if len(writes) > 0 && (!isCurrent || m.Now().Sub(d.ChangedAt) < checkConfigsAfter) {
+			m.CheckDefaultsSoon()
+			continue
+		}
+		if err == nil {
+			err = m.commitWithSnapshots(writes)
+		}
+		if err != nil && !errors.Is(err, cluster.ErrUnseen) { // otherwise the loop is about to read a change
+			m.ReportFailure("DefaultsNotCopied", err)
+		}
+		if (waits || err != nil) && m.nextDefaultsCheck.IsZero() {
+			m.nextDefaultsCheck = m.Now().Add(recheckDefaultsAfter)
+		}
+	}
+}
