@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/joincmd"
 	"github.com/picketd/picket/cmd/picket/internal/kubectlcmd"
 	"github.com/picketd/picket/cmd/picket/internal/pkicmd"
+	"github.com/picketd/picket/cmd/picket/internal/protectcmd"
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 )
 
@@ -75,7 +76,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	)
 	root.AddCommand(cli.NewConfigCommand(conn, streams), datacmd.NewPruneCommand(f, streams), jobcmd.NewEachCommand(f, streams))
 	root.AddCommand(joincmd.NewInitCommand(f, streams), joincmd.NewJoinCommand(f, streams), jobcmd.NewRebootCommand(f, conn, streams))
-	root.AddCommand(datacmd.NewRecoverCommand(f, streams), joincmd.NewResetCommand(f, streams))
+	root.AddCommand(datacmd.NewRecoverCommand(f, streams), joincmd.NewResetCommand(f, streams), protectcmd.NewProtectCommand(f, streams))
 	cli.MustFind(root, "rollout").AddCommand(kubectlcmd.NewPromoteCommand(f, streams))
 	kubectlcmd.PauseDaemonSets(root, f)
 	kubectlcmd.ExtendRolloutHistory(f)
@@ -99,7 +100,7 @@ func removeSubcommands(parent *cobra.Command, names []string) {
 
 // helpGroups are the sections of `picket help`. All other commands come last, under "Other Commands".
 var helpGroups = []struct{ title, commands string }{
-	{"Set up a fleet:", "init join token config"},
+	{"Set up a fleet:", "init join token protect config"},
 	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
 	{"Inspect and troubleshoot:", "status why dashboard get describe events logs top wait explain cluster-info support-bundle"},
 	{"Access containers:", "exec cp attach port-forward debug run"},

@@ -50,6 +50,7 @@ func Build(in Input) *Status {
 	s.addKeys(in.Nodes)
 	s.addDoors(in.Nodes, in.Host)
 	s.addPrunable(in.Prune)
+	s.addProtection(in)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {
 		first := len(s.Problems)
@@ -84,6 +85,8 @@ type Status struct {
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
 	// LabelsChanged lists the pods that were created for other node labels. It does not affect OK.
 	LabelsChanged []ChangedLabels `json:"labelsChanged,omitempty"`
+	// Unprotected is set if no DaemonSet has picket.io/protect, although the fleet could use it. It does not affect OK.
+	Unprotected bool `json:"unprotected,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.
 	Prune *prune.Result `json:"prune,omitempty"`
 }

@@ -32,6 +32,9 @@ func verdictError(ds *appsv1.DaemonSet) error {
 	}
 	switch reason, message := BlockedReason(ds); reason {
 	case daemonset.BlockedByStuckHost:
+		if _, failsEarly := daemonset.MaxRestarts(ds); failsEarly { // the deadline may be minutes away
+			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
+		}
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
 	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -121,11 +122,12 @@ func TestRealBadChange(t *testing.T) {
 type shipper struct {
 	*realFleet
 	client, name, dir string
+	manifest          string // of expectUpdate and expectRollback; "" is shippedDaemon
 }
 
 func (s *shipper) expectUpdate(v shipment) {
 	s.T.Helper()
-	s.expectSuccess(s.deploy(shippedDaemon, v))
+	s.expectSuccess(s.deploy(cmp.Or(s.manifest, shippedDaemon), v))
 	s.await(fmt.Sprint("all hosts run ", v), func() bool { return s.allRun(v) })
 	s.waitWith("rollout", "status", "ds/"+s.name) // Helm 3 does not wait for the last pod
 }
@@ -139,7 +141,7 @@ func (s *shipper) expectRollback(bad shipment) {
 			s.fail(fmt.Sprintf("the hosts that are not canaries have changed from %q to %q", before, now))
 		}
 	}
-	s.expectFailure(s.deploy(shippedDaemon, bad), func() { s.awaitRollback(checkSpared) })
+	s.expectFailure(s.deploy(cmp.Or(s.manifest, shippedDaemon), bad), func() { s.awaitRollback(checkSpared) })
 	checkSpared()
 	if out, err := s.Try(s.Hosts[0], "", "rollout", "status", "ds/"+s.name); err == nil || !strings.Contains(err.Error(), "rolled back") {
 		s.T.Errorf("after the rollback, rollout status returns %v: %s", err, out)

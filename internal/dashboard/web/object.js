@@ -153,6 +153,7 @@ export function daemonSetView(main, namespace, name) {
       outlook && h("p", {}, h("strong", {}, "At risk: "), outlook),
       failure && h("section", {}, h("h2", {}, "Cause of the failure"), h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": "Cause of the failure" }, failure)),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
+      why.settings && h("p", { class: "quiet" }, `Protected: ${describeSettings(why.settings)}`),
       why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, `Window: ${why.window.message}`),
       why.waves?.length > 0 && h("section", {}, h("h2", {}, "Waves"), waveTable(why.waves)),
       why.check && checkResults(why.check),
@@ -162,6 +163,15 @@ export function daemonSetView(main, namespace, name) {
       yaml("daemonset", namespace, name),
     ];
   }, seen);
+}
+
+/**
+ * describeSettings lists the settings of a protected DaemonSet, and marks the defaults.
+ * @param {{annotation: string, value: string, source: string}[]} settings
+ */
+function describeSettings(settings) {
+  return settings.filter((s) => s.annotation !== "picket.io/protect")
+    .map((s) => `${s.annotation.replace("picket.io/", "")} "${s.value}"${s.source === "Default" ? " (default)" : ""}`).join(", ");
 }
 
 /**

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // checkTarget holds the hosts to which the manifests would be applied: the fleet, or a single host that --node-labels describes.
@@ -28,6 +29,7 @@ type checkTarget struct {
 	client kubernetes.Interface // nil: there is no fleet to ask
 	// existing caches which objects exist in the fleet or in the files.
 	existing map[manifest.Ref]bool
+	defaults protect.Values // nil until they are needed
 }
 
 // agentTimeout is how long check waits for an agent. It can continue without one.
@@ -67,6 +69,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
 			t.existing[manifest.RefOf(obj)] = true
+			t.noteDefaults(obj)
 		}
 	}
 	for i, f := range files {
@@ -75,6 +78,9 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 			if ds, ok := manifest.Workload(obj); ok {
 				if ref := manifest.RefOf(obj); !isRefused(f.Errors, ref) {
 					r.Files[i].Placements = append(r.Files[i].Placements, placementOf(ref, ds, t.nodes))
+					if err := r.addSettings(ctx, i, ref, ds, t); err != nil {
+						return err
+					}
 					r.addWaves(i, ds, t)
 					r.addGates(ctx, i, ds, t)
 					if err := r.addApplyWarnings(ctx, i, ref, ds, t); err != nil {

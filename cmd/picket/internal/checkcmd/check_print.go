@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // print prints the report as text, by file and by object. Files without findings are only counted.
@@ -92,6 +93,9 @@ func (p placement) String() string {
 			text += "    " + o.String() + "\n"
 		}
 	}
+	if len(p.Settings) > 0 {
+		text += "    is protected: " + protect.Describe(p.Settings) + "\n"
+	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
 		text += "    " + proceeds + " in " + cli.Pluralize(len(p.Waves), "wave") + "\n"
 		for i, w := range p.Waves {
@@ -104,10 +108,18 @@ func (p placement) String() string {
 // String returns "canary=true: 3 hosts (host-01, host-02, host-03), until picket rollout promote".
 func (w checkedWave) String() string {
 	text := cmp.Or(w.Selector, "all other hosts") + ": "
-	if len(w.Hosts) == 0 {
+	switch share, _ := protect.ParseShare(w.Selector); {
+	case share.Hosts > 0 && len(w.Hosts) == 0:
+		text += "chosen with the update"
+	case share.Hosts > 0:
+		text += "so far " + daemonset.Named(w.Hosts)
+	case len(w.Hosts) == 0 && share.Percent > 0:
+		return text + "no hosts"
+	case len(w.Hosts) == 0:
 		return text + "NO HOSTS"
+	default:
+		text += cli.Pluralize(len(w.Hosts), "host") + " (" + daemonset.Named(w.Hosts) + ")"
 	}
-	text += cli.Pluralize(len(w.Hosts), "host") + " (" + daemonset.Named(w.Hosts) + ")"
 	switch soak := time.Duration(w.SoakSeconds) * time.Second; {
 	case w.Hold:
 		text += ", until picket rollout promote"

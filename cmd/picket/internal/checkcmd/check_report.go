@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
 )
@@ -48,8 +49,10 @@ type placement struct {
 	Object string          `json:"object"`
 	Hosts  []string        `json:"hosts"`
 	Others []excludedHosts `json:"others,omitempty"`
-	// Waves are the groups of hosts in update order; empty without the annotation picket.io/waves.
+	// Waves are the groups of hosts in update order; empty without waves.
 	Waves []checkedWave `json:"waves,omitempty"`
+	// Settings are those of a protected DaemonSet, with their sources.
+	Settings []protect.Setting `json:"settings,omitempty"`
 	// Window is the state of picket.io/window. Check has the results of picket.io/wave-check for the current pods.
 	Window *window.State    `json:"window,omitempty"`
 	Check  *wavecheck.Round `json:"check,omitempty"`

@@ -49,6 +49,9 @@ func printStatus(s *report.Status, out io.Writer) error {
 	if note := s.RebootNote(); note != "" {
 		fmt.Fprintf(out, "%s\n\n", note)
 	}
+	if s.Unprotected {
+		fmt.Fprint(out, "The fleet is not protected. To try every update on one host first, run: picket protect\n\n")
+	}
 	printNotes(s, out)
 	printChangedLabels(s.LabelsChanged, out)
 	printFormats(s.Formats, out)

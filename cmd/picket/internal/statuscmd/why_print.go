@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -29,6 +30,9 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	}
 	for _, i := range why.Images {
 		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
+	}
+	if len(why.Settings) > 0 {
+		text += "Protected: " + protect.Describe(why.Settings) + "\n"
 	}
 	if why.Window.Message != "" && why.Rollout.State != daemonset.RolloutWindow {
 		text += "Window: " + why.Window.Message + "\n"

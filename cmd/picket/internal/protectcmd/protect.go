@@ -1,0 +1,128 @@
+// Package protectcmd has the command that turns the protection of a fleet on and off.
+package protectcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/kubernetes"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/kubectl/pkg/util/templates"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protect"
+)
+
+const fieldManager = "picket-protect"
+
+// NewProtectCommand returns `picket protect`.
+func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
+	var off bool
+	cmd := &cobra.Command{
+		Use:   "protect",
+		Short: "Try every update of every DaemonSet on one host first",
+		Long: templates.LongDesc(`
+			Protect the DaemonSets of the fleet, including those that you create later.
+
+			An update of a protected DaemonSet reaches one host, then a tenth of the hosts, and then all others. If it fails, it is
+			rolled back. That applies to the pod template and to the contents of its ConfigMaps. A DaemonSet's own annotations take
+			precedence, and ` + protect.Annotation + `="false" exempts it.
+
+			The command sets the key protect of the ConfigMap ` + protect.Namespace + `/` + protect.ConfigMap + `, and restarts no container.
+			Only admins can run it.`),
+		Example: templates.Examples(`
+			# Protect the fleet
+			picket protect
+
+			# Update all DaemonSets only by their own annotations again
+			picket protect --off`),
+		Args: cli.NoArguments, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), f, !off, streams.Out) },
+	}
+	cmd.Flags().BoolVar(&off, "off", false, "If true, turn the protection of the fleet off. Other defaults stay in the ConfigMap.")
+	return cmd
+}
+
+func run(ctx context.Context, f cmdutil.Factory, on bool, out io.Writer) error {
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return err
+	}
+	// A door of an earlier release would store the ConfigMap, and protect nothing.
+	switch level, err := cli.FetchLevel(ctx, f); {
+	case err != nil:
+		return err
+	case level == nil || !fleetlevel.Level9.EnabledAt(level.Newest):
+		return errors.New("the fleet's release of picketd cannot protect it: install this release on all hosts, and run picket finish-upgrade")
+	case !fleetlevel.Level9.EnabledAt(level.Level) && len(level.Releases) > 1:
+		return fmt.Errorf("the fleet cannot be protected, because %s", level.Unfinished())
+	}
+	cm, err := setProtect(ctx, client, on)
+	if err != nil {
+		return err
+	}
+	sets, err := client.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+	return printResult(protect.OfConfigMap(cm.Data), sets.Items, out)
+}
+
+// setProtect changes only that key of the fleet's defaults.
+func setProtect(ctx context.Context, client kubernetes.Interface, on bool) (*corev1.ConfigMap, error) {
+	configMaps, name, value := client.CoreV1().ConfigMaps(protect.Namespace), protect.Name(protect.Annotation), strconv.FormatBool(on)
+	patch := fmt.Appendf(nil, `{"data": {%q: %q}}`, name, value)
+	cm, err := configMaps.Patch(ctx, protect.ConfigMap, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager})
+	if !apierrors.IsNotFound(err) {
+		return cm, err
+	}
+	cm = &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: protect.ConfigMap}, Data: map[string]string{name: value}}
+	return configMaps.Create(ctx, cm, metav1.CreateOptions{FieldManager: fieldManager})
+}
+
+// printResult prints the defaults, and the DaemonSets to which the switch does not apply now.
+func printResult(defaults protect.Values, sets []appsv1.DaemonSet, out io.Writer) error {
+	text := "The fleet is not protected. Each DaemonSet is updated by its own annotations.\n"
+	if defaults.ProtectsFleet() {
+		text = "The fleet is protected. These settings apply to each DaemonSet that does not have its own:\n"
+		for _, key := range protect.Keys() {
+			if defaults[key] != "" && key != protect.Annotation {
+				text += fmt.Sprintf("    %s: %q\n", key, defaults[key])
+			}
+		}
+	}
+	var later, own, onDelete []string
+	for _, ds := range sets {
+		switch name := ds.Namespace + "/" + ds.Name; {
+		case !maps.Equal(protect.CopyOf(ds.Annotations).Values, defaults.For(ds.Annotations)):
+			later = append(later, name)
+		case protect.IsOn(ds.Annotations) != defaults.ProtectsFleet():
+			own = append(own, name)
+		case protect.IsOn(ds.Annotations) && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
+			onDelete = append(onDelete, name)
+		}
+	}
+	list := func(title string, names []string) {
+		if len(names) > 0 {
+			text += title + ": " + daemonset.Named(names) + "\n"
+		}
+	}
+	list("Not before their current update has ended, or their failed ConfigMap is corrected", later)
+	list("Not changed, because they have their own "+protect.Annotation, own)
+	list("Without a canary, because their update strategy is OnDelete", onDelete)
+	_, err := io.WriteString(out, text)
+	return err
+}
