@@ -49,7 +49,7 @@ func TestPlaybooks(t *testing.T) {
 	if _, err := os.Stat(f.pki()); err == nil {
 		t.Error("check mode has made keys")
 	}
-	out += f.play("site", "--diff", twoDoors, "--extra-vars", "picket_certificate_days=90 picket_renew_days=10")
+	out += f.play("site", "--diff", twoDoors, "--extra-vars", "picket_certificate_days=90 picket_renew_days=10 picket_protect=true")
 	f.picket("status")                                     // site has waited for it
 	f.checkNewFleet(removedLine.ReplaceAllString(out, "")) // the package's picketd.yaml explains log.level
 	id, err := pki.ReadIdentity(filepath.Join(f.pki(), "hosts/host-01"), time.Now())
@@ -59,9 +59,13 @@ func TestPlaybooks(t *testing.T) {
 	if days := time.Until(id.Certificate.Leaf.NotAfter).Hours() / 24; days < 89 || days > 91 {
 		t.Errorf("a certificate for 90 days is valid for %.0f", days)
 	}
-	if out := f.play("site", "--diff", twoDoors, noSettling, prune); f.changed(out) {
+	if out := f.play("site", "--diff", twoDoors, noSettling, prune, "--extra-vars=picket_protect=yes"); f.changed(out) {
 		t.Errorf("a second run changes something:\n%s", out)
 	}
+	if why := f.picket("why", "ds/hello"); !strings.Contains(why, "Protected: ") {
+		t.Errorf("picket_protect has not protected the fleet:\n%s", why)
+	}
+	f.picket("protect", "--off") // the later updates would wait for their soak times
 	if got, want := f.picket("get", "nodes", "-l", "disktype=ssd", "-o", "jsonpath={.items[*].metadata.name}"), "host-01 host-02"; got != want {
 		t.Errorf("the label of the group is on %q, not on %q", got, want)
 	}

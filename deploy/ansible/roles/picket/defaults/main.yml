@@ -23,6 +23,7 @@ picket_manifests: ""
 picket_manifests_exclusive: false
 picket_prune: false
 picket_allow_empty: false
+picket_protect: ""
 
 picket_wait: true
 picket_settle_seconds: 5

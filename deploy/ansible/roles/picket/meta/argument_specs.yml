@@ -95,6 +95,10 @@ argument_specs:
         type: bool
         default: false
         description: Whether to remove files and prune even if C(picket_manifests) has no manifests.
+      picket_protect:
+        type: raw
+        default: ""
+        description: Whether the fleet is protected, as with C(picket protect). If it is empty, the role does not change that.
       picket_wait:
         type: bool
         default: true

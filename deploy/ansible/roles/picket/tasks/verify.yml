@@ -10,6 +10,10 @@
   delay: 2
   changed_when: false
 
+- name: Set the protection of the fleet
+  ansible.builtin.import_tasks: protect.yml
+  when: picket_protect | string | length > 0 and picket_asked_host in picket_door_list
+
 - name: Prune before the health check, because a removed DaemonSet may be unhealthy
   ansible.builtin.import_tasks: prune.yml
   when: picket_prunes | bool
