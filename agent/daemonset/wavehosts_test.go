@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -46,5 +47,33 @@ func TestHostsByWave(t *testing.T) {
 	}
 	if got := HostsByWave(makeDS(), nodes); got != nil {
 		t.Errorf("there are no waves: %v", got)
+	}
+}
+
+// By the hashes of their names, host-01 to host-04 are at 59, 22, 49 and 11 percent.
+func TestHostsOfWavesWithoutLabels(t *testing.T) {
+	var nodes []*corev1.Node
+	for i := range 4 {
+		node := &corev1.Node{}
+		node.Name = fmt.Sprint("host-0", i+1)
+		node.Labels = map[string]string{corev1.LabelHostname: node.Name}
+		nodes = append(nodes, node)
+	}
+	for waves, want := range map[string]string{
+		"1 host; 10%; 50%": "[host-03] [] [host-02 host-04] [host-01] ",
+		"12%":              "[host-04] [host-01 host-02 host-03] ",
+		"11%":              "[] warning [host-01 host-02 host-03 host-04] ",
+	} {
+		ds, got := makeDS(), ""
+		ds.Annotations = map[string]string{AnnotationWaves: waves, "picket.io/defaults": "canaries=host-03"}
+		for _, w := range HostsByWave(ds, nodes) {
+			got += fmt.Sprint(w.Hosts, " ")
+			if w.Doubt != "" {
+				got += "warning "
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", waves, got, want)
+		}
 	}
 }

@@ -14,7 +14,7 @@ const root = "../.."
 // a name that this source does not know.
 var nextChanges = []struct{ file, before, after string }{
 	{"agent/internal/store/registry/write.go", "Body: bytes,", `Body: objects.Renamed(bytes, "subdomain", "laterField"),`},
-	{"agent/internal/model/objects/object.go", "err := json.Unmarshal(o.Body, &b);", `err := json.Unmarshal(Renamed(o.Body, "laterField", "subdomain"), &b);`},
+	{"agent/internal/model/objects/object.go", "json.Unmarshal(o.Body, &d.body)", `json.Unmarshal(Renamed(o.Body, "laterField", "subdomain"), &d.body)`},
 	{"agent/internal/model/objects/object.go", "UnknownFields(b.Object)\n}", `UnknownFields(Renamed(b.Object, "laterField", "subdomain"))
 }
 
