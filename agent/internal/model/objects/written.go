@@ -20,10 +20,10 @@ type decoded struct {
 	body    Body
 }
 
-// Add decodes a write that this release has encoded.
+// Add decodes a write. It skips a write with a version: that is a restored body, which may have fields that this release does not know.
 func (c Written) Add(w cluster.Write) error {
 	o := cluster.Object{Key: w.Key, Body: w.Body}
-	if c.Has(o) {
+	if c.Has(o) || w.Version != nil {
 		return nil
 	}
 	d, err := decode(o)

@@ -36,3 +36,11 @@ func TestWrittenReadsLikeRead(t *testing.T) {
 		t.Error("a replaced write stays")
 	}
 }
+
+func TestARestoredBodyMayHaveUnknownFields(t *testing.T) {
+	body := []byte(`{"object": {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "conf"}, "laterField": 1}}`)
+	o, c := cluster.Object{Key: "ConfigMap/default/conf", Body: body}, Written{}
+	if err := c.Add(cluster.Write{Key: o.Key, Body: body, Version: &cluster.Version{Generation: 3}}); err != nil || c.Has(o) {
+		t.Errorf("the next edit would not look for unknown fields: %v", err)
+	}
+}
