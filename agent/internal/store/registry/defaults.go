@@ -73,7 +73,8 @@ func (f fleetDefaults) copyFor(ds *appsv1.DaemonSet, stored protect.Copy) protec
 // nextCopy is copyFor for a write that keeps the pod template. waits is set if the DaemonSet gets other defaults only after its update.
 func (m *Manager) nextCopy(f fleetDefaults, ds *appsv1.DaemonSet, stored protect.Copy) (next protect.Copy, waits bool) {
 	next = f.copyFor(ds, stored)
-	if waits = !maps.Equal(next.Values, stored.Values) && m.keepsDefaults(m.entryOf(ds)); waits {
+	waits = !maps.Equal(next.Values, stored.Values) && m.keepsDefaults(m.entryOf(ds))
+	if waits {
 		next.Values = stored.Values
 	}
 	return next, waits

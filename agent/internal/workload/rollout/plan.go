@@ -95,13 +95,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if tentative {
 		d.WakeUpBy(d.TentativeUntil())
 	} else if d.Object != nil {
-		m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
-		if adopted := protect.CopyOf(d.Object.Annotations).Adopted; adopted > 0 && adopted == d.Common.Changes {
-			m.localPods.Pods.AdoptConfig(name, m.specs.InitialConfigOf)
-		}
-		if d.RestartConfig() != "" {
-			m.localPods.Pods.MarkMixedConfig(name, m.specs.HasCurrentConfig, now)
-		}
+		m.markPodConfigs(name, d, now)
 		m.localPods.DiscardOutdatedWarm(name, d)
 		m.relabelUnchanged(ctx, name, d, now)
 	}
@@ -135,6 +129,17 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	m.executeDecision(ctx, name, d, decision, now)
 }
 
+// markPodConfigs records which contents of ConfigMaps and Secrets the pods of a DaemonSet count as having.
+func (m *Manager) markPodConfigs(name types.NamespacedName, d *specs.Entry, now time.Time) {
+	m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
+	if adopted := protect.CopyOf(d.Object.Annotations).Adopted; adopted > 0 && adopted == d.Common.Changes {
+		m.localPods.Pods.AdoptConfig(name, m.specs.InitialConfigOf)
+	}
+	if d.RestartConfig() != "" {
+		m.localPods.Pods.MarkMixedConfig(name, m.specs.HasCurrentConfig, now)
+	}
+}
+
 // executeDecision executes a decision in this order: save the planner's memory, act, send the status to other hosts.
 func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName, d *specs.Entry, decision daemonset.Decision, now time.Time) {
 	if !decision.WakeUp.IsZero() {
@@ -165,7 +170,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	m.recordRollout(d, d.OwnStatus, decision.Status)
 	waiting := m.DirectRecipients(d, decision)
 	d.SetOwnStatus(decision.Status)
-	if d.Stage.Untried = decision.Untried; decision.Untried {
+	d.Stage.Untried = decision.Untried
+	if decision.Untried {
 		m.registry.CheckDefaultsSoon() // the first wave may need other canaries
 	}
 	m.startProbe(ctx, name, d)
