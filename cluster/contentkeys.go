@@ -124,14 +124,14 @@ func (s *Store) Encrypt() error {
 
 // reencryptValue returns a bucket's value with its content encrypted with the first key, or nil if the value needs no change.
 func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
-	key, head := string(k), 0
+	key, head, record := string(k), []byte(nil), v
 	if bytes.Equal(bucket, bucketReplaced) {
 		if key, _, _ = parseReplacedKey(k); !hasReplacedFormat(v) {
 			return nil
 		}
-		head = replacedHead
+		head, record = append([]byte{replacedFormat}, v[1:replacedHead]...), replacedRecord(v)
 	}
-	o, content, err := decodeRecord(key, v[head:])
+	o, content, err := decodeRecord(key, record)
 	switch {
 	case err != nil:
 		return nil
@@ -139,10 +139,10 @@ func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 		if len(content) == 0 || bytes.HasPrefix(content, s.keys[0].head) || s.keys.decryptContent(&o, content) != nil {
 			return nil
 		}
-	case head == 0 || !s.privacy.isPrivate(key): // the signature covers the plaintext: a door must re-sign it as private (Orphans)
+	case head == nil || !s.privacy.isPrivate(key): // the signature covers the plaintext: a door must re-sign it as private (Orphans)
 		return nil
 	}
-	return append(bytes.Clone(v[:head]), s.encodeReplaced(o)...)
+	return append(head, s.encodeReplaced(o)...)
 }
 
 // encodeReplaced returns the record of a replaced version. Only this host reads it, so the signature need not stay valid, and versions from

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/klauspost/compress/s2"
 	"go.etcd.io/bbolt"
 )
 
@@ -15,12 +16,18 @@ import (
 // common ancestor.
 //
 //	key 0 | generation 8 | hash 32 -> format 1 | lost 1 | when it was replaced, unix seconds 8 | record
+//
+// In format 2, the record is compressed with S2.
 var bucketReplaced = []byte("objects-replaced")
 
 const (
 	replacedFormat = 1
-	replacedHead   = 1 + 1 + 8
-	replacedSuffix = 1 + 8 + 32
+	// compressedFormat is for records of at least compressFrom bytes. The revisions in a DaemonSet are nearly equal, and the state file is
+	// mapped into memory. Earlier releases ignore this format, so lost versions never have it.
+	compressedFormat = 2
+	compressFrom     = 8 << 10
+	replacedHead     = 1 + 1 + 8
+	replacedSuffix   = 1 + 8 + 32
 	// maxReplaced and maxReplacedSize bound what is kept of one object. Lost writes are deleted last.
 	maxReplaced     = 64
 	maxReplacedSize = 1 << 20
@@ -64,7 +71,24 @@ func (l *replacedLog) keepsReplaced(o Object) bool {
 	return l.isTraced(o.Key) && !o.Withheld && (l.privacy.keepsAllContents() || !l.privacy.isPrivate(o.Key))
 }
 
-func hasReplacedFormat(v []byte) bool { return len(v) > replacedHead && v[0] == replacedFormat }
+func hasReplacedFormat(v []byte) bool {
+	return len(v) > replacedHead && (v[0] == replacedFormat || v[0] == compressedFormat)
+}
+
+// replacedRecord returns the record in a value of bucketReplaced; nil if it is unreadable.
+func replacedRecord(v []byte) []byte {
+	if !hasReplacedFormat(v) {
+		return nil
+	}
+	if v[0] == replacedFormat {
+		return v[replacedHead:]
+	}
+	if size, err := s2.DecodedLen(v[replacedHead:]); err != nil || size > 2*MaxBody {
+		return nil
+	}
+	record, _ := s2.Decode(nil, v[replacedHead:]) // nil after an error
+	return record
+}
 
 func replacedKey(key string, v Version) []byte {
 	return append(binary.BigEndian.AppendUint64(append([]byte(key), 0), v.Generation), v.Hash[:]...)
@@ -111,11 +135,13 @@ func (l *replacedLog) replacedVersions(objects []Object, overwrites []Overwrite)
 func (l *replacedLog) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []replacement) error {
 	bucket := tx.Bucket(bucketReplaced)
 	for _, o := range replaced {
-		v := []byte{replacedFormat, 0}
+		v, record := []byte{replacedFormat, 0}, l.encodeReplaced(o.Object)
 		if o.lost {
 			v[1] = 1
+		} else if len(record) >= compressFrom && !o.private && !l.privacy.isPrivate(o.Key) {
+			v[0], record = compressedFormat, s2.Encode(nil, record)
 		}
-		v = append(binary.BigEndian.AppendUint64(v, uint64(l.now().Unix())), l.encodeReplaced(o.Object)...)
+		v = append(binary.BigEndian.AppendUint64(v, uint64(l.now().Unix())), record...)
 		if err := bucket.Put(replacedKey(o.Key, o.Version), v); err != nil {
 			return fmt.Errorf("object %q: %w", o.Key, err)
 		}
@@ -308,8 +334,8 @@ func (l *replacedLog) listReplaced(key string, is func(Version) bool) (found []O
 		prefix := append([]byte(key), 0)
 		c := tx.Bucket(bucketReplaced).Cursor()
 		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
-			if _, version, readable := parseReplacedKey(k); readable && is(version) && hasReplacedFormat(v) {
-				if o, err := decodeWith(key, v[replacedHead:], l.file.keys); err == nil {
+			if _, version, readable := parseReplacedKey(k); readable && is(version) {
+				if o, err := decodeWith(key, replacedRecord(v), l.file.keys); err == nil {
 					found = append(found, o)
 				}
 			}
