@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strings"
+	"encoding/json"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -52,19 +53,34 @@ func HistoryOf(o cluster.Object) history {
 	if !o.Deleted && !o.Withheld {
 		object, _, _ = Read(o)
 	}
-	return HistoryOfDecoded(o, object)
+	return historyOfDecoded(o, object)
 }
 
-// HistoryOfDecoded is HistoryOf for a caller that has the result of Read; nil if the object is deleted or unreadable.
-func HistoryOfDecoded(o cluster.Object, object manifest.Object) history {
-	if o.Key == "" || o.Withheld {
+// Succession returns the hashes of an object that replaces a stored version, and the history of that version. was is the result of Read;
+// nil if the version is deleted or unreadable. If this door has just stored the same manifest, it is hashed once instead of three times.
+func (c Written) Succession(previous cluster.Object, was, object manifest.Object) (Hashes, history) {
+	const key = corev1.LastAppliedConfigAnnotation
+	if text := object.GetAnnotations()[key]; was == nil || !c.Has(previous) || !json.Valid([]byte(text)) || text != was.GetAnnotations()[key] {
+		return HashesOf(object), historyOfDecoded(previous, was)
+	}
+	written := manifest.WrittenHash(object)
+	return Hashes{Written: written, Applied: previous.Content}, markedHistory(previous, written)
+}
+
+func historyOfDecoded(o cluster.Object, object manifest.Object) history {
+	switch {
+	case o.Key == "" || o.Withheld:
 		return nil // there is no object, or its content is not here
+	case object == nil:
+		return o.Contents()
 	}
+	return markedHistory(o, manifest.WrittenHash(object))
+}
+
+// markedHistory returns the history of an object whose current content has a manifest.WrittenHash.
+func markedHistory(o cluster.Object, written Content) history {
 	contents := o.Contents()
-	if object == nil {
-		return contents
-	}
-	past, present, written := contents[:len(contents)-1], contents[len(contents)-1], manifest.WrittenHash(object)
+	past, present := contents[:len(contents)-1], contents[len(contents)-1]
 	last := newMark(markFile, written)
 	if hand := newMark(markHand, written); slices.Contains(past, hand) && !slices.Contains(past, last) {
 		last = hand

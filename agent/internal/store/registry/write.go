@@ -207,10 +207,10 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
 	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
-	content := objects.HashesOf(object)
+	content, history := m.Written.Succession(previous, was, object)
 	return cluster.Write{
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
-		Content: content.Applied, Past: objects.HistoryOfDecoded(previous, was).Before(content, author), Seen: true,
+		Content: content.Applied, Past: history.Before(content, author), Seen: true,
 	}, nil
 }
 
