@@ -32,6 +32,7 @@ const (
 	CodeMinReady    Code = 21
 	CodeProbe       Code = 22
 	CodeFailedLate  Code = 23 // the pod is ready or missing, and has not recovered yet
+	CodeFirstPod    Code = 24 // the host is newly placed and its wave is open, but the update waits
 
 	// Not up to date or, without a pod, why none is created.
 	CodeReplacing  Code = 32
@@ -41,6 +42,7 @@ const (
 	CodeOthersHere Code = 36
 	CodeNoRevision Code = 37
 	CodeSurgeFails Code = 38
+	CodeRemoval    Code = 39 // like CodeWave, for a host that loses its pod in the last wave
 
 	// Why this host waits for another one, see Turn.
 	CodeUnheard        Code = 40
@@ -134,6 +136,9 @@ var codeInfos = [...]codeInfo{
 		return "pod " + w.pod + " failed after its update, and has not stayed ready for long enough since then"
 	}},
 
+	CodeFirstPod: {"FirstPod", detailText("no pod is running yet: ", "")},
+
+	CodeRemoval: {"Removal", func(w messageArgs) string { return "the update removes pod " + w.pod + " in the last wave" }},
 	CodeReplacing: {"Replacing", func(w messageArgs) string {
 		if w.status.OnlyConfig {
 			return "pod " + w.pod + " is being replaced: its ConfigMaps or Secrets have changed"
@@ -211,6 +216,9 @@ func (c Code) String() string {
 }
 
 func (c Code) isKnown() bool { return int(c) < len(codeInfos) && codeInfos[c].text != nil }
+
+// namesWave reports whether the detail is the wave that the host waits for.
+func (c Code) namesWave() bool { return c == CodeWave || c == CodeRemoval }
 
 // isContainerReason reports whether the code's name is the reason of a container's state, as kubectl shows it.
 func (c Code) isContainerReason() bool { return c >= CodeContainerCreating && c.isKnown() }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -23,9 +24,9 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 		p.Status = p.buildStatus()
 		return p.Decision
 	}
-	eventReason := p.evaluatePlacement(o.Evictions)
 	p.Failures = o.Failures.validAt(v.Generation, now)
 	p.Memory, p.Said, p.startup, p.lostDisk = o.Memory, o.Said, o.Found, o.LostDisk
+	eventReason := p.evaluatePlacement(p.retainPlacement(), o.Evictions)
 	if v.Revision != "" {
 		p.applyRule()
 	}
@@ -34,6 +35,8 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 		p.deleteAll(eventReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
+	case p.firstPod.code != CodeNone:
+		p.blocked = p.firstPod
 	case p.Placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():
 	case p.Placement.ShouldRun && len(p.pods) == 0:
 		p.createPod(p.createMessage(o.Pods))
@@ -66,6 +69,8 @@ type planner struct {
 	heldByWave bool            // see isHeldByWave
 	deleted    map[string]bool // uids that Actions delete
 	blocked    cause           // why an older revision's pod is not replaced
+	retained   string          // the revision whose placement applies until the last wave, see retainPlacement
+	firstPod   cause           // see awaitFirstPod
 }
 
 // isCurrent reports whether a pod is of the current revision.
@@ -90,9 +95,12 @@ func byAge(a, b Pod) int {
 }
 
 // evaluatePlacement sets Placement and Evictions. It returns the event reason for pods that must be deleted.
-func (p *planner) evaluatePlacement(before map[string]Eviction) string {
-	node, spec := p.self.Node, &p.view.DaemonSet.Spec.Template.Spec
-	p.Placement = Place(p.view.DaemonSet, node)
+func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Eviction) string {
+	node, spec := p.self.Node, &ds.Spec.Template.Spec
+	p.Placement = Place(ds, node)
+	if p.retained != "" && len(p.livePods()) > 0 {
+		p.Placement = Placement{ShouldRun: true, ShouldContinue: true} // even on a cordoned host: no wave begins for a host that is not placed
+	}
 	tolerations := Tolerations(spec)
 	timed := runEvictionTimers(p.Placement.ShouldContinue, node.Spec.Taints, tolerations, before, p.now)
 	p.Evictions = timed.timers
@@ -260,9 +268,10 @@ func (p *planner) createPod(message string) {
 	// Other hosts also wait for a host where no pod ran, but only until a deadline. With OnDelete there is no deadline, so that a user who
 	// deletes pods one by one is not overruled.
 	revision := p.revisionToCreate()
-	if p.ruling.Pending && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
+	isTrial := p.isNewlyPlaced() && !p.view.Common.Stage.isLast()
+	if (p.ruling.Pending || isTrial) && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.beginAttempt()
-		p.Memory.Broken = true
+		p.Memory.Broken = !isTrial
 	}
 	if revision == p.view.Revision {
 		p.watchCreated()

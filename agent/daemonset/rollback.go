@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -47,11 +48,12 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
 	forConfig := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig && !s.Updated && s.Silent == "" })
 	inWaves := !stage.isReleased() && (stage.Number > 0 && !forConfig || missing > 0)
+	removedAll := stage.isLast() && protect.IsOn(ds.Annotations) // no pod is left to prove the revision, but a user has promoted it
 	switch {
 	case stage.Failed && !forConfig:
 		return outcomeFailed
 	case missing >= reachable:
-	case (available > 0 || kept > 0 && missing == 0) && everywhere && !inWaves:
+	case (available > 0 || (kept > 0 || removedAll) && missing == 0) && everywhere && !inWaves:
 		return outcomeAvailable
 	case available == 0 && !able && unable:
 		return outcomeFailed // no host can create the pod

@@ -43,6 +43,7 @@ func (p *planner) applyRule() {
 	p.beginMissedAttempt()
 	p.recordSoakState()
 	p.recordHalt()
+	p.awaitFirstPod()
 	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
 	p.Memory, p.Said, p.Raise, p.Blockers = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers
@@ -112,7 +113,7 @@ func (p *planner) soleAvailablePod() (pod Pod, ok bool) {
 // ownState returns this host's own state for the rule.
 func (p *planner) ownState() SelfState {
 	now := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
-	own := SelfState{Placed: p.Placement.ShouldRun, Unsure: p.startup == now, LostDisk: p.lostDisk}
+	own := SelfState{Placed: p.Placement.ShouldRun, Old: p.firstPod.code != CodeNone, Unsure: p.startup == now, LostDisk: p.lostDisk}
 	live := p.livePods()
 	for _, pod := range live {
 		own.Old = own.Old || !p.isCurrent(pod)
@@ -184,12 +185,16 @@ func orderByName(a, b string) bool { return a < b }
 
 // Peer returns the fields of another host's status that the rule reads. revision is the current one.
 func (w PeerStatus) Peer(revision string) Peer {
-	s := w.Status
+	s, home := w.Status, w.Wave
+	if s.Code == CodeRemoval {
+		home = s.reportedWave()
+	}
+	absent := s.awaitsFirstPod()
 	return Peer{
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
 		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
-		Old: s.HasPod && (!s.Updated || s.Revision != revision) && !w.Reaped, Soaking: s.Code == CodeSoaking,
-		Wave: w.awaitedWave(), Home: w.Wave, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
+		Old: (s.HasPod && (!s.Updated || s.Revision != revision) || absent) && !w.Reaped, absent: absent, Soaking: s.Code == CodeSoaking,
+		Wave: w.awaitedWave(), Home: home, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
 		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod), failing: s.Verdict >= verdictFailing && s.Updated,
 	}
 }

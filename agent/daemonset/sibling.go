@@ -22,7 +22,7 @@ type TimedPlacement struct {
 // PlaceAt is Place with the timers of NoExecute taints. timers are the Evictions of the previous result.
 func PlaceAt(ds *appsv1.DaemonSet, node *corev1.Node, timers map[string]Eviction, now time.Time) TimedPlacement {
 	p := planner{view: View{DaemonSet: ds}, self: Self{node}, now: now}
-	reason := p.evaluatePlacement(timers)
+	reason := p.evaluatePlacement(ds, timers)
 	return TimedPlacement{p.Placement, reason == ReasonEviction, p.Evictions, p.WakeUp}
 }
 

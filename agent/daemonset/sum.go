@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/shortlist"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -225,7 +226,7 @@ func isLate(s *Status) bool { return s.Late && s.Unheard && !s.HostRebooting }
 // shut down has no pod, so the counts alone would look like an update.
 func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeFailed)
-	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.Placed && s.HasPod && !s.Updated })
+	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.isOld() })
 	return func(s *Status) bool {
 		return pending && s.Silent != "" && !s.HostRebooting && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() && !s.Kept || waitedFor(s))
 	}
@@ -273,6 +274,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 	}{
 		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
 		{wavecheck.ReasonFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
+		{protect.ReasonRemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
 		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
@@ -292,6 +294,15 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		}
 	}
 	return c
+}
+
+// holdsRemoval reports whether the update waits for a user because it would remove most pods.
+func (c WaveProgress) holdsRemoval(ds *appsv1.DaemonSet) bool {
+	return protect.Removes(ds.Annotations) != "" && len(c.Waves) > 0 && c.Stage.Number == 1
+}
+
+func removalMessage(ds *appsv1.DaemonSet) string {
+	return "the new placement would remove the pods from " + protect.Removes(ds.Annotations) + " hosts. Check nodeSelector, affinity and tolerations"
 }
 
 // haltedMessage returns why hosts are stuck, and the remedy.

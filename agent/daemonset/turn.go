@@ -23,7 +23,7 @@ type Peer struct {
 	Stuck     bool // its new pod has missed the deadline, or has failed late
 	Done      bool // its pod is of the current revision, and available
 	Kept      bool // it has relabeled its pod, which the revision does not change
-	Old       bool // it runs a pod of another revision than the one that is current here
+	Old       bool // it runs a pod of another revision than the one that is current here, or waits for its first pod
 	Soaking   bool // its new pod has not been available for the soak time of its wave yet
 	Wave      uint // the closed wave that it last reported waiting for; 0 if none
 	Home      uint // its wave according to its labels; 0 if that is not known
@@ -38,6 +38,7 @@ type Peer struct {
 	Quiet bool
 
 	failing bool // its pod of the current revision has failed after its turn, whether or not that halts the update
+	absent  bool // it waits for its first pod, so it has none that could be unavailable (clause t)
 }
 
 // hasAcked reports whether the host's last status acknowledges the view.
@@ -57,7 +58,7 @@ type SelfState struct {
 	Placed, Aside bool // see Peer
 	// Wants is set if the pod is available and of an older revision, and only other hosts can delay its replacement.
 	Wants bool
-	Old   bool // it runs a pod of an older revision, available or not
+	Old   bool // it runs a pod of an older revision, available or not, or waits for its first pod
 	Stuck bool
 	// Unsure is set if the agent may have abstained under this version before a restart, without saving that.
 	Unsure bool
@@ -296,7 +297,7 @@ func (t Turn) addsToBudget(p Peer) bool {
 func (t Turn) blockingCode(node string, p Peer) Code {
 	acknowledged := p.hasAcked(t.Digest)
 	switch {
-	case acknowledged && p.isAbstaining() && !p.Updating && (!p.Placed || p.Available):
+	case acknowledged && p.isAbstaining() && !p.Updating && (!p.Placed || p.Available || p.absent):
 		return CodeNone // clause 5
 	case p.Failed:
 		return CodeFailed // clause 4, also if there is no status of it: a user can delete its Node

@@ -34,6 +34,8 @@ type View struct {
 	// Earlier are the earlier revisions that pods can be created from, oldest first. Ran: Revision has been available on all hosts.
 	Earlier []string
 	Ran     bool
+	// History has all revisions, oldest first. Plan reads it only for a protected DaemonSet.
+	History []*appsv1.ControllerRevision
 	// Fallback is the result of the function Fallback.
 	Fallback string
 	// RolledBackFrom is the result of the function RolledBackFrom.

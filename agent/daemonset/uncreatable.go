@@ -90,7 +90,7 @@ func (p *planner) isUncreatable() bool {
 		case s.View == p.view.Digest && s.Kept && !s.Updating:
 		case s.View != p.view.Digest || s.Placed && s.Available && (!s.Aside || s.Updated) || s.Updating || s.hasSteppedAside():
 			return false // it may be able to create the pod, or has done so
-		case s.Code == CodeWave: // it does not try yet
+		case s.Code.namesWave(): // it does not try yet
 		case s.Aside && (observes || orderByName(node, p.self.Node.Name)):
 			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.isUnable()
 		}

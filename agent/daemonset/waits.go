@@ -96,7 +96,7 @@ func (p *planner) isAckUnused() bool {
 		return !p.Status.Stuck
 	}
 	// If this host fails, the hosts that it has not acknowledged must not wait for it. So clause i must be able to exclude it.
-	return p.Status.Code == CodeWave && stage.isAhead(p.ownWave()) && p.isIdle()
+	return p.Status.Code.namesWave() && stage.isAhead(p.ownWave()) && p.isIdle()
 }
 
 // isStopped reports whether the DaemonSet itself prevents all turns.

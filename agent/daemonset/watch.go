@@ -220,7 +220,7 @@ func (p *planner) updateContinues() bool {
 		return true
 	}
 	for node, w := range p.view.Others {
-		if s := &w.Status; p.view.Common.isCounted(node) && (s.Updating || s.Placed && s.HasPod && !s.Updated && !s.cannotUpdate()) {
+		if s := &w.Status; p.view.Common.isCounted(node) && (s.Updating || s.isOld() && !s.cannotUpdate()) {
 			return true
 		}
 	}

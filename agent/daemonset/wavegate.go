@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/internal/protect"
 )
 
 // This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
@@ -19,7 +21,12 @@ func (p *planner) isWaveClosed() bool {
 }
 
 // ownWave returns the number of this host's wave; 0 if there are no waves.
-func (p *planner) ownWave() uint { return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels)) }
+func (p *planner) ownWave() uint {
+	if p.retained != "" {
+		return uint(len(p.view.Waves))
+	}
+	return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels))
+}
 
 // isHeldByWave reports whether this host abstains under the current view because its wave is not open. A host that is already in its turn,
 // or is updated and has soaked, does not.
@@ -75,7 +82,8 @@ func (i Isolation) totalAt(now time.Time) time.Duration {
 // recordSoakState records the revision of the host's available pod and its time in isolation, for waves and windows.
 func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
-	if windowed := hasWindow(p.view.DaemonSet); stage.Waves == 0 && !windowed || windowed && !p.Placement.ShouldRun {
+	windowed, removed := hasWindow(p.view.DaemonSet), !p.Placement.ShouldContinue && protect.IsOn(p.view.DaemonSet.Annotations)
+	if stage.Waves == 0 && !windowed || windowed && !p.Placement.ShouldRun || removed {
 		m.Last, m.Isolation = "", Isolation{}
 		return
 	}
@@ -98,7 +106,7 @@ func (p *planner) recordSoakState() {
 // isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
 // whatever happens to its pod.
 func (p *planner) isGated() bool {
-	return p.Placement.ShouldRun && p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves()
+	return p.Placement.ShouldRun && (p.retained != "" || p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves())
 }
 
 // needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
@@ -136,6 +144,8 @@ func (p *planner) revisionToCreate() string {
 	switch held := p.windowRevision(); {
 	case p.isGated():
 		return p.gatedRevision()
+	case p.isNewlyPlaced():
+		return p.view.Revision
 	case held != "":
 		return held
 	case p.Memory.Halted != "":
@@ -149,6 +159,9 @@ func (p *planner) revisionToCreate() string {
 // gatedRevision returns the revision for a gated host. That is the current revision only if the host or the fleet already runs it, or if
 // there is no other revision.
 func (p *planner) gatedRevision() string {
+	if p.retained != "" {
+		return cmp.Or(p.earlierRevisionHere(), p.retained)
+	}
 	last := p.Memory.Last
 	if last == p.view.Revision {
 		return last
@@ -242,7 +255,11 @@ func (p *planner) waveReason() cause {
 	if !s.isAhead(wave) {
 		wave = s.Waves
 	}
-	return cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves)}
+	why := cause{code: CodeWave, detail: fmt.Sprintf("%d/%d", wave, s.Waves)}
+	if p.retained != "" {
+		why.code = CodeRemoval
+	}
+	return why
 }
 
 // awaitedWave returns the wave that the host last reported waiting for, or 0. A host with an unavailable pod reports that reason instead,
@@ -254,9 +271,9 @@ func (w PeerStatus) awaitedWave() uint {
 	return w.Wave
 }
 
-// reportedWave returns the wave in a status with CodeWave, 0 in others.
+// reportedWave returns the wave in a status whose code names one, and 0 in others.
 func (s *Status) reportedWave() uint {
-	if s.Code != CodeWave {
+	if !s.Code.namesWave() {
 		return 0
 	}
 	number, _, _ := strings.Cut(s.Detail, "/")
@@ -273,5 +290,8 @@ func (p *planner) advanceStage() {
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.rule.fewFail = s.Number > 1 && !p.isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
+	if p.Stage == 2*s.Waves-1 && p.placementAwaitsWindow() {
+		p.Stage = 0
+	}
 	p.Untried = p.rule.isStuck(self, p.view.Waves)
 }

@@ -110,7 +110,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 				p.Until = end
 			}
 		}
-		switch old := s.Placed && s.HasPod && !s.Updated; {
+		switch old := s.isOld(); {
 		case old && (awaited || s.Silent == ""):
 			pending = true
 		case old && !c.Stage.isReleased():
@@ -168,7 +168,7 @@ func (c WaveProgress) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
 		return s.Silent == "" // an unreachable host is excluded
 	case !s.Placed || !open:
 		return false
-	case s.Code == CodeWave: // the host may not have received the new stage yet
+	case s.Code.namesWave(): // the host may not have received the new stage yet
 		return s.Silent == "" && s.reportedWave() == wave
 	case s.Silent != "":
 		return !s.Updated || s.Code != CodeNone // its last status counts

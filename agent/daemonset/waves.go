@@ -71,6 +71,7 @@ func WavesOf(ds *appsv1.DaemonSet) []Wave {
 			waves[i].Soak, waves[i].Hold = soak.Soak, soak.Hold
 		}
 	}
+	waves[0].Hold = waves[0].Hold || protect.Removes(ds.Annotations) != ""
 	return append(waves, Wave{selects: labels.Everything()})
 }
 

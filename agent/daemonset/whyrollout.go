@@ -1,12 +1,14 @@
 package daemonset
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/shortlist"
 	"github.com/picketd/picket/internal/wavecheck"
@@ -134,6 +136,9 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == wavecheck.ReasonFailed:
 		hint, command := b.undoAdvice((*Status).isOld)
 		return wave + b.notRolledBack() + hint, command
+	case reason == protect.ReasonRemovalHeld:
+		_, undo := b.undoAdvice((*Status).isOld)
+		return removalMessage(b.ds), cmp.Or(undo, "picket apply -f FILE") + "  # to remove the pods instead, run: " + promoteCommand(b.ds)
 	case len(b.updatingHosts()) > 0:
 	case reason == wavecheck.ReasonNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
 		if _, undo := b.undoAdvice((*Status).isOld); undo != "" {

@@ -62,8 +62,8 @@ func (p *planner) awaitsFleetRevision() bool {
 
 func hasWindow(ds *appsv1.DaemonSet) bool { return ds.Annotations[window.Annotation] != "" }
 
-// isOld reports whether the host has a pod that the update has yet to replace.
-func (s *Status) isOld() bool { return s.Placed && s.HasPod && !s.Updated }
+// isOld reports whether the host has a pod that the update has yet to replace, or waits for its first pod.
+func (s *Status) isOld() bool { return s.Placed && s.HasPod && !s.Updated || s.awaitsFirstPod() }
 
 // addWindow sets CodeWindow in the statuses of the hosts that would otherwise seem to wait for other hosts.
 func (c WaveProgress) addWindow(statuses []Status) {

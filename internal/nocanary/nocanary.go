@@ -127,7 +127,7 @@ func hasTemplate(r *appsv1.ControllerRevision, ds *appsv1.DaemonSet) bool {
 	return revisionmeta.SameTemplate(template, &ds.Spec.Template)
 }
 
-// ofPlacement warns if most pods lose their hosts. Their deletion needs no turn.
+// ofPlacement warns if most pods lose their hosts. Without protection, their deletion waits for nothing.
 func ofPlacement(before, after *appsv1.DaemonSet, nodes []*corev1.Node) string {
 	var placed, removed int
 	var example string
@@ -143,6 +143,10 @@ func ofPlacement(before, after *appsv1.DaemonSet, nodes []*corev1.Node) string {
 	}
 	if 2*removed <= placed {
 		return ""
+	}
+	if protect.IsOn(after.Annotations) && daemonset.WavesOf(after) != nil {
+		return fmt.Sprintf("the new placement removes the pods from %d of %d hosts (%s), so the update waits for picket rollout promote. "+
+			"Check nodeSelector, affinity and tolerations", removed, placed, example)
 	}
 	return fmt.Sprintf("the new placement deletes the pods on %d of %d hosts at once, without %s (%s). Check nodeSelector, affinity and tolerations",
 		removed, placed, safeguards(after), example)

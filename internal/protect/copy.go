@@ -14,6 +14,8 @@ const (
 	fieldCanaries = "canaries"
 	fieldAdopted  = "adopted-config"
 	fieldLost     = "lost"
+	fieldNew      = "new"
+	fieldRemoves  = "removes"
 )
 
 // These are the values of Copy.Lost.
@@ -33,6 +35,23 @@ type Copy struct {
 	Adopted uint64
 	// Lost is set if the fleet's ConfigMap no longer supplies the Values, although no user has turned protection off.
 	Lost string
+	// New is set from the creation of a protected DaemonSet until a revision has reached the last wave.
+	New bool
+	// Removes is a text such as "3 of 4" while an update removes more than half of the pods. Its first wave then lasts until a promotion.
+	Removes string
+}
+
+// ReasonRemovalHeld is the reason of the condition RolloutBlocked while Copy.Removes holds the first wave.
+const ReasonRemovalHeld = "RemovalHeld"
+
+// IsNew returns Copy.New of a DaemonSet.
+func IsNew(annotations map[string]string) bool {
+	return field(annotations[AnnotationCopy], fieldNew) != ""
+}
+
+// Removes returns Copy.Removes of a DaemonSet.
+func Removes(annotations map[string]string) string {
+	return field(annotations[AnnotationCopy], fieldRemoves)
 }
 
 // field returns the value of one line of AnnotationCopy. It does not allocate, because each plan reads several settings.
@@ -63,7 +82,7 @@ func CopyOf(annotations map[string]string) (c Copy) {
 		c.Canaries = strings.Split(names, ",")
 	}
 	c.Adopted, _ = strconv.ParseUint(field(text, fieldAdopted), 10, 64) // 0 if there is no such line
-	c.Lost = field(text, fieldLost)
+	c.Lost, c.New, c.Removes = field(text, fieldLost), IsNew(annotations), Removes(annotations)
 	return c
 }
 
@@ -83,6 +102,10 @@ func (c Copy) String() string {
 		add(fieldAdopted, strconv.FormatUint(c.Adopted, 10))
 	}
 	add(fieldLost, c.Lost)
+	if c.New {
+		add(fieldNew, "true")
+	}
+	add(fieldRemoves, c.Removes)
 	return strings.Join(lines, "\n")
 }
 

@@ -155,7 +155,7 @@ func HasProblem(h daemonset.WhyHost) bool {
 	case daemonset.HostNotReady, daemonset.HostFailed:
 		return true
 	case daemonset.HostNoPod:
-		return h.Placed
+		return h.Placed && h.Reason != daemonset.CodeWave.String() && h.Reason != daemonset.CodeFirstPod.String()
 	}
 	return h.Reason == daemonset.ReasonUnstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -36,7 +37,7 @@ func verdictError(ds *appsv1.DaemonSet) error {
 			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
 		}
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed:
+	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed, protect.ReasonRemovalHeld:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	}
 	return nil

@@ -115,10 +115,11 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 	if !known {
 		return false
 	}
-	nodeLabels := n.GetLabels()
+	nodeLabels, placement := n.GetLabels(), nodes.ForPlacement(n.(*corev1.Node))
 	for _, o := range g.Cache.List(objects.ResourceDaemonSets, namespace, nil, nil) {
 		ds := o.(*appsv1.DaemonSet)
-		if !daemonset.Place(ds, nodes.ForPlacement(n.(*corev1.Node))).ShouldContinue {
+		placed := daemonset.Place(ds, placement).ShouldContinue
+		if !placed && !g.retainsPod(ds, placement) {
 			continue
 		}
 		named := func(t *corev1.PodTemplateSpec, override int) bool {
@@ -129,7 +130,7 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 		set := overrides.Of(current)
 		matched := set.Match(nodeLabels)
 		// Hosts of earlier releases ignore overrides, which their doors may have stored.
-		if named(current, matched) || matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0) {
+		if placed && (named(current, matched) || matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0)) {
 			return true
 		}
 		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.

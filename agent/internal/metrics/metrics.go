@@ -218,12 +218,15 @@ func (c *snapshotCollector) sendSources(send sender, images []runtime.ReceivedIm
 // blockedFamily is picket's own, like restartsFamily and unstableFamily.
 var blockedFamily = family[*appsv1.DaemonSet]{
 	"picket_rollout_blocked", "Whether a rollout is blocked, by reason: HostStuck, HostLost, HostUnavailable, HostBehind, CannotMakePod, Paused, " +
-		"RolledBack, WaveHeld, WaveStuck, CheckFailed, CheckNotPassed or WindowClosed. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
+		"RolledBack, WaveHeld, WaveStuck, RemovalHeld, CheckFailed, CheckNotPassed or WindowClosed. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		reasons := daemonset.BlockedReasons[:]
 		if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
 			reasons = slices.Concat(reasons, daemonset.WaveReasons[:])
+		}
+		if protect.IsOn(ds.Annotations) {
+			reasons = slices.Concat(reasons, []string{protect.ReasonRemovalHeld})
 		}
 		if ds.Annotations[wavecheck.Annotation] != "" {
 			reasons = slices.Concat(reasons, []string{wavecheck.ReasonFailed, wavecheck.ReasonNotPassed})

@@ -7,6 +7,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/wavecheck"
 	"github.com/picketd/picket/internal/window"
@@ -31,6 +32,9 @@ func (d *Entry) Window(now time.Time) window.State {
 	}
 	if d.Object.Annotations[window.AnnotationIgnore] == update {
 		s = window.State{Message: "the maintenance window is ignored for this revision"}
+	}
+	if protect.IsNew(d.Object.Annotations) {
+		s = window.State{Message: "the maintenance window does not apply to a new DaemonSet"}
 	}
 	s.Update, s.Undone = update, d.undoneRevisions()
 	return s

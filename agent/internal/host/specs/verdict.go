@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 	"github.com/picketd/picket/internal/window"
 )
@@ -67,6 +68,11 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 			LastTransitionTime: metav1.NewTime(o.Since).Rfc3339Copy(),
 		})
 	}
+	if i := slices.IndexFunc(s.Conditions, holdsRemoval); i >= 0 && !failed {
+		stalled := s.Conditions[i]
+		stalled.Type = conditionStalled
+		s.Conditions = append(s.Conditions, stalled)
+	}
 	if failed {
 		s.UpdatedNumberScheduled = 0
 		d.addFailure(shown)
@@ -96,6 +102,8 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 	set(daemonset.ConditionBlocked, corev1.ConditionTrue)
 	set(conditionStalled, corev1.ConditionTrue)
 }
+
+func holdsRemoval(c appsv1.DaemonSetCondition) bool { return c.Reason == protect.ReasonRemovalHeld }
 
 func isFault(blocked appsv1.DaemonSetCondition) bool {
 	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, window.Reason}, blocked.Reason)

@@ -83,6 +83,11 @@ func (s Stage) Write(ds types.NamespacedName) cluster.Write {
 // Number returns the number of the stage, or 0 if the stage belongs to another plan: the update has then not begun.
 func (s Stage) Number(plan Plan) uint { return s.numberBits(plan) &^ bitFailed }
 
+// IsLastSince reports whether the stage is the last one of some waves, and was written for a generation of the DaemonSet or a later one.
+func (s Stage) IsLastSince(generation int64, waves int) bool {
+	return s.Generation >= uint64(generation) && s.Number(Plan(s.Hash[stagePlan:]))+1 >= 2*uint(waves)
+}
+
 // HasFailed reports whether the wave of the stage has failed its check.
 func (s Stage) HasFailed(plan Plan) bool { return s.numberBits(plan)&bitFailed != 0 }
 

@@ -115,7 +115,7 @@ func (u *update) groupsToTry(ds *appsv1.DaemonSet) (groups []func(*corev1.Node) 
 			groups = append(groups, withOverride(i))
 		}
 	}
-	if !apiequality.Semantic.DeepEqual(placementOf(&was.Spec), placementOf(&is.Spec)) {
+	if !samePlacement(&was.Spec, &is.Spec) {
 		groups = append(groups, func(node *corev1.Node) bool { return !hadPod(node) })
 	}
 	return groups
@@ -136,8 +136,11 @@ func hasOverride(set *overrides.Set, selector string, patch []byte) bool {
 	return false
 }
 
-func placementOf(spec *corev1.PodSpec) corev1.PodSpec {
-	return corev1.PodSpec{NodeName: spec.NodeName, NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Tolerations: spec.Tolerations}
+func samePlacement(a, b *corev1.PodSpec) bool {
+	placementOf := func(s *corev1.PodSpec) corev1.PodSpec {
+		return corev1.PodSpec{NodeName: s.NodeName, OS: s.OS, NodeSelector: s.NodeSelector, Affinity: s.Affinity, Tolerations: s.Tolerations}
+	}
+	return apiequality.Semantic.DeepEqual(placementOf(a), placementOf(b))
 }
 
 // needsOtherCanaries reports whether the first wave waits for canaries that are gone and never began the update, and other hosts can take

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -123,7 +124,7 @@ func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.Daem
 }
 
 // completeCopy adds the parts of a DaemonSet's Copy that depend on whether the write begins an update.
-func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, u *update, c change) {
+func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, history []*appsv1.ControllerRevision, u *update, c change) {
 	if c.merge || !m.copiesDefaults() {
 		return
 	}
@@ -133,6 +134,14 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, u *update, c change) {
 		next.Adopted = 0
 	case was != nil && !daemonset.RestartsOnConfig(was):
 		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
+	}
+	switch {
+	case !protect.IsOn(ds.Annotations):
+		next.New, next.Removes = false, ""
+	case c.author == restored.ByRollback && c.undo:
+		next.Removes = ""
+	default:
+		m.markPlacement(&next, ds, was, history, u != nil)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
 	switch {
@@ -147,10 +156,14 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, u *update, c change) {
 
 // entryOf returns the entry of a stored DaemonSet, or nil.
 func (m *Manager) entryOf(ds *appsv1.DaemonSet) *specs.Entry {
-	if d := m.specs.Entries[types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}]; d != nil && d.Object != nil {
+	if d := m.specs.Entries[nameOf(ds)]; d != nil && d.Object != nil {
 		return d
 	}
 	return nil
+}
+
+func nameOf(ds *appsv1.DaemonSet) types.NamespacedName {
+	return types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 }
 
 // keepsDefaults reports whether an update is unfinished: other waves would begin it again. After a rollback of a ConfigMap, the end of
@@ -166,16 +179,21 @@ func (m *Manager) keepsDefaults(d *specs.Entry) bool {
 	}
 	current := specs.CurrentRevision(d.Revisions)
 	return slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool {
-		return s.Silent == "" && s.Placed && (s.Updating || s.HasPod && (!s.Updated || s.Revision != current))
+		return s.Silent == "" && s.Placed && (s.Updating || s.Aside && !s.HasPod || s.HasPod && (!s.Updated || s.Revision != current))
 	})
 }
 
-// followDefaults returns the write that gives a DaemonSet the fleet's defaults or other canaries, if it needs one. waits is set if it
-// needs the defaults after its update.
+// followDefaults returns the write that gives a DaemonSet the fleet's defaults or other canaries, or that ends the marks of its placement, if it needs one.
+// waits is set if it needs a write after its update.
 func (m *Manager) followDefaults(d *specs.Entry, defaults fleetDefaults, after []cluster.Write) (_ []cluster.Write, waits bool, _ error) {
 	ds := d.Object
 	stored := protect.CopyOf(ds.Annotations)
 	next, waits := m.nextCopy(defaults, ds, stored)
+	if marked := stored.New || stored.Removes != ""; marked && m.hasPassedWaves(d) {
+		next.New, next.Removes = false, ""
+	} else if marked {
+		waits = true
+	}
 	newCanaries := m.needsOtherCanaries(d, stored.Canaries)
 	if !newCanaries && next.String() == stored.String() {
 		return nil, waits, nil

@@ -5,7 +5,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/configs"
@@ -55,7 +54,7 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	if stored != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History) {
 		u = &update{from: stored, configMaps: configs.Current(binding.History).Differing(binding.Contents)}
 	}
-	m.completeCopy(ds, stored, u, c)
+	m.completeCopy(ds, stored, b.Revisions, u, c)
 	current := b.Revisions[len(b.Revisions)-1]
 	if b.Object, err = manifest.Encode(ds); err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
 		b.Object, err = daemonset.WithTemplate(b.Object, current)
@@ -66,7 +65,7 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 // nextHistory returns the revisions after a write, with the result of the rollout so far recorded on the revision that was current.
 // mayComplete is set if the write can be the rest of a tentative revision's change.
 func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerRevision, mayComplete bool) []*appsv1.ControllerRevision {
-	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	name := nameOf(ds)
 	live := m.progress.RevisionsOf(name)
 	next := func(history []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
 		return daemonset.NextHistoryDefaulted(history, ds, live, manifest.DefaultTemplate)

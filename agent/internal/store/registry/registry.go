@@ -30,6 +30,7 @@ type Manager struct {
 	nextDefaultsCheck time.Time            // see DefaultsTask; zero is never
 	corrected         map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
 	digests           configs.Digests
+	replaced          map[manifest.Ref]time.Time // see noteDeletion
 }
 
 // New returns a Manager.
@@ -39,6 +40,6 @@ func New(
 ) *Manager {
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
-	m.digests = configs.Digests{}
+	m.digests, m.replaced = configs.Digests{}, map[manifest.Ref]time.Time{}
 	return m
 }

@@ -80,6 +80,9 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 	if err := m.checkRangeUnused(current); err != nil || w.DryRun || current.GetDeletionTimestamp() != nil {
 		return err
 	}
+	if ds, ok := current.(*appsv1.DaemonSet); ok {
+		m.noteDeletion(ds)
+	}
 	var writes []cluster.Write
 	for _, ref := range refs { // a namespace that was never stored gets a tombstone too, because other hosts show it as well
 		previous, _ := m.Store.Get(objects.Key(ref))

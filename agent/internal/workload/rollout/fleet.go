@@ -33,7 +33,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 		v.Waves, v.TooOld = d.Waves, m.progress.HostsWithoutWaves(d)
 	}
 	v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
-	v.Fallback = daemonset.Fallback(d.Revisions)
+	v.History, v.Fallback = d.Revisions, daemonset.Fallback(d.Revisions)
 	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
 	v.Generation, v.Revision = d.Object.Generation, specs.CurrentRevision(d.Revisions)
 	v.Config, v.Common, v.Digest, v.Window = d.RestartConfig(), d.Common, d.Digest, d.Window(m.Now())

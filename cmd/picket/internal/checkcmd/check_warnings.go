@@ -9,9 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/cnisetup"
 	"github.com/picketd/picket/internal/nocanary"
 	"github.com/picketd/picket/internal/overridecheck"
 	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/protect"
 )
 
 // addApplyWarnings adds the warnings that applying the workload would print: about overrides, and about changes without a canary. It needs
@@ -35,6 +37,10 @@ func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manife
 		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Field: w.Field, Message: w.Text})
 	}
 	if before == nil {
+		if protect.IsOn(after.Annotations) && cnisetup.Find(after) != nil {
+			r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Message: "a new protected DaemonSet starts on its canary first. " +
+				`If a network plugin needs its peers to become ready, install it with the annotation ` + protect.Annotation + `: "false"`})
+		}
 		return nil
 	}
 	list, err := t.client.AppsV1().ControllerRevisions(ds.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(before.Spec.Selector)})
