@@ -4,6 +4,7 @@ package failure
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,6 +36,7 @@ const (
 	Evicted     = "Evicted"
 	NotReady    = "NotReady"
 	CheckFailed = "CheckFailed"
+	CutOff      = "CutOff"
 )
 
 // ReasonTroubled is the reason of ConditionAtRisk.
@@ -81,6 +83,12 @@ func (c *Cause) SetExit(code int32) {
 	}
 }
 
+// TookPodDown reports whether the revision has run. An image or an object that is missing harms no host, and may exist by now.
+func (c Cause) TookPodDown() bool {
+	missing := slices.Contains([]string{"ErrImagePull", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}, c.Reason)
+	return !missing && (c.Pod != "" || c.ExitCode != nil || slices.Contains([]string{Evicted, NotReady, CheckFailed, CutOff}, c.Reason))
+}
+
 // maxText limits each text of a Cause, in characters.
 const maxText = 500
 
@@ -106,6 +114,8 @@ func (c Cause) String() string {
 		text = "the pod was evicted"
 	case c.Reason == NotReady:
 		text = "the pod was not ready"
+	case c.Reason == CutOff:
+		text = "the host lost contact with the other hosts while it ran the pod"
 	}
 	if c.Message != "" {
 		text += ": " + c.Message

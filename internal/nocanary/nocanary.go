@@ -81,7 +81,7 @@ func ofEarlierTemplate(before, after *appsv1.DaemonSet, revisions []*appsv1.Cont
 			number = max(number, r.Revision)
 		}
 	}
-	if number == 0 {
+	if number == 0 || protect.IsOn(after.Annotations) {
 		return ""
 	}
 	condition := ""
@@ -98,7 +98,7 @@ func describeUndo(ds *appsv1.DaemonSet) string {
 // OfReturn returns a warning if the write of a ConfigMap has made a revision current again that ran on all hosts, and "" otherwise. before
 // and after are the revisions around the write, and may include those of other DaemonSets.
 func OfReturn(ds *appsv1.DaemonSet, before, after []*appsv1.ControllerRevision) string {
-	if !HasSafeguards(ds) {
+	if !HasSafeguards(ds) || protect.IsOn(ds.Annotations) {
 		return ""
 	}
 	was, now := currentOf(ds, before), currentOf(ds, after)

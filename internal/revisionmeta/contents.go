@@ -17,6 +17,17 @@ import (
 // first had that content.
 type Contents map[string]string
 
+// secretPrefix begins the entry of a Secret. No ConfigMap has such a name.
+const secretPrefix = "secret:"
+
+// EntryOf returns the key under which Contents list a ConfigMap or a Secret.
+func EntryOf(kind, name string) string {
+	if kind == "Secret" {
+		return secretPrefix + name
+	}
+	return name
+}
+
 // Absent is the ID of a ConfigMap that does not exist.
 const Absent = ""
 

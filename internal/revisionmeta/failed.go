@@ -35,6 +35,11 @@ func WasAvailable(r *appsv1.ControllerRevision) bool {
 	return r.Annotations[annotationOutcome] == "Available"
 }
 
+// MarkAvailable makes WasAvailable true.
+func MarkAvailable(r *appsv1.ControllerRevision) {
+	metav1.SetMetaDataAnnotation(&r.ObjectMeta, annotationOutcome, "Available")
+}
+
 // UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest
 // that has not failed, else nil. history is sorted, and ends with the current revision.
 func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (to *appsv1.ControllerRevision) {

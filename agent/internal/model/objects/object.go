@@ -38,6 +38,8 @@ type Body struct {
 type Tentative struct {
 	// FormerNumber is the revision's number before it became current; 0 for a new revision.
 	FormerNumber int64 `json:"formerNumber,omitempty"`
+	// WasAvailable is set if the revision has lost its outcome because it is on trial again.
+	WasAvailable bool `json:"wasAvailable,omitempty"`
 }
 
 // Key returns the store's key of an object.

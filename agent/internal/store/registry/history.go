@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -38,6 +39,16 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	ref := manifest.RefOf(ds)
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
 	b.Revisions = m.nextHistory(ds, binding.History, !c.undo && !c.merge)
+	former, _ := specs.RevisionNamed(binding.History, specs.CurrentRevision(b.Revisions)) // nil for a new revision
+	returns := former != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History)
+	if d := m.entryOf(ds); returns && d != nil && protect.IsOn(ds.Annotations) && !c.undo && !c.merge {
+		if c.bound == nil {
+			if err := m.checkNotRepeated(d, ds, former, c); err != nil {
+				return nil, err
+			}
+		}
+		m.putOnTrial(d, former, b.Revisions)
+	}
 	binding.Record(b.Revisions)
 	for _, r := range b.Revisions {
 		if r.CreationTimestamp.IsZero() {
@@ -46,8 +57,9 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	}
 	if now, was := specs.CurrentRevision(b.Revisions), specs.CurrentRevision(binding.History); binding.Contents != nil && !c.undo && was != "" && was != now {
 		b.Tentative = &objects.Tentative{}
-		if former, err := specs.RevisionNamed(binding.History, now); err == nil {
+		if former != nil {
 			b.Tentative.FormerNumber = former.Revision
+			b.Tentative.WasAvailable = revisionmeta.WasAvailable(former) && !revisionmeta.WasAvailable(b.Revisions[len(b.Revisions)-1])
 		}
 	}
 	var u *update
@@ -76,7 +88,7 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 	}
 	if t, current := d.Tentative(m.Now()), specs.CurrentRevision(stored); t != nil && mayComplete && len(stored) > 1 && !slices.Contains(live, current) &&
 		specs.CurrentRevision(next(stored)) != current {
-		return next(withdrawCurrent(stored, t.FormerNumber))
+		return next(withdrawCurrent(stored, *t))
 	}
 	m.progress.RefreshView(name, d)
 	judged := daemonset.JudgeInWaves(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
@@ -85,12 +97,15 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 
 // withdrawCurrent returns a history as it was before the current revision, which has only a part of a change. So neither an undo nor a
 // rollback chooses that revision.
-func withdrawCurrent(history []*appsv1.ControllerRevision, formerNumber int64) []*appsv1.ControllerRevision {
+func withdrawCurrent(history []*appsv1.ControllerRevision, t objects.Tentative) []*appsv1.ControllerRevision {
 	last := len(history) - 1
 	rest := slices.Clone(history[:last])
-	if formerNumber > 0 {
+	if t.FormerNumber > 0 {
 		former := history[last].DeepCopy()
-		former.Revision = formerNumber
+		former.Revision = t.FormerNumber
+		if t.WasAvailable {
+			revisionmeta.MarkAvailable(former)
+		}
 		rest = append(rest, former)
 	}
 	return rest

@@ -53,6 +53,9 @@ func (m *Manager) WriteObject(w api.Write) error {
 			return err
 		}
 		writes, err := m.prepareAll(w.Author, w.Undo, object)
+		if apierrors.IsInvalid(err) {
+			return err // the change has failed before
+		}
 		if err != nil || w.Undo {
 			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
 		}
