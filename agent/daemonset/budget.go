@@ -36,10 +36,7 @@ const (
 	AnnotationOutcome = "picket.io/outcome"
 )
 
-const (
-	defaultDeadline    = 600 * time.Second
-	defaultMaxRestarts = 5
-)
+const defaultMaxRestarts = 5
 
 // MaxRestarts returns how often a new pod may be disrupted before it has passed, and whether the DaemonSet sets that limit. Only a limit that
 // is set applies before the pod is first available, and in a wave with Hold.
@@ -53,11 +50,7 @@ func MaxRestarts(ds *appsv1.DaemonSet) (limit int, set bool) {
 
 // progressDeadline returns how long a host's turn may take.
 func progressDeadline(ds *appsv1.DaemonSet) time.Duration {
-	n, err := strconv.ParseInt(strings.TrimSuffix(protect.Get(ds.Annotations, AnnotationDeadline), "s"), 10, 64)
-	if err != nil || n <= 0 {
-		return defaultDeadline
-	}
-	return toDuration(n)
+	return protect.ProgressDeadline(ds.Annotations)
 }
 
 func rollsBack(ds *appsv1.DaemonSet) bool {

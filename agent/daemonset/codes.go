@@ -33,6 +33,7 @@ const (
 	CodeProbe       Code = 22
 	CodeFailedLate  Code = 23 // the pod is ready or missing, and has not recovered yet
 	CodeFirstPod    Code = 24 // the host is newly placed and its wave is open, but the update waits
+	CodeCutOff      Code = 25 // the host is a canary, and has stopped its new pod because it had lost contact
 
 	// Not up to date or, without a pod, why none is created.
 	CodeReplacing  Code = 32
@@ -137,6 +138,7 @@ var codeInfos = [...]codeInfo{
 	}},
 
 	CodeFirstPod: {"FirstPod", detailText("no pod is running yet: ", "")},
+	CodeCutOff:   {"CutOff", fixedText("the host lost contact with the other hosts while it ran the new pod, so it has stopped that pod")},
 
 	CodeRemoval: {"Removal", func(w messageArgs) string { return "the update removes pod " + w.pod + " in the last wave" }},
 	CodeReplacing: {"Replacing", func(w messageArgs) string {

@@ -91,6 +91,7 @@ func (p *planner) followRestart() {
 	postpone(&m.Watch.Since)
 	postpone(&m.Watch.Record.Down)
 	postpone(&m.Unable)
+	postpone(&m.Cutoff.Since)
 }
 
 // checkDeadline records that the new pod has missed its limit. The deadline does not run while the update is paused.

@@ -35,6 +35,8 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 		p.deleteAll(eventReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
+	case p.isRestoring():
+		p.restorePrevious()
 	case p.firstPod.code != CodeNone:
 		p.blocked = p.firstPod
 	case p.Placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():

@@ -32,6 +32,7 @@ func (p *planner) applyRule() {
 	p.followRestart()
 	p.recordEvidence()
 	p.followAttempt()
+	p.followCutoff()
 	p.settleTurn()
 	p.endGatedTurn()
 	p.followOutage()
@@ -68,6 +69,7 @@ func (p *planner) applyRule() {
 func (p *planner) settleTurn() {
 	m := &p.Memory
 	switch pod, alone := p.soleAvailablePod(); {
+	case p.isRestoring():
 	case !p.Placement.ShouldRun && len(p.pods) == 0:
 		*m = m.afterTurn()
 	case m.Broken && !m.Updating && slices.ContainsFunc(p.livePods(), p.view.isKept):
@@ -85,7 +87,7 @@ func (p *planner) settleTurn() {
 // Otherwise that pod could use up maxUnavailable, and the update would neither continue nor fail.
 func (p *planner) beginMissedAttempt() {
 	m, live := &p.Memory, p.livePods()
-	if !m.Since.IsZero() || m.Watch.Revision != "" || len(live) != 1 || isOnDelete(p.view.DaemonSet) {
+	if !m.Since.IsZero() || m.Watch.Revision != "" || len(live) != 1 || isOnDelete(p.view.DaemonSet) || p.isRestoring() {
 		return
 	}
 	switch pod := live[0]; {
@@ -119,7 +121,7 @@ func (p *planner) ownState() SelfState {
 		own.Old = own.Old || !p.isCurrent(pod)
 	}
 	ds := p.view.DaemonSet
-	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate())
+	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate() || p.Memory.Cutoff.Failed)
 	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
 	if turn && !p.Memory.Updating && !live[0].Undecided && !p.awaitsWindow() {
 		own.Aside = p.prepareFailure().code != CodeNone

@@ -111,6 +111,8 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	switch {
 	case !s.Placed:
 		return p.Placement.cause
+	case p.isRestoring():
+		return cause{code: CodeCutOff}
 	case !s.HasPod && p.haltsUpdate():
 		return cause{code: CodeFailedLate}
 	case !s.HasPod && p.blocked.code != CodeNone:

@@ -309,6 +309,8 @@ func removalMessage(ds *appsv1.DaemonSet) string {
 func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 	halted := "halted: a new pod did not become available within the progress deadline"
 	switch limit, _ := MaxRestarts(ds); {
+	case hasCutoff(ds, statuses):
+		halted = "halted: a new pod disconnected its host from the other hosts"
 	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && int(s.Trial.Disruptions) > limit }):
 		halted = fmt.Sprintf("halted: a new pod was disrupted more often than %s allows (%d)", AnnotationMaxRestarts, limit)
 	case hasLateFailure(ds, statuses):
@@ -323,6 +325,10 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 		return halted + ". Apply a working version; meanwhile, picket rolls back if it can"
 	}
 	return halted + ". Apply a working version"
+}
+
+func hasCutoff(ds *appsv1.DaemonSet, statuses []Status) bool {
+	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.Code == CodeCutOff })
 }
 
 func hasLateFailure(ds *appsv1.DaemonSet, statuses []Status) bool {

@@ -50,7 +50,7 @@ func (w *watch) phase() trial.Phase {
 // recordProof records that the revision is available on this host, and that the watched pod has completed its soak time.
 func (p *planner) recordProof() {
 	pod, alone := p.soleAvailablePod()
-	if !alone {
+	if !alone || p.isRestoring() {
 		return
 	}
 	p.Memory.Proven = pod.Revision

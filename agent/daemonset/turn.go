@@ -107,6 +107,8 @@ type Memory struct {
 	UnableFor            string    `json:",omitempty"`
 	// Watch is the state of the new pod after the turn.
 	Watch watch `json:",omitzero"`
+	// Cutoff is the state of a canary's contact with the other hosts.
+	Cutoff cutoff `json:",omitzero"`
 	// Halted is the revision and View.Config of an update that another host has halted before it reached this host.
 	Halted string `json:",omitempty"`
 	// Away is the view under which the host last abstained (clause 10). With a full disk it may be unsaved: see StartupState.
@@ -115,7 +117,9 @@ type Memory struct {
 
 // afterTurn returns the part of the memory that outlasts a turn.
 func (m Memory) afterTurn() Memory {
-	return Memory{Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven, Outage: m.Outage.afterTurn()}
+	return Memory{
+		Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven, Outage: m.Outage.afterTurn(), Cutoff: m.Cutoff,
+	}
 }
 
 // AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/trial"
 )
 
@@ -14,8 +15,7 @@ import (
 const watchLevel = 8
 
 const (
-	// minWatchTime is how long a pod is watched if the progress deadline is shorter.
-	minWatchTime = 2 * time.Minute
+	minWatchTime = protect.MinWatchTime
 	// repeatTime is how long the watch lasts after a single failure. A second failure within this time makes a pod unstable.
 	repeatTime = trial.RepeatTime
 	// recoveryTime is how long a failed pod has to stay ready. Pod.Unstable alone is not enough, because a recreated pod starts as stable.
@@ -138,7 +138,7 @@ func (p *planner) updateWatch() {
 }
 
 func (p *planner) watchTime() time.Duration {
-	return max(progressDeadline(p.view.DaemonSet), minWatchTime)
+	return protect.WatchTime(p.view.DaemonSet.Annotations)
 }
 
 // watchesCurrent reports whether the watched pod is of the current revision.

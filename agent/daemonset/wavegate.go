@@ -88,7 +88,7 @@ func (p *planner) recordSoakState() {
 		return
 	}
 	pod, alone := p.soleAvailablePod()
-	if alone && !pod.Kept { // with other labels, the host could get a part of that revision that no host has tried
+	if alone && !pod.Kept && !p.isRestoring() { // with other labels, the host could get a part of that revision that no host has tried
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
@@ -142,6 +142,8 @@ func (p *planner) awaitsWave() bool {
 // revision: see replacePod.
 func (p *planner) revisionToCreate() string {
 	switch held := p.windowRevision(); {
+	case p.isRestoring():
+		return p.Memory.Last
 	case p.isGated():
 		return p.gatedRevision()
 	case p.isNewlyPlaced():

@@ -44,6 +44,8 @@ func CauseOfStatus(ds *appsv1.DaemonSet, s Status) failure.Cause {
 		c.Pod = PodName(ds.Name, s.PodUID)
 	}
 	switch last := s.Trial.Cause; {
+	case s.Code == CodeCutOff:
+		c.Reason = failure.CutOff
 	case s.Code == CodeAside:
 		c.Reason = CauseOfTrouble(s.Detail).Reason
 	case s.Code.isCreationError():

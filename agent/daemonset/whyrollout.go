@@ -129,7 +129,10 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == BlockedByStuckHost && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
 		hint, command := b.undoAdvice(stuck)
 		failure := " did not become available in time"
-		if hasLateFailure(b.ds, b.statuses) {
+		switch {
+		case hasCutoff(b.ds, b.statuses):
+			failure = " lost contact with the other hosts while it ran the new pod"
+		case hasLateFailure(b.ds, b.statuses):
 			failure = " did not stay available"
 		}
 		return Named(b.matchingHosts(stuck)) + failure + b.notRolledBack() + hint, command

@@ -106,6 +106,8 @@ type Round struct {
 	Early bool `json:"early,omitempty"`
 	// FailsRevision is set if enough hosts are failing.
 	FailsRevision bool `json:"-"`
+	// SilentSince is when a series of rounds began in which a canary had no samples, although Prometheus worked. It only delays a failure.
+	SilentSince time.Time `json:"-"`
 }
 
 // Summarize returns the round with these results. err is why Prometheus could not run the query at all.

@@ -1,6 +1,7 @@
 package wavecheck
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -54,6 +55,9 @@ type Wave struct {
 	// MaxRestarts is how many disruptions a host may have. With Hold, the limit applies only if MaxRestartsSet is true.
 	MaxRestarts    int
 	MaxRestartsSet bool
+	// MaxSilence is how long after its soak time a canary may lack samples; 0 is for ever. SilentSince is that of the previous Round.
+	MaxSilence  time.Duration
+	SilentSince time.Time
 
 	Replaced []Pod
 	// Kept are the wave's unchanged pods. They must pass, because they may have a change of an earlier revision that the later waves lack.
@@ -99,9 +103,49 @@ func (w Wave) Judge(now time.Time, ask func([]Question) ([]Answer, error)) Round
 		lacksSamples := results[i].Outcome == Unknown && !results[i].Error
 		early = early || lacksSamples && now.Before(p.Started.Add(FirstScrape))
 	}
+	silentSince := w.failSilent(now, answers, results, ask)
 	round := w.summarize(now, results, old)
+	round.SilentSince = silentSince
 	round.Early = early && round.Outcome == Unknown
 	return round
+}
+
+// failSilent fails the results of the canaries that have no samples after MaxSilence, and returns Round.SilentSince. If the old pods have
+// none either, Prometheus is the cause. After such a time, it may scrape the canaries last.
+func (w Wave) failSilent(now time.Time, answers []Answer, results []Result, ask func([]Question) ([]Answer, error)) (since time.Time) {
+	if w.MaxSilence == 0 || !w.First || w.Hold {
+		return since
+	}
+	var silent []int
+	for i := range w.Replaced { // they are the first of Pods
+		if results[i].Outcome == Unknown && !results[i].Error && !answers[i].Fresh {
+			silent = append(silent, i)
+		}
+	}
+	if len(silent) == 0 || !w.hasScrapedOldPods(now, ask) {
+		return since
+	}
+	since = cmp.Or(w.SilentSince, now)
+	for _, i := range silent {
+		if r := &results[i]; now.Sub(since) >= FirstScrape && now.Sub(w.Replaced[i].Began) >= w.Soak+w.MaxSilence {
+			r.Outcome, r.Value, r.Failing = Failed, "no samples", true
+			r.Message = "the pod has no samples after its soak time and the progress deadline"
+		}
+	}
+	return since
+}
+
+// hasScrapedOldPods reports whether an old pod has a recent sample, or there are no old pods.
+func (w Wave) hasScrapedOldPods(now time.Time, ask func([]Question) ([]Answer, error)) bool {
+	if len(w.Old) == 0 {
+		return true
+	}
+	questions := make([]Question, len(w.Old))
+	for i, target := range w.Old {
+		questions[i] = Question{Target: target, Started: now.Add(-FirstScrape)}
+	}
+	answers, err := ask(questions)
+	return err == nil && slices.ContainsFunc(answers, func(a Answer) bool { return a.Fresh })
 }
 
 // summarize returns the round with these results. A later wave does not wait for failing hosts while they are too few to fail it.

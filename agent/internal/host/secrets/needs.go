@@ -8,6 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -21,6 +22,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing
@@ -80,7 +83,34 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 			}
 		}
 	}
+	for name, d := range m.specs.Entries {
+		for _, key := range m.keysToRestore(name, d) {
+			if _, known := found[key]; !known {
+				found[key] = fleet.NeedDenied
+			}
+		}
+	}
 	return found
+}
+
+// keysToRestore returns the snapshots of a protected DaemonSet's last good revision that this host has. A canary that loses contact with the
+// doors could not fetch them again.
+func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []string {
+	if d.Object == nil || !protect.IsOn(d.Object.Annotations) || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+		return nil
+	}
+	good := revisionmeta.UndoTarget(d.Object, d.Revisions)
+	if good == nil {
+		return nil
+	}
+	var keys []string
+	for entry, id := range revisionmeta.ContentsOf(good) {
+		key := objects.Snapshot{DaemonSet: name, ConfigMap: entry, ID: id}.Shared().Key()
+		if o, stored := m.Store.Get(key); stored && !o.Withheld {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // refsOf returns the ConfigMaps and Secrets of the next pod of a DaemonSet or Job on this host.

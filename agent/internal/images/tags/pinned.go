@@ -11,6 +11,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // ErrNotAdopted prevents a collection before the agent knows which containers run.
@@ -41,7 +43,11 @@ func (m *Manager) PinnedImages() ([]string, error) {
 		if p := daemonset.Place(d.Object, m.Node.Current); !p.ShouldRun && !p.ShouldContinue {
 			continue
 		}
-		for _, r := range d.Revisions[max(len(d.Revisions)-2, 0):] {
+		revisions := slices.Clip(d.Revisions[max(len(d.Revisions)-2, 0):])
+		if good := revisionmeta.UndoTarget(d.Object, d.Revisions); good != nil && protect.IsOn(d.Object.Annotations) {
+			revisions = append(revisions, good) // a canary without contact restores it
+		}
+		for _, r := range revisions {
 			template, err := daemonset.Template(r)
 			if err != nil {
 				return nil, err // unknown images may be needed

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/wavecheck"
 )
 
@@ -119,6 +120,9 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wa
 func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
 	w := wavecheck.Wave{First: wave == 1, Soak: d.Waves[wave-1].Soak, Hold: d.Waves[wave-1].Hold}
 	w.MaxRestarts, w.MaxRestartsSet = daemonset.MaxRestarts(d.Object)
+	if protect.IsOn(d.Object.Annotations) {
+		w.MaxSilence, w.SilentSince = protect.ProgressDeadline(d.Object.Annotations), d.Check.Round.SilentSince
+	}
 	revision := specs.CurrentRevision(d.Revisions)
 	var unreachable, old []wavecheck.Pod
 	for _, s := range m.progress.StatusesOf(d) {

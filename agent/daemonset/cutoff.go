@@ -1,0 +1,127 @@
+package daemonset
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/internal/protect"
+)
+
+// This file lets the canary of a protected DaemonSet restore its previous pod when no door can reach it. See "A canary without contact" in
+// docs/design/rollouts.md.
+
+const (
+	// contactReturns is how soon after the new pod has stopped the contact must return for that pod to count as the cause.
+	contactReturns = 2 * time.Minute
+	// maxCutoffs is the number of restorations that fail a revision, whenever the contact returns.
+	maxCutoffs = 2
+)
+
+// cutoff is a canary's memory of its contact with the hosts outside its wave.
+type cutoff struct {
+	// For is the revision and View.Config of an update during which the host has had contact.
+	For string
+	// Since is when the host, with the new pod, was found to have no contact; zero if it has contact, or has stopped that pod.
+	Since time.Time `json:",omitzero"`
+	// Restored is when the new pod last ran, while the host keeps its previous pod instead. Count is how often that has happened.
+	Restored time.Time `json:",omitzero"`
+	Count    int       `json:",omitempty"`
+	// Failed is set if the revision is the cause.
+	Failed bool `json:",omitempty"`
+}
+
+// isRestoring reports whether this host has given up the pod of the current revision. It stays in its turn meanwhile, so that no door
+// excludes it and chooses another canary.
+func (p *planner) isRestoring() bool { return !p.Memory.Cutoff.Restored.IsZero() }
+
+// followCutoff maintains Memory.Cutoff.
+func (p *planner) followCutoff() {
+	c, update := &p.Memory.Cutoff, p.view.Revision+p.view.Config
+	isCanary := p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && protect.IsOn(p.view.DaemonSet.Annotations)
+	if c.For != update || !isCanary {
+		p.endRestoring()
+		*c = cutoff{}
+	}
+	if !isCanary || c.Failed {
+		return
+	}
+	hasOthers, hasContact := p.contactOutsideWave()
+	hasNewPod := slices.ContainsFunc(p.pods, func(pod Pod) bool { return p.isCurrent(pod) && !pod.Kept })
+	switch {
+	case p.isRestoring():
+		p.judgeRestoration(hasNewPod, hasOthers, hasContact)
+	case hasContact:
+		c.For, c.Since = update, time.Time{}
+	case !hasOthers:
+		c.Since = time.Time{}
+	case c.For == "" || !hasNewPod || p.Memory.Watch.OnlyConfig || p.view.RolledBackFrom != "": // no earlier pod could help
+	case c.Since.IsZero() || c.Since.After(p.now):
+		c.Since = p.now
+		p.wakeAt(p.now.Add(progressDeadline(p.view.DaemonSet)))
+	case p.hasExpired(c.Since):
+		p.beginRestoring()
+	}
+}
+
+// contactOutsideWave reports whether the fleet has hosts outside the first wave, and whether this host reaches any of them.
+func (p *planner) contactOutsideWave() (hasOthers, hasContact bool) {
+	for _, w := range p.view.Others {
+		if w.Wave == 1 || w.Reaped {
+			continue
+		}
+		if !w.Failed {
+			return true, true
+		}
+		hasOthers = true
+	}
+	return hasOthers, false
+}
+
+func (p *planner) beginRestoring() {
+	m := p.Memory.afterTurn()
+	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, p.earlierRevisionHere(), ""
+	m.Cutoff = cutoff{For: m.Cutoff.For, Restored: p.now, Count: m.Cutoff.Count + 1}
+	p.Memory = m
+	if m.Cutoff.Count >= maxCutoffs {
+		p.Memory.Cutoff.Failed, p.Memory.StuckAt = true, p.now
+	}
+}
+
+// judgeRestoration decides whether the revision has failed, or the host takes its turn again.
+func (p *planner) judgeRestoration(hasNewPod, hasOthers, hasContact bool) {
+	c := &p.Memory.Cutoff
+	if hasNewPod || c.Restored.After(p.now) {
+		c.Restored = p.now
+	}
+	switch {
+	case hasContact && p.now.Sub(c.Restored) <= contactReturns:
+		c.Failed, p.Memory.StuckAt = true, p.now
+	case hasContact || !hasOthers:
+		p.endRestoring()
+	}
+}
+
+// endRestoring leaves the end of the turn to settleTurn, unless the host had no pod to restore.
+func (p *planner) endRestoring() {
+	if m := &p.Memory; p.isRestoring() {
+		m.Cutoff.Restored, m.StuckAt, m.Updating = time.Time{}, time.Time{}, m.Last != ""
+	}
+}
+
+// restorePrevious deletes the pods of the current revision, and then creates a pod of the previous revision if that places this host.
+func (p *planner) restorePrevious() {
+	for _, pod := range p.pods {
+		if p.isCurrent(pod) && !pod.Terminating {
+			p.deletePod(pod, ReasonUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
+				progressDeadline(p.view.DaemonSet), pod.Name))
+		}
+	}
+	switch {
+	case len(p.Actions) > 0:
+	case len(p.pods) > 0:
+		p.deleteFinished()
+	case p.Memory.Last != "":
+		p.createPod("restores the previous pod, because this host has lost contact with the other hosts")
+	}
+}
