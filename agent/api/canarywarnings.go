@@ -19,7 +19,7 @@ func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings 
 	}
 	config := manifest.RefOf(change.object.(manifest.Object))
 	for _, ds := range cache.List(appsv1.Resource("daemonsets"), config.Namespace, nil, nil) {
-		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config); warning != "" {
+		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config, nocanary.HasType(change.object)); warning != "" {
 			warnings = append(warnings, "daemonset/"+ds.GetName()+": "+warning)
 		}
 	}

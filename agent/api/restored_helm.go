@@ -80,10 +80,10 @@ func (o *objectWriter) adoptUnpatched(c *call, ref manifest.Ref, release helm.Re
 	return err
 }
 
-// changesConfig reports whether a release changes the data of a ConfigMap that a DaemonSet uses.
+// changesConfig reports whether a release changes the data of a ConfigMap or Secret that a DaemonSet uses.
 func (o *objectWriter) changesConfig(ds *appsv1.DaemonSet, release helm.Release) bool {
 	return slices.ContainsFunc(manifest.ConfigRefs(ds), func(ref manifest.Ref) bool {
-		live, exists := o.cache.Get(corev1.Resource("configmaps"), ref.Namespace, ref.Name)
-		return release.Objects[ref] != nil && (!exists || release.ChangesData(live.(*corev1.ConfigMap)))
+		live, exists := o.cache.Get(manifest.Resources()[ref.Kind], ref.Namespace, ref.Name)
+		return release.Objects[ref] != nil && (!exists || release.ChangesData(live.(manifest.Object)))
 	})
 }

@@ -477,3 +477,6 @@ func TestTheClockIsSetBack(t *testing.T) {
 	u.o.Pods[0].ReadySince = t0.Add(time.Hour)
 	u.expect("waiting for host-00")
 }
+
+// defaultDeadline is the documented default of picket.io/progress-deadline.
+const defaultDeadline = 600 * time.Second

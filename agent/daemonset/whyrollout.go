@@ -73,6 +73,8 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 	r.State, r.Message = revisionmeta.ReasonRolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
 	switch {
 	case r.Command != "":
+	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):
+		r.Command = "picket apply -f FILE  # the corrected ConfigMap or Secret, and the DaemonSet if it has changed too"
 	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "": // accepting would leave the ConfigMap outdated
 		r.Command = "picket apply -f FILE  # the corrected ConfigMap, and the DaemonSet if it has changed too"
 	default:

@@ -187,7 +187,13 @@ func (r resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, err
 
 // secret returns a Secret of the pod's namespace. If it does not exist and is optional, the result is empty.
 func (r resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
-	if o, ok := r.objects.Secret(r.pod.Namespace, name); ok {
+	if revisions, ok := r.objects.(revisionObjects); ok {
+		if o, err := revisions.SecretFor(r.pod, name); err != nil {
+			return nil, configError("%w", err)
+		} else if o != nil {
+			return o, nil
+		}
+	} else if o, ok := r.objects.Secret(r.pod.Namespace, name); ok {
 		return o, nil
 	}
 	if isTrue(optional) {

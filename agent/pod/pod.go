@@ -44,10 +44,11 @@ type Objects interface {
 	Secret(namespace, name string) (*corev1.Secret, bool)
 }
 
-// revisionObjects are Objects whose ConfigMaps depend on the pod's revision. ConfigMapFor returns nil if the ConfigMap does not exist, and an
-// error if its content is unknown, so that an optional ConfigMap is not taken as empty.
+// revisionObjects are Objects whose contents depend on the pod's revision. The methods return nil if the object does not exist, and an
+// error if its content is unknown, so that an optional object is not taken as empty.
 type revisionObjects interface {
 	ConfigMapFor(pod *corev1.Pod, name string) (*corev1.ConfigMap, error)
+	SecretFor(pod *corev1.Pod, name string) (*corev1.Secret, error)
 }
 
 // Tags resolves the image tags in a pod's template to digests. It is safe for concurrent use.

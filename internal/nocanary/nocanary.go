@@ -35,9 +35,11 @@ func safeguards(ds *appsv1.DaemonSet) string {
 // HasSafeguards reports whether a DaemonSet has waves or an automatic rollback. Only such DaemonSets get warnings.
 func HasSafeguards(ds *appsv1.DaemonSet) bool { return safeguards(ds) != "" }
 
-// OfConfig returns a warning if a change of a ConfigMap or Secret bypasses the protections of a DaemonSet, and "" otherwise.
-func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref) string {
-	if !HasSafeguards(ds) || !slices.Contains(manifest.ConfigRefs(ds), config) {
+// OfConfig returns a warning if a change of a ConfigMap or Secret bypasses the protections of a DaemonSet, and "" otherwise. hasType is
+// set for a Secret that is known not to be Opaque.
+func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref, hasType bool) string {
+	hasSnapshots := protect.IsOn(ds.Annotations) && daemonset.RestartsOnConfig(ds) && !hasType
+	if !HasSafeguards(ds) || hasSnapshots || !slices.Contains(manifest.ConfigRefs(ds), config) {
 		return ""
 	}
 	fix := "give each content a new name and immutable: true (with Helm, also the annotation helm.sh/resource-policy: keep)"
@@ -48,6 +50,12 @@ func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref) string {
 		return ""
 	}
 	return fmt.Sprintf("a change of %s reaches all hosts at once, without %s: %s", config, safeguards(ds), fix)
+}
+
+// HasType reports whether an object is a Secret of another type than Opaque.
+func HasType(object any) bool {
+	secret, ok := object.(*corev1.Secret)
+	return ok && secret.Type != "" && secret.Type != corev1.SecretTypeOpaque
 }
 
 func isMounted(ds *appsv1.DaemonSet, config manifest.Ref) bool {

@@ -58,13 +58,16 @@ func BlockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 
 // OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
 func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
-	c := ConditionOf(ds, revisionmeta.ConditionOutdated)
+	c, orSecret := ConditionOf(ds, revisionmeta.ConditionOutdated), ""
+	if protect.IsOn(ds.Annotations) {
+		orSecret = " or Secret"
+	}
 	p := Problem{
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
-		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap",
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap" + orSecret,
 	}
 	if c.Reason == revisionmeta.ReasonDeleted || c.Reason == revisionmeta.ReasonNotRestored {
-		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap"
+		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap" + orSecret
 	}
 	return p, c.Status == corev1.ConditionTrue
 }

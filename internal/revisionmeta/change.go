@@ -2,6 +2,7 @@ package revisionmeta
 
 // Change is a difference between the contents of two revisions. It has values, so it is only for users who may read ConfigMaps.
 type Change struct {
+	// ConfigMap is an entry of Contents. That of a Secret has only a Note.
 	ConfigMap string `json:"configMap"`
 	// Key is empty if Note is about the whole ConfigMap.
 	Key string `json:"key,omitempty"`

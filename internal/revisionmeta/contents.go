@@ -13,22 +13,49 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Contents maps the names of ConfigMaps to the IDs of their snapshots. An ID is the hash of the ConfigMap's version, in hexadecimal, when it
-// first had that content.
+// Contents maps ConfigMaps and Secrets, as EntryOf names them, to the IDs of their snapshots. An ID is the hash of the object's version, in
+// hexadecimal, when it first had that content.
 type Contents map[string]string
+
+const kindConfigMap, kindSecret = "ConfigMap", "Secret"
 
 // secretPrefix begins the entry of a Secret. No ConfigMap has such a name.
 const secretPrefix = "secret:"
 
 // EntryOf returns the key under which Contents list a ConfigMap or a Secret.
 func EntryOf(kind, name string) string {
-	if kind == "Secret" {
+	if kind == kindSecret {
 		return secretPrefix + name
 	}
 	return name
 }
 
-// Absent is the ID of a ConfigMap that does not exist.
+// SourceOf is the inverse of EntryOf.
+func SourceOf(entry string) (kind, name string) {
+	if name, ok := strings.CutPrefix(entry, secretPrefix); ok {
+		return kindSecret, name
+	}
+	return kindConfigMap, entry
+}
+
+// IsSecret reports whether an entry is that of a Secret.
+func IsSecret(entry string) bool { return strings.HasPrefix(entry, secretPrefix) }
+
+// Describe returns a text such as "ConfigMap a, b and Secret c".
+func Describe(entries []string) string {
+	names := map[string][]string{}
+	for _, entry := range entries {
+		kind, name := SourceOf(entry)
+		names[kind] = append(names[kind], name)
+	}
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(names)) {
+		parts = append(parts, kind+" "+strings.Join(names[kind], ", "))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// Absent is the ID of an object that does not exist.
 const Absent = ""
 
 // ContentsOf returns the contents of a revision or a pod. Pods read a ConfigMap that is not listed as it is now.
@@ -56,10 +83,10 @@ func (c Contents) String() string {
 	return strings.Join(items, ",")
 }
 
-// Names returns the names of the ConfigMaps, sorted.
+// Names returns the entries, sorted.
 func (c Contents) Names() []string { return slices.Sorted(maps.Keys(c)) }
 
-// Differing returns the ConfigMaps that both lists have, with different contents.
+// Differing returns the entries that both lists have, with different contents.
 func (c Contents) Differing(other Contents) []string {
 	return slices.DeleteFunc(c.Names(), func(name string) bool { id, listed := other[name]; return !listed || id == c[name] })
 }
@@ -70,8 +97,12 @@ func NotRestored(r *appsv1.ControllerRevision) string {
 	if names == "" {
 		return ""
 	}
-	return fmt.Sprintf("the earlier contents of ConfigMap %s cannot be restored, because they were replaced before picket recorded the contents "+
-		"of this revision; the pods get later contents, so apply the ConfigMap that they need", strings.ReplaceAll(names, ",", ", "))
+	entries := strings.Split(names, ",")
+	why := "they were replaced before picket recorded the contents of this revision; the pods get later contents, so apply the ConfigMap"
+	if slices.ContainsFunc(entries, IsSecret) {
+		why = "picket keeps them only during an update; the pods get later contents, so apply those"
+	}
+	return fmt.Sprintf("the earlier contents of %s cannot be restored, because %s that they need", Describe(entries), why)
 }
 
 // Fingerprint returns a template's AnnotationSnapshots.

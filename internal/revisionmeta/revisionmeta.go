@@ -29,3 +29,6 @@ const ReasonNotRestored = "ContentsNotRestored"
 
 // KindSnapshot begins the key of a snapshot in the store and in backups. It is not a kind of the API.
 const KindSnapshot = "ConfigSnapshot"
+
+// SecretSnapshotInBackup precedes the key of a Secret's snapshot in a backup. Every release of the CLI then encrypts or omits the snapshot.
+const SecretSnapshotInBackup = kindSecret + "/"

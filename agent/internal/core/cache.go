@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -39,8 +40,26 @@ func (c PodConfigReader) ConfigMapFor(p *corev1.Pod, name string) (*corev1.Confi
 	case id == revisionmeta.Absent:
 		return nil, nil
 	default:
-		return objects.Snapshot{DaemonSet: pods.Owner(p), ConfigMap: name, ID: id}.Read(c.Store)
+		return objects.Snapshot{DaemonSet: pods.Owner(p), Entry: name, ID: id}.Read(c.Store)
 	}
+}
+
+// SecretFor returns a Secret as a pod sees it; nil if it does not exist for the pod.
+func (c PodConfigReader) SecretFor(p *corev1.Pod, name string) (*corev1.Secret, error) {
+	entry := revisionmeta.EntryOf(manifest.KindSecret, name)
+	id, listed := objects.PodContents(c.Cache, p)[entry]
+	switch {
+	case !listed:
+		live, _ := c.Secret(p.Namespace, name)
+		return live, nil
+	case id == revisionmeta.Absent:
+		return nil, nil
+	}
+	data, err := objects.Snapshot{DaemonSet: pods.Owner(p), Entry: entry, ID: id}.Read(c.Store)
+	if err != nil {
+		return nil, err
+	}
+	return &corev1.Secret{Data: data.BinaryData}, nil
 }
 
 // AccountPullSecrets implements podspec.Accounts.

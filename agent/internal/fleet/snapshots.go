@@ -27,7 +27,7 @@ const (
 	awaitRestore = 15 * time.Minute
 )
 
-// mayReadSnapshot reports whether a host may read a snapshot's ConfigMap, and runs a DaemonSet that uses the snapshot.
+// mayReadSnapshot reports whether a host may read a snapshot's source, and runs a DaemonSet that uses the snapshot.
 func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 	n, known := g.Cache.Get(nodes.Resource, "", node)
 	if !known {
@@ -49,7 +49,7 @@ func (g Grants) IsUsedHere(s objects.Snapshot) bool {
 	isUser := func(namespace, name string) bool {
 		return namespace == s.DaemonSet.Namespace && (s.IsShared() || name == s.DaemonSet.Name)
 	}
-	listing := revisionmeta.Contents{s.ConfigMap: s.ID}.String()
+	listing := revisionmeta.Contents{s.Entry: s.ID}.String()
 	lists := func(r api.Object) bool {
 		if !strings.Contains(r.GetAnnotations()[revisionmeta.AnnotationContents], listing) {
 			return false

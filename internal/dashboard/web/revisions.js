@@ -39,7 +39,8 @@ export function diffView({ from, to, lines, error, contents = [] }) {
  * @param {string} range
  */
 function changeView({ configMap, key, lines, note: text }, range) {
-  const title = `ConfigMap ${configMap}${key ? `, key ${key}` : ""}`;
+  const object = configMap.startsWith("secret:") ? configMap.replace("secret:", "Secret ") : `ConfigMap ${configMap}`;
+  const title = `${object}${key ? `, key ${key}` : ""}`;
   return h("div", {}, h("p", {}, h("strong", {}, title)), lines && linesView(lines, `Changes of ${title} ${range}`), text && note(text));
 }
 

@@ -97,8 +97,15 @@ func (r Release) Patches(live manifest.Object) bool {
 	return err != nil || string(patch) != "{}"
 }
 
-// ChangesData reports whether one of the release's ConfigMaps has other data than the live ConfigMap.
-func (r Release) ChangesData(live *corev1.ConfigMap) bool {
+// ChangesData reports whether one of the release's ConfigMaps or Secrets has other data than the live object.
+func (r Release) ChangesData(object manifest.Object) bool {
+	live, isConfigMap := object.(*corev1.ConfigMap)
+	if !isConfigMap {
+		wanted := &corev1.Secret{}
+		err := runtime.DefaultUnstructuredConverter.FromUnstructured(r.Objects[manifest.RefOf(object)], wanted)
+		manifest.Default(wanted) // merges stringData
+		return err != nil || !maps.EqualFunc(wanted.Data, object.(*corev1.Secret).Data, bytes.Equal)
+	}
 	var wanted corev1.ConfigMap
 	err := runtime.DefaultUnstructuredConverter.FromUnstructured(r.Objects[manifest.RefOf(live)], &wanted)
 	return err != nil || !maps.Equal(wanted.Data, live.Data) || !maps.EqualFunc(wanted.BinaryData, live.BinaryData, bytes.Equal)

@@ -29,13 +29,14 @@ type Binding struct {
 	tx        Transaction
 	templates []*corev1.PodTemplateSpec // of History; empty if a revision is unreadable
 	proven    string                    // the name of the stored current revision, if its pods already read its snapshots
+	secrets   map[string]bool           // the results of followsSecret
 }
 
 // Bind chooses the contents for a write of a DaemonSet. undo is set if the write returns to a stored revision, whose contents it then gets.
 // Bind does not change its arguments.
 func (t Transaction) Bind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, undo bool) Binding {
 	b := newBinding(t, ds, history)
-	b.completeHistory()
+	b.completeHistory(undo)
 	template := &b.DaemonSet.Spec.Template
 	live := b.liveContents(template)
 	b.Contents = b.chooseContents(live, undo)
@@ -67,7 +68,7 @@ func (b *Binding) IsSameAs(ds *appsv1.DaemonSet, history []*appsv1.ControllerRev
 }
 
 func newBinding(t Transaction, ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) Binding {
-	b := Binding{DaemonSet: ds.DeepCopy(), tx: t}
+	b := Binding{DaemonSet: ds.DeepCopy(), tx: t, secrets: map[string]bool{}}
 	decoded := map[string]corev1.PodTemplateSpec{} // the revisions of a changing ConfigMap differ only in their fingerprints
 	for _, r := range history {
 		rest, fingerprint := revisionmeta.CutFingerprint(r.Data.Raw)
@@ -149,14 +150,14 @@ func (b *Binding) findRevision(match func(i int) bool) int {
 // metadata or of objects.HashKey restarts nothing.
 func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Contents {
 	live, known := revisionmeta.Contents{}, listedSnapshots(b.DaemonSet, b.History)
-	for _, name := range b.configMaps(template) {
+	for _, name := range b.entries(template) {
 		seen := cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
 		if o, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored || o.Withheld && !o.Deleted && seen != revisionmeta.Absent {
 			live[name] = seen // a ConfigMap that is damaged, late or locked is neither deleted nor known to have other data
 			continue
 		}
 		now := snapshotOf(b.DaemonSet, name, b.versionID(name))
-		if i := slices.IndexFunc(known, func(s objects.Snapshot) bool { return s.ConfigMap == name && b.hasSameData(s, now) }); i >= 0 {
+		if i := slices.IndexFunc(known, func(s objects.Snapshot) bool { return s.Entry == name && b.hasSameData(s, now) }); i >= 0 {
 			now = known[i]
 		}
 		live[name] = now.ID
@@ -180,14 +181,15 @@ func (b *Binding) versionID(name string) string {
 	return revisionmeta.Absent
 }
 
-// configMaps returns the ConfigMaps of a template and its overrides, except the CA bundle, which each host provides itself.
-func (b *Binding) configMaps(template *corev1.PodTemplateSpec) (names []string) {
+// entries returns the objects of a template and its overrides that have snapshots. Each host provides the CA bundle itself.
+func (b *Binding) entries(template *corev1.PodTemplateSpec) (entries []string) {
 	for _, ref := range manifest.ConfigRefs(b.with(template)) {
-		if ref.Kind == manifest.KindConfigMap && ref.Name != podspec.RootCAConfigMap {
-			names = append(names, ref.Name)
+		entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
+		if ref.Kind == manifest.KindConfigMap && ref.Name != podspec.RootCAConfigMap || ref.Kind == manifest.KindSecret && b.followsSecret(entry) {
+			entries = append(entries, entry)
 		}
 	}
-	return names
+	return entries
 }
 
 func (b *Binding) isRequired(template *corev1.PodTemplateSpec, name string) bool {
@@ -198,6 +200,6 @@ func (b *Binding) with(template *corev1.PodTemplateSpec) *appsv1.DaemonSet {
 	return &appsv1.DaemonSet{ObjectMeta: b.DaemonSet.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: *template}}
 }
 
-func (b *Binding) refOf(name string) manifest.Ref {
-	return manifest.Ref{Kind: manifest.KindConfigMap, Namespace: b.DaemonSet.Namespace, Name: name}
+func (b *Binding) refOf(entry string) manifest.Ref {
+	return snapshotOf(b.DaemonSet, entry, "").Source()
 }

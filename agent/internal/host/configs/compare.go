@@ -34,6 +34,10 @@ func Compare(store objects.Getter, ds *appsv1.DaemonSet, from, to *appsv1.Contro
 		return snapshotOf(ds, name, id).Read(store)
 	}
 	for _, name := range revisionmeta.ContentsOf(from).Differing(revisionmeta.ContentsOf(to)) {
+		if revisionmeta.IsSecret(name) {
+			c.addNote(name, "", "The contents have changed. The values of a Secret are not shown.")
+			continue
+		}
 		before, errBefore := read(from, name)
 		after, errAfter := read(to, name)
 		if errBefore != nil || errAfter != nil {

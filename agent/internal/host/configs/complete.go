@@ -1,8 +1,8 @@
 package configs
 
 import (
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -22,18 +22,24 @@ const sameChangeWithin = time.Minute
 
 // completeHistory gives each stored revision the contents that its pods have read so far, where it lists none: the revision is older than the
 // annotation, than the fleet level, or than a required ConfigMap. It records the ConfigMaps whose contents of that time are unknown.
-func (b *Binding) completeHistory() {
+func (b *Binding) completeHistory(undo bool) {
 	for i, r := range b.History {
 		isCurrent := i == len(b.History)-1
 		if isCurrent && metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents) {
 			b.proven = r.Name
 		}
 		contents, unknown := revisionmeta.ContentsOf(r), []string(nil)
-		for _, name := range b.configMaps(b.templates[i]) {
+		maps.DeleteFunc(contents, func(entry, id string) bool {
+			return revisionmeta.IsSecret(entry) && (!b.followsSecret(entry) || b.isWithdrawn(entry, undo) || b.isUnrecoverable(entry, id))
+		})
+		for _, name := range b.entries(b.templates[i]) {
 			if _, listed := contents[name]; listed {
 				continue
 			}
 			id, isKnown := b.formerContent(r, isCurrent, name)
+			if b.isWithdrawn(name, undo) {
+				id, isKnown = revisionmeta.Absent, true
+			}
 			if id == revisionmeta.Absent && b.isRequired(b.templates[i], name) {
 				id, isKnown = b.versionID(name), true // no pod has run without it
 				if id == revisionmeta.Absent {
@@ -46,8 +52,8 @@ func (b *Binding) completeHistory() {
 			}
 		}
 		metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationContents, contents.String())
-		if len(unknown) > 0 && fleetlevel.Level9.EnabledAt(b.tx.Level) {
-			r.Annotations[revisionmeta.AnnotationUnknown] = strings.Join(unknown, ",")
+		if fleetlevel.Level9.EnabledAt(b.tx.Level) {
+			markUnknown(r, unknown)
 		}
 	}
 }

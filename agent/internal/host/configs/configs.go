@@ -1,5 +1,5 @@
-// Package configs makes the contents of ConfigMaps a part of the revisions of a DaemonSet with picket.io/restart-on-config. It decides
-// which contents a write gets, and changes no state. docs/design/configuration.md has the rule.
+// Package configs makes the contents of ConfigMaps a part of the revisions of a DaemonSet with picket.io/restart-on-config, and with
+// protection those of Secrets too. It decides which contents a write gets, and changes no state. docs/design/configuration.md has the rule.
 package configs
 
 import (
@@ -154,8 +154,8 @@ func skippedContents(ds *appsv1.DaemonSet) revisionmeta.Contents {
 	return revisionmeta.ParseContents(ds.Annotations[revisionmeta.AnnotationSkipped])
 }
 
-func snapshotOf(ds *appsv1.DaemonSet, configMap, id string) objects.Snapshot {
-	return objects.Snapshot{DaemonSet: types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, ConfigMap: configMap, ID: id}
+func snapshotOf(ds *appsv1.DaemonSet, entry, id string) objects.Snapshot {
+	return objects.Snapshot{DaemonSet: types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, Entry: entry, ID: id}
 }
 
 // Current returns the contents of the current revision.
@@ -169,8 +169,9 @@ func Current(history []*appsv1.ControllerRevision) revisionmeta.Contents {
 // SnapshotKeys returns the store's keys of the snapshots that a pod of a DaemonSet may read.
 func SnapshotKeys(daemonSet types.NamespacedName, spec *corev1.PodSpec, contents revisionmeta.Contents) (keys []string) {
 	for _, ref := range manifest.PodConfigRefs(daemonSet.Namespace, spec) {
-		if id := contents[ref.Name]; ref.Kind == manifest.KindConfigMap && id != revisionmeta.Absent {
-			keys = append(keys, objects.Snapshot{DaemonSet: daemonSet, ConfigMap: ref.Name, ID: id}.Keys()...)
+		entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
+		if contents[entry] != revisionmeta.Absent {
+			keys = append(keys, objects.Snapshot{DaemonSet: daemonSet, Entry: entry, ID: contents[entry]}.Keys()...)
 		}
 	}
 	return keys

@@ -41,14 +41,15 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 	var changes []string
 	before := revisionmeta.ContentsOf(history[last-1])
 	for _, name := range before.Differing(b.Contents) {
-		changes = append(changes, "configmap/"+name+": "+b.tx.describeChange(snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])))
+		from, to := snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])
+		changes = append(changes, strings.ToLower(to.Source().Kind)+"/"+to.Source().Name+": "+b.tx.describeChange(from, to))
 	}
 	if delete(current.Annotations, revisionmeta.AnnotationChanges); len(changes) > 0 {
 		current.Annotations[revisionmeta.AnnotationChanges] = strings.Join(changes, "; ")
 	}
 }
 
-// describeChange names the keys that differ. It has no values, because all hosts and all viewers can read revisions.
+// describeChange names the keys that differ. It has no values and no keys of Secrets, because all hosts and all viewers can read revisions.
 func (t Transaction) describeChange(from, to objects.Snapshot) string {
 	before, okBefore := t.digestOf(from)
 	after, okAfter := t.digestOf(to)
@@ -57,7 +58,7 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 		return "created"
 	case to.ID == revisionmeta.Absent:
 		return "deleted"
-	case !okBefore || !okAfter || maps.Equal(before, after):
+	case !okBefore || !okAfter || revisionmeta.IsSecret(to.Entry) || maps.Equal(before, after):
 		return "replaced"
 	}
 	var changes []string
@@ -104,9 +105,15 @@ func describeSkipped(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision)
 		return live[name] != revisionmeta.Absent || !slices.Contains(required, snapshotOf(ds, name, "").Source())
 	})
 	if len(deleted) > 0 {
-		return revisionmeta.ReasonDeleted, "the pods use the last contents of ConfigMap " + objects.ListKeys(deleted) + ", which was deleted; " +
-			"apply the ConfigMap again, or remove it from the pod template"
+		return revisionmeta.ReasonDeleted, "the pods use the last contents of " + revisionmeta.Describe(deleted) + ", which was deleted; " +
+			"apply the " + kindOf(deleted) + " again, or remove it from the pod template"
 	}
-	return "EarlierContents", "the pods use the earlier contents of ConfigMap " + objects.ListKeys(names) + ", which an undo or a rollback restored; " +
-		"apply a corrected or the earlier ConfigMap, or restart the rollout to try the change again"
+	return "EarlierContents", "the pods use the earlier contents of " + revisionmeta.Describe(names) + ", which an undo or a rollback restored; " +
+		"apply a corrected or the earlier " + kindOf(names) + ", or restart the rollout to try the change again"
+}
+
+// kindOf returns the kind of the first entry.
+func kindOf(entries []string) string {
+	kind, _ := revisionmeta.SourceOf(entries[0])
+	return kind
 }

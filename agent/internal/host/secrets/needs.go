@@ -105,7 +105,7 @@ func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []str
 	}
 	var keys []string
 	for entry, id := range revisionmeta.ContentsOf(good) {
-		key := objects.Snapshot{DaemonSet: name, ConfigMap: entry, ID: id}.Shared().Key()
+		key := objects.Snapshot{DaemonSet: name, Entry: entry, ID: id}.Shared().Key()
 		if o, stored := m.Store.Get(key); stored && !o.Withheld {
 			keys = append(keys, key)
 		}

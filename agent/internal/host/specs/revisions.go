@@ -12,7 +12,6 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -55,14 +54,14 @@ func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision
 	}
 }
 
-// LastRestart describes the last change of a Secret, or of a ConfigMap without a snapshot, since the current revision was created; "" if
+// LastRestart describes the last change of a Secret or ConfigMap without a snapshot, since the current revision was created; "" if
 // there is none.
 func (m *Manager) LastRestart(d *Entry) string {
 	r, refs := d.Revisions[len(d.Revisions)-1], d.ConfigRefs()
 	var last cluster.Object
 	contents := revisionmeta.ContentsOf(r)
 	for _, ref := range refs {
-		if _, listed := contents[ref.Name]; listed && ref.Kind == manifest.KindConfigMap {
+		if _, listed := contents[revisionmeta.EntryOf(ref.Kind, ref.Name)]; listed {
 			continue
 		}
 		o, ok := m.Store.Get(objects.Key(ref))

@@ -106,7 +106,8 @@ func (m *Manager) ConfigOf(p *corev1.Pod) string {
 func (m *Manager) InitialConfigOf(p *corev1.Pod) string {
 	contents := objects.PodContents(m.Cache, p)
 	for _, ref := range manifest.NeededConfigs(&appsv1.DaemonSet{ObjectMeta: p.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}) {
-		provided := ref.Kind == manifest.KindConfigMap && (ref.Name == podspec.RootCAConfigMap || contents[ref.Name] != revisionmeta.Absent)
+		provided := ref.Kind == manifest.KindConfigMap && ref.Name == podspec.RootCAConfigMap ||
+			contents[revisionmeta.EntryOf(ref.Kind, ref.Name)] != revisionmeta.Absent
 		if o, ok := m.Store.Get(objects.Key(ref)); !provided && (!ok || o.Deleted) {
 			return ""
 		}
@@ -126,7 +127,7 @@ func (m *Manager) ConfigHash(refs []manifest.Ref, snapshots revisionmeta.Content
 	sum := sha256.New()
 	for _, ref := range refs {
 		var hash []byte
-		if id, listed := snapshots[ref.Name]; listed && ref.Kind == manifest.KindConfigMap {
+		if id, listed := snapshots[revisionmeta.EntryOf(ref.Kind, ref.Name)]; listed {
 			hash, _ = hex.DecodeString(id) // no pod can be created with an invalid ID
 		} else if o, ok := m.Store.Get(objects.Key(ref)); ok && !o.Deleted {
 			hash = o.Version.Hash[:]

@@ -17,10 +17,11 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// Snapshot names a private, immutable copy of a ConfigMap's data, which revisions of a DaemonSet use. See docs/design/configuration.md.
+// Snapshot names a private, immutable copy of the data of a ConfigMap or Secret, which revisions of a DaemonSet use. See
+// docs/design/configuration.md.
 type Snapshot struct {
-	DaemonSet     types.NamespacedName
-	ConfigMap, ID string
+	DaemonSet types.NamespacedName
+	Entry, ID string // as in revisionmeta.Contents
 }
 
 // anyDaemonSet takes the place of the DaemonSet's name in a shared snapshot.
@@ -40,7 +41,7 @@ func (s Snapshot) Keys() []string { return []string{s.Shared().Key(), s.Key()} }
 
 // Key returns the store's key of the snapshot.
 func (s Snapshot) Key() string {
-	return strings.Join([]string{revisionmeta.KindSnapshot, s.DaemonSet.Namespace, s.DaemonSet.Name, s.ConfigMap, s.ID}, "/")
+	return strings.Join([]string{revisionmeta.KindSnapshot, s.DaemonSet.Namespace, s.DaemonSet.Name, s.Entry, s.ID}, "/")
 }
 
 // ParseSnapshotKey is the inverse of Snapshot.Key.
@@ -49,7 +50,20 @@ func ParseSnapshotKey(key string) (Snapshot, bool) {
 		return Snapshot{}, false
 	}
 	p := strings.Split(key, "/")
-	return Snapshot{DaemonSet: types.NamespacedName{Namespace: p[1], Name: p[2]}, ConfigMap: p[3], ID: p[4]}, true
+	return Snapshot{DaemonSet: types.NamespacedName{Namespace: p[1], Name: p[2]}, Entry: p[3], ID: p[4]}, true
+}
+
+// BackupKey returns the key that a stored object has in a backup.
+func BackupKey(key string) string {
+	if s, ok := ParseSnapshotKey(key); ok && revisionmeta.IsSecret(s.Entry) {
+		return revisionmeta.SecretSnapshotInBackup + key
+	}
+	return key
+}
+
+// SnapshotInBackup is ParseSnapshotKey for the result of BackupKey.
+func SnapshotInBackup(key string) (Snapshot, bool) {
+	return ParseSnapshotKey(strings.TrimPrefix(key, revisionmeta.SecretSnapshotInBackup))
 }
 
 // IsSnapshotKey reports whether a key is that of a Snapshot.
@@ -60,14 +74,15 @@ func IsSnapshotKey(key string) bool {
 // SnapshotID returns the ID for the first snapshot of a stored ConfigMap's content.
 func SnapshotID(o cluster.Object) string { return hex.EncodeToString(o.Version.Hash[:]) }
 
-// Source returns the ConfigMap that the snapshot is a copy of.
+// Source returns the ConfigMap or Secret that the snapshot is a copy of.
 func (s Snapshot) Source() manifest.Ref {
-	return manifest.Ref{Kind: manifest.KindConfigMap, Namespace: s.DaemonSet.Namespace, Name: s.ConfigMap}
+	kind, name := revisionmeta.SourceOf(s.Entry)
+	return manifest.Ref{Kind: kind, Namespace: s.DaemonSet.Namespace, Name: name}
 }
 
 // IsListedIn reports whether the stored body of the DaemonSet lists the snapshot. It decodes nothing, so no format can hide a listing.
 func (s Snapshot) IsListedIn(daemonSet []byte) bool {
-	return bytes.Contains(daemonSet, []byte(revisionmeta.Contents{s.ConfigMap: s.ID}.String()))
+	return bytes.Contains(daemonSet, []byte(revisionmeta.Contents{s.Entry: s.ID}.String()))
 }
 
 // IsListedBy reports whether a DaemonSet that may use the snapshot lists it. stored is sorted by key.
@@ -124,10 +139,13 @@ func (s Snapshot) Find(from Getter) (cluster.Object, bool) {
 	return o, ok && !o.Withheld && !o.Deleted && SnapshotID(o) == s.ID
 }
 
-// DecodeSnapshot returns the data of a snapshot, or of a version of a ConfigMap.
+// DecodeSnapshot returns the data of a snapshot, or of a version of a ConfigMap or Secret. That of a Secret is in BinaryData.
 func DecodeSnapshot(o cluster.Object, written Written) (*corev1.ConfigMap, error) {
 	if !IsSnapshotKey(o.Key) {
 		object, _, err := written.Read(o)
+		if secret, ok := object.(*corev1.Secret); ok {
+			return &corev1.ConfigMap{BinaryData: secret.Data}, nil
+		}
 		if data, ok := object.(*corev1.ConfigMap); ok || err != nil {
 			return data, err
 		}
@@ -145,6 +163,6 @@ func (s Snapshot) Read(from Getter) (*corev1.ConfigMap, error) {
 	if o, ok := s.Find(from); ok {
 		return DecodeSnapshot(o, nil)
 	}
-	return nil, fmt.Errorf("this host has not received the revision's snapshot of configmap %q: check that a door is reachable, or "+
-		"use the current content with picket rollout restart", s.ConfigMap)
+	return nil, fmt.Errorf("this host has not received the revision's snapshot of %s %q: check that a door is reachable, or "+
+		"use the current content with picket rollout restart", strings.ToLower(s.Source().Kind), s.Source().Name)
 }

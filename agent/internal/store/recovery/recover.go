@@ -152,7 +152,10 @@ func (m *Manager) restoreBehind(saved backup.File, author string) error {
 		return nil
 	}
 	keys := m.behindKeys()
-	list := slices.DeleteFunc(saved.Objects, func(o backup.Object) bool { return !keys[o.Key] && !objects.IsSnapshotKey(o.Key) })
+	list := slices.DeleteFunc(saved.Objects, func(o backup.Object) bool {
+		_, isSnapshot := objects.SnapshotInBackup(o.Key)
+		return !keys[o.Key] && !isSnapshot
+	})
 	results, err := m.Registry.RestoreObjects(list, backup.Options{IgnoreQuota: true, Author: author}, keys)
 	for _, r := range results {
 		if r.Outcome == backup.Refused {

@@ -46,7 +46,7 @@ func (m *Manager) CreateBackup(ctx context.Context, stored []cluster.Object) (ba
 			continue
 		}
 		saved := backup.Object{
-			Key: o.Key, Generation: o.Version.Generation, Birth: o.Birth, Author: o.Author, Time: o.Time,
+			Key: objects.BackupKey(o.Key), Generation: o.Version.Generation, Birth: o.Birth, Author: o.Author, Time: o.Time,
 			Body: objects.SameGeneration(o), Hash: o.Version.Hash[:], Content: o.Content[:],
 		}
 		for _, c := range o.Contents() {
@@ -116,7 +116,7 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options, r
 		case w.Key != "":
 			writes = append(writes, w)
 		}
-		if err != nil || !objects.IsSnapshotKey(o.Key) { // users see a snapshot as a part of its DaemonSet's history
+		if _, isSnapshot := objects.SnapshotInBackup(o.Key); err != nil || !isSnapshot { // users see a snapshot as a part of its DaemonSet's history
 			results = append(results, result)
 		}
 	}
@@ -135,7 +135,7 @@ func (m *Manager) RestoreObjects(list []backup.Object, options backup.Options, r
 
 // restoreOne returns the write that restores an object; the write is empty if there is nothing to do. after are the writes so far.
 func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cluster.Write) (w cluster.Write, _ backup.Outcome, err error) {
-	if s, ok := objects.ParseSnapshotKey(o.Key); ok {
+	if s, ok := objects.SnapshotInBackup(o.Key); ok {
 		w, err = m.restoreSnapshot(s, o, after)
 		return w, backup.Restored, err
 	}

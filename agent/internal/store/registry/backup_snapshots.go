@@ -25,7 +25,7 @@ import (
 func (m *Manager) isCurrentSnapshot(key string) bool {
 	s, _ := objects.ParseSnapshotKey(key)
 	for name, d := range m.specs.Entries {
-		used := objects.Snapshot{DaemonSet: name, ConfigMap: s.ConfigMap, ID: configs.Current(d.Revisions)[s.ConfigMap]}
+		used := objects.Snapshot{DaemonSet: name, Entry: s.Entry, ID: configs.Current(d.Revisions)[s.Entry]}
 		if slices.Contains(used.Keys(), key) {
 			return true
 		}

@@ -18,14 +18,15 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/overrides"
 	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // This file chooses the hosts of a first wave that is a number of hosts.
 
 // update is the change of a stored DaemonSet to another revision.
 type update struct {
-	from       *appsv1.DaemonSet
-	configMaps []string // those with other contents
+	from    *appsv1.DaemonSet
+	entries []string // the ConfigMaps and Secrets with other contents, as in revisionmeta.Contents
 }
 
 // chooseCanaries returns the hosts of the first wave, sorted. previous are the canaries so far, and u is nil if the revision stays.
@@ -123,7 +124,7 @@ func (u *update) groupsToTry(ds *appsv1.DaemonSet) (groups []func(*corev1.Node) 
 
 func (u *update) changesConfigOf(namespace string, spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(manifest.PodConfigRefs(namespace, spec), func(ref manifest.Ref) bool {
-		return ref.Kind == manifest.KindConfigMap && slices.Contains(u.configMaps, ref.Name)
+		return slices.Contains(u.entries, revisionmeta.EntryOf(ref.Kind, ref.Name))
 	})
 }
 

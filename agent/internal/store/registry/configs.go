@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -38,7 +39,7 @@ func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
 	return configs.Transaction{Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(), Digests: m.digests, Written: m.Written}
 }
 
-// WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps and DaemonSets.
+// WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps, Secrets and DaemonSets.
 func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error) {
 	m.Written.Prune(m.Store)
 	tx := m.transaction(writes)
@@ -48,7 +49,9 @@ func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error)
 		}
 		refs := d.ConfigRefs()
 		i := slices.IndexFunc(tx.Writes, func(w cluster.Write) bool {
-			return slices.ContainsFunc(refs, func(ref manifest.Ref) bool { return ref.Kind == manifest.KindConfigMap && objects.Key(ref) == w.Key })
+			return slices.ContainsFunc(refs, func(ref manifest.Ref) bool {
+				return objects.Key(ref) == w.Key && (ref.Kind == manifest.KindConfigMap || protect.IsOn(d.Object.Annotations))
+			})
 		})
 		if i < 0 {
 			continue

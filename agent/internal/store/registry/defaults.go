@@ -130,10 +130,10 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, history []*appsv1.Cont
 	}
 	next := protect.CopyOf(ds.Annotations)
 	switch byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""; {
+	case u == nil && (byDefault && was != nil && !daemonset.RestartsOnConfig(was) || m.losesSecretIDs(ds)):
+		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
 	case u != nil || !byDefault:
 		next.Adopted = 0
-	case was != nil && !daemonset.RestartsOnConfig(was):
-		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
 	}
 	switch {
 	case !protect.IsOn(ds.Annotations):
@@ -233,7 +233,8 @@ func (m *Manager) CheckDefaultsSoon() {
 	}
 }
 
-// DefaultsTask copies the defaults that are missing after an update, a merge or a restore, and replaces canaries that are lost.
+// DefaultsTask copies the defaults that are missing after an update, a merge or a restore, replaces canaries that are lost, and drops the
+// snapshots of Secrets that are no longer needed.
 func (m *Manager) DefaultsTask() core.Task {
 	return core.Task{Due: &m.nextDefaultsCheck, Run: m.checkDefaults}
 }
@@ -243,12 +244,18 @@ func (m *Manager) checkDefaults() {
 	if !m.copiesDefaults() || m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
+	maps.DeleteFunc(m.updateEnds, func(name types.NamespacedName, _ updateEnd) bool { return m.specs.Entries[name] == nil })
 	defaults, isCurrent := m.defaultsAfter(nil), m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync)
 	for _, d := range m.specs.Entries {
 		if d.Object == nil || d.Job != nil {
 			continue
 		}
 		writes, waits, err := m.followDefaults(d, defaults, nil)
+		if len(writes) == 0 && err == nil {
+			var keeps bool
+			writes, keeps, err = m.dropOldSecrets(d)
+			waits = waits || keeps
+		}
 		if len(writes) > 0 && (!isCurrent || m.Now().Sub(d.ChangedAt) < checkConfigsAfter) {
 			m.CheckDefaultsSoon()
 			continue

@@ -64,7 +64,7 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	}
 	var u *update
 	if stored != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History) {
-		u = &update{from: stored, configMaps: configs.Current(binding.History).Differing(binding.Contents)}
+		u = &update{from: stored, entries: configs.Current(binding.History).Differing(binding.Contents)}
 	}
 	m.completeCopy(ds, stored, b.Revisions, u, c)
 	current := b.Revisions[len(b.Revisions)-1]

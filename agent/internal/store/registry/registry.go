@@ -4,6 +4,8 @@ package registry
 import (
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/hosts"
@@ -30,7 +32,8 @@ type Manager struct {
 	nextDefaultsCheck time.Time            // see DefaultsTask; zero is never
 	corrected         map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
 	digests           configs.Digests
-	replaced          map[manifest.Ref]time.Time // see noteDeletion
+	replaced          map[manifest.Ref]time.Time         // see noteDeletion
+	updateEnds        map[types.NamespacedName]updateEnd // see isWatchOver
 }
 
 // New returns a Manager.
@@ -41,5 +44,6 @@ func New(
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
 	m.digests, m.replaced = configs.Digests{}, map[manifest.Ref]time.Time{}
+	m.updateEnds = map[types.NamespacedName]updateEnd{}
 	return m
 }

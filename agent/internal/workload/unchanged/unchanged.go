@@ -75,11 +75,12 @@ func Relabeled(running, next *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// sameContents reports whether two revisions have the same snapshots of the ConfigMaps that a pod uses.
+// sameContents reports whether two revisions have the same snapshots of the objects that a pod uses.
 func sameContents(p *corev1.Pod, from, to *appsv1.ControllerRevision) bool {
 	before, after := revisionmeta.ContentsOf(from), revisionmeta.ContentsOf(to)
 	return !slices.ContainsFunc(manifest.PodConfigRefs(p.Namespace, &p.Spec), func(ref manifest.Ref) bool {
-		return ref.Kind == manifest.KindConfigMap && before[ref.Name] != after[ref.Name]
+		entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
+		return before[entry] != after[entry]
 	})
 }
 

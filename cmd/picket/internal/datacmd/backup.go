@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // NewBackupCommand returns `picket backup`.
@@ -79,7 +80,7 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 			if withoutSecrets {
 				how = "omitted"
 			}
-			fmt.Fprintf(streams.ErrOut, "Saved %d objects. Secrets: %d, %s.\n", len(file.Objects), len(secrets), how)
+			fmt.Fprintf(streams.ErrOut, "Saved %d objects. Secrets: %d, %s.\n", len(file.Objects), len(slices.DeleteFunc(secrets, isSnapshot)), how)
 			if path != args[0] {
 				fmt.Fprintf(streams.ErrOut, "Kept %s, and wrote %s instead. To replace the file anyway, add --force.\n", args[0], path)
 			}
@@ -137,3 +138,8 @@ func exactlyOneFile(cmd *cobra.Command, args []string) error {
 }
 
 func isSecret(o backup.Object) bool { return strings.HasPrefix(o.Key, manifest.KindSecret+"/") }
+
+// isSnapshot reports whether an object is a copy of a ConfigMap or Secret that belongs to a DaemonSet's history.
+func isSnapshot(o backup.Object) bool {
+	return strings.HasPrefix(strings.TrimPrefix(o.Key, revisionmeta.SecretSnapshotInBackup), revisionmeta.KindSnapshot+"/")
+}

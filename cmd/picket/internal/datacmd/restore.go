@@ -22,7 +22,6 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/revisionmeta"
 )
 
 // restoreCommand is `picket restore` with its flags.
@@ -179,7 +178,7 @@ const maxBatchBytes = 1 << 20
 func splitBatches(objects []backup.Object) [][]backup.Object {
 	isLast := func(o backup.Object) bool {
 		kind, _, _ := strings.Cut(o.Key, "/")
-		return kind == manifest.KindDaemonSet || kind == revisionmeta.KindSnapshot || kind == clustercidr.Kind
+		return kind == manifest.KindDaemonSet || isSnapshot(o) || kind == clustercidr.Kind
 	}
 	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) })
 	var all [][]backup.Object

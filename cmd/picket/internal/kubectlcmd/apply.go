@@ -125,7 +125,7 @@ func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Inf
 		}
 		for _, ds := range list.Items {
 			if daemonset.RestartsOnConfig(&ds) && !refs.Has(manifest.RefOf(&ds)) && refs.HasAny(manifest.ConfigRefs(&ds)...) {
-				skipped, err := skippedConfigMaps(ctx, client, &ds)
+				skipped, err := skippedConfigs(ctx, client, &ds)
 				if err != nil {
 					return nil, err
 				}
@@ -140,8 +140,8 @@ func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Inf
 	return restarted, nil
 }
 
-// skippedConfigMaps returns the ConfigMaps of which a daemon set's current revision has earlier contents.
-func skippedConfigMaps(ctx context.Context, client kubernetes.Interface, ds *appsv1.DaemonSet) (refs []manifest.Ref, err error) {
+// skippedConfigs returns the ConfigMaps and Secrets of which a daemon set's current revision has earlier contents.
+func skippedConfigs(ctx context.Context, client kubernetes.Interface, ds *appsv1.DaemonSet) (refs []manifest.Ref, err error) {
 	live := revisionmeta.ParseContents(ds.Annotations[revisionmeta.AnnotationSkipped])
 	if len(live) == 0 {
 		return nil, nil
@@ -157,9 +157,10 @@ func skippedConfigMaps(ctx context.Context, client kubernetes.Interface, ds *app
 		}
 	}
 	inUse := revisionmeta.ContentsOf(&current)
-	for name, id := range live {
-		if inUse[name] != id {
-			refs = append(refs, manifest.Ref{Kind: manifest.KindConfigMap, Namespace: ds.Namespace, Name: name})
+	for entry, id := range live {
+		if inUse[entry] != id {
+			kind, name := revisionmeta.SourceOf(entry)
+			refs = append(refs, manifest.Ref{Kind: kind, Namespace: ds.Namespace, Name: name})
 		}
 	}
 	return refs, nil

@@ -1,0 +1,80 @@
+package registry
+
+import (
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/revisionmeta"
+)
+
+// This file ends the life of the snapshots of Secrets. Hosts delete a snapshot when no revision lists it.
+
+// updateEnd is since when this door has seen that all hosts run a revision.
+type updateEnd struct {
+	revision string
+	since    time.Time
+}
+
+// dropOldSecrets returns the write that takes earlier contents of Secrets from the revisions that no longer need them. waits is set if
+// other revisions still do.
+func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool, _ error) {
+	ds, earlier := d.Object, d.Revisions[:max(0, len(d.Revisions)-1)]
+	old := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
+		return len(configs.OldSecrets(m.Store, ds, r, configs.Current(d.Revisions))) == 0
+	})
+	if len(old) == 0 {
+		return nil, false, nil
+	}
+	needed := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed])
+	if good := revisionmeta.UndoTarget(ds, d.Revisions); good != nil && !m.isWatchOver(d) {
+		needed = append(needed, daemonset.RevisionHash(good))
+	}
+	due := slices.DeleteFunc(slices.Clone(old), func(r *appsv1.ControllerRevision) bool { return slices.Contains(needed, daemonset.RevisionHash(r)) })
+	if len(due) == 0 || d.Tentative(m.Now()) != nil {
+		return nil, true, nil
+	}
+	b := m.transaction(nil).Bind(ds, d.Revisions, false)
+	for _, r := range b.History {
+		if specs.HasRevision(due, r.Name) {
+			b.DropOldSecrets(r)
+		}
+	}
+	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
+	w, err := m.prepare(change{author: stored.Author, object: b.DaemonSet, bound: &b}) // the author still owns the DaemonSet
+	if err != nil {
+		return nil, true, err
+	}
+	return []cluster.Write{w}, len(due) < len(old), nil
+}
+
+// isWatchOver reports whether the update has ended so long ago that no pod can fail it any more.
+func (m *Manager) isWatchOver(d *specs.Entry) bool {
+	name, current := nameOf(d.Object), specs.CurrentRevision(d.Revisions)
+	if m.keepsDefaults(d) || d.Failure() != nil {
+		delete(m.updateEnds, name)
+		return false
+	}
+	if m.updateEnds[name].revision != current {
+		m.updateEnds[name] = updateEnd{current, m.Now()}
+	}
+	return m.Now().Sub(m.updateEnds[name].since) >= protect.WatchTime(d.Object.Annotations)
+}
+
+// losesSecretIDs reports whether the end of a DaemonSet's protection would restart its pods: a snapshot has kept its ID while only the
+// metadata of its Secret changed.
+func (m *Manager) losesSecretIDs(ds *appsv1.DaemonSet) bool {
+	d := m.entryOf(ds)
+	if d == nil || len(d.Revisions) == 0 || protect.IsOn(ds.Annotations) || !daemonset.RestartsOnConfig(ds) || skipsContents(d.Object) {
+		return false
+	}
+	return len(configs.OldSecrets(m.Store, ds, d.Revisions[len(d.Revisions)-1], nil)) > 0
+}
