@@ -12,6 +12,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -91,6 +92,12 @@ func (m *modelFleet) encode(value any) []byte {
 
 // send makes a request that must succeed.
 func (m *modelFleet) send(client axisValue, method, id string, contentType types.PatchType, body []byte) {
+	if err := m.request(client, method, id, contentType, body); err != nil {
+		m.failf("Repairable: %v", err)
+	}
+}
+
+func (m *modelFleet) request(client axisValue, method, id string, contentType types.PatchType, body []byte) error {
 	resource, prefix := modelResource(id), "/api/v1"
 	if resource.Group != "" {
 		prefix = "/apis/" + resource.Group + "/v1"
@@ -103,8 +110,27 @@ func (m *modelFleet) send(client axisValue, method, id string, contentType types
 		r.Param("fieldManager", modelManagers[client]).SetHeader("Content-Type", string(contentType)).Body(body)
 	}
 	if err := r.Do(m.t.Context()).Error(); err != nil {
-		m.failf("Repairable: %s cannot %s %s: %v\n%s", client, method, id, err, body)
+		return fmt.Errorf("%s cannot %s %s: %w\n%s", client, method, id, err, body)
 	}
+	return nil
+}
+
+// applyObject does what `apply` does with one object, on the client or on the server.
+func (m *modelFleet) applyObject(client axisValue, id string, annotations, doc jsonMap) error {
+	doc["kind"], doc["metadata"] = path.Dir(id), jsonMap{"name": path.Base(id), "namespace": "default", "annotations": annotations}
+	if client == viaServerSide {
+		return m.request(client, http.MethodPatch, id, types.ApplyPatchType, m.encode(doc))
+	}
+	annotations[corev1.LastAppliedConfigAnnotation] = string(m.encode(doc)) + "\n"
+	live := m.stored(id)
+	if live == nil {
+		return m.request(client, http.MethodPost, id, "application/json", m.encode(doc))
+	}
+	patch := m.threeWayPatch(live, []byte(live.GetAnnotations()[corev1.LastAppliedConfigAnnotation]), m.encode(doc))
+	if string(patch) == "{}" {
+		return nil
+	}
+	return m.request(client, http.MethodPatch, id, types.StrategicMergePatchType, patch)
 }
 
 func (m *modelFleet) patchMetadata(id string, metadata jsonMap) {

@@ -263,7 +263,7 @@ func TestClientsDoNotSeeTheCopy(t *testing.T) {
 				f.door.apply(text)
 			}
 			write(w, text)
-			f.door.after(time.Minute)
+			f.door.after(5 * time.Minute)
 			before := f.door.daemonSet("web")
 			write(w, text)
 			f.patchWeb(pki.Admin, types.MergePatchType, "edit", `{"metadata": {"annotations": {"picket.io/defaults": null}}}`)

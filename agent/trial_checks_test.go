@@ -20,9 +20,9 @@ const (
 )
 
 // checkProven checks that every host of the earlier waves has had a clean soak, when a host gets another version. A version that has
-// completed before needs no proof, if the user was warned.
+// completed before needs no proof, if the user was warned. Without protection, the first version needs none either.
 func (m *trialRun) checkProven(tr *revisionTrial, h *trialHost) {
-	if m.good == nil || tr.version == m.good.version || m.hasCompleted(tr.version) && tr.warned {
+	if m.good == nil && !m.protected || m.good != nil && tr.version == m.good.version || m.hasCompleted(tr.version) && tr.warned && !m.protected {
 		return
 	}
 	for _, canary := range m.machines {
@@ -123,7 +123,10 @@ func (m *trialRun) isClean(t timeline) bool {
 	for _, e := range t {
 		repeatsExit := e.does == doesExit && e.length > instant
 		switch {
-		case e.does == doesNoSamples, e.does == doesOldSamples: // that says nothing about the daemon
+		case e.does == doesNoSamples, e.does == doesOldSamples: // that says nothing about the daemon, unless it lasts with protection
+			if m.protected && e.length > briefly {
+				return false
+			}
 		case e.length > briefly, e.count > 2, e.count == 2 && (e.every < rarely || m.maxRestarts == 1):
 			return false
 		case repeatsExit && (e.at > 0 || m.maxRestarts > 0), e.does == doesOverflow && e.length > instant:

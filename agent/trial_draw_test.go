@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -116,15 +117,16 @@ type trialSequence struct {
 	twoDoors bool
 	writer   axisValue
 
-	soaks          []time.Duration
-	rollback       bool
-	query          string
-	hints          bool // Prometheus adds hints to its answers
-	deadline       time.Duration
-	maxRestarts    int // 0 if it is not set
-	maxUnavailable int
-	configFrom     int // the first change with restart-on-config; -1 is the installation
-	probe, limit   bool
+	soaks               []time.Duration
+	rollback            bool
+	query               string
+	hints               bool // Prometheus adds hints to its answers
+	deadline            time.Duration
+	maxRestarts         int // 0 if it is not set
+	maxUnavailable      int
+	configFrom          int // the first change with restart-on-config; -1 is the installation
+	probe, limit        bool
+	protected, inSecret bool
 
 	changes []trialChange
 }
@@ -144,11 +146,26 @@ func drawTrialSequence(seed uint64) trialSequence {
 		configFrom: drawFrom(r, -1, -1, 0, 1, 9, 9),
 	}
 	q.drawWaves(r)
+	if seed >= firstProtectedTrial {
+		q.protect(r)
+	}
 	// A good change before a bad one gives the rollback a choice.
 	for n, good := range drawFrom(r, []bool{true}, []bool{true}, []bool{false}, []bool{false}, []bool{true, false}, []bool{true, false}, []bool{false, oneIn(r, 2)}) {
 		q.changes = append(q.changes, q.drawChange(r, n, good))
 	}
 	return q
+}
+
+// firstProtectedTrial is the first seed whose DaemonSet is protected.
+const firstProtectedTrial = 100001
+
+// protect adds protection, with the settings that it implies.
+func (q *trialSequence) protect(r *rand.Rand) {
+	for len(q.soaks) == 0 {
+		q.drawWaves(r)
+	}
+	q.protected, q.inSecret, q.rollback, q.configFrom = true, oneIn(r, 2), true, -1
+	q.maxRestarts = cmp.Or(q.maxRestarts, defaultMaxRestarts)
 }
 
 func (q *trialSequence) drawWaves(r *rand.Rand) {

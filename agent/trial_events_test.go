@@ -87,7 +87,11 @@ func (m *trialRun) scrape() {
 		active, _ := h.episodes()
 		switch {
 		case active[doesNoSamples].count > 0:
+			m.noteSilence(h)
 		case active[doesOldSamples].count > 0 || h.process == nil:
+			if h.process != nil {
+				m.noteSilence(h)
+			}
 			if len(earlier) > 0 {
 				s.last = earlier[len(earlier)-1].last
 			}
@@ -99,6 +103,13 @@ func (m *trialRun) scrape() {
 			s.last, s.from = promqltest.Sample{At: now, Value: 1}, h.tenure
 		}
 		db.byHost[h.name] = append(earlier, s)
+	}
+}
+
+// noteSilence records that a daemon has no samples, which can fail a protected revision.
+func (m *trialRun) noteSilence(h *trialHost) {
+	if m.protected {
+		h.tenure.addCause(trialCause{reason: "CheckFailed"})
 	}
 }
 

@@ -136,6 +136,9 @@ func (m *trialRun) retry(failed *revisionTrial) trialEnd {
 	}
 	tr := m.newTrial(failed.version, c)
 	tr.retries = true
+	if m.protected {
+		m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/update-failed": nil}})
+	}
 	if c.then == thenRetryLate {
 		closed := m.closeWindow(3 * settleTime)
 		m.apply(tr.version)

@@ -77,5 +77,8 @@ func trialSample() []uint64 {
 	for seed := range uint64(50) {
 		seeds = append(seeds, seed+1)
 	}
+	for seed := range uint64(10) {
+		seeds = append(seeds, firstProtectedTrial+seed)
+	}
 	return seeds
 }

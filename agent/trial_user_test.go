@@ -3,14 +3,10 @@ package agent
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"path"
 	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/report"
 )
@@ -38,6 +34,7 @@ func (m *trialRun) annotations() jsonMap {
 	set("waves", strings.Join(waves, ";"), len(waves) > 0)
 	set("wave-soak", strings.Join(soaks, ","), len(waves) > 0)
 	set("wave-check", m.query, m.query != "")
+	set("protect", "true", m.protected)
 	set("on-failure", "Rollback", m.rollback)
 	set("max-restarts", fmt.Sprint(m.maxRestarts), m.maxRestarts > 0)
 	set("restart-on-config", "true", m.step >= m.configFrom)
@@ -53,6 +50,9 @@ func (m *trialRun) spec(v trialVersion) jsonMap {
 		c["resources"] = jsonMap{"limits": jsonMap{"ephemeral-storage": "100Mi"}}
 	}
 	labels, volumes := jsonMap{"app": "web"}, []jsonMap{{"name": "conf", "configMap": jsonMap{"name": "conf"}}}
+	if m.inSecret {
+		volumes = []jsonMap{{"name": "conf", "secret": jsonMap{"secretName": "conf"}}}
+	}
 	return jsonMap{
 		"selector": jsonMap{"matchLabels": labels}, "updateStrategy": jsonMap{"rollingUpdate": jsonMap{"maxUnavailable": m.maxUnavailable}},
 		"template": jsonMap{"metadata": jsonMap{"labels": labels}, "spec": jsonMap{"containers": []jsonMap{c}, "volumes": volumes}},
@@ -62,26 +62,17 @@ func (m *trialRun) spec(v trialVersion) jsonMap {
 // apply does what `apply -f` does with the user's file.
 func (m *trialRun) apply(v trialVersion) {
 	m.logf("apply %v, build %d", v, m.build)
-	m.applyObject("ConfigMap/conf", jsonMap{}, jsonMap{"apiVersion": "v1", "data": jsonMap{"value": v.config}})
+	id, field := "ConfigMap/conf", "data"
+	if m.inSecret {
+		id, field = "Secret/conf", "stringData"
+	}
+	err := m.applyObject(m.writer, id, jsonMap{}, jsonMap{"apiVersion": "v1", field: jsonMap{"value": v.config}})
 	time.Sleep(instant)
-	m.applyObject("DaemonSet/web", m.annotations(), jsonMap{"apiVersion": "apps/v1", "spec": m.spec(v)})
-}
-
-func (m *trialRun) applyObject(id string, annotations, doc jsonMap) {
-	doc["kind"], doc["metadata"] = path.Dir(id), jsonMap{"name": path.Base(id), "namespace": "default", "annotations": annotations}
-	if m.writer == viaServerSide {
-		m.send(m.writer, http.MethodPatch, id, types.ApplyPatchType, m.encode(doc))
-		return
+	if err == nil {
+		err = m.applyObject(m.writer, "DaemonSet/web", m.annotations(), jsonMap{"apiVersion": "apps/v1", "spec": m.spec(v)})
 	}
-	annotations[corev1.LastAppliedConfigAnnotation] = string(m.encode(doc)) + "\n"
-	live := m.stored(id)
-	if live == nil {
-		m.send(m.writer, http.MethodPost, id, "application/json", m.encode(doc))
-		return
-	}
-	patch := m.threeWayPatch(live, []byte(live.GetAnnotations()[corev1.LastAppliedConfigAnnotation]), m.encode(doc))
-	if string(patch) != "{}" {
-		m.send(m.writer, http.MethodPatch, id, types.StrategicMergePatchType, patch)
+	if err != nil {
+		m.failf("Repairable: %v", err)
 	}
 }
 

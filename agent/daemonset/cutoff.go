@@ -16,13 +16,15 @@ const (
 	contactReturns = 2 * time.Minute
 	// maxCutoffs is the number of restorations that fail a revision, whenever the contact returns.
 	maxCutoffs = 2
+	// maxQuietTime is several probe intervals of the slowest gossip profile.
+	maxQuietTime = 30 * time.Second
 )
 
 // cutoff is a canary's memory of its contact with the hosts outside its wave.
 type cutoff struct {
 	// For is the revision and View.Config of an update during which the host has had contact.
 	For string
-	// Since is when the host, with the new pod, was found to have no contact; zero if it has contact, or has stopped that pod.
+	// Since is when the host, with the new pod, was found to have no contact; zero if it has contact.
 	Since time.Time `json:",omitzero"`
 	// Restored is when the new pod last ran, while the host keeps its previous pod instead. Count is how often that has happened.
 	Restored time.Time `json:",omitzero"`
@@ -38,7 +40,7 @@ func (p *planner) isRestoring() bool { return !p.Memory.Cutoff.Restored.IsZero()
 // followCutoff maintains Memory.Cutoff.
 func (p *planner) followCutoff() {
 	c, update := &p.Memory.Cutoff, p.view.Revision+p.view.Config
-	isCanary := p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && protect.IsOn(p.view.DaemonSet.Annotations)
+	isCanary := p.isCanary()
 	if c.For != update || !isCanary {
 		p.endRestoring()
 		*c = cutoff{}
@@ -46,7 +48,7 @@ func (p *planner) followCutoff() {
 	if !isCanary || c.Failed {
 		return
 	}
-	hasOthers, hasContact := p.contactOutsideWave()
+	hasOthers, hasContact := p.anyOutsideWave(func(*Status) bool { return true }), p.hasContact()
 	hasNewPod := slices.ContainsFunc(p.pods, func(pod Pod) bool { return p.isCurrent(pod) && !pod.Kept })
 	switch {
 	case p.isRestoring():
@@ -56,32 +58,53 @@ func (p *planner) followCutoff() {
 	case !hasOthers:
 		c.Since = time.Time{}
 	case c.For == "" || !hasNewPod || p.Memory.Watch.OnlyConfig || p.view.RolledBackFrom != "": // no earlier pod could help
-	case c.Since.IsZero() || c.Since.After(p.now):
-		c.Since = p.now
-		p.wakeAt(p.now.Add(progressDeadline(p.view.DaemonSet)))
-	case p.hasExpired(c.Since):
-		p.beginRestoring()
+	default:
+		if c.Since.IsZero() || c.Since.After(p.now) {
+			c.Since = p.now
+		}
+		if p.hasExpired(c.Since.Add(-p.quietTime())) {
+			p.beginRestoring()
+		}
+	}
+	if hasOthers {
+		p.wakeAt(p.now.Add(p.quietTime() / 2)) // a change of the contact causes no plan
 	}
 }
 
-// contactOutsideWave reports whether the fleet has hosts outside the first wave, and whether this host reaches any of them.
-func (p *planner) contactOutsideWave() (hasOthers, hasContact bool) {
-	for _, w := range p.view.Others {
-		if w.Wave == 1 || w.Reaped {
-			continue
-		}
-		if !w.Failed {
-			return true, true
-		}
-		hasOthers = true
+// isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended. If no other wave has a pod,
+// the update is over at once, so the host is a canary for as long as it watches its pod.
+func (p *planner) isCanary() bool {
+	if !p.Placement.ShouldRun || p.ownWave() != 1 || !protect.IsOn(p.view.DaemonSet.Annotations) {
+		return false
 	}
-	return hasOthers, false
+	stage, watches := p.view.Common.Stage, p.watchesCurrent() || !p.Memory.Cutoff.Since.IsZero()
+	return stage.Number == 1 || stage.isLast() && watches && !p.anyOutsideWave(func(s *Status) bool { return s.Placed })
+}
+
+func (p *planner) anyOutsideWave(match func(*Status) bool) bool {
+	for _, w := range p.view.Others {
+		if w.Wave != 1 && !w.Reaped && match(&w.Status) {
+			return true
+		}
+	}
+	return false
+}
+
+// quietTime is how long after its last contact a canary begins to count.
+func (p *planner) quietTime() time.Duration {
+	return min(maxQuietTime, progressDeadline(p.view.DaemonSet)/2)
+}
+
+// hasContact does not rely on failed hosts: in a large fleet, an isolated host needs hours to find that all others have failed.
+func (p *planner) hasContact() bool {
+	last, since := p.view.Contact, p.Memory.Cutoff.Since
+	return p.now.Sub(last) < p.quietTime() || !since.IsZero() && last.After(since)
 }
 
 func (p *planner) beginRestoring() {
 	m := p.Memory.afterTurn()
 	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, p.earlierRevisionHere(), ""
-	m.Cutoff = cutoff{For: m.Cutoff.For, Restored: p.now, Count: m.Cutoff.Count + 1}
+	m.Cutoff = cutoff{For: m.Cutoff.For, Since: m.Cutoff.Since, Restored: p.now, Count: m.Cutoff.Count + 1}
 	p.Memory = m
 	if m.Cutoff.Count >= maxCutoffs {
 		p.Memory.Cutoff.Failed, p.Memory.StuckAt = true, p.now
@@ -102,10 +125,12 @@ func (p *planner) judgeRestoration(hasNewPod, hasOthers, hasContact bool) {
 	}
 }
 
-// endRestoring leaves the end of the turn to settleTurn, unless the host had no pod to restore.
+// endRestoring leaves the end of the turn to settleTurn, unless the host had no pod to restore. The host may have reported under this view
+// that it is done, so it raises its entry before it starts again (clause w).
 func (p *planner) endRestoring() {
 	if m := &p.Memory; p.isRestoring() {
 		m.Cutoff.Restored, m.StuckAt, m.Updating = time.Time{}, time.Time{}, m.Last != ""
+		m.Cutoff.Since, m.Away = time.Time{}, p.view.Digest
 	}
 }
 

@@ -150,8 +150,9 @@ func TestReasons(t *testing.T) {
 			t.Errorf("%v, heard elsewhere: got %q (%q)\nwant %q (%q)", c.code, got.Explain("web"), got.Detail, named(c.remote), s.Detail)
 		}
 	}
-	seen[CodeFailedLate] = true // TestLateFailuresNeedATenth
-	seen[CodeNoRevision] = true // TestWithoutHistoryNothingIsReplaced
+	seen[CodeFailedLate] = true                                                // TestLateFailuresNeedATenth
+	seen[CodeFirstPod], seen[CodeRemoval], seen[CodeCutOff] = true, true, true // agent: protect_changes_test.go
+	seen[CodeNoRevision] = true                                                // TestWithoutHistoryNothingIsReplaced
 	for c := CodeNone; c < CodeContainerCreating; c++ {
 		if (c == CodeNone || c.isKnown()) && !seen[c] && c < CodeUnheard { // the rest: TestWhyNot
 			t.Errorf("%v has no case", c)
@@ -170,8 +171,9 @@ func TestCodesAreForEver(t *testing.T) {
 		}
 	}
 	const want = "Deleted NodeName OS NodeSelector NodeAffinity NodeAffinityUnreadable Taint Evicted - " +
-		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate - Replacing Paused OnDelete Surging OthersHere NoRevision " +
-		"SurgePodFails - " +
+		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate FirstPod CutOff - " +
+		"Replacing Paused OnDelete Surging OthersHere NoRevision " +
+		"SurgePodFails Removal " +
 		"Unheard Failed Quiet Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave NoWaves Soaking Window - " +
 		"ContainerCreating PodInitializing CrashLoopBackOff ErrImagePull ImagePullBackOff ErrImageNeverPull InvalidImageName " +
 		"CreateContainerConfigError CreateContainerError RunContainerError PostStartHookError - " +

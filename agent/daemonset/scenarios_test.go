@@ -334,6 +334,19 @@ var scenarios = []scenario{
 		without: noKeptLost, hosts: 3, budget: 1, zones: "022", groups: "101", starts: "a",
 		script: "write a 1; " + relabeledB + "next a; fail a b; fail c b; exclude a b; hear c a; hear a c; start a",
 	}, {
+		why:     "b of the second wave waits for its first pod, and leaves the budget to the canary",
+		without: noAbsent, hosts: 2, budget: 1, zones: "01", starts: "a",
+		script: "newcomer b; write a 2; " + firstWave + "start a",
+	}, {
+		why:     "only b is left, which waits for its first pod: its wave begins",
+		without: noFirstPod, hosts: 3, budget: 1, zones: "012", starts: "a b",
+		script: "newcomer b; newcomer c; write a 1; " + allOfThree + "next a; " + allOfThree + "start a; finish a; soak a; " + allOfThree + "next a; " +
+			allOfThree + "next a; " + allOfThree + "create b",
+	}, {
+		why:     "b begins when a is done. Then a restores its previous pod, and takes its turn again before it knows of b's turn",
+		without: noRedo, hosts: 2, budget: 1, zones: "00", starts: "a b",
+		script: firstWave + "start a; finish a; hear b a; start b; restore a; resume a; start a",
+	}, {
 		why:   "the way back is written on two hosts at once, and is one version",
 		hosts: 2, budget: 1, starts: "a a",
 		script: updateA + "write a 0; write b 0; hear a b; hear b a; start a",
@@ -433,6 +446,19 @@ var scenarioCommands = map[string]func(r *scenarioRun, i, j int){
 	"turn":    func(r *scenarioRun, i, _ int) { r.hosts[i].turned = true; r.say(i) },
 	"fail":    func(r *scenarioRun, i, j int) { r.hosts[i].failed[j] = true; r.say(i) },
 	"heal":    func(r *scenarioRun, i, j int) { r.hosts[i].failed[j] = false; r.say(i) },
+	"restore": func(r *scenarioRun, i, _ int) { r.restore(i) },
+	"resume":  func(r *scenarioRun, i, _ int) { r.resume(i) },
+	"newcomer": func(r *scenarioRun, i, _ int) {
+		h := r.hosts[i]
+		h.newlyPlaced, h.runs, h.available = true, noPod, false
+		r.say(i)
+	},
+	"create": func(r *scenarioRun, i, _ int) {
+		if !r.awaitsPod(i) {
+			r.finish(i, r.current(r.hosts[i].common))
+			r.started = append(r.started, simNames[i])
+		}
+	},
 	"restart": func(r *scenarioRun, i, _ int) {
 		if disk, kept := r.onDisk[i]; kept {
 			r.hosts[i].disk = disk

@@ -223,10 +223,10 @@ func (s *simulation) hear(i int) {
 func (s *simulation) proceed(i int) {
 	h := s.hosts[i]
 	switch current := s.current(h.common); {
-	case !s.up(i):
+	case !s.up(i), s.resume(i):
 	case len(h.ruling.Returned) > 0:
 		s.lift(i, s.turn(i).liftable(h.ruling.Returned))
-	case h.updating || !h.available && s.places(i):
+	case h.updating || !h.available && s.places(i) && !s.awaitsPod(i):
 		s.finish(i, s.recreated(i, current))
 	case s.mayAct(i):
 		s.act(i, h.ruling)

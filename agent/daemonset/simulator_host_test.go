@@ -7,6 +7,7 @@ import "slices"
 // say makes the host's own word, if it has changed, and rules on how it stands.
 func (s *simulation) say(i int) {
 	h := s.hosts[i]
+	s.removeIfDue(i)
 	s.keep(i)
 	s.record(i)
 	h.ruling = s.ask(i)
@@ -48,12 +49,13 @@ func (s *simulation) word(i int) Peer {
 		Done: h.available && !updating && h.runs == s.current(h.common), SteppedAside: h.ruling.Abstain,
 		Kept: s.isKept(i), FailedLate: h.failedLate && !h.available && h.runs == s.current(h.common) && s.places(i),
 	}
+	word.absent, word.Updating = s.awaitsPod(i), word.Updating || h.restoring
 	if s.without == noUpdating && !word.Placed {
 		word.Updating = false
 	}
 	if stage := s.view(h.common).common.Stage; stage.Waves > 0 {
 		word.Soaking = h.soaked != h.runs+1 && !stage.isLast() && (!word.Done || s.turn(i).needsSoak())
-		if h.available && !word.Done && s.isEarly(i) {
+		if (h.available && !word.Done || word.absent) && s.isEarly(i) {
 			word.Wave = s.turnOf(i, stage)
 		}
 	}
@@ -110,7 +112,7 @@ func (s *simulation) isSettled(i int) bool {
 	h := s.hosts[i]
 	current := s.current(h.common)
 	old := h.runs != noPod && h.runs != current
-	return !old && !h.updating && !h.stuck && !h.aside && h.common.exclusions == [maxSimHosts]uint16{} &&
+	return !old && !s.awaitsPod(i) && !h.updating && !h.stuck && !h.aside && h.common.exclusions == [maxSimHosts]uint16{} &&
 		(s.versions[h.common.version].waves == 0 || !slices.ContainsFunc(h.words[:], func(w simWord) bool { return w.class(current) == ClassPending }))
 }
 
@@ -237,6 +239,7 @@ func (s *simulation) act(i int, r Ruling) {
 func (s *simulation) finish(i, revision int) {
 	h := s.hosts[i]
 	s.finished += int(oneIf(h.updating))
+	s.noteFirstPod(i)
 	h.runs, h.updating, h.second, h.forgot, h.stuck, h.available, h.memory.Updating = revision, false, false, false, false, true, false
 	h.soaked, h.pod, h.kept, h.failedLate = 0, s.podOf(revision, h.group), false, false
 

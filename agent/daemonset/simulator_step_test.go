@@ -32,6 +32,9 @@ func newSimulation(seed uint64, without mutant, tracing bool) *simulation {
 	if seed%2 == 0 && without == intact || slices.Contains(overrideMutants, without) {
 		s.addOverrides()
 	}
+	if seed%9 == 0 && without == intact || slices.Contains(protectionMutants, without) {
+		s.protect()
+	}
 	s.introduce()
 	for i, h := range s.hosts {
 		if h.exists {
@@ -200,7 +203,10 @@ func (s *simulation) progress(i int) {
 	for k := range s.hosts {
 		j := (i + k) % len(s.hosts)
 		h := s.hosts[j]
-		if !s.up(j) || h.available && !h.updating || !h.updating && !s.places(j) || s.chance(3) {
+		if s.resume(j) {
+			return
+		}
+		if !s.up(j) || h.available && !h.updating || !h.updating && !s.places(j) || s.awaitsPod(j) || s.chance(3) {
 			continue
 		}
 		revision := s.current(h.common)

@@ -73,6 +73,10 @@ const (
 	noCanary   mutant = "a relabeled host can try the revision for its wave"
 	noKeptGate mutant = "a wave whose hosts are relabeled counts as empty"
 	noKeptLost mutant = "a relabeled host that is lost is waited for"
+
+	noAbsent   mutant = "a host that waits for its first pod counts against the budget"
+	noFirstPod mutant = "a host that waits for its first pod is not left to update"
+	noRedo     mutant = "a canary that has restored its pod starts again under the view in which it was done"
 )
 
 var mutants = []mutant{
@@ -80,16 +84,20 @@ var mutants = []mutant{
 	noLate, noWitness, noAhead, noConfirm, noTag, noAbstain, noRemember, noDeadShare, noPatience,
 	noKeep, noRunning, noOnce,
 	noGate, noWait, noStage, noSoak, noShut, noTrial, noHold, noBound, noLost, noLeft, noSkip, noHome, noInherit, noMajority, noCanary, noKeptGate, noKeptLost,
+	noAbsent, noFirstPod, noRedo,
 }
 
 // waveMutants are those of updates in waves.
 var waveMutants = mutants[slices.Index(mutants, noGate):]
 
 // stallMutants are safe, but stall an update.
-var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noPatience, noLost, noKeptLost}
+var stallMutants = []mutant{noTag, noAbstain, noRemember, noDeadShare, noPatience, noLost, noKeptLost, noAbsent, noFirstPod}
 
 // overrideMutants are those of DaemonSets with overrides.
 var overrideMutants = []mutant{noKeep, noRunning, noOnce, noCanary, noKeptGate, noKeptLost}
+
+// protectionMutants are those of protected DaemonSets.
+var protectionMutants = []mutant{noAbsent, noFirstPod, noRedo}
 
 const maxSimHosts = 8
 
@@ -159,6 +167,7 @@ const noPod = -1
 type simHost struct {
 	simState // common is on disk, words are in memory
 	simOverride
+	simProtection
 	closed bool // the maintenance window, by its clock
 	// On disk.
 	disk     simCommon // what noPersist falls back to
@@ -348,7 +357,7 @@ func (s *simulation) turn(i int) Turn {
 	for j := range s.hosts {
 		p := h.words[j].peer
 		p.Failed = h.regardsAsFailed(j)
-		p.Old = p.Told && h.words[j].runs != s.current(h.common) && h.words[j].runs != noPod
+		p.Old = p.Told && h.words[j].runs != s.current(h.common) && h.words[j].runs != noPod || p.absent && s.without != noFirstPod
 		p.FailedLate = p.FailedLate && !p.Old
 		if p.Reaped = h.common.isOut(j) && s.reaped[j]; p.Reaped {
 			p.Old, p.Failed = false, true
@@ -404,6 +413,8 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		p.Stuck = false
 	case noLate:
 		p.FailedLate = p.FailedLate && p.View == view.digest
+	case noAbsent:
+		p.absent = false
 	case noLost:
 		p.Wave = 0
 	case noKeptLost:
@@ -422,7 +433,7 @@ func (s *simulation) ask(i int) Ruling {
 	aside := h.aside || s.isEarly(i) && s.without != noGate
 	old := h.runs != s.current(h.common) && h.runs != noPod
 	own := SelfState{Placed: s.places(i), Aside: aside, Old: old, Wants: h.available && old && (!h.updating || h.forgot) && !s.isUndecided(i), Stuck: h.stuck}
-	own.Wants = own.Wants && !h.closed
+	own.Wants, own.Old = own.Wants && !h.closed && !h.restoring, old || s.awaitsPod(i)
 	own.Unsure = s.without != noDoubt && h.found == StartupState{t.View.Version(), t.View.Roster[t.Self].Number}
 	own.LostDisk = h.lostDisk && h.outbid
 	memory, said := h.memory, s.mutateAcks(t, h.said)

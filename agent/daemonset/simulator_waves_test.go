@@ -12,7 +12,7 @@ import (
 const simZones = 3
 
 // simWaves has the wave of each zone. The last one is that of all others.
-var simWaves = [...][simZones]uint{{}, {1, 2, 3}, {3, 2, 1}, {1, 2, 2}, {1, 1, 3}}
+var simWaves = [...][simZones + 1]uint{{}, {1, 2, 3, 3}, {3, 2, 1, 3}, {1, 2, 2, 3}, {1, 1, 3, 3}}
 
 const simLastWave = 3
 
@@ -73,7 +73,7 @@ func (s *simulation) turnOf(i int, stage Stage) uint {
 func (s *simulation) isEarly(i int) bool {
 	h := s.hosts[i]
 	through := h.available && h.runs == s.current(h.common) && h.soaked == h.runs+1
-	return s.places(i) && (!h.updating || h.forgot) && !through && !s.view(h.common).common.Stage.isOpen(s.waveOf(i))
+	return s.places(i) && (!h.updating || h.forgot) && !h.restoring && !through && !s.view(h.common).common.Stage.isOpen(s.waveOf(i))
 }
 
 // part returns what arrives of a state: hosts hear statuses, objects and the roster by different ways.
@@ -124,7 +124,7 @@ func (s *simulation) advance(i int) bool {
 		return false
 	}
 	t, self, v := s.turn(i), h.words[i].peer, s.versions[h.common.version]
-	self.Old = h.runs != noPod && h.runs != s.current(h.common)
+	self.Old = h.runs != noPod && h.runs != s.current(h.common) || self.absent && s.without != noFirstPod
 	self.Home = s.waveOf(i)
 	for name, p := range t.Peers {
 		switch s.without {

@@ -42,6 +42,8 @@ type View struct {
 	RolledBackFrom string
 	// Window is the state of the maintenance window by this host's clock. The caller plans again when it changes.
 	Window window.State
+	// Contact is when this host last had direct contact with a host outside the first wave. Only a protected canary needs it.
+	Contact time.Time
 	// Others are the other hosts, by name. Peers is an optional cache of PeerStatus.Peer for each of them.
 	Others map[string]PeerStatus
 	Peers  map[string]Peer

@@ -63,10 +63,13 @@ func (m *Manager) chooseCanaries(ds *appsv1.DaemonSet, previous []string, u *upd
 	return names
 }
 
+// cachedNode returns a Node as its host sees it, without the taint of an unreachable host; nil if it is unknown.
 func (m *Manager) cachedNode(name string) *corev1.Node {
-	object, _ := m.Cache.Get(nodes.Resource, "", name)
-	node, _ := object.(*corev1.Node)
-	return node
+	object, known := m.Cache.Get(nodes.Resource, "", name)
+	if !known {
+		return nil
+	}
+	return nodes.ForPlacement(object.(*corev1.Node))
 }
 
 // rankHosts returns all hosts, the best canary first. d is nil for a new DaemonSet. A canary of an unfinished update stays, even with a

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/restored"
 	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/protect"
 )
 
 const bumpInterval = time.Second
@@ -37,7 +38,20 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
 	v.Generation, v.Revision = d.Object.Generation, specs.CurrentRevision(d.Revisions)
 	v.Config, v.Common, v.Digest, v.Window = d.RestartConfig(), d.Common, d.Digest, d.Window(m.Now())
+	if protect.IsOn(d.Object.Annotations) && m.progress.WaveOf(d, m.Node.Name) == 1 {
+		v.Contact = m.lastContactOutsideWave(d)
+	}
 	return v
+}
+
+// lastContactOutsideWave returns daemonset.View.Contact.
+func (m *Manager) lastContactOutsideWave(d *specs.Entry) (last time.Time) {
+	for _, member := range m.Fleet.Members().Members {
+		if member.Listed && member.Heard.After(last) && m.progress.WaveOf(d, member.Node) != 1 {
+			last = member.Heard
+		}
+	}
+	return last
 }
 
 // BumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
@@ -78,7 +92,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
 	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, statuses)
 	if back == nil {
-		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", from, whyNot); d.NoRollback != text {
+		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", specs.CurrentRevision(d.Revisions), whyNot); d.NoRollback != text {
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
 			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)

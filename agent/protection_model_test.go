@@ -1,0 +1,108 @@
+package agent
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/simtest"
+)
+
+// TestProtectionModel tests that no write to a protected DaemonSet, or to what its pods read, changes a pod outside the canaries before
+// they have passed. See docs/design/testing.md. This file draws a sequence, and protection_run_test.go runs it.
+func TestProtectionModel(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	seeds, _ := modelSeeds(t, func() (seeds []uint64) {
+		for seed := range uint64(24) {
+			seeds = append(seeds, seed+1)
+		}
+		return append(seeds, pinnedProtections...)
+	})
+	simtest.ParallelHosts(t)
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestProtectionModel -v", seed)
+			withNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *testFleet) { runProtection(f, drawProtectionSequence(seed)) })
+		})
+	}
+}
+
+// pinnedProtections have rarer situations.
+var pinnedProtections = []uint64{}
+
+// These values add to those of TestChangeModel and TestTrialModel.
+const (
+	editPlacement  axisValue = "placement"
+	editSecretName axisValue = "renamed Secret"
+
+	// What a version does on every host.
+	flawCrash     axisValue = "crashes"
+	flawBlackHole axisValue = "disconnects its host"
+
+	amidCutLink axisValue = "the link of a canary is cut"
+	amidJoin    axisValue = "a host joins"
+)
+
+const (
+	protectedSoak     = 40 * time.Second
+	protectedDeadline = time.Minute
+)
+
+// protectedVersion is the user's file. The template selects the hosts whose label group is a letter of groups.
+type protectedVersion struct {
+	protectedPod
+	secretName, groups string
+}
+
+// protectedPod is the part of a version that a container sees.
+type protectedPod struct{ image, config, secret string }
+
+func (v protectedVersion) places(group string) bool { return strings.Contains(v.groups, group) }
+
+type protectedChange struct {
+	edit, flaw, event, then axisValue
+	groups                  string // for editPlacement
+	eventAt                 time.Duration
+	pick                    int // selects a host or an earlier version
+}
+
+type protectionSequence struct {
+	groups   []string // by host
+	twoDoors bool
+	writer   axisValue
+	first    protectedChange // the installation
+	changes  []protectedChange
+}
+
+func drawProtectionSequence(seed uint64) protectionSequence {
+	r := rand.New(rand.NewPCG(seed, 2))
+	q := protectionSequence{
+		groups:   slices.Clone(drawFrom(r, []string{"a", "b", "c"}, []string{"a", "a", "b"}, []string{"a", "a", "b", "c"}, []string{"a", "a", "a", "b", "c"})),
+		twoDoors: oneIn(r, 3), writer: drawFrom(r, viaClientSide, viaServerSide),
+	}
+	r.Shuffle(len(q.groups), func(i, j int) { q.groups[i], q.groups[j] = q.groups[j], q.groups[i] })
+	draw := func(edit axisValue) protectedChange {
+		c := protectedChange{
+			edit: edit, flaw: drawFrom(r, "", "", "", flawCrash, flawCrash, flawBlackHole), groups: drawFrom(r, "a", "b", "ab", "bc", "abc", "abc", "typo"),
+			event:   drawFrom(r, "", "", amidAgentRestart, amidReboot, amidCutLink, amidJoin),
+			eventAt: drawTime(r, settleTime, protectedSoak/2), pick: r.IntN(60), then: drawFrom(r, thenNothing, thenUndo, thenRevert, thenRetry),
+		}
+		c.groups = strings.ReplaceAll(c.groups, "typo", "x")
+		if c.flaw != "" && c.event == amidCutLink { // nobody could tell the two causes apart
+			c.event = ""
+		}
+		return c
+	}
+	q.first = draw(editImage)
+	q.first.groups = drawFrom(r, "a", "ab", "abc", "abc")
+	for range 2 + r.IntN(2) {
+		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
+	}
+	return q
+}

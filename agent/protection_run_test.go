@@ -1,0 +1,401 @@
+package agent
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing/synctest"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/runtime"
+)
+
+// protectionRun executes a sequence. Its oracle reads the containers and what clients show.
+type protectionRun struct {
+	*modelFleet
+	protectionSequence
+	machines []*protectedHost
+	good     []protectedVersion // those that have completed, in that order
+	goodName string             // the ControllerRevision of the last one
+	flaws    map[protectedPod]axisValue
+	attempt  *protectedAttempt // nil while any pod may change
+	serial   int
+	cutLink  *protectedHost
+	isolated []string
+}
+
+type protectedHost struct {
+	*fleetHost
+	name, group string
+	started     sync.Map // *modelProcess by container ID
+
+	id    string // of the running container; "" if there is none
+	sees  protectedPod
+	since time.Time
+}
+
+// protectedAttempt is an update whose canaries have not passed.
+type protectedAttempt struct {
+	version  protectedVersion
+	began    time.Time
+	canaries map[string]bool
+	ids      map[string]string // by host: the container that must stay; none for a host that has rebooted or joined
+}
+
+func runProtection(f *testFleet, q protectionSequence) {
+	m := &protectionRun{modelFleet: newModelFleet(f), protectionSequence: q, flaws: map[protectedPod]axisValue{}}
+	m.logf("%+v", q)
+	defer m.reconnect()
+	for _, group := range q.groups {
+		m.addHost(group)
+	}
+	m.await(time.Minute, "the hosts are connected", m.allReady)
+	m.hosts[0].apply(defaultsOf(fmt.Sprintf(`%s, wave-soak: %s, progress-deadline: "%.0f"`, protectOn, protectedSoak, protectedDeadline.Seconds())))
+	m.install()
+	for _, c := range q.changes {
+		m.change(c)
+	}
+}
+
+// reconnect lets the connections end that a partition has left open.
+func (m *protectionRun) reconnect() {
+	if len(m.isolated) > 0 {
+		m.net.Heal()
+		time.Sleep(time.Minute)
+	}
+}
+
+func (m *protectionRun) addHost(group string) {
+	i := len(m.machines)
+	h := &protectedHost{name: modelHostName(i), group: group}
+	h.fleetHost = m.prepare(h.name, i == 0 || i == 1 && m.twoDoors)
+	m.t.Cleanup(func() { m.must(pod.RemoveTree(h.dir)) })
+	h.cfg.Node.Labels["group"], h.cfg.Cluster.Profile = group, "wan"
+	h.fake.SetOnStart(func(c runtime.ContainerConfig) { h.started.Store(c.ID, startProcess(c)) })
+	m.hosts, m.machines = append(m.hosts, h.fleetHost), append(m.machines, h)
+	m.startAgent(h)
+}
+
+func (m *protectionRun) startAgent(h *protectedHost) {
+	h.boot()
+	if h == m.machines[0] {
+		m.connect(h.backend())
+	}
+}
+
+// tick lets a second pass. Then the daemons act, and the invariant is checked.
+func (m *protectionRun) tick() {
+	time.Sleep(time.Second)
+	synctest.Wait()
+	var isolated []string
+	for _, h := range m.machines {
+		m.observe(h)
+		if h == m.cutLink || h.id != "" && m.flaws[h.sees] == flawBlackHole {
+			isolated = append(isolated, h.name)
+		}
+	}
+	m.checkProtected()
+	if !slices.Equal(isolated, m.isolated) {
+		m.logf("isolated: %v", isolated)
+		m.isolated = isolated
+		m.net.Heal()
+		for _, name := range isolated {
+			m.isolate(name)
+		}
+	}
+	for _, h := range m.machines {
+		if h.id != "" && m.flaws[h.sees] == flawCrash {
+			h.fake.Exit(h.id, 78)
+		}
+	}
+}
+
+func (m *protectionRun) observe(h *protectedHost) {
+	id, sees := "", protectedPod{}
+	if running := h.running(); len(running) > 0 {
+		found, _ := h.started.Load(running[0].ID)
+		p := found.(*modelProcess)
+		p.readFiles()
+		id = running[0].ID
+		sees = protectedPod{p.view.image, strings.TrimPrefix(p.view.configFiles, "value="), strings.TrimPrefix(p.view.secretFiles, "value=")}
+	}
+	if id != h.id || sees != h.sees {
+		m.logf("%s runs %v", h.name, sees)
+		h.id, h.sees, h.since = id, sees, time.Now()
+	}
+}
+
+// checkProtected is the invariant. A host that has rebooted or joined may start a container, but only of the last good version.
+func (m *protectionRun) checkProtected() {
+	a := m.attempt
+	if a == nil {
+		return
+	}
+	if m.hosts[0].end != nil && len(a.canaries) == 0 {
+		for _, h := range m.hosts[0].why().Hosts {
+			if h.Wave == 1 {
+				a.canaries[h.Host] = true
+			}
+		}
+	}
+	passed := len(a.canaries) > 0 && time.Since(a.began) >= protectedSoak
+	for _, h := range m.machines {
+		passed = passed && (!a.canaries[h.name] || h.sees == a.version.protectedPod && time.Since(h.since) >= protectedSoak-2*time.Second)
+	}
+	if passed && m.flaws[a.version.protectedPod] == "" && !m.removesMost(a.version) {
+		m.logf("the canaries %v have passed", a.canaries)
+		m.attempt = nil
+		return
+	}
+	if len(a.canaries) > 2 {
+		m.failf("Protected: the canaries are %v", a.canaries)
+	}
+	for _, h := range m.machines {
+		id, mustStay := a.ids[h.name]
+		isGood := len(m.good) > 0 && h.sees == m.lastGood().protectedPod && m.lastGood().places(h.group)
+		if !a.canaries[h.name] && (mustStay && id != h.id || h.id != "" && !isGood) {
+			m.failf("Protected: the pod of %s has changed before the canaries %v have passed", h.name, a.canaries)
+		}
+	}
+}
+
+func (m *protectionRun) lastGood() protectedVersion { return m.good[len(m.good)-1] }
+
+// removesMost reports whether a version removes more than half of the pods of the hosts that the fleet had when it was written.
+func (m *protectionRun) removesMost(v protectedVersion) bool {
+	placed, removed := 0, 0
+	for _, group := range m.groups {
+		if len(m.good) > 0 && m.lastGood().places(group) {
+			placed++
+			if !v.places(group) {
+				removed++
+			}
+		}
+	}
+	return 2*removed > placed
+}
+
+func (m *protectionRun) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		m.tick()
+	}
+}
+
+func (m *protectionRun) await(limit time.Duration, what string, ok func() bool) {
+	m.t.Helper()
+	for end := time.Now().Add(limit); !ok(); m.tick() {
+		if time.Now().After(end) {
+			m.failf("%s: not within %s", what, limit)
+		}
+	}
+}
+
+// apply writes a version in Helm's order, which deletes a renamed Secret last. It returns the error of the DaemonSet's write.
+func (m *protectionRun) apply(v protectedVersion) error {
+	m.logf("apply %v", v)
+	m.must(m.applyObject(m.writer, "Secret/"+v.secretName, jsonMap{}, jsonMap{"apiVersion": "v1", "stringData": jsonMap{"value": v.secret}}))
+	m.must(m.applyObject(m.writer, "ConfigMap/conf", jsonMap{}, jsonMap{"apiVersion": "v1", "data": jsonMap{"value": v.config}}))
+	labels, selector := jsonMap{"app": "web"}, jsonMap{"key": "group", "operator": "In", "values": strings.Split(v.groups, "")}
+	spec := jsonMap{
+		"affinity": jsonMap{"nodeAffinity": jsonMap{"requiredDuringSchedulingIgnoredDuringExecution": jsonMap{
+			"nodeSelectorTerms": []jsonMap{{"matchExpressions": []jsonMap{selector}}},
+		}}},
+		"containers": []jsonMap{{
+			"name": "web", "image": v.image, "volumeMounts": []jsonMap{{"name": "conf", "mountPath": "/conf"}, {"name": "secret", "mountPath": "/secret"}},
+		}},
+		"volumes": []jsonMap{{"name": "conf", "configMap": jsonMap{"name": "conf"}}, {"name": "secret", "secret": jsonMap{"secretName": v.secretName}}},
+	}
+	err := m.applyObject(m.writer, "DaemonSet/web", jsonMap{}, jsonMap{"apiVersion": "apps/v1", "spec": jsonMap{
+		"selector": jsonMap{"matchLabels": labels}, "template": jsonMap{"metadata": jsonMap{"labels": labels}, "spec": spec},
+	}})
+	for _, s := range m.hosts[0].loop.Cache.List(corev1.Resource("secrets"), "default", nil, nil) {
+		if err == nil && s.GetName() != v.secretName {
+			m.send(m.writer, http.MethodDelete, path.Join("Secret", s.GetName()), "", nil)
+		}
+	}
+	return err
+}
+
+func (m *protectionRun) daemonSet() *appsv1.DaemonSet {
+	return m.stored("DaemonSet/web").(*appsv1.DaemonSet)
+}
+
+// allRun reports whether exactly the selected hosts run a version.
+func (m *protectionRun) allRun(v protectedVersion) bool {
+	return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool {
+		return v.places(h.group) && h.sees != v.protectedPod || !v.places(h.group) && h.id != ""
+	})
+}
+
+func (m *protectionRun) awaitCompletion(limit time.Duration, v protectedVersion) {
+	m.await(limit, fmt.Sprintf("Ends: %v completes", v), func() bool {
+		return m.allRun(v) && m.hosts[0].rolledOut() && m.hosts[0].fleetStatus().OK && m.allReady() && m.statusesArrived()
+	})
+	m.attempt, m.good, m.goodName = nil, append(m.good, v), m.newestRevision()
+	m.groups = nil
+	for _, h := range m.machines {
+		m.groups = append(m.groups, h.group)
+	}
+	m.pass(20 * time.Second)
+}
+
+// begin writes a version that must go through the canaries.
+func (m *protectionRun) begin(v protectedVersion, c protectedChange) {
+	m.attempt = &protectedAttempt{version: v, began: time.Now(), canaries: map[string]bool{}, ids: map[string]string{}}
+	for _, h := range m.machines {
+		m.attempt.ids[h.name] = h.id
+	}
+	m.must(m.apply(v))
+	if c.event != "" {
+		m.pass(c.eventAt)
+		m.disturb(c)
+	}
+}
+
+func (m *protectionRun) disturb(c protectedChange) {
+	h, canaries := m.machines[c.pick%len(m.machines)], slices.Sorted(maps.Keys(m.attempt.canaries))
+	m.logf("event: %s, %s", c.event, h.name)
+	switch c.event {
+	case amidAgentRestart, amidReboot:
+		h.kill()
+		if c.event == amidReboot {
+			h.fake.Reboot()
+			delete(m.attempt.ids, h.name)
+		}
+		m.pass(3 * time.Second)
+		m.startAgent(h)
+	case amidJoin:
+		if len(m.isolated) == 0 {
+			m.addHost(h.group)
+		}
+	case amidCutLink:
+		if i := slices.IndexFunc(m.machines, func(h *protectedHost) bool { return slices.Contains(canaries, h.name) }); i >= 0 {
+			m.cutLink = m.machines[i]
+			m.pass(protectedDeadline + 5*time.Minute)
+			m.cutLink = nil
+			m.pass(time.Second)
+		}
+	}
+}
+
+func (m *protectionRun) awaitFailure() {
+	m.await(10*time.Minute, "Ends: apply --wait fails", func() bool { return report.RolloutError(m.daemonSet()) != nil })
+}
+
+func (m *protectionRun) install() {
+	v := protectedVersion{protectedPod{"web:first", "0", "0"}, "secret", m.first.groups}
+	if m.first.flaw != "" {
+		m.flaws[v.protectedPod] = m.first.flaw
+		m.begin(v, m.first)
+		m.awaitFailure()
+		m.pass(2 * protectedSoak)
+		m.await(5*time.Minute, "the hosts are connected again", func() bool { return len(m.isolated) == 0 && m.allReady() })
+		m.first.event = ""
+	}
+	v.image = "web:0"
+	m.begin(v, m.first)
+	m.awaitCompletion(10*time.Minute, v)
+}
+
+// next returns the version after a change.
+func (m *protectionRun) next(c protectedChange) protectedVersion {
+	m.serial++
+	v, name := m.lastGood(), fmt.Sprint(m.serial)
+	switch c.edit {
+	case editConfigMap:
+		v.config = name
+	case editSecret:
+		v.secret = name
+	case editSecretName:
+		v.secret, v.secretName = name, "secret-"+name
+	case editPlacement:
+		v.groups = c.groups
+	case editEarlier:
+		v = m.good[c.pick%len(m.good)]
+	}
+	if v == m.lastGood() || v.protectedPod == m.lastGood().protectedPod && c.flaw != "" {
+		v.image = "web:" + name
+	}
+	return v
+}
+
+func (m *protectionRun) change(c protectedChange) {
+	m.logf("change %+v", c)
+	good, v := m.lastGood(), m.next(c)
+	hasCanary := slices.ContainsFunc(m.groups, v.places)
+	if !hasCanary {
+		c.flaw = ""
+	}
+	if !hasCanary && !m.removesMost(v) { // no pod is left to protect
+		m.must(m.apply(v))
+		m.awaitCompletion(time.Minute, v)
+		return
+	}
+	m.flaws[v.protectedPod] = c.flaw
+	m.begin(v, c)
+	switch {
+	case c.flaw != "":
+		m.awaitRollback(v, c)
+	case m.removesMost(v):
+		m.awaitFailure()
+		m.pass(3 * protectedSoak)
+		m.await(time.Minute, "Exact: all pods stay", func() bool {
+			return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return good.places(h.group) && h.id == "" })
+		})
+	default:
+		m.awaitCompletion(10*time.Minute, v)
+		return
+	}
+	switch {
+	case c.flaw == "" && c.then == thenNothing:
+		m.attempt = nil
+		_, err := m.hosts[0].promote(false)
+		m.must(err)
+		m.awaitCompletion(10*time.Minute, v)
+	case c.flaw == "" && c.then == thenUndo && v.protectedPod == good.protectedPod && v.secretName == good.secretName:
+		m.undo(m.goodName)
+		m.awaitCompletion(protectedSoak, good)
+	default:
+		m.must(m.apply(good))
+		m.awaitCompletion(protectedSoak, good)
+	}
+	delete(m.flaws, v.protectedPod)
+}
+
+// awaitRollback follows a flawed version until the canaries have their previous pods, and checks that it cannot be repeated by accident.
+func (m *protectionRun) awaitRollback(v protectedVersion, c protectedChange) {
+	restored := func() bool {
+		return report.ConditionOf(m.daemonSet(), "Progressing").Reason == "RolledBack" && m.allRun(m.lastGood()) && m.allReady() && m.statusesArrived()
+	}
+	m.await(10*time.Minute, "Exact: the update is rolled back", restored)
+	want := map[axisValue]string{flawCrash: "Exited", flawBlackHole: "CutOff"}[c.flaw]
+	m.await(time.Minute, "Explained: the cause is "+want, func() bool {
+		f := m.hosts[0].why().Failure
+		return f != nil && f.Reason == want
+	})
+	if c.then != thenRetry {
+		return
+	}
+	m.pass(protectedSoak)
+	for _, h := range m.machines {
+		m.attempt.ids[h.name] = h.id
+	}
+	m.attempt.canaries = map[string]bool{"none": true}
+	if err := m.apply(v); err == nil || !strings.Contains(err.Error(), "update-failed-") {
+		m.failf("Protected: the failed change is not refused with the way to retry it: %v", err)
+	}
+	m.pass(protectedSoak)
+	m.patchMetadata("DaemonSet/web", jsonMap{"annotations": jsonMap{"picket.io/update-failed": nil}})
+	m.begin(v, protectedChange{})
+	m.pass(settleTime)
+	m.await(10*time.Minute, "Exact: the retry is rolled back", restored)
+}
