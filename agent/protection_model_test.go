@@ -34,7 +34,10 @@ func TestProtectionModel(t *testing.T) {
 }
 
 // pinnedProtections have rarer situations.
-var pinnedProtections = []uint64{}
+var pinnedProtections = []uint64{
+	29,     // a canary that has begun is not replaced when it is unreachable
+	31, 76, // only the canary has a pod, and it disconnects its host, or a host joins
+}
 
 // These values add to those of TestChangeModel and TestTrialModel.
 const (

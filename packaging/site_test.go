@@ -49,7 +49,7 @@ func newSite(t *testing.T, f family) site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, image := range map[string]runtimetest.Image{"busybox:1.35": {}, "balabit/syslog-ng:3.38.1": shipper} {
+	for name, image := range map[string]runtimetest.Image{"busybox:1.35": {}, "busybox:latest": {}, "balabit/syslog-ng:3.38.1": shipper} {
 		built, err := image.Build()
 		if err == nil {
 			err = mirror.Push(name, built)

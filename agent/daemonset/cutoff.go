@@ -16,8 +16,8 @@ const (
 	contactReturns = 2 * time.Minute
 	// maxCutoffs is the number of restorations that fail a revision, whenever the contact returns.
 	maxCutoffs = 2
-	// maxQuietTime is several probe intervals of the slowest gossip profile.
-	maxQuietTime = 30 * time.Second
+	// quietTime is how long after its last contact a canary begins to count: several probe intervals of the slowest gossip profile.
+	quietTime = 30 * time.Second
 )
 
 // cutoff is a canary's memory of its contact with the hosts outside its wave.
@@ -48,7 +48,7 @@ func (p *planner) followCutoff() {
 	if !isCanary || c.Failed {
 		return
 	}
-	hasOthers, hasContact := p.anyOutsideWave(func(*Status) bool { return true }), p.hasContact()
+	hasOthers, hasContact := p.hasHostsOutsideWave(), p.hasContact()
 	hasNewPod := slices.ContainsFunc(p.pods, func(pod Pod) bool { return p.isCurrent(pod) && !pod.Kept })
 	switch {
 	case p.isRestoring():
@@ -62,43 +62,38 @@ func (p *planner) followCutoff() {
 		if c.Since.IsZero() || c.Since.After(p.now) {
 			c.Since = p.now
 		}
-		if p.hasExpired(c.Since.Add(-p.quietTime())) {
+		if p.hasPassed(c.Since.Add(p.maxSilence() - quietTime)) {
 			p.beginRestoring()
 		}
 	}
 	if hasOthers {
-		p.wakeAt(p.now.Add(p.quietTime() / 2)) // a change of the contact causes no plan
+		p.wakeAt(p.now.Add(quietTime / 2)) // a change of the contact causes no plan
 	}
 }
 
-// isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended. If no other wave has a pod,
-// the update is over at once, so the host is a canary for as long as it watches its pod.
+// isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended.
 func (p *planner) isCanary() bool {
-	if !p.Placement.ShouldRun || p.ownWave() != 1 || !protect.IsOn(p.view.DaemonSet.Annotations) {
-		return false
-	}
-	stage, watches := p.view.Common.Stage, p.watchesCurrent() || !p.Memory.Cutoff.Since.IsZero()
-	return stage.Number == 1 || stage.isLast() && watches && !p.anyOutsideWave(func(s *Status) bool { return s.Placed })
+	return p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && protect.IsOn(p.view.DaemonSet.Annotations)
 }
 
-func (p *planner) anyOutsideWave(match func(*Status) bool) bool {
+func (p *planner) hasHostsOutsideWave() bool {
 	for _, w := range p.view.Others {
-		if w.Wave != 1 && !w.Reaped && match(&w.Status) {
+		if w.Wave != 1 && !w.Reaped {
 			return true
 		}
 	}
 	return false
 }
 
-// quietTime is how long after its last contact a canary begins to count.
-func (p *planner) quietTime() time.Duration {
-	return min(maxQuietTime, progressDeadline(p.view.DaemonSet)/2)
+// maxSilence is how long a canary keeps its new pod without contact.
+func (p *planner) maxSilence() time.Duration {
+	return max(progressDeadline(p.view.DaemonSet), 2*quietTime)
 }
 
 // hasContact does not rely on failed hosts: in a large fleet, an isolated host needs hours to find that all others have failed.
 func (p *planner) hasContact() bool {
 	last, since := p.view.Contact, p.Memory.Cutoff.Since
-	return p.now.Sub(last) < p.quietTime() || !since.IsZero() && last.After(since)
+	return p.now.Sub(last) < quietTime || !since.IsZero() && last.After(since)
 }
 
 func (p *planner) beginRestoring() {
@@ -139,7 +134,7 @@ func (p *planner) restorePrevious() {
 	for _, pod := range p.pods {
 		if p.isCurrent(pod) && !pod.Terminating {
 			p.deletePod(pod, ReasonUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
-				progressDeadline(p.view.DaemonSet), pod.Name))
+				p.maxSilence(), pod.Name))
 		}
 	}
 	switch {

@@ -53,11 +53,7 @@ func (p *planner) placedBy(revision string) *appsv1.DaemonSet {
 
 // earlierRevisionHere returns the revision that the other hosts keep, if it places this host; otherwise "".
 func (p *planner) earlierRevisionHere() string {
-	good := p.goodRevision()
-	if r := revisionmeta.UndoTarget(p.view.DaemonSet, p.view.History); good == p.view.Revision && r != nil {
-		good = RevisionHash(r) // the current revision has reached all hosts, but is still watched
-	}
-	for _, revision := range []string{p.mostCommonRevision(0), good} {
+	for _, revision := range []string{p.mostCommonRevision(0), p.goodRevision()} {
 		if revision != p.view.Revision && p.placedBy(revision) != nil {
 			return revision
 		}

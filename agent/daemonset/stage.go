@@ -179,9 +179,10 @@ func (t Turn) othersFinished() bool {
 }
 
 // needsSoak reports whether another host may wait for the soak time of this host's pod. Before the first wave that requires a host with an
-// older revision: a DaemonSet that is new, or is not being updated, stays in that stage.
+// older revision: a DaemonSet that is new, or is not being updated, stays in that stage. The canaries of a protected update soak even
+// if no other host has a pod, because a host may join.
 func (t Turn) needsSoak() bool {
-	return (t.View.Stage.Number > 0 || t.hasOldPods(SelfState{})) && !t.othersFinished()
+	return t.protected && t.View.Stage.Number == 1 || (t.View.Stage.Number > 0 || t.hasOldPods(SelfState{})) && !t.othersFinished()
 }
 
 // isIsolated reports whether the fleet has other hosts, and none of them is reachable.

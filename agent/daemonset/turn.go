@@ -163,7 +163,8 @@ type Turn struct {
 	// AcksJoins is set if failed hosts are never excluded. Clause 7 then reads a status that a host sent long before the update.
 	AcksJoins bool
 
-	fewFail bool // the first wave has ended, and too few pods are failing to halt the update
+	protected bool // see package protect
+	fewFail   bool // the first wave has ended, and too few pods are failing to halt the update
 }
 
 // Ruling is the result of the rule.

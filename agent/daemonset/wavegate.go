@@ -292,7 +292,8 @@ func (p *planner) advanceStage() {
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.rule.fewFail = s.Number > 1 && !p.isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
-	if p.Stage == 2*s.Waves-1 && p.placementAwaitsWindow() {
+	isCutOff := !p.Memory.Cutoff.Since.IsZero() // a door must not end its own trial then
+	if isCutOff || p.Stage == 2*s.Waves-1 && p.placementAwaitsWindow() {
 		p.Stage = 0
 	}
 	p.Untried = p.rule.isStuck(self, p.view.Waves)

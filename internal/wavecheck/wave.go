@@ -182,6 +182,10 @@ func (w Wave) judgePod(now time.Time, p Pod, a Answer, old oldPods) Result {
 	if doubt := doubt(a, old); doubt != "" {
 		r.Outcome, r.Value, r.Message = Unknown, "", doubt
 	}
+	mayBeEarly := w.MaxSilence > 0 && len(w.Old) == 0 && now.Before(p.Started.Add(FirstScrape)) // as with a new protected DaemonSet
+	if mayBeEarly && r.Outcome == Passed && !a.Fresh {
+		r.Outcome, r.Value, r.Message = Unknown, "", "the pod has no samples yet, and no old pod shows whether it should have some"
+	}
 	if r.Error || a.hasOnlyOldSamples() {
 		return r
 	}

@@ -150,3 +150,33 @@ func TestOnlyOwnSamplesCount(t *testing.T) {
 		}
 	}
 }
+
+func TestASilentCanaryFailsOnlyWhilePrometheusScrapesOthers(t *testing.T) {
+	for name, c := range map[string]struct {
+		maxSilence           time.Duration
+		scrapedFrom, failsAt time.Duration // the first sample of the old pod; 0 is never
+	}{
+		"protected":                {5 * time.Minute, time.Second, 15 * time.Minute},
+		"not protected":            {0, time.Second, 0},
+		"nothing is scraped":       {5 * time.Minute, 0, 0},
+		"scraping begins too late": {5 * time.Minute, 20 * time.Minute, 21*time.Minute + 30*time.Second},
+	} {
+		w := Wave{
+			First: true, Soak: 10 * time.Minute, MaxSilence: c.maxSilence, Old: []Target{{Host: "old"}},
+			Replaced: []Pod{{Target: Target{Host: "new"}, Began: began, Started: began}},
+		}
+		var failedAt time.Duration
+		for at := time.Duration(0); at < time.Hour && failedAt == 0; at += Interval {
+			round := w.Judge(began.Add(at), func(questions []Question) ([]Answer, error) {
+				fresh := questions[0].Host == "old" && c.scrapedFrom > 0 && at >= c.scrapedFrom
+				return []Answer{{Result: ResultOf(questions[0].Host, nil), Fresh: fresh}}, nil
+			})
+			if w.SilentSince = round.SilentSince; round.FailsRevision {
+				failedAt = at
+			}
+		}
+		if failedAt != c.failsAt {
+			t.Errorf("%s: the canary fails after %s, want %s", name, failedAt, c.failsAt)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/picketd/picket/internal/route"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -20,6 +22,7 @@ const (
 	barJoinMB     = 15 // received
 	barCommandCPU = 1  // seconds
 	barCommandMB  = 30
+	barProtected  = 2 // times the CPU of an update in two waves
 )
 
 const lightDaemonSets = 5
@@ -56,7 +59,7 @@ func measureLight(ctx context.Context, o options, n int, r *report) (err error) 
 	f.door, f.plain = &process{host: l.Hosts[0], logFile: l.Hosts[0].LogFile()}, &process{host: l.Hosts[1], logFile: l.Hosts[1].LogFile()}
 	f.processes = []*process{f.door}
 	for _, step := range []func(context.Context) error{
-		l.Boot, f.startPeers, f.startDoor, f.measureIdle, f.measureUpdate, f.measureCommands, f.measureJoin, f.measureRestart,
+		l.Boot, f.startPeers, f.startDoor, f.measureIdle, f.measureUpdate, f.measureWaves, f.measureCommands, f.measureJoin, f.measureRestart,
 	} {
 		if err = step(ctx); err != nil {
 			break
@@ -130,14 +133,19 @@ func (f *lightFleet) start(ctx context.Context, p *process) error {
 
 // settle waits until a host shows all DaemonSets as complete on all hosts, and its agent is nearly idle.
 func (f *lightFleet) settle(ctx context.Context, p *process) error {
-	const window, idle = 4 * time.Second, 0.03 // of a core
 	client := newDoor(p.host)
+	return f.awaitIdle(ctx, p, func(ctx context.Context) string { return client.whyNotComplete(ctx, f.peers) })
+}
+
+// awaitIdle waits until an agent is nearly idle, and nothing is missing.
+func (f *lightFleet) awaitIdle(ctx context.Context, p *process, missing func(context.Context) string) error {
+	const window, idle = 4 * time.Second, 0.03 // of a core
 	_, err := f.require(ctx, time.Now(), func(ctx context.Context) string {
 		before := p.cpu()
 		if sleep(ctx, window); (p.cpu() - before).Seconds() > idle*window.Seconds() {
 			return p.host.Name + " is busy"
 		}
-		return client.whyNotComplete(ctx, f.peers)
+		return missing(ctx)
 	})
 	return err
 }
@@ -179,6 +187,47 @@ func (f *lightFleet) measureUpdate(ctx context.Context) error {
 	f.add("light: update, CPU", used.cpu[0], "s", noBar)
 	f.add("light: update, sent", used.bytes[0]/1e6, "MB", noBar)
 	return nil
+}
+
+// measureWaves compares a protected update with an update in two waves. Light peers repeat the door's status, so none of them can be a
+// canary: a promotion ends the first wave of both updates.
+func (f *lightFleet) measureWaves(ctx context.Context) error {
+	twoWaves, err := f.measurePromoted(ctx, 1, "picket.io/waves=canary=true")
+	if err != nil {
+		return err
+	}
+	protected, err := f.measurePromoted(ctx, 2, "picket.io/protect=true")
+	if err != nil {
+		return err
+	}
+	f.add("light: update in two waves, CPU", twoWaves, "s", noBar)
+	f.add("light: protected update, CPU", protected, "s", barProtected*twoWaves)
+	return nil
+}
+
+// measurePromoted returns the door's CPU seconds for the update of a DaemonSet with an annotation.
+func (f *lightFleet) measurePromoted(ctx context.Context, number int, annotation string) (float64, error) {
+	name, client := fmt.Sprint("scale", number), newDoor(f.door.host)
+	if out, err := f.door.host.Picket(ctx, "annotate", "ds/"+name, annotation).CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("picket annotate: %w: %s", err, out)
+	}
+	if err := f.settle(ctx, f.door); err != nil {
+		return 0, err
+	}
+	before := f.door.cpu()
+	if err := f.apply(ctx, number, 2); err != nil {
+		return 0, err
+	}
+	err := f.awaitIdle(ctx, f.door, func(ctx context.Context) string {
+		if _, err := client.do(ctx, http.MethodPost, route.DaemonSetPromote.Path("default", name), ""); err != nil {
+			return err.Error() // the first wave has not begun
+		}
+		return ""
+	})
+	if err == nil {
+		err = f.settle(ctx, f.door)
+	}
+	return (f.door.cpu() - before).Seconds(), err
 }
 
 // measureCommands samples the door's memory while each command runs.

@@ -48,6 +48,18 @@ func Read(path string) (Page, error) {
 	return parse(path, string(text))
 }
 
+// ReadLead is Read for the text before a page's first section.
+func ReadLead(path string) (Page, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return Page{}, err
+	}
+	lead, _, _ := strings.Cut(string(text), "\n## ")
+	page, err := parse(path, lead)
+	page.text = string(text)
+	return page, err
+}
+
 func parse(path, text string) (Page, error) {
 	page := Page{Path: path, text: text}
 	for _, at := range stepBlocks.FindAllStringSubmatchIndex(text, -1) {

@@ -118,11 +118,12 @@ func TestRealBadChange(t *testing.T) {
 	running.Wait()
 }
 
-// shipper deploys one workload with one client, through the first host. The last host is the canary.
+// shipper deploys one workload with one client, through the first host.
 type shipper struct {
 	*realFleet
 	client, name, dir string
-	manifest          string // of expectUpdate and expectRollback; "" is shippedDaemon
+	manifest          string      // of expectUpdate and expectRollback; "" is shippedDaemon
+	spared            []*lab.Host // the hosts that are no canaries; nil is all but the last
 }
 
 func (s *shipper) expectUpdate(v shipment) {
@@ -134,7 +135,10 @@ func (s *shipper) expectUpdate(v shipment) {
 
 func (s *shipper) expectRollback(bad shipment) {
 	s.T.Helper()
-	spared := s.Hosts[:2]
+	spared := s.spared
+	if spared == nil {
+		spared = s.Hosts[:2]
+	}
 	before := s.observe(spared...)
 	checkSpared := func() {
 		if now := s.observe(spared...); !slices.Equal(now, before) {
