@@ -114,6 +114,25 @@ func TestAHostThatKeepsItsPodKeepsItsGrants(t *testing.T) {
 	})
 }
 
+func TestARemovalWaitsForTheWindow(t *testing.T) {
+	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
+		for _, name := range []string{"host-01", "host-02", "host-03"} {
+			f.labelHost(name, "role", "web")
+		}
+		f.install(webOf("busybox:1", ""))
+		narrowed := func(annotations string) string {
+			return strings.Replace(webUpdating("busybox:1", "1", annotations), "hostNetwork", "nodeSelector: {role: web}\n      hostNetwork", 1)
+		}
+		f.door.apply(narrowed(""))
+		f.door.after(time.Minute)
+		f.door.apply(narrowed(fmt.Sprintf("picket.io/window: %q", closedWindow())))
+		f.expectPods(10*time.Minute, "host-01", "host-02", "host-03", "host-04")
+		f.awaitWindow()
+		f.door.apply(narrowed(""))
+		f.expectPods(time.Minute, "host-01", "host-02", "host-03")
+	})
+}
+
 func TestAnEarlierTemplateWaitsForTheWindowButAnUndoDoesNot(t *testing.T) {
 	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
 		f.install(webOf("busybox:1", ""))

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/picketd/picket/internal/protect"
 )
 
 // This file lets the canary of a protected DaemonSet restore its previous pod when no door can reach it. See "A canary without contact" in
@@ -73,7 +71,7 @@ func (p *planner) followCutoff() {
 
 // isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended.
 func (p *planner) isCanary() bool {
-	return p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && protect.IsOn(p.view.DaemonSet.Annotations)
+	return p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && p.isProtected()
 }
 
 func (p *planner) hasHostsOutsideWave() bool {

@@ -9,12 +9,19 @@ import (
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
-// This file lets a protected DaemonSet add and remove pods in waves: clauses t to v of docs/design/rollouts.md.
+// This file lets a protected DaemonSet add and remove pods in waves: clauses t, u and v of docs/design/rollouts.md.
+
+// protectionLevel is fleetlevel.Level9. Below it, a door of an earlier release may have stored the annotation.
+const protectionLevel = 9
+
+func (p *planner) isProtected() bool {
+	return p.view.Common.Level >= protectionLevel && protect.IsOn(p.view.DaemonSet.Annotations)
+}
 
 // placesInWaves reports whether the current revision has to pass the waves before its placement applies.
 func (p *planner) placesInWaves() bool {
 	v := &p.view
-	return v.Common.Stage.Waves > 0 && protect.IsOn(v.DaemonSet.Annotations) && !v.Ran && v.RolledBackFrom == ""
+	return v.Common.Stage.Waves > 0 && p.isProtected() && !v.Ran && v.RolledBackFrom == ""
 }
 
 // goodRevision returns the last good revision; "" if the DaemonSet has none yet.

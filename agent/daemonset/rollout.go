@@ -6,8 +6,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/picketd/picket/internal/protect"
 )
 
 // This file builds the inputs of the rule in turn.go, and acts on its result.
@@ -166,7 +164,7 @@ func (p *planner) newTurn() Turn {
 	ds := p.view.DaemonSet
 	t := Turn{
 		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: orderByName,
-		AcksJoins: CountsUnreachable(ds), protected: protect.IsOn(ds.Annotations),
+		AcksJoins: CountsUnreachable(ds), protected: p.isProtected(),
 		Budget: func(placed int) int {
 			maxUnavailable, maxSurge := updateBudget(ds, placed)
 			return max(maxUnavailable, maxSurge)

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
-
-	"github.com/picketd/picket/internal/protect"
 )
 
 // This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
@@ -82,7 +80,7 @@ func (i Isolation) totalAt(now time.Time) time.Duration {
 // recordSoakState records the revision of the host's available pod and its time in isolation, for waves and windows.
 func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
-	windowed, removed := hasWindow(p.view.DaemonSet), !p.Placement.ShouldContinue && protect.IsOn(p.view.DaemonSet.Annotations)
+	windowed, removed := hasWindow(p.view.DaemonSet), !p.Placement.ShouldContinue && p.isProtected()
 	if stage.Waves == 0 && !windowed || windowed && !p.Placement.ShouldRun || removed {
 		m.Last, m.Isolation = "", Isolation{}
 		return

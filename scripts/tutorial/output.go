@@ -33,6 +33,7 @@ var variables = []rule{
 	{regexp.MustCompile(`, (just now|for (\d+[hms])+):`), ", AGE:"},
 	{regexp.MustCompile(`\b\d+ restarts?\b`), "N restarts"},
 	{regexp.MustCompile(`(back-off|next in) [\d.]+ ?m?s\b`), "$1 DELAY"},
+	{regexp.MustCompile(`(failed on [\w-]+): (a container|container \w+) exited`), "$1: CONTAINER exited"}, // a slow host does not name it
 	{progress, ""},
 }
 

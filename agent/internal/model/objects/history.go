@@ -2,9 +2,9 @@ package objects
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"slices"
 	"strings"
-	"encoding/json"
 
 	corev1 "k8s.io/api/core/v1"
 

@@ -41,7 +41,8 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	b.Revisions = m.nextHistory(ds, binding.History, !c.undo && !c.merge)
 	former, _ := specs.RevisionNamed(binding.History, specs.CurrentRevision(b.Revisions)) // nil for a new revision
 	returns := former != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History)
-	if d := m.entryOf(ds); returns && d != nil && protect.IsOn(ds.Annotations) && !c.undo && !c.merge {
+	isProtected := m.copiesDefaults() && protect.IsOn(ds.Annotations)
+	if d := m.entryOf(ds); returns && d != nil && isProtected && !c.undo && !c.merge {
 		if c.bound == nil {
 			if err := m.checkNotRepeated(d, ds, former, c); err != nil {
 				return nil, err

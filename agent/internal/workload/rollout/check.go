@@ -13,6 +13,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -120,7 +121,7 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wa
 func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
 	w := wavecheck.Wave{First: wave == 1, Soak: d.Waves[wave-1].Soak, Hold: d.Waves[wave-1].Hold}
 	w.MaxRestarts, w.MaxRestartsSet = daemonset.MaxRestarts(d.Object)
-	if protect.IsOn(d.Object.Annotations) {
+	if protect.IsOn(d.Object.Annotations) && fleetlevel.Level9.EnabledAt(d.Common.Level) {
 		w.MaxSilence, w.SilentSince = protect.ProgressDeadline(d.Object.Annotations), d.Check.Round.SilentSince
 	}
 	revision := specs.CurrentRevision(d.Revisions)

@@ -38,8 +38,8 @@ func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			Protect the DaemonSets of the fleet, including those that you create later.
 
 			An update of a protected DaemonSet reaches one host, then a tenth of the hosts, and then all others. If it fails, it is
-			rolled back. That applies to the pod template and to the contents of its ConfigMaps. A DaemonSet's own annotations take
-			precedence, and ` + protect.Annotation + `="false" exempts it.
+			rolled back. That applies to the pod template, its placement, its ConfigMaps and its Opaque Secrets. A new DaemonSet
+			starts in the same order. A DaemonSet's own annotations take precedence, and ` + protect.Annotation + `="false" exempts it.
 
 			The command sets the key protect of the ConfigMap ` + protect.Namespace + `/` + protect.ConfigMap + `, and restarts no container.
 			Only admins can run it.`),
