@@ -3,15 +3,18 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -271,9 +274,12 @@ func TestABackupTreatsTheSnapshotOfASecretAsASecret(t *testing.T) {
 			}
 		}
 	})
-	for _, want := range []string{"good-value", "recreated"} {
+	for _, want := range []string{"good-value", "recreated", "created-first"} {
 		withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
-			isOmitted := func(o backup.Object) bool { return want == "recreated" && strings.HasPrefix(o.Key, "Secret/") }
+			isOmitted := func(o backup.Object) bool { return want != "good-value" && strings.HasPrefix(o.Key, "Secret/") }
+			if want == "created-first" {
+				f.door.apply(secretOf("used", want))
+			}
 			if _, refused := f.door.restore(slices.DeleteFunc(slices.Clone(saved), isOmitted), backup.Options{}); refused != "" {
 				t.Fatal(refused)
 			}
@@ -287,4 +293,83 @@ func TestABackupTreatsTheSnapshotOfASecretAsASecret(t *testing.T) {
 			}
 		})
 	}
+}
+
+// failOnCanary applies a change whose containers do not start on host-03, until the update is rolled back.
+func (f *protectedFleet) failOnCanary(text string) {
+	f.t.Helper()
+	canary := f.named("host-03")
+	canary.fake.SetFail("start", errors.New("broken"))
+	f.door.apply(text)
+	f.within(3*time.Minute, "the change is rolled back", func() bool { return revisionmeta.HasFailed(f.door.daemonSet("web")) })
+	canary.fake.SetFail("start", nil)
+	f.door.after(time.Minute)
+}
+
+func TestTheRollbackOfANewDaemonSetFollowsTheWaves(t *testing.T) {
+	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
+		f.door.apply(defaultsOf(protectOn) + webOf("busybox:1", ""))
+		f.door.after(30 * time.Second)
+		f.named("host-03").fake.SetFail("start", errors.New("broken"))
+		f.door.apply(webOf("busybox:2", ""))
+		f.expectPods(5 * time.Minute)
+		f.door.apply(webOf("busybox:2", "nodeName: host-04")) // only the canary loses a pod, so nothing is held
+		f.expectPods(time.Minute, "host-04")
+		if err := report.RolloutError(f.door.daemonSet("web")); err != nil {
+			f.t.Error(err)
+		}
+	})
+}
+
+func TestAnEarlierRollbackDoesNotExcuseAnEarlierTemplate(t *testing.T) {
+	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
+		f.install(webOf("busybox:1", ""))
+		f.failOnCanary(webOf("busybox:2", ""))
+		patch := func(text string) { f.patchWeb(pki.Admin, types.StrategicMergePatchType, "edit", text) }
+		const image = `{"spec": {"template": {"spec": {"containers": [{"name": "web", "image": %q}]}}}}`
+		patch(`{"metadata": {"annotations": {"picket.io/update-failed": null}}}`)
+		patch(fmt.Sprintf(image, "busybox:2"))
+		f.awaitImage("busybox:2")
+		patch(fmt.Sprintf(image, "busybox:1"))
+		f.expectOnly("busybox:1", "host-03")
+	})
+}
+
+func TestASecondChangeKeepsARemovalHeld(t *testing.T) {
+	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
+		f.named("host-01").fake.SetFail("start", errors.New("broken")) // so the first revision never runs on all hosts
+		f.door.apply(webOf("busybox:1", ""))
+		f.door.after(time.Minute)
+		f.door.apply(defaultsOf(protectOn))
+		for _, image := range []string{"busybox:2", "busybox:3"} {
+			f.door.apply(webUpdating(image, "2", "") + "      nodeName: host-03\n")
+			f.expectPods(15*time.Minute, "host-02", "host-03", "host-04")
+		}
+	})
+}
+
+func TestAnUndoDoesNotGetASecretThatHasFailed(t *testing.T) {
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		f.install(secretOf("used", "good") + "\n---\n" + webWithSecret("busybox:1"))
+		f.door.apply(webWithSecret("busybox:2"))
+		f.awaitImage("busybox:2")
+		f.failOnCanary(secretOf("used", "bad"))
+		history := f.door.entries()[web].Revisions
+		if first, restored := revisionmeta.ContentsOf(history[0]), revisionmeta.ContentsOf(history[len(history)-1]); !maps.Equal(first, restored) {
+			t.Errorf("the first revision has the contents %v, want %v", first, restored)
+		}
+	})
+}
+
+func TestAHeldCanaryKeepsItsPodInALaterOutage(t *testing.T) {
+	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
+		f.install(webOf("busybox:1", ""))
+		f.door.apply(webUpdating("busybox:2", "1", "picket.io/wave-soak: Hold"))
+		f.door.after(12 * time.Minute)
+		f.expectSameContainers(func() {
+			f.isolate("host-03")
+			f.door.after(12 * time.Minute)
+			f.net.Heal()
+		})
+	})
 }

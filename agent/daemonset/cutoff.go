@@ -46,6 +46,11 @@ func (p *planner) followCutoff() {
 	if !isCanary || c.Failed {
 		return
 	}
+	isProven := func(pod Pod) bool { return p.isCurrent(pod) && p.view.Contact.Sub(pod.Created) > p.watchTime() }
+	if !p.isRestoring() && (Paused(p.view.DaemonSet) || slices.ContainsFunc(p.pods, isProven)) { // a wave with Hold may last for days
+		*c = cutoff{}
+		return
+	}
 	hasOthers, hasContact := p.hasHostsOutsideWave(), p.hasContact()
 	hasNewPod := slices.ContainsFunc(p.pods, func(pod Pod) bool { return p.isCurrent(pod) && !pod.Kept })
 	switch {

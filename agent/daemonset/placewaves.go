@@ -18,15 +18,16 @@ func (p *planner) isProtected() bool {
 	return p.view.Common.Level >= protectionLevel && protect.IsOn(p.view.DaemonSet.Annotations)
 }
 
-// placesInWaves reports whether the current revision has to pass the waves before its placement applies.
+// placesInWaves reports whether the current revision has to pass the waves before its placement applies. The rollback of a new
+// DaemonSet does not lead to a good revision.
 func (p *planner) placesInWaves() bool {
 	v := &p.view
-	return v.Common.Stage.Waves > 0 && p.isProtected() && !v.Ran && v.RolledBackFrom == ""
+	return v.Common.Stage.Waves > 0 && p.isProtected() && !v.Ran && (v.RolledBackFrom == "" || protect.PlacementOf(v.DaemonSet.Annotations).New)
 }
 
 // goodRevision returns the last good revision; "" if the DaemonSet has none yet.
 func (p *planner) goodRevision() string {
-	if protect.IsNew(p.view.DaemonSet.Annotations) {
+	if protect.PlacementOf(p.view.DaemonSet.Annotations).New {
 		return ""
 	}
 	return p.view.Fallback
@@ -107,8 +108,8 @@ func (p *planner) isNewlyPlaced() bool {
 	if len(p.pods) > 0 || p.Memory.Last != "" || p.Memory.Updating || !p.Placement.ShouldRun || p.retained != "" || !p.placesInWaves() {
 		return false
 	}
-	good := p.goodRevision()
-	return protect.IsNew(p.view.DaemonSet.Annotations) || good != "" && p.placedBy(good) == nil
+	placement := protect.PlacementOf(p.view.DaemonSet.Annotations)
+	return placement.New || placement.Changed && p.placedBy(p.goodRevision()) == nil
 }
 
 // awaitFirstPod sets planner.firstPod if a newly placed host may not create its pod yet. The host has no attempt meanwhile.
@@ -140,6 +141,8 @@ func (s *Status) awaitsFirstPod() bool {
 
 // placementAwaitsWindow reports whether the last wave would add or remove pods outside the maintenance window.
 func (p *planner) placementAwaitsWindow() bool {
-	changes := func(s *Status) bool { return s.Code == CodeRemoval || s.awaitsFirstPod() }
-	return p.view.Window.Closed && (changes(&p.Status) || p.anyOther(changes))
+	changes := func(s *Status) bool {
+		return (s.Code == CodeRemoval || s.awaitsFirstPod()) && s.Generation == p.view.Generation
+	}
+	return p.view.Window.Closed && p.placesInWaves() && (changes(&p.Status) || p.anyOther(changes))
 }

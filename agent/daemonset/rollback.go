@@ -158,7 +158,7 @@ func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlie
 }
 
 // Fallback returns the revision for a gated host if no other host shows which to run: the newest revision that was available on all hosts,
-// else the newest earlier revision that has not failed, else the newest earlier revision, else "".
+// else the newest earlier revision that is neither failed nor unproven, else the newest earlier revision, else "".
 func Fallback(history []*appsv1.ControllerRevision) string {
 	var available, notFailed, earlier string
 	for i, r := range history {
@@ -166,7 +166,7 @@ func Fallback(history []*appsv1.ControllerRevision) string {
 		case outcomeOf(r) == outcomeAvailable, outcomeOf(r) == outcomeProvisional:
 			available = hash
 		case i == len(history)-1:
-		case outcomeOf(r) == outcomeFailed:
+		case outcomeOf(r) == outcomeFailed, revisionmeta.IsUnproven(r):
 			earlier = hash
 		default:
 			notFailed = hash

@@ -298,11 +298,11 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 
 // holdsRemoval reports whether the update waits for a user because it would remove most pods.
 func (c WaveProgress) holdsRemoval(ds *appsv1.DaemonSet) bool {
-	return protect.Removes(ds.Annotations) != "" && len(c.Waves) > 0 && c.Stage.Number == 1
+	return protect.PlacementOf(ds.Annotations).Removes != "" && len(c.Waves) > 0 && c.Stage.Number == 1
 }
 
 func removalMessage(ds *appsv1.DaemonSet) string {
-	return "the new placement would remove the pods from " + protect.Removes(ds.Annotations) + " hosts. Check nodeSelector, affinity and tolerations"
+	return "the new placement would remove the pods from " + protect.PlacementOf(ds.Annotations).Removes + " hosts. Check nodeSelector, affinity and tolerations"
 }
 
 // haltedMessage returns why hosts are stuck, and the remedy.

@@ -71,7 +71,7 @@ func WavesOf(ds *appsv1.DaemonSet) []Wave {
 			waves[i].Soak, waves[i].Hold = soak.Soak, soak.Hold
 		}
 	}
-	waves[0].Hold = waves[0].Hold || protect.Removes(ds.Annotations) != ""
+	waves[0].Hold = waves[0].Hold || protect.PlacementOf(ds.Annotations).Removes != ""
 	return append(waves, Wave{selects: labels.Everything()})
 }
 

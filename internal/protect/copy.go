@@ -15,6 +15,7 @@ const (
 	fieldAdopted  = "adopted-config"
 	fieldLost     = "lost"
 	fieldNew      = "new"
+	fieldChanged  = "placement"
 	fieldRemoves  = "removes"
 )
 
@@ -35,23 +36,26 @@ type Copy struct {
 	Adopted uint64
 	// Lost is set if the fleet's ConfigMap no longer supplies the Values, although no user has turned protection off.
 	Lost string
-	// New is set from the creation of a protected DaemonSet until a revision has reached the last wave.
+	Placement
+}
+
+// Placement has the facts about the placement of an update that hosts cannot tell. It is zero once the last wave has begun.
+type Placement struct {
+	// New is set from the creation of a protected DaemonSet.
 	New bool
+	// Changed is set if the update changes the placement.
+	Changed bool
 	// Removes is a text such as "3 of 4" while an update removes more than half of the pods. Its first wave then lasts until a promotion.
 	Removes string
 }
 
-// ReasonRemovalHeld is the reason of the condition RolloutBlocked while Copy.Removes holds the first wave.
+// ReasonRemovalHeld is the reason of the condition RolloutBlocked while Placement.Removes holds the first wave.
 const ReasonRemovalHeld = "RemovalHeld"
 
-// IsNew returns Copy.New of a DaemonSet.
-func IsNew(annotations map[string]string) bool {
-	return field(annotations[AnnotationCopy], fieldNew) != ""
-}
-
-// Removes returns Copy.Removes of a DaemonSet.
-func Removes(annotations map[string]string) string {
-	return field(annotations[AnnotationCopy], fieldRemoves)
+// PlacementOf returns the Placement of a DaemonSet's Copy.
+func PlacementOf(annotations map[string]string) Placement {
+	text := annotations[AnnotationCopy]
+	return Placement{New: field(text, fieldNew) != "", Changed: field(text, fieldChanged) != "", Removes: field(text, fieldRemoves)}
 }
 
 // field returns the value of one line of AnnotationCopy. It does not allocate, because each plan reads several settings.
@@ -82,7 +86,7 @@ func CopyOf(annotations map[string]string) (c Copy) {
 		c.Canaries = strings.Split(names, ",")
 	}
 	c.Adopted, _ = strconv.ParseUint(field(text, fieldAdopted), 10, 64) // 0 if there is no such line
-	c.Lost, c.New, c.Removes = field(text, fieldLost), IsNew(annotations), Removes(annotations)
+	c.Lost, c.Placement = field(text, fieldLost), PlacementOf(annotations)
 	return c
 }
 
@@ -104,6 +108,9 @@ func (c Copy) String() string {
 	add(fieldLost, c.Lost)
 	if c.New {
 		add(fieldNew, "true")
+	}
+	if c.Changed {
+		add(fieldChanged, "changed")
 	}
 	add(fieldRemoves, c.Removes)
 	return strings.Join(lines, "\n")

@@ -35,16 +35,34 @@ func WasAvailable(r *appsv1.ControllerRevision) bool {
 	return r.Annotations[annotationOutcome] == "Available"
 }
 
+// outcomeUnproven is the outcome of a protected DaemonSet's revision that was replaced before its last wave.
+const outcomeUnproven = "Unproven"
+
+// IsUnproven reports whether a revision was replaced before its last wave.
+func IsUnproven(r *appsv1.ControllerRevision) bool {
+	return r.Annotations[annotationOutcome] == outcomeUnproven
+}
+
+// SetUnproven sets the result of IsUnproven, unless the revision has another outcome.
+func SetUnproven(r *appsv1.ControllerRevision, unproven bool) {
+	switch {
+	case unproven && r.Annotations[annotationOutcome] == "":
+		metav1.SetMetaDataAnnotation(&r.ObjectMeta, annotationOutcome, outcomeUnproven)
+	case !unproven && IsUnproven(r):
+		delete(r.Annotations, annotationOutcome)
+	}
+}
+
 // MarkAvailable makes WasAvailable true.
 func MarkAvailable(r *appsv1.ControllerRevision) {
 	metav1.SetMetaDataAnnotation(&r.ObjectMeta, annotationOutcome, "Available")
 }
 
 // UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest
-// that has not failed, else nil. history is sorted, and ends with the current revision.
+// that has not failed, if possible not an unproven one, else nil. history is sorted, and ends with the current revision.
 func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (to *appsv1.ControllerRevision) {
 	for _, r := range history[:max(0, len(history)-1)] {
-		if !IsFailedRevision(ds, r) && (to == nil || WasAvailable(r) || !WasAvailable(to)) {
+		if !IsFailedRevision(ds, r) && (to == nil || WasAvailable(r) || !WasAvailable(to) && (!IsUnproven(r) || IsUnproven(to))) {
 			to = r
 		}
 	}

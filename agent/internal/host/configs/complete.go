@@ -29,8 +29,8 @@ func (b *Binding) completeHistory(undo bool) {
 			b.proven = r.Name
 		}
 		contents, unknown := revisionmeta.ContentsOf(r), []string(nil)
-		maps.DeleteFunc(contents, func(entry, id string) bool {
-			return revisionmeta.IsSecret(entry) && (!b.followsSecret(entry) || b.isWithdrawn(entry, undo) || b.isUnrecoverable(entry, id))
+		maps.DeleteFunc(contents, func(entry, _ string) bool {
+			return revisionmeta.IsSecret(entry) && (!b.followsSecret(entry) || b.isWithdrawn(entry, undo))
 		})
 		for _, name := range b.entries(b.templates[i]) {
 			if _, listed := contents[name]; listed {

@@ -51,22 +51,29 @@ func (b *Binding) isWithdrawn(entry string, undo bool) bool {
 	return o.Deleted && slices.Contains(b.entries(b.templates[len(b.templates)-1]), entry) && slices.Contains(b.entries(&b.DaemonSet.Spec.Template), entry)
 }
 
-// isUnrecoverable reports whether a write creates a Secret whose snapshot no host has, as after a restore without Secrets.
-func (b *Binding) isUnrecoverable(entry, id string) bool {
-	if !revisionmeta.IsSecret(entry) || id == revisionmeta.Absent || !b.tx.Changes(b.refOf(entry)) {
-		return false
+// DropMissingSecrets lets the restored revisions of a DaemonSet read the Secrets themselves whose snapshots the backup has omitted.
+func (t Transaction) DropMissingSecrets(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) {
+	isMissing := func(entry, id string) bool {
+		s := snapshotOf(ds, entry, id)
+		_, stored := t.Get(s.Shared().Key())
+		_, isLive := s.Find(t)
+		return revisionmeta.IsSecret(entry) && id != revisionmeta.Absent && !stored && !isLive
 	}
-	_, hasSnapshot := b.tx.Get(snapshotOf(b.DaemonSet, entry, id).Shared().Key())
-	source, hadSource := b.tx.Store.Get(objects.Key(b.refOf(entry)))
-	return !hasSnapshot && (!hadSource || source.Deleted)
+	for _, r := range history {
+		if contents := revisionmeta.ContentsOf(r); len(contents) > 0 {
+			maps.DeleteFunc(contents, isMissing)
+			r.Annotations[revisionmeta.AnnotationContents] = contents.String()
+		}
+	}
 }
 
-// OldSecrets returns the entries of an earlier revision whose snapshots have a content that neither the Secret nor the current revision has.
-func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.ControllerRevision, current revisionmeta.Contents) (entries []string) {
+// OldSecrets returns the entries of an earlier revision whose snapshots have a content that neither the Secret nor any of kept has.
+func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.ControllerRevision, kept ...revisionmeta.Contents) (entries []string) {
 	contents := revisionmeta.ContentsOf(r)
 	for _, entry := range contents.Names() {
 		id := contents[entry]
-		if !revisionmeta.IsSecret(entry) || id == revisionmeta.Absent || id == current[entry] {
+		isKept := slices.ContainsFunc(kept, func(c revisionmeta.Contents) bool { return c[entry] == id })
+		if !revisionmeta.IsSecret(entry) || id == revisionmeta.Absent || isKept {
 			continue
 		}
 		if live, stored := store.Get(objects.Key(snapshotOf(ds, entry, id).Source())); stored && idOf(live) != id {
@@ -76,13 +83,14 @@ func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.Controller
 	return entries
 }
 
-// DropOldSecrets gives a revision the live contents of its OldSecrets, and records that an undo does not restore them.
-func (b *Binding) DropOldSecrets(r *appsv1.ControllerRevision) {
+// DropOldSecrets replaces a revision's OldSecrets with the good contents, or else with the live ones, and records that an undo does not
+// restore them. An undo has no canary, so it must not get contents that are on trial.
+func (b *Binding) DropOldSecrets(r *appsv1.ControllerRevision, good revisionmeta.Contents) {
 	contents := revisionmeta.ContentsOf(r)
-	old := OldSecrets(b.tx, b.DaemonSet, r, b.Contents)
+	old := OldSecrets(b.tx, b.DaemonSet, r, b.Contents, good)
 	for _, entry := range old {
 		contents[entry] = b.versionID(entry)
-		if id, isCurrent := b.Contents[entry]; isCurrent {
+		if id, ok := good[entry]; ok {
 			contents[entry] = id
 		}
 	}

@@ -33,7 +33,7 @@ func (d *Entry) Window(now time.Time) window.State {
 	if d.Object.Annotations[window.AnnotationIgnore] == update {
 		s = window.State{Message: "the maintenance window is ignored for this revision"}
 	}
-	if protect.IsNew(d.Object.Annotations) {
+	if protect.PlacementOf(d.Object.Annotations).New {
 		s = window.State{Message: "the maintenance window does not apply to a new DaemonSet"}
 	}
 	s.Update, s.Undone = update, d.undoneRevisions()

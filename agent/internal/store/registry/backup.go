@@ -173,6 +173,9 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 	if birth := m.Store.Birth(o.Key); known || birth > 1 { // the object exists, or existed
 		o.Birth, o.Generation = birth, max(birth, o.Generation+1)
 	}
+	if ds, ok := object.(*appsv1.DaemonSet); ok {
+		m.transaction(after).DropMissingSecrets(ds, b.Revisions)
+	}
 	for _, r := range b.Revisions {
 		for i := range r.OwnerReferences { // kubectl rollout history shows only revisions of the present object
 			r.OwnerReferences[i].UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, o.Birth)

@@ -124,11 +124,18 @@ func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.Daem
 }
 
 // completeCopy adds the parts of a DaemonSet's Copy that depend on whether the write begins an update.
-func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, history []*appsv1.ControllerRevision, u *update, c change) {
-	if c.merge || !m.copiesDefaults() {
+func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision, u *update, c change) {
+	if !m.copiesDefaults() {
 		return
 	}
 	next := protect.CopyOf(ds.Annotations)
+	if c.merge { // the Copy may be that of a version without the new placement
+		if was != nil && protect.IsOn(ds.Annotations) && !samePlacement(&was.Spec.Template.Spec, &ds.Spec.Template.Spec) {
+			next.Changed = true
+			next.Store(&ds.ObjectMeta)
+		}
+		return
+	}
 	switch byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""; {
 	case u == nil && (byDefault && was != nil && !daemonset.RestartsOnConfig(was) || m.losesSecretIDs(ds)):
 		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
@@ -137,11 +144,11 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, history []*appsv1.Cont
 	}
 	switch {
 	case !protect.IsOn(ds.Annotations):
-		next.New, next.Removes = false, ""
+		next.Placement = protect.Placement{}
 	case c.author == restored.ByRollback && c.undo:
-		next.Removes = ""
+		next.Placement = protect.Placement{New: next.New}
 	default:
-		m.markPlacement(&next, ds, was, history, u != nil)
+		m.markPlacement(&next.Placement, ds, was, current)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
 	switch {
@@ -189,8 +196,9 @@ func (m *Manager) followDefaults(d *specs.Entry, defaults fleetDefaults, after [
 	ds := d.Object
 	stored := protect.CopyOf(ds.Annotations)
 	next, waits := m.nextCopy(defaults, ds, stored)
-	if marked := stored.New || stored.Removes != ""; marked && m.hasPassedWaves(d) {
-		next.New, next.Removes = false, ""
+	marked := stored.Placement != protect.Placement{}
+	if marked && m.hasPassedWaves(d) {
+		next.Placement = protect.Placement{}
 	} else if marked {
 		waits = true
 	}

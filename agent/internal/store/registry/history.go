@@ -11,7 +11,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
 
@@ -40,15 +39,8 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	ds.UID = daemonset.UID(ref.Kind, ref.Namespace, ref.Name, m.Store.Birth(objects.Key(ref)))
 	b.Revisions = m.nextHistory(ds, binding.History, !c.undo && !c.merge)
 	former, _ := specs.RevisionNamed(binding.History, specs.CurrentRevision(b.Revisions)) // nil for a new revision
-	returns := former != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History)
-	isProtected := m.copiesDefaults() && protect.IsOn(ds.Annotations)
-	if d := m.entryOf(ds); returns && d != nil && isProtected && !c.undo && !c.merge {
-		if c.bound == nil {
-			if err := m.checkNotRepeated(d, ds, former, c); err != nil {
-				return nil, err
-			}
-		}
-		m.putOnTrial(d, former, b.Revisions)
+	if err := m.protectSuccession(ds, binding.History, b.Revisions, c); err != nil {
+		return nil, err
 	}
 	binding.Record(b.Revisions)
 	for _, r := range b.Revisions {
@@ -67,8 +59,8 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	if stored != nil && specs.CurrentRevision(b.Revisions) != specs.CurrentRevision(binding.History) {
 		u = &update{from: stored, entries: configs.Current(binding.History).Differing(binding.Contents)}
 	}
-	m.completeCopy(ds, stored, b.Revisions, u, c)
 	current := b.Revisions[len(b.Revisions)-1]
+	m.completeCopy(ds, stored, current, u, c)
 	if b.Object, err = manifest.Encode(ds); err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
 		b.Object, err = daemonset.WithTemplate(b.Object, current)
 	}

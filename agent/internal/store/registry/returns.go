@@ -18,7 +18,33 @@ import (
 	"github.com/picketd/picket/internal/wavecheck"
 )
 
-// This file handles the writes that return a protected DaemonSet to a stored revision without being an undo.
+// This file handles the writes that give a protected DaemonSet another revision, above all one that it has had before.
+
+// protectSuccession updates ds and history, the results of a write, or refuses the write. stored is the history before it.
+func (m *Manager) protectSuccession(ds *appsv1.DaemonSet, stored, history []*appsv1.ControllerRevision, c change) error {
+	d, was, now := m.entryOf(ds), specs.CurrentRevision(stored), specs.CurrentRevision(history)
+	if d == nil || was == now || c.merge || !m.copiesDefaults() || !protect.IsOn(ds.Annotations) {
+		return nil
+	}
+	if replaced, err := specs.RevisionNamed(history, was); err == nil && d.Tentative(m.Now()) == nil {
+		revisionmeta.SetUnproven(replaced, m.keepsDefaults(d) && !m.hasPassedWaves(d))
+	}
+	if c.undo {
+		return nil
+	}
+	delete(ds.Annotations, daemonset.AnnotationRolledBack) // a later return to that revision would count as the rollback
+	former, err := specs.RevisionNamed(stored, now)
+	if err != nil {
+		return nil // the revision is new
+	}
+	if c.bound == nil {
+		if err := m.checkNotRepeated(d, ds, former, c); err != nil {
+			return err
+		}
+	}
+	m.putOnTrial(d, former, history)
+	return nil
+}
 
 // putOnTrial makes the revision that a write returns to count as new, unless it is the last good revision and the update that replaced it
 // is unfinished or has failed. former is that revision before the write, and history is the result of the write.

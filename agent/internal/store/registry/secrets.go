@@ -25,27 +25,26 @@ type updateEnd struct {
 }
 
 // dropOldSecrets returns the write that takes earlier contents of Secrets from the revisions that no longer need them. waits is set if
-// other revisions still do.
+// any revision has such contents.
 func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool, _ error) {
-	ds, earlier := d.Object, d.Revisions[:max(0, len(d.Revisions)-1)]
-	old := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
-		return len(configs.OldSecrets(m.Store, ds, r, configs.Current(d.Revisions))) == 0
-	})
-	if len(old) == 0 {
+	ds, earlier, current := d.Object, d.Revisions[:max(0, len(d.Revisions)-1)], configs.Current(d.Revisions)
+	if !slices.ContainsFunc(earlier, func(r *appsv1.ControllerRevision) bool { return len(configs.OldSecrets(m.Store, ds, r, current)) > 0 }) {
 		return nil, false, nil
 	}
-	needed := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed])
-	if good := revisionmeta.UndoTarget(ds, d.Revisions); good != nil && !m.isWatchOver(d) {
-		needed = append(needed, daemonset.RevisionHash(good))
+	needed, good := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed]), current
+	if r := revisionmeta.UndoTarget(ds, d.Revisions); r != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds) {
+		needed, good = append(needed, daemonset.RevisionHash(r)), revisionmeta.ContentsOf(r)
 	}
-	due := slices.DeleteFunc(slices.Clone(old), func(r *appsv1.ControllerRevision) bool { return slices.Contains(needed, daemonset.RevisionHash(r)) })
+	due := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
+		return slices.Contains(needed, daemonset.RevisionHash(r)) || len(configs.OldSecrets(m.Store, ds, r, current, good)) == 0
+	})
 	if len(due) == 0 || d.Tentative(m.Now()) != nil {
 		return nil, true, nil
 	}
 	b := m.transaction(nil).Bind(ds, d.Revisions, false)
 	for _, r := range b.History {
 		if specs.HasRevision(due, r.Name) {
-			b.DropOldSecrets(r)
+			b.DropOldSecrets(r, good)
 		}
 	}
 	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
@@ -53,7 +52,7 @@ func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool,
 	if err != nil {
 		return nil, true, err
 	}
-	return []cluster.Write{w}, len(due) < len(old), nil
+	return []cluster.Write{w}, true, nil
 }
 
 // isWatchOver reports whether the update has ended so long ago that no pod can fail it any more.
@@ -76,5 +75,5 @@ func (m *Manager) losesSecretIDs(ds *appsv1.DaemonSet) bool {
 	if d == nil || len(d.Revisions) == 0 || protect.IsOn(ds.Annotations) || !daemonset.RestartsOnConfig(ds) || skipsContents(d.Object) {
 		return false
 	}
-	return len(configs.OldSecrets(m.Store, ds, d.Revisions[len(d.Revisions)-1], nil)) > 0
+	return len(configs.OldSecrets(m.Store, ds, d.Revisions[len(d.Revisions)-1])) > 0
 }

@@ -180,7 +180,10 @@ func splitBatches(objects []backup.Object) [][]backup.Object {
 		kind, _, _ := strings.Cut(o.Key, "/")
 		return kind == manifest.KindDaemonSet || isSnapshot(o) || kind == clustercidr.Kind
 	}
-	last := slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) })
+	last := slices.Concat( // a DaemonSet must find its snapshots, also those among the Secrets
+		slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isSnapshot(o) }),
+		slices.DeleteFunc(slices.Clone(objects), func(o backup.Object) bool { return !isLast(o) || isSnapshot(o) }),
+	)
 	var all [][]backup.Object
 	size := maxBatchBytes
 	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isLast), last...) {
