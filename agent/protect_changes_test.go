@@ -180,6 +180,7 @@ func TestACanaryWithoutContactKeepsItsPreviousPodAcrossAReboot(t *testing.T) {
 	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
 		f.install(shipConfig("a") + webWithConfig("busybox:1", ""))
 		canary := f.named("host-03")
+		f.door.after(4 * time.Minute) // until then, a plain host keeps all contents
 		f.door.apply(shipConfig("b"))
 		canary.expectConfig("1/b/b")
 		f.door.after(70 * time.Second) // a plain host has dropped what its pods do not read
