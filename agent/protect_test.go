@@ -208,6 +208,17 @@ func TestLostDefaultsKeepTheProtection(t *testing.T) {
 	})
 }
 
+func TestTheOnlyCopyOfTheDefaultsIsNotDeleted(t *testing.T) {
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		f.door.apply(defaultsOf(protectOn))
+		if err := f.door.delete(objects.ResourceConfigMaps, protect.Namespace, protect.ConfigMap); !apierrors.IsForbidden(err) {
+			t.Errorf("the deletion returns %v", err)
+		}
+		f.door.apply(defaultsOf(protectOff))
+		f.must(f.door.delete(objects.ResourceConfigMaps, protect.Namespace, protect.ConfigMap))
+	})
+}
+
 func TestChoiceOfCanaries(t *testing.T) {
 	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
 		f.labelHost("host-02", "role", "db")

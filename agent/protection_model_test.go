@@ -18,7 +18,7 @@ import (
 func TestProtectionModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	seeds, _ := modelSeeds(t, func() (seeds []uint64) {
-		for seed := range uint64(24) {
+		for seed := range uint64(20) {
 			seeds = append(seeds, seed+1)
 		}
 		return append(seeds, pinnedProtections...)
@@ -37,6 +37,9 @@ func TestProtectionModel(t *testing.T) {
 var pinnedProtections = []uint64{
 	29,     // a canary that has begun is not replaced when it is unreachable
 	31, 76, // only the canary has a pod, and it disconnects its host, or a host joins
+	24,  // a revision that only the canary runs is replaced during its soak time
+	169, // a canary without contact must not pass its soak time
+	278, // the placement changes during the soak time of a new DaemonSet
 }
 
 // These values add to those of TestChangeModel and TestTrialModel.

@@ -99,6 +99,18 @@ func (p *planner) hasContact() bool {
 	return p.now.Sub(last) < quietTime || !since.IsZero() && last.After(since)
 }
 
+// awaitsContactAfter reports whether a canary has had no contact since the end of its soak time. It has not passed then: the status could
+// arrive when the contact returns, just before the report that the pod was the cause.
+func (p *planner) awaitsContactAfter(end time.Time) bool {
+	if p.Memory.Cutoff.For == "" || !p.view.Contact.Before(end) || !p.hasHostsOutsideWave() {
+		return false
+	}
+	if p.hasContact() {
+		p.wakeAt(p.now.Add(time.Second))
+	}
+	return true
+}
+
 func (p *planner) beginRestoring() {
 	m := p.Memory.afterTurn()
 	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, p.earlierRevisionHere(), ""

@@ -55,7 +55,7 @@ func (p *planner) recordProof() {
 	}
 	p.Memory.Proven = pod.Revision
 	w, soak := &p.Memory.Watch, p.ownWaveSpec().Soak
-	if p.watchesCurrent() && w.Record.Soaked < soak && p.hasPassed(p.soakEnd(pod)) {
+	if p.watchesCurrent() && w.Record.Soaked < soak && p.hasPassed(p.soakEnd(pod)) && !p.awaitsContactAfter(p.soakEnd(pod)) {
 		w.Record.Soaked = soak
 	}
 }

@@ -39,7 +39,13 @@ func (p *planner) isHeldByWave() bool {
 // isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
 func (p *planner) isSoaking(pod Pod) bool {
 	end := p.soakEnd(pod)
-	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || !p.now.Before(end) || !p.rule.needsSoak() || p.needsNoSoak() {
+	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || p.needsNoSoak() {
+		return false
+	}
+	if !p.now.Before(end) {
+		return p.awaitsContactAfter(end)
+	}
+	if !p.rule.needsSoak() {
 		return false
 	}
 	p.wakeAt(end)

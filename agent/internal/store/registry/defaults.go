@@ -9,6 +9,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -95,6 +96,15 @@ func (m *Manager) copiedDefaults() (values protect.Values) {
 	return values
 }
 
+// checkDefaultsKept refuses to delete the fleet's defaults if no DaemonSet has a copy, because that would end the protection in silence.
+func (m *Manager) checkDefaultsKept(deleted manifest.Ref) error {
+	if deleted != defaultsRef || !m.defaultsAfter(nil).values.ProtectsFleet() || m.copiedDefaults() != nil {
+		return nil
+	}
+	return apierrors.NewForbidden(objects.ResourceConfigMaps, deleted.Name,
+		errors.New("deleting it would end the protection of the fleet; if that is intended, first run: picket protect --off"))
+}
+
 func (m *Manager) copiesDefaults() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
 
 // withDefaults returns the DaemonSet of a change with the defaults that apply to it. was is the stored DaemonSet, or nil. Concurrent
@@ -148,7 +158,7 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.Contro
 	case c.author == restored.ByRollback && c.undo:
 		next.Placement = protect.Placement{New: next.New}
 	default:
-		m.markPlacement(&next.Placement, ds, was, current)
+		m.markPlacement(&next.Placement, ds, was, current, u != nil)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
 	switch {
@@ -190,8 +200,8 @@ func (m *Manager) keepsDefaults(d *specs.Entry) bool {
 	})
 }
 
-// followDefaults returns the write that gives a DaemonSet the fleet's defaults or other canaries, or that ends the marks of its placement, if it needs one.
-// waits is set if it needs a write after its update.
+// followDefaults returns the write that gives a DaemonSet the fleet's defaults or other canaries, or that clears its
+// protect.Placement, if it needs one. waits is set if it needs a write after its update.
 func (m *Manager) followDefaults(d *specs.Entry, defaults fleetDefaults, after []cluster.Write) (_ []cluster.Write, waits bool, _ error) {
 	ds := d.Object
 	stored := protect.CopyOf(ds.Annotations)

@@ -28,6 +28,22 @@ func (m *Manager) hasPassedWaves(d *specs.Entry) bool {
 	return d.Common.Stage.Number+1 >= 2*d.Common.Stage.Waves
 }
 
+// isCompleteOnCanaries reports whether only the canaries of a DaemonSet have pods, and these are updated and healthy. Clients then report
+// the update as complete during the soak time, so its revision counts as good if a user replaces it.
+func (m *Manager) isCompleteOnCanaries(d *specs.Entry) (complete bool) {
+	if d == nil || d.Common.Stage.Number != 1 || d.Common.Stage.Failed {
+		return false
+	}
+	for _, s := range m.progress.StatusesOf(d) {
+		isHealthy := s.Updated && s.Available && !s.Kept && !s.Unstable && s.Trial.Disruptions == 0 && s.Silent == ""
+		if s.Generation < d.Object.Generation && s.Silent == "" || s.Placed && !isHealthy {
+			return false
+		}
+		complete = complete || s.Placed
+	}
+	return complete
+}
+
 // noteDeletion remembers a DaemonSet that has passed its waves. `replace --force` deletes it, and creates it again.
 func (m *Manager) noteDeletion(ds *appsv1.DaemonSet) {
 	maps.DeleteFunc(m.replaced, func(_ manifest.Ref, at time.Time) bool { return m.Now().Sub(at) > replacedWithin })
@@ -36,32 +52,37 @@ func (m *Manager) noteDeletion(ds *appsv1.DaemonSet) {
 	}
 }
 
-// markPlacement sets the Placement of a protected DaemonSet's Copy. current is the revision of the write.
-func (m *Manager) markPlacement(next *protect.Placement, ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision) {
+// markPlacement sets the Placement of a protected DaemonSet's Copy. current is the revision of the write, and begins is set if
+// that is another than the stored one.
+func (m *Manager) markPlacement(next *protect.Placement, ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision, begins bool) {
 	if was == nil {
 		deleted, wasReplaced := m.replaced[manifest.RefOf(ds)]
 		next.New = !wasReplaced || m.Now().Sub(deleted) > replacedWithin
 		return
 	}
 	d := m.entryOf(ds)
-	if m.hasPassedWaves(d) {
+	if m.hasPassedWaves(d) || begins && m.isCompleteOnCanaries(d) {
 		*next = protect.Placement{}
 	}
 	switch {
-	case d == nil || next.New || samePlacement(&was.Spec.Template.Spec, &ds.Spec.Template.Spec):
+	case d == nil || samePlacement(&was.Spec.Template.Spec, &ds.Spec.Template.Spec):
 	case revisionmeta.WasAvailable(current):
 		*next = protect.Placement{}
 	default:
-		next.Changed, next.Removes = true, m.describeRemoval(d, ds)
+		next.Changed, next.Removes = true, m.describeRemoval(d, ds, next.New)
 	}
 }
 
-// describeRemoval returns a text such as "3 of 4" if a new placement removes more than half of the pods; otherwise "".
-func (m *Manager) describeRemoval(d *specs.Entry, after *appsv1.DaemonSet) string {
+// describeRemoval returns a text such as "3 of 4" if a new placement removes more than half of the pods; otherwise "". Of a new DaemonSet, only
+// the pods count that work: the placement may be the correction of the others.
+func (m *Manager) describeRemoval(d *specs.Entry, after *appsv1.DaemonSet, isNew bool) string {
 	pods, removed := 0, 0
 	for _, s := range m.progress.StatusesOf(d) {
 		node := m.cachedNode(s.Node)
-		if node == nil || !s.HasPod && (s.Generation > 0 || !daemonset.Place(d.Object, node).ShouldRun) { // a status may not have arrived
+		if node == nil || isNew && (!s.Available || s.Unstable) {
+			continue
+		}
+		if !s.HasPod && (s.Generation > 0 || !daemonset.Place(d.Object, node).ShouldRun) { // its status may not have arrived
 			continue
 		}
 		pods++

@@ -80,7 +80,7 @@ func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
 		}
 		refs = append(refs, m.ContentsOf(w.Name)...)
 	}
-	if err := m.checkRangeUnused(current); err != nil || w.DryRun || current.GetDeletionTimestamp() != nil {
+	if err := cmp.Or(m.checkRangeUnused(current), m.checkDefaultsKept(refs[0])); err != nil || w.DryRun || current.GetDeletionTimestamp() != nil {
 		return err
 	}
 	if ds, ok := current.(*appsv1.DaemonSet); ok {
