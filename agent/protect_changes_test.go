@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +16,9 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/failure"
 	"github.com/picketd/picket/internal/report"
 	"github.com/picketd/picket/internal/revisionmeta"
 )
@@ -201,6 +205,33 @@ func TestACanaryWithoutContactKeepsItsPreviousPodAcrossAReboot(t *testing.T) {
 		f.door.after(6 * time.Minute)
 		f.named("host-04").expectConfig("1/b/b")
 	})
+}
+
+// The contact returns when the container has ended, so a door may ask for the cause before or after its pod is removed.
+func TestTheSignalThatEndsABlackHoleIsNotTheCause(t *testing.T) {
+	for _, slowRemoval := range []bool{false, true} {
+		withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+			f.install(webUpdating("busybox:1", "1", ""))
+			canary := f.named("host-03")
+			f.door.apply(webUpdating("busybox:2", "1", ""))
+			f.within(time.Minute, "the canary is updated", func() bool { return canary.runs("busybox:2") })
+			f.door.after(5 * time.Second) // the previous pod leaves the API
+			log := pod.LogPath(canary.cfg.Runtime.PodLogs, canary.ownPod(), "web", 0)
+			f.must(errors.Join(os.MkdirAll(filepath.Dir(log), 0o700), os.WriteFile(log, []byte("2000-01-01T00:00:00Z stdout F adds routes\n"), 0o600)))
+			canary.fake.SetHang("teardown", slowRemoval)
+			f.isolate("host-03")
+			f.within(11*time.Minute, "the canary stops its pod", func() bool { return !canary.runs("busybox:2") })
+			f.net.Heal()
+			f.within(2*time.Minute, "the failure is stored", func() bool { return f.door.why().Failure != nil })
+			canary.fake.SetHang("teardown", false)
+			f.door.after(time.Minute)
+			got := f.door.why().Failure
+			e, err := canary.loop.rollout.Evidence(t.Context(), web, got.Revision)
+			if got.Reason != failure.CutOff || got.Pod == "" || err != nil || e.Log != "adds routes\n" {
+				t.Errorf("slow removal %t: the failure is %q of pod %q, with the log %q, %v", slowRemoval, got, got.Pod, e.Log, err)
+			}
+		})
+	}
 }
 
 // secretSnapshots returns the snapshots of Secrets whose contents any host has.

@@ -65,6 +65,9 @@ func (m *Manager) Evidence(ctx context.Context, name types.NamespacedName, revis
 	err := m.Do(ctx, func() error {
 		if d, ok := m.specs.Entries[name]; ok && d.Object != nil {
 			e = m.evidenceOf(ctx, name, d, revision)
+			if isRestoring(d) && e.Revision == numberOf(d, specs.CurrentRevision(d.Revisions)) {
+				e.Cause = failure.Cause{Reason: failure.CutOff, Pod: e.Cause.Pod}
+			}
 		}
 		return nil
 	})
@@ -83,10 +86,14 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 	}
 	for _, h := range m.localPods.Pods.ByUID.Of(name) {
 		if numberOf(d, hashOf(h)) != revision || h.Stop != nil && saved.Revision == revision {
-			continue // picket's own signal is no cause
+			continue
 		}
 		p := h.APIPod()
-		if cause := daemonset.CauseOfPod(d.Object, d.OwnStatus, p, m.Now()); cause.Reason != "" || saved.Revision != revision {
+		cause := failure.Cause{Pod: p.Name}
+		if h.Stop == nil { // picket's own signal is no cause
+			cause = daemonset.CauseOfPod(d.Object, d.OwnStatus, p, m.Now())
+		}
+		if cause.Reason != "" || saved.Revision != revision {
 			return state.Evidence{Revision: revision, Cause: cause, Log: m.readLogEnd(ctx, p, cause)}
 		}
 	}
@@ -101,19 +108,23 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 	return state.Evidence{}
 }
 
-// keepEvidence saves the evidence of a pod that is about to be deleted, if it was evicted or its revision was rolled back.
+// keepEvidence saves the evidence of a pod that is about to be deleted, if it was evicted, or if the fleet or this host has given up
+// its revision.
 func (m *Manager) keepEvidence(ctx context.Context, name types.NamespacedName, d *specs.Entry, uid types.UID) {
 	h, ok := m.localPods.Pods.ByUID[uid]
 	if !ok || d.Object == nil || d.Job != nil || !m.storesFailures() {
 		return
 	}
-	if h.Evicted == nil && d.Object.Annotations[revisionmeta.AnnotationFailed] != hashOf(h) {
+	if h.Evicted == nil && !isRestoring(d) && d.Object.Annotations[revisionmeta.AnnotationFailed] != hashOf(h) {
 		return
 	}
 	if err := m.State.SaveEvidence(name.String(), m.evidenceOf(ctx, name, d, numberOf(d, hashOf(h)))); err != nil {
 		m.Log.Warn("cannot save the log of a failed pod", "daemonset", name, "pod", h.Pod.Name, "error", err)
 	}
 }
+
+// isRestoring reports whether this host is a canary that has given up the current revision because it had lost contact.
+func isRestoring(d *specs.Entry) bool { return !d.Memory.Rollout.Cutoff.Restored.IsZero() }
 
 func hashOf(h *pods.Pod) string { return h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] }
 
