@@ -52,9 +52,9 @@ overrides:
       preremove: packaging/deb/prerm
       postremove: packaging/deb/postrm
   rpm:
-    depends: # Docker's containerd.io provides the first two
+    depends:
       - containerd
-      - runc
+      - (runc or containerd.io) # on RHEL, Docker's package contains runc, but conflicts with that name and does not provide it
       - iptables
     recommends: # only runtime.cniConf needs them, and RHEL 10 has no such package
       - containernetworking-plugins

@@ -62,9 +62,7 @@ func (r repositories) fail(script, message string) {
 func (r repositories) configure(file, first string) {
 	r.t.Helper()
 	text := strings.NewReplacer("URL", r.url, "/etc/picket.asc", r.dir+"/www/picket.asc").Replace(documented(r.t, first))
-	if err := os.WriteFile(filepath.Join(r.dir, file), []byte(text+"\n"), 0o644); err != nil {
-		r.t.Fatal(err)
-	}
+	r.write(file, text+"\n")
 }
 
 func TestRepositoryWithApt(t *testing.T) {
@@ -91,18 +89,14 @@ func TestRepositoryWithApt(t *testing.T) {
 	r.fail(`SIGNING_KEY=typo "$SOURCE"/packaging/repositories www`, "SIGNING_KEY: gpg has no secret key")
 }
 
+// dnf has its own configuration and root. That root has no shell for the scripts of packages.
+const dnf = `dnf --assumeyes --config=dnf.conf --installroot="$PWD/root" --releasever=1 --setopt=reposdir="$PWD/repos" \
+	--setopt=tsflags=noscripts --setopt=skip_if_unavailable=false `
+
 func TestRepositoryWithDnf(t *testing.T) {
-	if os.Getenv("PICKET_SOAK") == "" {
-		t.Skip("needs dnf: run make package-test with PICKET_SOAK=1")
-	}
 	r := serveRepositories(t)
-	// Debian has no rpm packages of the dependencies, so an empty package provides their names. The root has no shell for the scripts.
-	r.run(`mkdir repos && echo [main] >dnf.conf
-		echo '{name: base, arch: all, version: "1", provides: [containerd, runc, iptables, /bin/sh]}' >base.yaml
-		"$SOURCE"/scripts/tool nfpm package --config base.yaml --packager rpm --target base.rpm`)
+	r.offerRPMs(rhel9)
 	r.configure("repos/picket.repo", "[picket]")
-	const install = `dnf --assumeyes --config=dnf.conf --installroot="$PWD/root" --releasever=1 --setopt=reposdir="$PWD/repos" \
-		--setopt=tsflags=noscripts --setopt=skip_if_unavailable=false install base.rpm picket`
-	r.run(install + "; root/usr/bin/picketd --version; test -s root/usr/share/picket/picket-rules.yml; test -s root/usr/share/doc/picket/docs/alerts.md")
-	r.fail("rm -r root; echo >>www/rpm/repodata/repomd.xml; "+install, "Bad GPG signature")
+	r.run(dnf + "install picket; root/usr/bin/picketd --version; cd root/usr/share; test -s picket/picket-rules.yml; test -s doc/picket/docs/alerts.md")
+	r.fail("rm -r root; echo >>www/rpm/repodata/repomd.xml; "+dnf+"install picket", "Bad GPG signature")
 }
