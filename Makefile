@@ -4,6 +4,11 @@
 .DEFAULT_GOAL := build
 SHELL := /bin/bash
 
+# A Go older than 1.21, such as Debian 12's, cannot even read go.mod.
+ifeq ($(shell go list -m),)
+$(error picket needs Go $(shell sed -n 's/^go //p' go.mod) or later, first in PATH. Install it as https://go.dev/doc/install describes)
+endif
+
 VERSION ?= $(shell scripts/version 2>/dev/null || echo dev)
 COMMIT ?= $(shell git rev-parse HEAD 2>/dev/null)
 # BUILD, the time of the commit, orders the packages of one version.
@@ -38,7 +43,7 @@ test-deps: deps
 # The further programs that single targets need, with their Debian packages. ci-deps installs all of them.
 RACE_DEPS = gcc=build-essential
 CONFORMANCE_DEPS = bash-static=bash-static
-PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c $(if $(PICKET_SOAK),dnf=dnf)
+PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c dnf=dnf
 ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
 ci-deps:
 	@scripts/install-deps.sh npm=npm $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
@@ -209,13 +214,13 @@ scale: deps build
 
 # compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each (docs/measurements.md). It needs micromamba and cgroup v1.
 # COMPAREFLAGS='-systems picket,nomad -rows update -rounds 1' selects a part.
-compare: build
+compare: deps build
 	peers=$$(scripts/compare/install) && go run ./scripts/compare -peers "$$peers" $(COMPAREFLAGS)
 
 # compare-pods compares what containers get from picket and from a kubelet (docs/design/testing.md). MANIFESTS are files with further
 # DaemonSets, and PICKET_CHARTS is a directory of unpacked charts.
 .PHONY: compare-pods
-compare-pods: build
+compare-pods: deps build
 	peers=$$(scripts/compare/install) && helm=$$(scripts/tool helm4 env HELM_BIN) && \
 		go run ./scripts/compare -pods -peers "$$peers" -helm "$$helm" -charts '$(PICKET_CHARTS)' $(MANIFESTS)
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs from Debian what running and testing need and this machine lacks; with everything there it does nothing. Arguments name further
-# programs with their packages: ansible-lint=ansible-lint.
+# Installs from Debian what running and testing need and this machine lacks; with everything there it does nothing. Arguments name the
+# programs to install instead, with their packages: ansible-lint=ansible-lint.
 # No service is started, none that runs is touched: `make run` and the tests start a containerd of their own.
 set -euo pipefail
 
@@ -17,12 +17,14 @@ have_static_busybox() { have busybox && ! readelf_interp "$(command -v busybox)"
 readelf_interp() { head -c 4096 "$1" | grep -aq 'ld-linux'; }
 
 missing=()
-have containerd && have containerd-shim-runc-v2 || missing+=(containerd)
-have runc || missing+=(runc)
-have iptables || missing+=(iptables)
-have ip || missing+=(iproute2) # the lab makes networks with it, the tests look at them
-have_cni || missing+=(containernetworking-plugins)
-have_static_busybox || missing+=(busybox-static)
+if [ $# = 0 ]; then
+	have containerd && have containerd-shim-runc-v2 || missing+=(containerd)
+	have runc || missing+=(runc)
+	have iptables || missing+=(iptables)
+	have ip || missing+=(iproute2) # the lab makes networks with it, the tests look at them
+	have_cni || missing+=(containernetworking-plugins)
+	have_static_busybox || missing+=(busybox-static)
+fi
 for program; do have "${program%=*}" || missing+=("${program#*=}"); done
 [ ${#missing[@]} -gt 0 ] || exit 0
 

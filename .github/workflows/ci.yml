@@ -12,6 +12,9 @@ on:
 permissions:
   contents: read
 
+env:
+  GO_VERSION: "1.26" # its newest patch release, which has the security fixes
+
 jobs:
   checks:
     runs-on: ubuntu-24.04
@@ -27,7 +30,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: ${{ env.GO_VERSION }}
+          check-latest: true
       - uses: mamba-org/setup-micromamba@v2 # for the tests with Prometheus, SOPS and the newest ansible-core
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -42,7 +46,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: ${{ env.GO_VERSION }}
+          check-latest: true
       - run: scripts/tool govulncheck ./cmd/...
 
   release:
@@ -57,7 +62,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: ${{ env.GO_VERSION }}
+          check-latest: true
           cache: false
       - name: Check that the tag is the version of the changelog
         run: test "$(scripts/version)" = "$GITHUB_REF_NAME"
