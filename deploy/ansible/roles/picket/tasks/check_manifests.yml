@@ -58,7 +58,7 @@
 # Ansible's error would quote the decrypted template, with -vvv even despite no_log.
 - name: Check that the encrypted templates can be rendered
   ansible.builtin.assert:
-    that: lookup('ansible.builtin.template', picket_manifests_dir ~ '/' ~ item, convert_data=false, errors='ignore') is truthy
+    that: lookup('ansible.builtin.template', picket_manifests_dir ~ '/' ~ item, errors='ignore', **picket_render_as_text) is truthy
     fail_msg: "{{ item }} has a Jinja error or renders to nothing. Correct it with: ansible-vault edit"
     quiet: true
   loop: "{{ picket_templates | intersect(picket_vaulted_files) }}"
@@ -68,7 +68,7 @@
   ansible.builtin.command:
     argv: ["{{ picket_command }}", check, --node-labels=kubernetes.io/os=linux, --output=json, "-"]
     stdin: >-
-      {{ lookup('ansible.builtin.template', picket_manifests_dir ~ '/' ~ item, convert_data=false) if item in picket_templates
+      {{ lookup('ansible.builtin.template', picket_manifests_dir ~ '/' ~ item, **picket_render_as_text) if item in picket_templates
       else lookup('ansible.builtin.file', picket_manifests_dir ~ '/' ~ item, rstrip=false) }}
   loop: "{{ picket_protected_files }}"
   delegate_to: localhost

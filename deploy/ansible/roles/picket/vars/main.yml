@@ -170,3 +170,5 @@ picket_reboot_nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'picket_r
 picket_reboot_door: "{{ picket_reboot_via or (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
 picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_resolved_node if picket_reboot_door in ansible_play_hosts else '' }}"
 picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"
+# Before ansible-core 2.19, the template lookup turns JSON into data. Later versions deprecate the option that prevents it.
+picket_render_as_text: "{{ {'convert_data': false} if ansible_version.full is version('2.19', '<') else {} }}"
