@@ -131,6 +131,32 @@ func TestRebootRepeatsChecksAndStopsAfterARelapse(t *testing.T) {
 	})
 }
 
+func TestOnlyAUnitThatStaysFailedStopsTheReboots(t *testing.T) {
+	longtest.SkipIfShort(t)
+	for _, recovers := range []bool{true, false} {
+		withMachines(t, 1, func(t *testing.T, f *jobFleet) {
+			first, second := f.hosts[0], f.hosts[1]
+			probe := failedUnits("probe.service")
+			probe.System.Transient = probe.System.Failed
+			first.apply(rebootJob(job.RebootAlways))
+			f.rebootWith(first, failedUnits("sync.service"))
+			f.awaitHostMessage(time.Minute, first, "waiting for sync.service")
+			time.Sleep(30 * time.Second)
+			first.firmware().Set(reboottest.State{})
+
+			f.rebootWith(second, reboottest.State{})
+			first.firmware().Set(probe)
+			if !recovers {
+				f.awaitHostMessage(2*time.Minute, first, "has failed after the host's turn: probe")
+				return
+			}
+			time.Sleep(40 * time.Second)
+			first.firmware().Set(reboottest.State{})
+			f.rebootWith(f.hosts[2], reboottest.State{})
+		})
+	}
+}
+
 // A host of an earlier release would reboot without the checks.
 func TestRebootChecksNeedAFinishedUpgrade(t *testing.T) {
 	withFleet(t, 1, func(t *testing.T, f *testFleet) {

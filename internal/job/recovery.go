@@ -31,9 +31,12 @@ func (p *planner) observeReboot() {
 func (p *planner) observeRecovery() {
 	r, system := &p.Record, p.host.Machine.System
 	deadline, awaited := r.Since.Add(p.Deadline), cmp.Or(p.awaitedForBoot(), p.awaitedForService(), p.awaitedForCalm())
+	broken := slices.DeleteFunc(p.newUnits(system.Failed), func(unit string) bool {
+		return slices.Contains(system.Recent, unit) && !p.hasPassed(deadline) // the host keeps its turn meanwhile
+	})
 	switch {
-	case len(p.newUnits(system.Failed)) > 0 && !system.Booting && !p.host.ShuttingDown:
-		p.end(Failed, causeUnitFailed, strings.Join(p.newUnits(system.Failed), ", "))
+	case len(broken) > 0 && !system.Booting && !p.host.ShuttingDown:
+		p.end(Failed, causeUnitFailed, strings.Join(broken, ", "))
 	case (awaited != "" || r.Healthy.IsZero()) && p.hasPassed(deadline):
 		p.end(Failed, causeNotRecovered, cmp.Or(awaited, "picketd"))
 	case awaited != "":
@@ -92,10 +95,10 @@ func (p *planner) awaitedForService() string {
 	return strings.Join(awaited, ", ")
 }
 
-// awaitedForCalm returns the units that systemd is restarting, and the daemons that have restarted during the settle time.
+// awaitedForCalm returns the units that may still recover, and the daemons that have restarted during the settle time.
 func (p *planner) awaitedForCalm() string {
 	r, m := &p.Record, p.host.Machine
-	awaited := p.newUnits(m.System.Restarting)
+	awaited := p.newUnits(slices.Concat(m.System.Restarting, m.System.Recent))
 	for _, name := range r.Daemons {
 		if !r.Healthy.IsZero() && m.Restarts[name] > r.Restarts[name] {
 			awaited = append(awaited, name)
@@ -120,7 +123,9 @@ func (p *planner) observeRelapse() {
 	if untouched || !isRecent || r.Cause == causeRelapsed || p.View.Finish != nil || p.host.ShuttingDown {
 		return
 	}
-	broken := p.newUnits(m.System.Failed)
+	broken := slices.DeleteFunc(p.newUnits(m.System.Failed), func(unit string) bool { // other hosts go down meanwhile
+		return slices.Contains(m.System.Recent, unit) && slices.Contains(m.System.Transient, unit)
+	})
 	for _, name := range m.Unstable {
 		if slices.Contains(r.Daemons, name) {
 			broken = append(broken, name)

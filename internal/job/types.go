@@ -88,6 +88,9 @@ type System struct {
 	Booting bool
 	// Failed and Restarting are systemd's units that have failed, and those that it is about to restart after a failure. They are sorted.
 	Failed, Restarting []string
+	// Recent are those of Failed that may still recover, because they have only just failed. Transient are those that a program has
+	// created at run time, such as the health probes of Podman.
+	Recent, Transient []string
 }
 
 // Check is a command of the user that must succeed before or after the reboot. The zero value is no command.

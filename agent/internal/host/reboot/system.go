@@ -49,6 +49,9 @@ func (s systemd) units(ctx context.Context) (system job.System, err error) {
 		case len(columns) < 4, strings.HasSuffix(columns[0], ".scope"): // containers and login sessions do not belong to the system
 		case columns[2] == "failed":
 			system.Failed = append(system.Failed, columns[0])
+			if exists(filepath.Join(s.root, "run/systemd/transient", columns[0])) {
+				system.Transient = append(system.Transient, columns[0])
+			}
 		default:
 			system.Restarting = append(system.Restarting, columns[0])
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"time"
+	"cmp"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/internal/fleetinfo"
@@ -15,6 +16,8 @@ const (
 	TurnInterval = 2 * time.Second
 	// checkPause is the time between two runs of a user's check.
 	checkPause = 5 * time.Second
+	// unitPatience is how long a failed unit has to recover. A timer that runs it every minute gets a second try.
+	unitPatience = 90 * time.Second
 )
 
 // systemWatch is the state of the operating system, which is inspected only while a Job reboots hosts.
@@ -23,12 +26,29 @@ type systemWatch struct {
 	interval time.Duration // 0 if no Job needs it
 	began    time.Time     // of the last inspection
 	running  bool
+	// failedSince is when each unit of last.Failed was first seen to have failed.
+	failedSince map[string]time.Time
+}
+
+// record stores the result of the inspection that began at a time.
+func (w *systemWatch) record(system job.System, began time.Time) {
+	if !system.Unknown {
+		since := map[string]time.Time{}
+		for _, unit := range system.Failed {
+			since[unit] = cmp.Or(w.failedSince[unit], began)
+			if began.Sub(since[unit]) < unitPatience {
+				system.Recent = append(system.Recent, unit)
+			}
+		}
+		w.failedSince = since
+	}
+	w.last, w.began, w.running = system, began, false
 }
 
 // Watch sets how often the system is inspected; 0 is never.
 func (m *Manager) Watch(interval time.Duration) {
 	if m.system.interval = interval; interval == 0 && !m.system.running {
-		m.system.began = time.Time{}
+		m.system.began, m.system.failedSince = time.Time{}, nil
 	}
 }
 
@@ -52,7 +72,7 @@ func (m *Manager) inspectSystem(now time.Time) time.Duration {
 	w.running = true
 	m.inBackground(func(ctx context.Context) func() {
 		system := m.machine.Inspect(ctx)
-		return func() { w.last, w.began, w.running = system, now, false }
+		return func() { w.record(system, now) }
 	})
 	return core.Tick
 }
