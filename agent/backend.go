@@ -64,8 +64,13 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 		b.loop.tags.Digests.PrefetchLocal(ctx, ds)
 	}
 	var written api.Object
+	seen, _ := b.loop.Cache.Get(w.Resource, w.Namespace, w.Name)
 	if err := b.loop.Do(ctx, func() (err error) {
 		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
+		current, _ := b.loop.Cache.Get(w.Resource, w.Namespace, w.Name)
+		if core.OnlyStatusDiffers(seen, current) && w.ResourceVersion == seen.GetResourceVersion() {
+			w.ResourceVersion = current.GetResourceVersion() // a busy host changes the status while each attempt waits for the loop
+		}
 		written, err = b.loop.routeWrite(w)
 		return err
 	}); err != nil {

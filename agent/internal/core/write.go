@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -37,6 +40,26 @@ func (e *Env) RetryOnConflict(write func() error) error {
 		e.Objects.Refresh()
 	}
 	return apierrors.NewServiceUnavailable("other hosts keep changing the object; try again")
+}
+
+// OnlyStatusDiffers reports whether two versions of a DaemonSet or a Job differ in nothing that a client can write.
+func OnlyStatusDiffers(earlier, later api.Object) bool {
+	withoutStatus := func(o api.Object) any {
+		switch o := o.(type) {
+		case *appsv1.DaemonSet:
+			return &appsv1.DaemonSet{ObjectMeta: withoutVersion(o.ObjectMeta), Spec: o.Spec}
+		case *batchv1.Job:
+			return &batchv1.Job{ObjectMeta: withoutVersion(o.ObjectMeta), Spec: o.Spec}
+		}
+		return nil
+	}
+	a := withoutStatus(earlier)
+	return a != nil && equality.Semantic.DeepEqual(a, withoutStatus(later))
+}
+
+func withoutVersion(meta metav1.ObjectMeta) metav1.ObjectMeta {
+	meta.ResourceVersion = ""
+	return meta
 }
 
 // CheckPreconditions returns an API error if a write does not match the current object.
