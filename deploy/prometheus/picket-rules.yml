@@ -209,7 +209,8 @@ groups:
       - alert: PicketObjectsRefused
         expr: |
           increase(picket_replication_refused_objects_total[1h]) > 0
-            or count_over_time((increase(picket_replication_refused_elements_total[5m]) > 0)[30m:5m]) >= 6
+            or (count_over_time((increase(picket_replication_refused_elements_total[5m]) > 0)[30m:5m]) >= 6
+              unless changes(picket_cluster_roster_members[35m]) > 0)
             or (increase(picket_replication_refused_elements_total[1h]) > 0 unless picket_replication_refused_objects_total)
         labels: {severity: warning}
         annotations:
