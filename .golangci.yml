@@ -75,6 +75,7 @@ linters:
           deny: *picket
           allow:
             - github.com/picketd/picket/internal/file$
+            - github.com/picketd/picket/internal/waitfor$
             - github.com/picketd/picket/runtime
         cluster: # it replicates bytes, and knows nothing of Kubernetes objects or containers
           list-mode: lax
@@ -123,6 +124,7 @@ linters:
             - github.com/picketd/picket/internal/podspec$
             - github.com/picketd/picket/internal/file$
             - github.com/picketd/picket/internal/podreason$
+            - github.com/picketd/picket/internal/waitfor$
             - github.com/picketd/picket/runtime$
         api: # it reaches the agent only through its Backend interface
           list-mode: lax

@@ -24,6 +24,7 @@ import (
 
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/shim"
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // Labels that this package sets on every containerd container, in addition to the caller's.
@@ -145,11 +146,13 @@ func (r *Runtime) createTask(ctx context.Context, record containers.Container, c
 	if !c.TTY { // a terminal has one output
 		request.Stderr = request.Stdout
 	}
+	defer waitfor.Step(ctx, "the OCI runtime to create container "+c.Name+" and mount its volumes")()
 	return r.tasks.Create(ctx, c.Pod.UID, request)
 }
 
 // prepareSnapshot creates the container's writable layer on top of the image's layers.
 func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Container, img *image.Unpacked) ([]mount.Mount, error) {
+	defer waitfor.Step(ctx, "containerd's snapshotter "+record.Snapshotter)()
 	snapshots, key := r.client.SnapshotService(record.Snapshotter), record.SnapshotKey
 	mounts, err := snapshots.Prepare(ctx, key, img.ChainID)
 	if errdefs.IsAlreadyExists(err) { // left by a create that was interrupted

@@ -115,13 +115,22 @@ func withPrefix(before, text string) string {
 
 // WaitingReason returns why a pod is not ready, in the form of Pod.Reason; "" if neither a container nor the pod has a reason.
 func WaitingReason(p *corev1.Pod) string {
+	slow := ""
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" && w.Reason != podreason.RestartingAll {
-			if last := c.LastTerminationState.Terminated; last != nil && last.Reason == "StartError" { // the container has no log that shows the error
-				return w.Reason + withPrefix(": ", last.Message)
+		switch w, last := c.State.Waiting, c.LastTerminationState.Terminated; {
+		case w == nil || w.Reason == podreason.RestartingAll:
+		case w.Reason == "ContainerCreating" || w.Reason == "PodInitializing":
+			if w.Message != "" {
+				slow = w.Reason + ": " + w.Message
 			}
+		case last != nil && last.Reason == "StartError": // the container has no log that shows the error
+			return w.Reason + withPrefix(": ", last.Message)
+		default:
 			return w.Reason + withPrefix(": ", w.Message)
 		}
+	}
+	if slow != "" && p.Status.Message == "" { // an error says more
+		return slow
 	}
 	for _, c := range p.Status.Conditions {
 		if c.Type == corev1.PodInitialized && c.Status == corev1.ConditionFalse {

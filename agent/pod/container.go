@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/waitfor"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -32,13 +33,16 @@ const (
 // createContainer creates the files and directories that a container needs on the host, then the container.
 func (x *executor) createContainer(ctx context.Context, a action) error {
 	r := x.newResolver(a.ips)
-	c, err := x.prepareContainer(r, a)
+	c, err := x.prepareContainer(ctx, r, a)
 	if err != nil {
 		return err
 	}
 	if x.cfg.PodLogs != "" {
 		c.LogPath = x.logPath(a.name, a.attempt)
-		if err := x.makeLogDir(a); err != nil {
+		done := waitfor.Step(ctx, "the log directory "+x.podLogDir())
+		err := x.makeLogDir(a)
+		done()
+		if err != nil {
 			return err
 		}
 	}
@@ -52,7 +56,8 @@ func (x *executor) createContainer(ctx context.Context, a action) error {
 }
 
 // prepareContainer creates the files that a container mounts, and returns its configuration without a log path.
-func (x *executor) prepareContainer(r resolver, a action) (runtime.ContainerConfig, error) {
+func (x *executor) prepareContainer(ctx context.Context, r resolver, a action) (runtime.ContainerConfig, error) {
+	defer waitfor.Step(ctx, "the files of container "+a.name)()
 	if err := r.writeFiles(x.dir, defaultHostFiles); err != nil {
 		return runtime.ContainerConfig{}, err
 	}
@@ -63,7 +68,7 @@ func (x *executor) prepareContainer(r resolver, a action) (runtime.ContainerConf
 	if err != nil {
 		return c, err
 	}
-	c.Mounts, err = x.containerMounts(r, a, c.Env)
+	c.Mounts, err = x.containerMounts(ctx, r, a, c.Env)
 	return c, err
 }
 
@@ -178,11 +183,11 @@ func (r resolver) containerLabels(a action) map[string]string {
 }
 
 // containerMounts returns the container's volume mounts, followed by the mounts of the files that every container has.
-func (x *executor) containerMounts(r resolver, a action, env []string) ([]runtime.Mount, error) {
+func (x *executor) containerMounts(ctx context.Context, r resolver, a action, env []string) ([]runtime.Mount, error) {
 	v := volumes{r}
 	var mounts []runtime.Mount
 	for i := range a.container.VolumeMounts {
-		m, err := v.volumeMount(a, i, env)
+		m, err := v.volumeMount(ctx, a, i, env)
 		if err != nil {
 			return nil, fmt.Errorf("volumeMounts[%d]: %w", i, err)
 		}
@@ -213,12 +218,13 @@ func (x *executor) containerMounts(r resolver, a action, env []string) ([]runtim
 	return mounts, x.makeNestedMountPoints(v, mounts)
 }
 
-func (v volumes) volumeMount(a action, index int, env []string) (runtime.Mount, error) {
+func (v volumes) volumeMount(ctx context.Context, a action, index int, env []string) (runtime.Mount, error) {
 	vm := a.container.VolumeMounts[index]
 	volume := v.byName(vm.Name)
 	if volume == nil {
 		return runtime.Mount{}, configError("volume %q is not defined in the pod", vm.Name)
 	}
+	defer waitfor.Step(ctx, volumeSubject(volume))()
 	m := runtime.Mount{
 		Source: v.path(volume), Destination: vm.MountPath, ReadOnly: vm.ReadOnly,
 		RecursiveReadOnly: recursiveReadOnly(vm.RecursiveReadOnly, kernelMountsRecursively()),

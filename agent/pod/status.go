@@ -176,6 +176,8 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
 	case b.awaitsRestartOfAll(c):
 		return &corev1.ContainerStateWaiting{Reason: podreason.RestartingAll, Message: "a restart rule restarts all containers of the pod"}
+	case len(b.slow) > 0 && (c.terminated == nil || c.state == creating):
+		return &corev1.ContainerStateWaiting{Reason: b.creatingReason(), Message: b.slow[0].message}
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func (x *executor) createTrial(ctx context.Context, a action) error {
 		}
 	}
 	a.container = &spec
-	c, err := x.prepareContainer(r, a)
+	c, err := x.prepareContainer(ctx, r, a)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // volumes manages a pod's volumes below <dir>/volumes. It is idempotent, so a restarted agent can use it while containers run.
@@ -72,11 +73,22 @@ func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error
 		if v.isSkipped(volume) {
 			continue
 		}
-		if err := mount(volume); err != nil {
+		done := waitfor.Step(ctx, volumeSubject(volume))
+		err := mount(volume)
+		done()
+		if err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", volume.Name, err)
 		}
 	}
 	return nil
+}
+
+// volumeSubject describes a volume for package waitfor.
+func volumeSubject(volume *corev1.Volume) string {
+	if volume.HostPath != nil {
+		return fmt.Sprintf("the host path %s of volume %q", volume.HostPath.Path, volume.Name)
+	}
+	return fmt.Sprintf("the files of volume %q", volume.Name)
 }
 
 // refreshAll updates the volumes that are made of API objects.

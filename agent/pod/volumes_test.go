@@ -332,7 +332,7 @@ func TestBadSubPathExprIsAConfigError(t *testing.T) {
 	for value, want := range map[string]string{
 		"..": `".."`, "a/../../hidden": `".."`, "/hidden": "absolute path", "hidden-link/a": "symbolic link", "hidden-file/a": "not a directory",
 	} {
-		_, err := v.volumeMount(action{container: &c, name: "web"}, 0, []string{"A=" + value})
+		_, err := v.volumeMount(t.Context(), action{container: &c, name: "web"}, 0, []string{"A=" + value})
 		if !errors.Is(err, runtime.ErrConfig) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s: got %v, want a configuration error with %s", value, err, want)
 		}
@@ -351,7 +351,7 @@ func TestWhatIsMadeOfObjectsIsReadOnly(t *testing.T) {
 	} {
 		v, c := testVolumes(t, volume("data", *source)), testPod("web").Spec.Containers[0]
 		c.VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
-		m, err := v.volumeMount(action{container: &c, name: "web"}, 0, nil)
+		m, err := v.volumeMount(t.Context(), action{container: &c, name: "web"}, 0, nil)
 		if err != nil || m.ReadOnly != want {
 			t.Errorf("%+v: %+v, %v", source, m, err)
 		}

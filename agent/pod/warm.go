@@ -76,6 +76,9 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 	if m.disconnected {
 		return false, formatTrouble("", runtime.ErrUnavailable)
 	}
+	if i := slices.IndexFunc(m.slow, func(s slowAction) bool { return s.overdue }); i >= 0 {
+		return false, "CreateContainerError: " + m.slow[i].message
+	}
 	prepared = true
 	for _, key := range m.allImages() {
 		if i := m.images[key]; i.state != stepDone {

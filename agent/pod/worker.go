@@ -316,7 +316,7 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 	ctx, cancel := withActionTimeout(ctx, a)
 	defer cancel()
 	began := time.Now()
-	result, err := w.exec.perform(ctx, a)
+	result, err := w.performWatched(ctx, a)
 	log := w.log.With("action", string(a.kind), "reason", a.reason, "took", time.Since(began))
 	if a.name != "" {
 		log = log.With("container", a.name, "attempt", a.attempt)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // systemdControl is the directory in which systemd stores properties that were set with "set-property --runtime".
@@ -22,6 +24,7 @@ func (c Host) LimitPod(ctx context.Context, parent string, limits Limits) error 
 		if len(properties) == 0 {
 			return nil
 		}
+		defer waitfor.Step(ctx, "systemd to set the limits of "+slice)()
 		set := exec.CommandContext(ctx, "systemctl", append([]string{"set-property", "--runtime", "--", slice}, properties...)...)
 		if out, err := set.CombinedOutput(); err != nil {
 			return fmt.Errorf("cannot set the limits of %s: %w: %s", slice, err, out)

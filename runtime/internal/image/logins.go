@@ -16,6 +16,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/errdefs"
+
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // programTimeout is how long a credential helper or provider may run. It is the kubelet's limit for providers.
@@ -130,6 +132,7 @@ func homeDir() string {
 
 // runProgram runs a credential helper or provider and returns its stdout, also on failure. It discards stderr, which may hold secrets.
 func runProgram(ctx context.Context, program string, args, env []string, input []byte) ([]byte, error) {
+	defer waitfor.Step(ctx, "the program "+program)()
 	ctx, cancel := context.WithTimeout(ctx, programTimeout)
 	defer cancel()
 	var output boundedBuffer

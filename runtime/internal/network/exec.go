@@ -18,6 +18,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // cniLockPollInterval is the time between two checks whether an earlier agent's plugins have ended.
@@ -90,6 +92,7 @@ func (e *cniExec) ExecPlugin(ctx context.Context, plugin string, stdin []byte, e
 
 // run runs a command, which inherits the lock, and returns its output.
 func (e *cniExec) run(ctx context.Context, stdin []byte, environ []string, command string, args ...string) ([]byte, error) {
+	defer waitfor.Step(ctx, "the program "+command)()
 	lock, err := e.lockFile()
 	if err != nil {
 		return nil, err

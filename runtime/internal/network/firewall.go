@@ -13,6 +13,8 @@ import (
 
 	"github.com/godbus/dbus/v5"
 	"github.com/vishvananda/netlink"
+
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // noLegacyTables is part of the error of iptables-legacy on a kernel that has only nftables. Newer plugins do not need iptables.
@@ -30,6 +32,7 @@ func (f *firewall) allowForwarding(ctx context.Context) error {
 	if f.cfg.CNIConf != "" {
 		return nil
 	}
+	defer waitfor.Step(ctx, "iptables or firewalld to allow the traffic of pods")()
 	f.trustBridge(ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
