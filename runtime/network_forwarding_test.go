@@ -185,6 +185,68 @@ func TestRouterStaysARouter(t *testing.T) {
 	eventually(t, func() error { return reaches(n.neighbor, privateIPs, "80", "private") })
 }
 
+// A gateway turns forwarding on for single interfaces, as networkd's IPv4Forwarding= does: before or after picketd has seen them.
+func TestGatewayRoutesAfterItsTunnelRestarts(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	n := newTwoNetworks(t)
+	forward := func(link string) { run(t, "sh", "-ec", "echo 1 >/proc/sys/net/ipv4/conf/$0/forwarding", link) }
+	forward("private")
+	n.startPod()
+	for _, picketdFirst := range []bool{false, true, true} {
+		run(t, "sh", "-c", "ip link delete tunnel; ip netns delete tunnel; true")
+		tunnel := plugIn(t, "tunnel", "198.51.100", "fd00:3:")
+		if picketdFirst {
+			eventually(t, func() error {
+				return errors.Join(reaches(n.path(n.pod.UID, "net"), []string{"198.51.100.2"}, "80", "tunnel"), reaches(tunnel, privateIPs[:1], "80", ""))
+			})
+		}
+		forward("tunnel")
+		n.reopen()
+		eventually(t, func() error {
+			return errors.Join(reaches(tunnel, privateIPs[:1], "80", "private"), reaches(n.neighbor, privateIPs, "80", ""))
+		})
+	}
+	n.tearDown(n.pod.UID)
+	if err := n.UninstallOrphans(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := run(t, "sh", "-c", "cd /proc/sys/net/ipv4/conf; cat tunnel/forwarding private/forwarding uplink/forwarding | xargs"); strings.TrimSpace(got) != "1 1 0" {
+		t.Errorf("after the uninstallation, the tunnel, the private network and the uplink have the switches %q", got)
+	}
+}
+
+// Release 1.0.0 wrote the value 1, like every other program, and had only its record to recognize the interfaces.
+func TestInterfacesThatAnEarlierReleaseClosedStayClosed(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	n := newTwoNetworks(t)
+	n.startPod()
+	_ = n.Close()
+	run(t, "sh", "-ec", `sed -i 's/,"marked":true//' $0/forwarding-ipv4.json
+		for link in uplink private; do echo 1 >/proc/sys/net/ipv4/conf/$link/forwarding; done`, n.config.RunDir)
+	n.open()
+	for range 2 {
+		n.setUpAgain()
+		n.expectNoRouter()
+	}
+}
+
+// That is the step before a downgrade.
+func TestForwardAllAppliesEvenIfTheAgentStopsAtOnce(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	n := newTwoNetworks(t)
+	n.startPod()
+	n.config.ForwardAll, n.config.PodRanges = true, func() runtime.PodRanges { return runtime.PodRanges{Loading: true} }
+	n.reopen()
+	_ = n.Close()
+	n.expectRouter()
+}
+
 // With ForwardAll the host is left as earlier releases left it, except for the records. The suggested command then restricts it.
 func TestForwardingOfAnEarlierRelease(t *testing.T) {
 	if !inside(t) {

@@ -12,6 +12,9 @@ import (
 // guardPause is the least time between two checks of the guard. It bounds the work while a firewall is loaded rule by rule.
 const guardPause = 100 * time.Millisecond
 
+// linkSetup is how long the creator of an interface has for its own settings, before picketd lets pods use the interface.
+const linkSetup = time.Second
+
 // followChanges keeps the forwarding settings current until ctx is done. It reacts at once, because the host is a router while a flush
 // has removed the guard, and the guard blocks Docker or libvirt after they have turned forwarding on. The watcher retries after an error.
 func (n *Network) followChanges(ctx context.Context) {
@@ -25,14 +28,22 @@ func (n *Network) followChanges(ctx context.Context) {
 	go n.subscribe(ctx, signal, unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 	go n.subscribe(ctx, func() { n.linksChanged.Store(true); signal() }, unix.NETLINK_ROUTE,
 		unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF)
+	var setUp <-chan time.Time
 	for {
+		var request forwardingRequest
 		select {
 		case <-ctx.Done():
 			return
+		case <-setUp:
+			setUp = nil
 		case <-changed:
+			request.skipNewLinks = true
+			if setUp == nil {
+				setUp = time.After(linkSetup)
+			}
 		}
 		if !n.cfg.ranges().Loading {
-			_ = n.syncForwarding()
+			_ = n.requestForwarding(request)
 		}
 		select {
 		case <-ctx.Done():

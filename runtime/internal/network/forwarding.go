@@ -26,7 +26,11 @@ import (
 //   - In IPv6 only conf/all/forwarding has an effect. picketd sets it, and returns conf/default/forwarding to 0.
 //
 // Docker, libvirt or an admin who wants a router turns that switch on. picketd then removes the guard, and Docker adds its own
-// protection, as it does on a host without picket.
+// protection, as it does on a host without picket. In IPv4 the same holds for a single interface, such as a gateway's tunnel: see forPods.
+
+// forPods is the value with which picketd turns on the IPv4 switch of an interface. The kernel forwards for any value but 0, and all
+// other programs write 1. So the switch itself shows whether another program wants the interface to forward, whichever was first.
+const forPods = "2"
 
 // ipFamily has the sysctls of an address family, below /proc/sys/net.
 type ipFamily struct {
@@ -69,6 +73,8 @@ type forwardingRecord struct {
 	// Guarded is set while the host forwards only for pods. Links are then the indexes of the interfaces that did not forward before.
 	Guarded bool  `json:"guarded,omitempty"`
 	Links   []int `json:"links,omitempty"`
+	// Marked is set once the IPv4 switches of Links have the value forPods. An earlier release wrote 1.
+	Marked bool `json:"marked,omitempty"`
 	// Advertised are the interfaces whose accept_ra was 1.
 	Advertised []string `json:"advertised,omitempty"`
 }
@@ -126,16 +132,22 @@ func (f *forwarding) isOnBridge() bool {
 	return len(inFamily(f.iptables, bridgeSubnets(f.cfg.Bridge))) > 0
 }
 
-// sync turns forwarding on if the bridge has a subnet of the family, or if one of subnets is about to be added. It also follows the
-// host's interfaces and its own switch.
-func (f *forwarding) sync(subnets ...netip.Prefix) error {
+// forwardingRequest holds the arguments of sync.
+type forwardingRequest struct {
+	subnets []netip.Prefix // are about to be added to the bridge
+	// skipNewLinks leaves the IPv4 switch of a new interface off. Its creator may be about to set it, and the later write would win.
+	skipNewLinks bool
+}
+
+// sync turns forwarding on if the bridge has or gets a subnet of the family. It also follows the host's interfaces and its own switch.
+func (f *forwarding) sync(request forwardingRequest) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.load(); err != nil {
 		return err
 	}
 	r := f.record
-	needed := r.Guarded || f.cfg.CNIConf == "" && (len(inFamily(f.iptables, subnets)) > 0 || f.isOnBridge())
+	needed := r.Guarded || f.cfg.CNIConf == "" && (len(inFamily(f.iptables, request.subnets)) > 0 || f.isOnBridge())
 	switch {
 	case !needed:
 		return f.guard.remove()
@@ -149,7 +161,7 @@ func (f *forwarding) sync(subnets ...netip.Prefix) error {
 		r.Guarded, r.Links, r.Inherited = false, nil, false
 		return errors.Join(f.enableGlobally(), f.guard.remove())
 	}
-	return f.enableForPods()
+	return f.enableForPods(request.skipNewLinks)
 }
 
 // enableGlobally saves the record, and turns on the global switch. A host that forwards ignores router advertisements unless accept_ra is 2,
@@ -185,14 +197,15 @@ func (f *forwarding) replaceAcceptRA(from, to string) error {
 }
 
 // enableForPods closes the host's interfaces with the guard, and then lets them forward.
-func (f *forwarding) enableForPods() error {
+func (f *forwarding) enableForPods(skipNewLinks bool) error {
 	all, err := netlink.LinkList()
 	if err != nil {
 		return fmt.Errorf("cannot list the host's interfaces: %w", err)
 	}
 	rules, links := guardRules{ranges: inFamily(f.iptables, f.cfg.ranges().Host)}, []int(nil)
 	for _, link := range all {
-		if !f.mustClose(link, all) {
+		isNew := f.ipFamily == ipv4 && f.record.Guarded && !slices.Contains(f.record.Links, link.Attrs().Index)
+		if !f.mustClose(link, all) || isNew && skipNewLinks && readSysctl(f.linkSwitch(link.Attrs().Name)) == "0" {
 			continue
 		}
 		links, rules.closed = append(links, link.Attrs().Index), append(rules.closed, link.Attrs().Name)
@@ -207,19 +220,30 @@ func (f *forwarding) enableForPods() error {
 	if err := f.save(); err != nil {
 		return err
 	}
-	open := []string{f.cfg.Bridge}
 	if f.ipFamily == ipv4 {
-		open = append(open, rules.closed...)
-	} else if err := f.enableIPv6(all); err != nil {
+		err = f.enableIPv4(rules.closed)
+	} else {
+		err = f.enableIPv6(all)
+	}
+	if err != nil || readSysctl(f.linkSwitch(f.cfg.Bridge)) != "0" {
 		return err
 	}
+	return writeSysctl(f.linkSwitch(f.cfg.Bridge), "1")
+}
+
+// enableIPv4 turns on the switches of the interfaces that the guard has closed.
+func (f *forwarding) enableIPv4(closed []string) error {
 	var errs []error
-	for _, name := range open {
-		if readSysctl(f.linkSwitch(name)) == "0" {
-			errs = append(errs, writeSysctl(f.linkSwitch(name), "1"))
+	for _, name := range closed {
+		if value := readSysctl(f.linkSwitch(name)); value == "0" || value == "1" && !f.record.Marked {
+			errs = append(errs, writeSysctl(f.linkSwitch(name), forPods))
 		}
 	}
-	return errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	f.record.Marked = true
+	return f.save()
 }
 
 // enableIPv6 turns on the global switch, and turns off all others that it sets. These only decide whether an interface acts as a router
@@ -248,7 +272,12 @@ func (f *forwarding) mustClose(link netlink.Link, all []netlink.Link) bool {
 	case f.ipFamily == ipv6: // Podman and the CNI plugins find the global switch on, and so do not show that they need it
 		return !isLocalBridge(link, all)
 	}
-	return slices.Contains(f.record.Links, a.Index) || readSysctl(f.linkSwitch(a.Name)) == "0"
+	return readSysctl(f.linkSwitch(a.Name)) == "0" || f.forwardsForPods(a.Index, a.Name)
+}
+
+// forwardsForPods reports whether picketd has turned on the IPv4 switch of an interface, and no other program has done so since.
+func (f *forwarding) forwardsForPods(index int, name string) bool {
+	return readSysctl(f.linkSwitch(name)) == forPods || !f.record.Marked && slices.Contains(f.record.Links, index)
 }
 
 // isLocalBridge reports whether a link is a bridge that connects only the containers and virtual machines of this host.
@@ -272,7 +301,7 @@ func (f *forwarding) uninstall() error {
 		errs = append(errs, writeSysctl(f.global, "0"), f.replaceAcceptRA("2", "1"))
 	default:
 		for _, index := range f.record.Links {
-			if link, err := net.InterfaceByIndex(index); err == nil {
+			if link, err := net.InterfaceByIndex(index); err == nil && f.forwardsForPods(index, link.Name) {
 				errs = append(errs, writeSysctl(f.linkSwitch(link.Name), "0"))
 			}
 		}
@@ -293,5 +322,19 @@ func (f *forwarding) isInherited() bool {
 
 // syncForwarding calls sync for both address families.
 func (n *Network) syncForwarding(subnets ...netip.Prefix) error {
-	return errors.Join(n.forwarding[0].sync(subnets...), n.forwarding[1].sync(subnets...))
+	return n.requestForwarding(forwardingRequest{subnets: subnets})
+}
+
+func (n *Network) requestForwarding(r forwardingRequest) error {
+	return errors.Join(n.forwarding[0].sync(r), n.forwarding[1].sync(r))
+}
+
+// ApplyForwardAll lifts the restriction at once if the configuration asks for that: before a downgrade, picketd runs only for a moment.
+func (n *Network) ApplyForwardAll() {
+	if !n.cfg.ForwardAll {
+		return
+	}
+	if err := n.syncForwarding(); err != nil {
+		n.log.Error("cannot apply runtime.forwarding: All; retrying", "error", err)
+	}
 }
