@@ -16,6 +16,28 @@ var kubeletLabels = map[string]string{
 	"io.kubernetes.container.name": labelName,
 }
 
+// The values of the label by which monitors tell a pod's containers from its helper, the reaper.
+const (
+	kindContainer = "container"
+	kindSandbox   = "sandbox"
+)
+
+// setKind labels a container as containerd's CRI plugin does, except in that plugin's own namespace, where it would try to load it.
+func (b *specBuilder) setKind(labels map[string]string, kind string) {
+	if b.cfg.Namespace != "k8s.io" {
+		labels["io.cri-containerd.kind"] = kind
+	}
+}
+
+// kubeletAnnotations returns the annotations by which tracers and OCI hooks name a container. The CRI plugin's container-type and sandbox-id
+// are left out: gVisor and Kata would look for a sandbox container.
+func kubeletAnnotations(c ContainerConfig) map[string]string {
+	return map[string]string{
+		"io.kubernetes.cri.sandbox-name": c.Pod.Name, "io.kubernetes.cri.sandbox-namespace": c.Pod.Namespace,
+		"io.kubernetes.cri.sandbox-uid": c.Pod.UID, "io.kubernetes.cri.container-name": c.Name, "io.kubernetes.cri.image-name": c.Image,
+	}
+}
+
 // missingKubeletLabels returns the kubelet's labels that follow from a container's labels and are not among them.
 func missingKubeletLabels(labels map[string]string) map[string]string {
 	missing := map[string]string{}

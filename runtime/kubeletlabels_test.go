@@ -5,11 +5,14 @@ package runtime_test
 import (
 	"fmt"
 	"testing"
+	"strings"
 
 	"github.com/containerd/containerd/v2/core/containers"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // Falco's containerd engine takes k8s.pod.name, k8s.ns.name and k8s.pod.uid from these labels. A container of an earlier release gets them
@@ -47,5 +50,31 @@ func TestKubeletLabels(t *testing.T) {
 	h.eventually("the labels are added", hasLabels)
 	if s := h.status(c.ID); s.State != runtime.ContainerRunning || s.Pid != before.Pid || len(s.Labels) != len(before.Labels)+len(want) {
 		t.Errorf("before: %+v\nafter: %+v", before, s)
+	}
+}
+
+// Datadog takes the service and the version from the labels of the image. An image must not pose as another pod.
+func TestAContainerInheritsTheLabelsOfItsImage(t *testing.T) {
+	h := newHost(t)
+	forged := []string{
+		"picket.io/oom-killed", "picket.io/daemonset", "io.kubernetes.pod.name", "io.cri-containerd.kind", "containerd.io/gc.root",
+		"containerd.io/restart.status", "io.containerd.image.config.stop-signal",
+	}
+	labels := map[string]string{"com.datadoghq.tags.service": "shop", "too.long": strings.Repeat("x", 5000)}
+	for _, key := range forged {
+		labels[key] = "forged"
+	}
+	c := h.shell(h.newPod(), "main", "sleep 1000")
+	c.Image = "docker.io/library/labeled:1"
+	h.importImage(c.Image, runtimetest.Image{Config: v1.Config{Labels: labels}})
+	h.start(c)
+	got := h.status(c.ID).Labels
+	if got["com.datadoghq.tags.service"] != "shop" || got["io.cri-containerd.kind"] != "container" {
+		t.Errorf("the container has the labels %v", got)
+	}
+	for _, key := range forged {
+		if got[key] == "forged" {
+			t.Errorf("the image has set the label %s", key)
+		}
 	}
 }

@@ -98,6 +98,7 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 	}
 	r.cache.addReaper(key, p.UID)
 	record := containers.Container{ID: key, Labels: map[string]string{labelReaper: p.UID}, Spec: spec, Runtime: handler}
+	r.specs.setKind(record.Labels, kindSandbox)
 	if _, err := r.client.ContainerService().Create(ctx, record); err != nil {
 		return 0, fmt.Errorf("cannot create the reaper: %w", r.client.MapError(err))
 	}

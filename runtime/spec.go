@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/namespace"
 	"github.com/picketd/picket/runtime/internal/shim"
+	"github.com/picketd/picket/internal/waitfor"
 )
 
 // annotationGroup puts all containers of a pod into one shim. It is read from the spec, not from the container's labels.
@@ -53,7 +54,8 @@ func (b *specBuilder) containerSpec(ctx context.Context, key string, c Container
 		return nil, fmt.Errorf("cannot generate the default spec: %w", err)
 	}
 	s.Version = specVersion
-	s.Annotations = map[string]string{annotationGroup: c.Pod.UID}
+	s.Annotations = kubeletAnnotations(c)
+	s.Annotations[annotationGroup] = c.Pod.UID
 	if err := b.specProcess(ctx, s, c, img); err != nil {
 		return nil, err
 	}
@@ -69,7 +71,7 @@ func (b *specBuilder) containerSpec(ctx context.Context, key string, c Container
 	if err := b.specTarget(ctx, s, c); err != nil {
 		return nil, err
 	}
-	if err := b.specMounts(s, c, b.cfg.declaredVolumes(key, c, img)); err != nil {
+	if err := b.specMounts(ctx, s, c, b.cfg.declaredVolumes(key, c, img)); err != nil {
 		return nil, err
 	}
 	s.Linux.CgroupsPath = b.cgroups.Path(c.Pod.cgroupParent(b.cgroups), key)
@@ -162,7 +164,7 @@ func checkSysctls(pod PodConfig) error {
 
 // specMounts adds the container's mounts, and those of the image's volumes, to the default mounts. They replace default mounts with the
 // same destination. A parent comes before the mounts inside it.
-func (b *specBuilder) specMounts(s *oci.Spec, c ContainerConfig, declared []Mount) error {
+func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerConfig, declared []Mount) error {
 	shm := b.namespaces.Paths(c.Pod.UID).Shm
 	if c.Pod.HostIPC {
 		shm = "/dev/shm"
@@ -183,7 +185,9 @@ func (b *specBuilder) specMounts(s *oci.Spec, c ContainerConfig, declared []Moun
 	})
 	for _, m := range mounts {
 		m.Source = b.cfg.resolveSocketAlias(m.Source)
+		done := waitfor.Step(ctx, "the host path "+m.Source)
 		translated, err := specMount(s, m)
+		done()
 		if err != nil {
 			return err
 		}
@@ -343,11 +347,12 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 	if err != nil {
 		return containers.Container{}, fmt.Errorf("cannot encode the container's spec: %w", err)
 	}
-	labels := map[string]string{}
+	labels := b.labelsOfImage(img)
 	maps.Copy(labels, c.Labels)
 	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
 	maps.Copy(labels, missingKubeletLabels(labels))
 	labels[image.ContentLabel] = img.Digest
+	b.setKind(labels, kindContainer)
 	if s := img.Config.StopSignal; s != "" {
 		labels[client.StopSignalLabel] = s
 	}

@@ -165,7 +165,8 @@ func buildImages(ctx context.Context, dir, source string) (images, error) {
 		return i, err
 	}
 	i.probeID, err = i.write(probeArchive, probeImage, runtimetest.Image{
-		Config: v1.Config{Entrypoint: []string{"/probe"}}, Files: map[string]runtimetest.File{"/probe": {Content: content, Mode: 0o755}},
+		Config: v1.Config{Entrypoint: []string{"/probe"}, Labels: probeLabels},
+		Files:  map[string]runtimetest.File{"/probe": {Content: content, Mode: 0o755}},
 	})
 	return i, err
 }

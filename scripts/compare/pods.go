@@ -84,6 +84,13 @@ func (f *fleet) daemonSets() daemonSets {
 	return f.system.(*kubernetes).daemonSets
 }
 
+func (f *fleet) containerdNamespace() string {
+	if _, ok := f.system.(*picket); ok {
+		return "picket"
+	}
+	return "k8s.io"
+}
+
 func (f *fleet) createObjects(ctx context.Context, namespace, text string) error {
 	file := "/var/tmp/" + namespace + ".yaml"
 	if err := f.daemonSets().on.write(file, text); err != nil {
@@ -139,6 +146,8 @@ func (f *fleet) inspect(ctx context.Context, host int, c podCase, namespace stri
 		why, _ := f.kubectl(ctx, "get", "events", "--namespace="+namespace, "--field-selector=type=Warning", "--output=jsonpath={.items[*].message}")
 		log.Printf("%s: does not start under %s: %.500s", c.name, f.name, why)
 		seen = nil
+	} else if err := f.hosts[host].readRecords(ctx, f.containerdNamespace(), namespace, seen); err != nil {
+		return nil, err
 	}
 	_, err = f.kubectl(ctx, "delete", "daemonset", "inspect", "--namespace="+namespace, "--cascade=foreground")
 	return seen, err

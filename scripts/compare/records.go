@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// probeLabels are the labels of the probe's image. Monitors take a service's name and version from such labels.
+var probeLabels = map[string]string{"com.example.service": "probe", "org.opencontainers.image.version": "1.2.3"}
+
+var (
+	// seenInside matches the fields of a record whose effect the probe prints.
+	seenInside = regexp.MustCompile(`^record Spec\.(mounts|process\.(env|capabilities)|linux\.(devices|maskedPaths|readonlyPaths|seccomp|resources\.devices))$`)
+	// chosen matches the fields whose values each system chooses. Only their presence is compared.
+	chosen = regexp.MustCompile(`^record (ID|SnapshotKey|CreatedAt|UpdatedAt|Spec\.linux\.cgroupsPath|Extensions\..*|Runtime\.Options|Spec\.linux\.namespaces\.\w+\.path)$`)
+)
+
+// readRecords adds containerd's records of the containers in a namespace, which monitors read.
+func (m *machine) readRecords(ctx context.Context, containerdNamespace, namespace string, seen facts) error {
+	ctr := func(args ...string) (string, error) {
+		return m.run(ctx, append([]string{"ctr", "--namespace=" + containerdNamespace, "containers"}, args...)...)
+	}
+	ids, err := ctr("list", "--quiet", `labels."io.kubernetes.pod.namespace"==`+namespace+`,labels."io.kubernetes.container.name"`)
+	if err != nil {
+		return err
+	}
+	if ids == "" {
+		return fmt.Errorf("containerd on %s has no container with the labels of namespace %s", m.name, namespace)
+	}
+	for id := range strings.FieldsSeq(ids) {
+		text, err := ctr("info", id)
+		if err != nil {
+			return err
+		}
+		var record map[string]any
+		if err := json.Unmarshal([]byte(identity.ReplaceAllString(text, "*")), &record); err != nil {
+			return fmt.Errorf("cannot read the record of container %s: %w", id, err)
+		}
+		labels, _ := record["Labels"].(map[string]any)
+		for field, value := range record {
+			seen.addField(fmt.Sprint(labels["io.kubernetes.container.name"]), "record "+field, value)
+		}
+	}
+	return nil
+}
+
+// addField adds a fact for each leaf of a decoded JSON value.
+func (f facts) addField(container, subject string, value any) {
+	if value == nil || value == "" || seenInside.MatchString(subject) {
+		return
+	}
+	if chosen.MatchString(subject) {
+		value = "present"
+	}
+	switch v := value.(type) {
+	case map[string]any:
+		for name, field := range v {
+			f.addField(container, subject+"."+name, field)
+		}
+	case []any:
+		if !strings.HasSuffix(subject, ".namespaces") {
+			f[[2]string{container, subject}] = fmt.Sprint(v)
+			return
+		}
+		for _, element := range v { // their order has no meaning
+			namespace, _ := element.(map[string]any)
+			f.addField(container, fmt.Sprint(subject, ".", namespace["type"]), namespace)
+		}
+	default:
+		f[[2]string{container, subject}] = fmt.Sprint(v)
+	}
+}
