@@ -130,9 +130,13 @@ func New(cfg Config) (*Runtime, error) {
 		client: client, log: cfg.Log, pulse: cfg.Pulse, cgroups: cgroups, tasks: tasks, exits: r.exits, volumes: images.Volumes,
 		cache: &r.cache, hub: &r.hub, writers: shim.LogWriters{Log: cfg.Log}, abandoned: findAbandonedExecs(cfg.RunDir),
 	}
+	if err := r.cgroups.Unusable; err != nil {
+		r.log.Error("cannot prepare this container's cgroup for pods: run the container with --privileged", "error", err)
+	}
 	if len(r.cgroups.Missing) > 0 {
 		r.log.Info("some cgroup controllers are missing; their limits are not enforced", "controllers", r.cgroups.Missing)
 	}
+	r.network.ApplyForwardAll()
 	r.done.Go(func() { r.monitor.run(ctx) })
 	r.done.Go(func() { r.network.Run(ctx) })
 	return r, nil

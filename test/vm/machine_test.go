@@ -29,14 +29,18 @@ type machine struct {
 	t         *testing.T
 	root, dir string
 	port      string
+	selinux   bool // it enforces Debian's policy
 	qemu      *exec.Cmd
 	ended     <-chan struct{}
 }
 
 // newMachine boots a machine that has the package in /root/picket.deb, and the image busybox in /root/busybox.tar.
-func newMachine(t *testing.T) *machine {
+func newMachine(t *testing.T, options ...func(*machine)) *machine {
 	t.Helper()
 	m := &machine{t: t, root: os.Getenv("PICKET_VM_ROOT"), dir: t.TempDir()}
+	for _, option := range options {
+		option(m)
+	}
 	if m.root == "" {
 		t.Fatal("PICKET_VM_ROOT is not set: run make vm-test")
 	}
@@ -50,8 +54,12 @@ func newMachine(t *testing.T) *machine {
 	m.check(err)
 	labtest.Exec(t, "sh", "-ec", `cp ../../dist/picket_*_"$2".deb "$0/root/picket.deb"; echo host-01 >"$0/etc/hostname"; : >"$0/etc/resolv.conf"
 		printf '[Match]\nName=eth0\n[Network]\nAddress=10.0.2.15/24\nGateway=10.0.2.2\n' >"$0/etc/systemd/network/10-eth0.network"
-		ssh-keygen -q -t ed25519 -N '' -f "$1/key"; install -D -m 600 "$1/key.pub" "$0/root/.ssh/authorized_keys"
-		truncate -s 8G "$1/disk"; mkfs.ext4 -q -d "$0" "$1/disk"`, m.root, m.dir, architecture())
+		ssh-keygen -q -t ed25519 -N '' -f "$1/key"; install -D -m 600 "$1/key.pub" "$0/root/.ssh/authorized_keys"`,
+		m.root, m.dir, architecture())
+	if m.selinux { // the machine would need many minutes for that
+		labtest.Exec(t, "chroot", m.root, "setfiles", "-F", "/etc/selinux/default/contexts/files/file_contexts", "/")
+	}
+	labtest.Exec(t, "sh", "-ec", `truncate -s 8G "$1"; mkfs.ext4 -q -d "$0" "$1"`, m.root, filepath.Join(m.dir, "disk"))
 	t.Cleanup(m.cutPower)
 	m.boot()
 	return m
@@ -105,9 +113,13 @@ func (m *machine) boot() {
 	if architecture() == "arm64" {
 		program, board, processor, console = "qemu-system-aarch64", "virt", "cortex-a72", "ttyAMA0"
 	}
+	kernelArgs := "root=/dev/vda rw quiet panic=-1 mitigations=off net.ifnames=0 systemd.wants=systemd-networkd.service systemd.mask=timers.target"
+	if m.selinux {
+		kernelArgs += " security=selinux enforcing=1"
+	}
 	m.qemu = exec.Command(program, "-machine", board, "-accel", cmp.Or(os.Getenv("ACCEL"), "tcg,thread=multi"), "-cpu", processor, "-smp", "2", "-m", "1G",
 		"-display", "none", "-no-reboot", "-serial", "file:"+filepath.Join(m.dir, "console"), "-kernel", m.bootFile("vmlinuz"), "-initrd", m.bootFile("initrd.img"),
-		"-append", "root=/dev/vda rw quiet panic=-1 mitigations=off net.ifnames=0 systemd.wants=systemd-networkd.service systemd.mask=timers.target console="+console,
+		"-append", kernelArgs+" console="+console,
 		"-drive", "file="+filepath.Join(m.dir, "disk")+",if=virtio,format=raw,cache=unsafe",
 		"-device", "virtio-net-pci,netdev=ssh,romfile=", "-netdev", "user,id=ssh,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:"+m.port+"-:22")
 	m.qemu.Stderr = m.t.Output()

@@ -26,6 +26,9 @@ type Host struct {
 	Unified bool // only cgroup v2, no v1
 	Systemd bool // containers are systemd scopes
 
+	// Unusable is why pods cannot have cgroups on a host that is itself a container; otherwise nil.
+	Unusable error
+
 	Missing   []string // the controllers that this host lacks, of "cpu", "memory" and "hugetlb"
 	swap      bool     // the kernel accounts for swap
 	hugepages []string // the sizes that the kernel has, such as "2MB"
@@ -48,6 +51,9 @@ func Detect() Host {
 	c := Host{Unified: cgroupsv3.Mode() == cgroupsv3.Unified}
 	_, err := os.Stat("/run/systemd/system")
 	c.Systemd = c.Unified && err == nil
+	if c.Unified && !c.Systemd {
+		c.Unusable = vacateRoot(cgroupRoot)
+	}
 	for _, controller := range []string{"cpu", "memory", "hugetlb"} {
 		if !c.canUse(controller) {
 			c.Missing = append(c.Missing, controller)
@@ -75,6 +81,9 @@ func Detect() Host {
 func (c Host) canUse(controller string) bool {
 	if !c.Unified {
 		return pathExists(filepath.Join(cgroupRoot, controller))
+	}
+	if c.Unusable != nil {
+		return false
 	}
 	file := "cgroup.controllers"
 	if !c.Systemd { // systemd enables them for child cgroups by itself
