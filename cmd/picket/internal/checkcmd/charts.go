@@ -16,8 +16,9 @@ import (
 var (
 	// chartLabel matches a chart's name and version.
 	chartLabel = regexp.MustCompile(`^(.+?)-v?\d+\.\d`)
-	// chartSign matches a comment in a values file. Its text is in the JSON of a manifest that picket accepts, but that does not work.
-	chartSign = regexp.MustCompile(`(?m)^# picket check suggests this file for: (.+)$`)
+	// chartSign matches a comment in a values file. It has a text that is in (for), or is missing from (without), the JSON of a
+	// manifest that picket accepts, but that does not work.
+	chartSign = regexp.MustCompile(`(?m)^# picket check suggests this file (for|without): (.+)$`)
 )
 
 // chartAdvice names the values file of each known chart in a manifest that was rendered without it.
@@ -41,5 +42,5 @@ func chartAdvice(file manifest.File) (advice []string) {
 func hasSign(file manifest.File, values []byte) bool {
 	sign := chartSign.FindSubmatch(values)
 	text, _ := json.Marshal(file.Objects) // they were decoded from JSON
-	return sign != nil && bytes.Contains(text, sign[1])
+	return sign != nil && bytes.Contains(text, sign[2]) == (string(sign[1]) == "for")
 }
