@@ -50,7 +50,7 @@ type mergeResult struct {
 	changed []string // keys of the new elements
 	refused int      // number of rejected elements
 	forged  int      // how many of them had a wrong signature
-	skipped int      // how many of them were not verified
+	early   int      // how many of them may only have arrived before a change of the roster, here or on the sender
 	lacking []Object // private objects that came without the content, which this host needs
 	reasons error    // errors of the first maxReasons rejected elements
 	err     error    // the disk failed, and nothing was merged
@@ -142,9 +142,10 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 		if err != nil {
 			m.addRefusal(fmt.Errorf("object %.200q from %s: %w", r.Key, from, err))
 		}
-		if errors.Is(err, errTooManyForged) {
-			m.skipped++
-		} else if err != nil {
+		if errors.Is(err, errTooManyForged) || errors.As(err, &outdatedSignerError{}) {
+			m.early++
+		}
+		if err != nil && !errors.Is(err, errTooManyForged) {
 			m.addNotStored(o.store.versionKey(r.Key), causeOf(err)+"; check ca.crt, the clock and the release of picketd on this host")
 		}
 	}

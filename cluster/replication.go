@@ -211,7 +211,7 @@ func (r *Replication) mergeRecords(from string, records []wire.Record, passOn bo
 		r.stats.merged.Add(uint64(len(m.changed)))
 		r.stats.refused.Add(uint64(m.refused))
 		if set == setObjects {
-			r.stats.refusedObjects.Add(uint64(m.refused - m.skipped))
+			r.stats.refusedObjects.Add(uint64(m.refused - m.early))
 			r.monitor.objects.recordMerge(m)
 		}
 		if member && m.reasons != nil { // nil if the roster does not have the statuses' hosts yet
@@ -241,7 +241,7 @@ type ReplicationStats struct {
 	Pushes, FailedCalls    uint64
 	Served, Busy, Rejected uint64 // other hosts' requests: all, those over the limits, and invalid or unauthorized ones
 	Taken, Refused         uint64 // other hosts' elements: new ones and invalid ones
-	RefusedObjects         uint64 // the verified objects among Refused; the others may have arrived before their certificate
+	RefusedObjects         uint64 // the objects among Refused, except those that a join or a new certificate explains
 	Malformed              uint64 // broadcasts that cannot be read
 }
 

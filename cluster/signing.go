@@ -246,10 +246,17 @@ func (s *Seal) checkSigner(by Signer) error {
 	case s.Revoked != nil && s.Revoked(by.Node, by.Issued):
 		return fmt.Errorf("the signer %s was deleted from the fleet", by.Node)
 	case s.Refuse != nil:
-		return s.Refuse(by)
+		if err := s.Refuse(by); err != nil {
+			return outdatedSignerError{err}
+		}
 	}
 	return nil
 }
+
+// outdatedSignerError is an error of Seal.Refuse. A host that does not know the reason yet passes on such objects in good faith.
+type outdatedSignerError struct{ error }
+
+func (e outdatedSignerError) Unwrap() error { return e.error }
 
 // NotPermittedError reports a write that this host may not make.
 type NotPermittedError struct{ Reason string }

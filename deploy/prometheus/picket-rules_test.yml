@@ -340,6 +340,9 @@ tests:
       - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-04"}', values: '0x9 3x30'}
       - {series: 'picket_replication_refused_objects_total{job="picket", instance="host-04"}', values: '0x60'}
       - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-05"}', values: '0+1x60'}
+      - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-06"}', values: '0+1x60'} # while hosts join
+      - {series: 'picket_replication_refused_objects_total{job="picket", instance="host-06"}', values: '0x60'}
+      - {series: 'picket_cluster_roster_members{job="picket", instance="host-06"}', values: '3+1x60'}
       - {series: 'picket_replication_refused_objects_total{job="picket", instance="host-05"}', values: '0x60'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketObjectsRefused", alertstate="firing"})
