@@ -22,9 +22,9 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/sys/signal"
 
+	"github.com/picketd/picket/internal/waitfor"
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/shim"
-	"github.com/picketd/picket/internal/waitfor"
 )
 
 // Labels that this package sets on every containerd container, in addition to the caller's.

@@ -4,8 +4,8 @@ package runtime_test
 
 import (
 	"fmt"
-	"testing"
 	"strings"
+	"testing"
 
 	"github.com/containerd/containerd/v2/core/containers"
 	v1 "github.com/google/go-containerregistry/pkg/v1"

@@ -21,12 +21,12 @@ import (
 	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/picketd/picket/internal/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/namespace"
 	"github.com/picketd/picket/runtime/internal/shim"
-	"github.com/picketd/picket/internal/waitfor"
 )
 
 // annotationGroup puts all containers of a pod into one shim. It is read from the spec, not from the container's labels.
