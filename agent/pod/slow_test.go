@@ -34,7 +34,7 @@ func TestASlowStepNamesItsSubject(t *testing.T) {
 			if call == "image" {
 				return // a pull has no time limit, and its own events
 			}
-			expect(t, "warnings", strings.Count(strings.Join(b.events, "\n"), want), 1)
+			expect(t, "warnings", strings.Count(b.eventLog(), want), 1)
 			b.fake.SetHang(call, false)
 			time.Sleep(5 * time.Minute)
 			expect(t, "the state after the next try", message(), "running")
