@@ -70,6 +70,7 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 		id: c.ID, podUID: c.Pod.UID, hasLogWriter: r.cfg.logURI(key, c) != "", customRuntime: !shim.CanRelease(record.Runtime),
 	})
 	r.monitor.resetOOMBaseline(key)
+	r.images.Local.AddName(ctx, img)
 	// The record is created first: it keeps containerd's garbage collector from removing the snapshot.
 	_, err = r.client.ContainerService().Create(ctx, record)
 	if errdefs.IsAlreadyExists(err) {

@@ -78,3 +78,30 @@ func TestAContainerInheritsTheLabelsOfItsImage(t *testing.T) {
 		}
 	}
 }
+
+// Monitors read the image of a container with containerd's client, which looks up the name in the container's record.
+func TestMonitorsFindTheImageOfAContainer(t *testing.T) {
+	h := newHost(t)
+	const tag = "docker.io/library/watched:1"
+	h.importImage(tag, runtimetest.Image{})
+	want, err := h.EnsureImage(t.Context(), runtime.ImageRequest{Ref: tag, Policy: runtime.PullNever})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := h.shell(h.newPod(), "main", "sleep 1000")
+	c.Image = want.Ref
+	h.start(c)
+	h.importImage(tag, runtimetest.Image{Config: v1.Config{User: "1"}}) // the tag moves
+
+	container, err := h.client().LoadContainer(t.Context(), c.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := container.Image(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.Target().Digest.String() != want.Digest {
+		t.Errorf("the container's image is %s, want %s", got.Target().Digest, want.Digest)
+	}
+}

@@ -172,7 +172,7 @@ func (gc *Collector) storedImages(ctx context.Context, now time.Time) ([]storedI
 		}
 		image.names, image.inUse = append(image.names, record.Name), image.inUse || used[record.Name]
 		image.imported = image.imported || record.Labels[labelArchive] != ""
-		if record.UpdatedAt.After(image.pulled) {
+		if record.UpdatedAt.After(image.pulled) && !isAddedName(record.Name) {
 			image.pulled = record.UpdatedAt
 		}
 	}

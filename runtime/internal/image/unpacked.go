@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/continuity/fs"
@@ -22,7 +24,7 @@ import (
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
-// Unpacked has the data of an image that its containers need. It never changes after its creation.
+// Unpacked has the data of an image that its containers need. The exported fields never change after its creation.
 type Unpacked struct {
 	Ref     string
 	Digest  string // of the manifest or index that Ref named when it was read
@@ -30,6 +32,9 @@ type Unpacked struct {
 	Config  ocispec.ImageConfig
 	// Passwd and Group are the image's /etc/passwd and /etc/group, nil if there is none.
 	Passwd, Group []byte
+
+	target ocispec.Descriptor
+	named  atomic.Bool // containerd has a record with the name Ref
 }
 
 // Unpacked reads an image that Ensure made present. Ensure calls it too, so that the first start finds it cached.
@@ -54,12 +59,32 @@ func (l *Local) Unpacked(ctx context.Context, ref string) (*Unpacked, error) {
 	}
 	i := &Unpacked{
 		Ref: ref, Digest: record.Target.Digest.String(), ChainID: identity.ChainID(config.RootFS.DiffIDs).String(), Config: config.Config,
+		target: record.Target,
 	}
 	if err := l.readAccounts(ctx, i); err != nil {
 		return nil, err
 	}
 	l.cache.Store(ref, i)
 	return i, nil
+}
+
+// AddName lets other programs look up an image by the reference in a container's record, as monitors do. That reference has a digest,
+// because a tag can move. After a failure, the next container tries again.
+func (l *Local) AddName(ctx context.Context, i *Unpacked) {
+	if !strings.Contains(i.Ref, "@") || IsHost(i.Ref) || i.named.Load() {
+		return
+	}
+	if _, err := l.client.ImageService().Create(ctx, images.Image{Name: i.Ref, Target: i.target}); err != nil && !errdefs.IsAlreadyExists(err) {
+		l.log.Warn("cannot name an image; monitors will not find it", "image", i.Ref, "error", l.client.MapError(err))
+		return
+	}
+	i.named.Store(true)
+}
+
+// isAddedName reports whether a name has both a tag and a digest. No pull creates such a record.
+func isAddedName(name string) bool {
+	parsed, err := parseImageName(name)
+	return err == nil && parsed.digest != "" && parsed.record != name
 }
 
 // Forget must be called when containerd no longer has the file system of an image that Unpacked returned.
