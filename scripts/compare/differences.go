@@ -23,6 +23,10 @@ var documented = regexp.MustCompile(`^(` + strings.Join([]string{
 	`/metrics/cadvisor container_(cpu_load_\w+|pressure_\w+|file_descriptors|sockets|tasks_state|threads_max|ulimits_soft): none .*`,
 	`/metrics/cadvisor container_memory_(failcnt|failures_total|kernel_usage|mapped_file|max_usage_bytes|total_\w+): none .*`,
 	`/metrics/resource ((container_swap_limit|node_swap_usage)_bytes: none .*|kubelet_\w+: .* none)`,
+	`record (Labels\.(picket\.io/\S+|containerd\.io/gc\.ref\.content\.image)|Spec\.annotations\.io\.containerd\.runc\.v2\.group): .* \| none`,
+	`record (Image|Spec\.annotations\.io\.kubernetes\.cri\.image-name): \S+:\w+@sha256:\w+ \| \S+:\w+`,
+	`record (Extensions\.io\.cri-containerd\.container\.metadata|Spec\.annotations\.io\.kubernetes\.cri\.(container-type|sandbox-id)): none .*`,
+	`record Spec\.(linux\.resources\.cpu\.period: none \| 100000|linux\.sysctl\.\S+: \S+ \| none|ociVersion: .*)`,
 	`summary \S+\.((psi|io|swap|systemContainers|process_stats)\.\S+|inodesUsed|volume in memory): none \| present`,
 }, "|") + `)$`)
 

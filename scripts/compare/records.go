@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -40,9 +41,15 @@ func (m *machine) readRecords(ctx context.Context, containerdNamespace, namespac
 			return fmt.Errorf("cannot read the record of container %s: %w", id, err)
 		}
 		labels, _ := record["Labels"].(map[string]any)
+		container := fmt.Sprint(labels["io.kubernetes.container.name"])
 		for field, value := range record {
-			seen.addField(fmt.Sprint(labels["io.kubernetes.container.name"]), "record "+field, value)
+			seen.addField(container, "record "+field, value)
 		}
+		image, err := m.run(ctx, "ctr", "--namespace="+containerdNamespace, "images", "list", "--quiet", fmt.Sprintf("name==%q", record["Image"]))
+		if err != nil {
+			return err
+		}
+		seen.addField(container, "record names an image that containerd has", image != "")
 	}
 	return nil
 }
@@ -61,6 +68,9 @@ func (f facts) addField(container, subject string, value any) {
 			f.addField(container, subject+"."+name, field)
 		}
 	case []any:
+		if strings.HasSuffix(subject, ".additionalGids") { // the kernel sorts them
+			slices.SortFunc(v, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+		}
 		if !strings.HasSuffix(subject, ".namespaces") {
 			f[[2]string{container, subject}] = fmt.Sprint(v)
 			return
