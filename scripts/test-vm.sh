@@ -6,6 +6,7 @@
 #   scripts/test-vm.sh ./agent -test.run TestRealPodLife  arguments are the test binary's
 #   RELEASE=bullseye scripts/test-vm.sh                   Debian 11; bookworm (12) is the default, trixie is 13
 #   CGROUPS=hybrid scripts/test-vm.sh                     cgroup v1 beside an empty v2, or legacy: v1 alone; unified (v2) is the default
+#   CONTAINER=1 scripts/test-vm.sh                        in a privileged container of that machine, as in the workflow
 #
 # The processor is emulated, some ten times slower than the machine's own; ACCEL=kvm takes that, where it works. What the machine says
 # while it boots is in .scratch/vm/RELEASE/console.
@@ -62,6 +63,10 @@ GO
 chmod +x "$vm/bin/go"
 echo 1 >"$vm/code"
 {
+	if [ -n "${CONTAINER:-}" ]; then
+		echo "/src/test/vm/container.sh --volume /src:/src --workdir /src/$package --env PATH --env HOME >/src/.scratch/vm/$release/log 2>&1 || exit"
+		echo 'tests() { docker exec job tests "$@"; }'
+	fi
 	echo "cd /src/$package && tests -test.v $(printf "'%s' " "$@") >/src/.scratch/vm/$release/log 2>&1"
 	echo "echo \$? >/src/.scratch/vm/$release/code"
 } >"$vm/job"

@@ -57,7 +57,8 @@ func newMachine(t *testing.T, options ...func(*machine)) *machine {
 		ssh-keygen -q -t ed25519 -N '' -f "$1/key"; install -D -m 600 "$1/key.pub" "$0/root/.ssh/authorized_keys"`,
 		m.root, m.dir, architecture())
 	if m.selinux { // the machine would need many minutes for that
-		labtest.Exec(t, "chroot", m.root, "setfiles", "-F", "/etc/selinux/default/contexts/files/file_contexts", "/")
+		labtest.Exec(t, "unshare", "--mount", "chroot", m.root, "sh", "-ec",
+			"mount -t proc proc /proc; setfiles -F -m -e /proc /etc/selinux/default/contexts/files/file_contexts /")
 	}
 	labtest.Exec(t, "sh", "-ec", `truncate -s 8G "$1"; mkfs.ext4 -q -d "$0" "$1"`, m.root, filepath.Join(m.dir, "disk"))
 	t.Cleanup(m.cutPower)

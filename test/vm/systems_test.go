@@ -2,7 +2,10 @@
 
 package vm
 
-import "testing"
+import (
+	_ "embed"
+	"testing"
+)
 
 // reader copies its ConfigMap to its log and to a host path.
 const reader = `apiVersion: v1
@@ -55,16 +58,13 @@ func TestEnforcingSELinux(t *testing.T) {
 	m.expectReader("second")
 }
 
-// inContainer starts a privileged container with this machine's programs and without systemd, like that of a CI job.
-const inContainer = `dpkg --extract picket.deb /; systemctl start docker; mkdir -p image/etc image/tmp; cp -P /bin /lib /lib64 /sbin image
-	tar --create --directory image . | docker import - machine
-	docker run --detach --name job --privileged --init --volume /usr:/usr:ro --volume /etc/alternatives:/etc/alternatives:ro --volume /var/lib \
-		--volume /root:/root:ro --volume /lib/modules:/lib/modules:ro machine sleep 1d`
+//go:embed container.sh
+var startContainer string
 
 // On cgroup v2, the root cgroup of a container has processes, so it cannot pass on controllers.
 func TestPrivilegedContainer(t *testing.T) {
 	m := newMachine(t)
-	m.run(inContainer)
+	m.run("dpkg --extract picket.deb /; set -- --volume /root:/root:ro\n" + startContainer)
 	m.run(`docker exec job install -D -t /var/lib/picket/images /root/busybox.tar
 		docker exec --detach job containerd; docker exec --detach job sh -c 'picketd >/var/lib/picketd.log 2>&1'`)
 	m.until("docker exec --interactive job picket apply -f - <<'END'\n" + web + "END")

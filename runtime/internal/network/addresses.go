@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -14,6 +15,7 @@ import (
 	cni "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/allocator"
 	"github.com/containernetworking/plugins/plugins/ipam/host-local/backend/disk"
+	"golang.org/x/sys/unix"
 )
 
 // addressFiles stores the built-in network's reserved addresses as the host-local plugin does: one file per address, with the pod's UID.
@@ -28,6 +30,8 @@ func (a addressFiles) withStore(f func(*disk.Store) error) error {
 		return fmt.Errorf("cannot open the list of pod addresses: %w", err)
 	}
 	defer func() { _ = store.Close() }() // only its lock
+	// The library opens that lock without O_CLOEXEC, so programs that start meanwhile would inherit it. Kernels before 5.11 lack the call.
+	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
 	return f(store)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/containernetworking/cni/pkg/invoke"
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
+	"github.com/opencontainers/selinux/go-selinux"
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/internal/waitfor"
@@ -24,6 +25,9 @@ import (
 
 // cniLockPollInterval is the time between two checks whether an earlier agent's plugins have ended.
 const cniLockPollInterval = 5 * time.Millisecond
+
+// cniLockLabel is the SELinux label of iptables' own lock. The policy lets iptables inherit no other file.
+const cniLockLabel = "system_u:object_r:iptables_var_run_t:s0"
 
 // cniExec runs CNI plugins. Each plugin and its children inherit a file lock, so the successor of a killed agent waits for plugins that
 // still run. Otherwise such a plugin could add something after the successor has deleted it, and leak it.
@@ -49,6 +53,9 @@ func (e *cniExec) acquireLock(ctx context.Context) error {
 	f, err := os.OpenFile(e.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return fmt.Errorf("cannot open the network's lock: %w", err)
+	}
+	if selinux.GetEnabled() {
+		_ = selinux.SetFileLabel(e.path, cniLockLabel) // if the policy lacks the type, iptables runs without the lock
 	}
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
