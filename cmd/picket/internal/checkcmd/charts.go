@@ -29,9 +29,11 @@ func chartAdvice(file manifest.File) (advice []string) {
 			names[match[1]] = true
 		}
 	}
+	// Helm can install pods, which are usually a chart's tests.
+	unsupported := slices.ContainsFunc(file.Skipped, func(s manifest.Skipped) bool { return s.Kind != "Pod" })
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		values, err := charts.Values.ReadFile(name + ".yaml")
-		if err == nil && (len(file.Skipped) > 0 || hasSign(file, values)) {
+		if err == nil && (unsupported || hasSign(file, values)) {
 			advice = append(advice, fmt.Sprintf("the chart %s needs values to run on picket: pass --values=/usr/share/picket/charts/%[1]s.yaml to Helm "+
 				"(configs/charts in picket's source)", name))
 		}

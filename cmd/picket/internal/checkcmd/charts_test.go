@@ -19,6 +19,7 @@ func TestCheckNamesTheValuesOfAChart(t *testing.T) {
 		{"helm.sh/chart: tetragon-1.7.0", `enable-tracing-policy-crd: "false"`, "", ""},
 		{"helm.sh/chart: fluentd-0.6.0", "", "", "fluentd.yaml"},
 		{"helm.sh/chart: fluentd-0.6.0", "a: K8S_NODE_NAME", "", ""},
+		{"helm.sh/chart: fluentd-0.6.0", "a: K8S_NODE_NAME", "---\n{apiVersion: v1, kind: Pod, metadata: {name: test}}", ""},
 	} {
 		text := fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, labels: {%s}}\ndata: {%s}\n%s", c.label, c.data, c.more)
 		report := newCheckReport([]manifest.CheckedFile{manifest.Check("stdin", []byte(text))})
