@@ -30,6 +30,7 @@ func daemonSelecting(selector string) string {
 // newJoinedFleet returns three hosts from `picket init` and `join`. Protection chooses the second as the canary.
 func newJoinedFleet(t *testing.T) *realFleet {
 	f := newRealFleet(t, 0, 3, lab.Options{Standalone: func(int) bool { return true }})
+	f.Timeout = shipTimeout
 	f.Must(f.Start(t.Context()))
 	door, dir := f.Hosts[0], filepath.Join(t.TempDir(), "fleet")
 	token := f.Run(door, "", "init", "--cluster=prod", "--dir="+dir, "--address="+door.Address.String(), "-o", "jsonpath={.token}")
