@@ -36,7 +36,8 @@ ExecStartPre=/bin/mount -t 9p -o trans=virtio,version=9p2000.L,msize=512000 src 
 ExecStart=/bin/sh /src/.scratch/vm/$release/job
 ExecStopPost=/bin/systemctl poweroff
 UNIT
-units='systemd.wants=tests.service systemd.mask=containerd.service' # the tests start their own
+units=systemd.wants=tests.service
+[ -n "${CONTAINER:-}" ] || units+=' systemd.mask=containerd.service' # the tests start their own; only Docker needs this one
 rm -f "$vm/disk"
 truncate -s 20G "$vm/disk"
 mkfs.ext4 -q -d "$vm/root" "$vm/disk"
