@@ -1,10 +1,10 @@
 package reboot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
-	"cmp"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/internal/fleetinfo"
