@@ -98,6 +98,7 @@ func TestRestartKeepsTheImage(t *testing.T) {
 	h.create(first)
 	ensure("2")
 	h.deleteImage("docker.io/library/restarted@" + old.Digest)
+	h.deleteImage(old.Ref) // the name for monitors
 	h.reopen()
 	second := first
 	second.ID, second.Attempt = first.Pod.UID+"-web-1", 1
@@ -107,8 +108,9 @@ func TestRestartKeepsTheImage(t *testing.T) {
 	if s := h.status(first.ID); s.ImageRef != old.Ref {
 		t.Errorf("%+v", s)
 	}
-	// When no container is left it is collected, and a restart is told that the image is gone.
+	// When no container and no name is left it is collected, and a restart is told that the image is gone.
 	h.remove(first.ID)
+	h.deleteImage(old.Ref)
 	h.collect()
 	h.reopen()
 	want(t, h.CreateContainer(t.Context(), second), runtime.ErrNotFound)
