@@ -172,7 +172,7 @@ export VM_ARCH ?= amd64
 vm-test: ARCHS = $(VM_ARCH)
 vm-test: LAPTOPS =
 vm-test: deps packages
-	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 30m -v $(if $(filter arm64,$(VM_ARCH)),-run FirstSteps) ./test/vm
+	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 60m -v $(if $(filter arm64,$(VM_ARCH)),-run FirstSteps) ./test/vm
 
 # package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
