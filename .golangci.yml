@@ -21,191 +21,90 @@ linters:
     # Which of picket's packages may import which. Go's rules for internal/ and against cycles do the rest. A final $ matches exactly.
     depguard:
       rules:
-        leaves: # they need no other part of picket
+        # The folders of internal. Each may import itself, and text.
+        text:
           list-mode: lax
-          files: ["**/agent/clustercidr/*.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "**/internal/{agentlog,containerid,cpuwait,decodelimit,expiry,file,finding,fleetinfo,freebind,poddefaults,podreason,prunedlog,podspec,protect,prune,rbac,release,revisionmeta,route,shortlist,typo}/*.go", "!$test"]
+          files: ["**/internal/text/**.go", "**/agent/clustercidr/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
-          allow: [github.com/picketd/picket/internal/file$]
+        sys: # hostfiles checks certificates
+          list-mode: lax
+          files: ["**/internal/sys/**.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "!$test"]
+          deny: *picket
+          allow: [&sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/cluster/pki$]
+        spec:
+          list-mode: lax
+          files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/agent/fleetlevel/*.go", "!$test"]
+          deny: *picket
+          allow: [&text github.com/picketd/picket/internal/text/, &spec github.com/picketd/picket/internal/spec/]
+        protocol:
+          list-mode: lax
+          files: ["**/internal/protocol/**.go", "!$test"]
+          deny: *picket
+          allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/, &backup github.com/picketd/picket/agent/backup$]
+        planners:
+          list-mode: lax
+          files: ["**/agent/daemonset/*.go", "**/internal/job/*.go", "!$test"]
+          deny: *picket
+          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/agent/daemonset$]
         logger: # every container has one, so it stays small
           list-mode: lax
           files: ["**/cmd/picket-logger/*.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/prunedlog$
-        overrides: # the planner and the rendering of a host's pod
-          list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/overrides/*.go", "!$test"]
-          deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/podspec$
-            - github.com/picketd/picket/internal/overrides$
-            - github.com/picketd/picket/internal/poddefaults$
-            - github.com/picketd/picket/internal/podreason$
-            - github.com/picketd/picket/internal/revisionmeta$
-            - github.com/picketd/picket/internal/protect$
-            - github.com/picketd/picket/internal/shortlist$
-            - github.com/picketd/picket/internal/trial$
-            - github.com/picketd/picket/internal/wavecheck$
-            - github.com/picketd/picket/internal/window$
-            - github.com/picketd/picket/internal/failure$
-        job: # the planner of Jobs
-          list-mode: lax
-          files: ["**/internal/job/*.go", "!$test"]
-          deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/podreason$
-            - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/internal/window$
-        fleetlevel: # agents and clients share it
-          list-mode: lax
-          files: ["**/agent/fleetlevel/*.go", "!$test"]
-          deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/shortlist$
-        condition: # agents and clients share it
-          list-mode: lax
-          files: ["**/internal/condition/*.go", "!$test"]
-          deny: *picket
-          allow:
-            - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/agent/manifest$
+          allow: [github.com/picketd/picket/internal/protocol/prunedlog$]
         runtime: # it knows containerd, and nothing of Kubernetes objects or other hosts
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/file$
-            - github.com/picketd/picket/internal/waitfor$
-            - github.com/picketd/picket/runtime
+          allow: [*sys, *protocol, github.com/picketd/picket/runtime]
         cluster: # it replicates bytes, and knows nothing of Kubernetes objects or containers
           list-mode: lax
           files: ["**/cluster/**.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/cluster/
-            - github.com/picketd/picket/internal/cpuwait$
-            - github.com/picketd/picket/internal/file$
-            - github.com/picketd/picket/internal/finding$
-            - github.com/picketd/picket/internal/freebind$
+          allow: [*sys, *protocol, github.com/picketd/picket/cluster/]
         cluster-internal: # they know nothing of hosts, objects or certificates
           list-mode: lax
           files: ["**/cluster/internal/{boltfile,merkle,overlay,seeds,streak,wire}/*.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/cluster/internal/wire$
+          allow: [github.com/picketd/picket/cluster/internal/wire$]
         manifest: # it decodes and validates, and needs no running agent
           list-mode: lax
           files: ["**/agent/{backup,manifest}/*.go", "!$test"]
           deny: *picket
           allow:
-            - github.com/picketd/picket/internal/rbac$
-            - github.com/picketd/picket/internal/shortlist$
-            - github.com/picketd/picket/agent/clustercidr$
-            - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/internal/podspec$
-            - github.com/picketd/picket/internal/decodelimit$
-            - github.com/picketd/picket/internal/droppedfields$
-            - github.com/picketd/picket/agent/manifest$
+            - *text
+            - *spec
+            - *protocol
+            - *daemonset
+            - &clustercidr github.com/picketd/picket/agent/clustercidr$
+            - &manifest github.com/picketd/picket/agent/manifest$
             - github.com/picketd/picket/internal/job$
-            - github.com/picketd/picket/internal/overrides$
-            - github.com/picketd/picket/internal/poddefaults$
-            - github.com/picketd/picket/internal/typo$
-            - github.com/picketd/picket/internal/revisionmeta$
-            - github.com/picketd/picket/internal/protect$
-            - github.com/picketd/picket/internal/wavecheck$
-            - github.com/picketd/picket/internal/window$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
           files: ["**/agent/pod/*.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/containerid$
-            - github.com/picketd/picket/agent/manifest$
-            - github.com/picketd/picket/internal/podspec$
-            - github.com/picketd/picket/internal/file$
-            - github.com/picketd/picket/internal/podreason$
-            - github.com/picketd/picket/internal/waitfor$
-            - github.com/picketd/picket/runtime$
+          allow: [*sys, *spec, *protocol, *manifest, &runtime github.com/picketd/picket/runtime$]
         api: # it reaches the agent only through its Backend interface
           list-mode: lax
           files: ["**/agent/api/**.go", "!**/apitest/*.go", "!$test"]
           deny: *picket
           allow:
+            - &internal github.com/picketd/picket/internal/
+            - &fleetlevel github.com/picketd/picket/agent/fleetlevel$
+            - *backup
+            - *clustercidr
+            - *daemonset
+            - *manifest
             - github.com/picketd/picket/agent/api/internal/
-            - github.com/picketd/picket/agent/backup$
-            - github.com/picketd/picket/agent/clustercidr$
-            - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/agent/fleetlevel$
-            - github.com/picketd/picket/internal/decodelimit$
-            - github.com/picketd/picket/internal/droppedfields$
-            - github.com/picketd/picket/internal/expiry$
-            - github.com/picketd/picket/internal/losses$
-            - github.com/picketd/picket/internal/podspec$
-            - github.com/picketd/picket/internal/rbac$
-            - github.com/picketd/picket/internal/restored$
-            - github.com/picketd/picket/internal/route$
-            - github.com/picketd/picket/agent/manifest$
-            - github.com/picketd/picket/internal/cnisetup$
-            - github.com/picketd/picket/internal/fleetinfo$
-            - github.com/picketd/picket/internal/job$
-            - github.com/picketd/picket/internal/overrides$
-            - github.com/picketd/picket/internal/overridecheck$
-            - github.com/picketd/picket/internal/prune$
-            - github.com/picketd/picket/internal/join$
-            - github.com/picketd/picket/internal/release$
-            - github.com/picketd/picket/internal/revisionmeta$
-            - github.com/picketd/picket/internal/protect$
-            - github.com/picketd/picket/internal/shortlist$
-            - github.com/picketd/picket/internal/wavecheck$
-            - github.com/picketd/picket/internal/window$
-            - github.com/picketd/picket/internal/nocanary$
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/cluster$
-            - github.com/picketd/picket/runtime$
+          allow: [&cluster github.com/picketd/picket/cluster$, *runtime]
         agent: # with its managers
           list-mode: lax
           files: ["**/agent/*.go", "**/agent/internal/**.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/containerid$
-            - github.com/picketd/picket/agent/
-            - github.com/picketd/picket/cluster$
-            - github.com/picketd/picket/cluster/pki$
-            - github.com/picketd/picket/internal/cnisetup$
-            - github.com/picketd/picket/internal/condition$
-            - github.com/picketd/picket/internal/dashboard$
-            - github.com/picketd/picket/internal/decodelimit$
-            - github.com/picketd/picket/internal/expiry$
-            - github.com/picketd/picket/internal/file$
-            - github.com/picketd/picket/internal/finding$
-            - github.com/picketd/picket/internal/fleetinfo$
-            - github.com/picketd/picket/internal/freebind$
-            - github.com/picketd/picket/internal/hostfiles$
-            - github.com/picketd/picket/internal/job$
-            - github.com/picketd/picket/internal/join$
-            - github.com/picketd/picket/internal/losses$
-            - github.com/picketd/picket/internal/overridecheck$
-            - github.com/picketd/picket/internal/overrides$
-            - github.com/picketd/picket/internal/podspec$
-            - github.com/picketd/picket/internal/prune$
-            - github.com/picketd/picket/internal/prunedlog$
-            - github.com/picketd/picket/internal/rbac$
-            - github.com/picketd/picket/internal/restored$
-            - github.com/picketd/picket/internal/route$
-            - github.com/picketd/picket/runtime$
-            - github.com/picketd/picket/internal/revisionmeta$
-            - github.com/picketd/picket/internal/protect$
-            - github.com/picketd/picket/internal/shortlist$
-            - github.com/picketd/picket/internal/wavecheck$
-            - github.com/picketd/picket/internal/window$
-            - github.com/picketd/picket/internal/failure$
-            - github.com/picketd/picket/internal/linediff$
-            - github.com/picketd/picket/internal/podreason$
-            - github.com/picketd/picket/internal/trial$
+          allow: [*internal, *cluster, *pki, *runtime, github.com/picketd/picket/agent/]
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
         before-metrics:
           files: ["**/agent/internal/model/**.go", "!$test"]
@@ -246,18 +145,18 @@ linters:
           deny: [{pkg: github.com/picketd/picket/agent/internal/core$, desc: only the loop and its managers use core.Env}]
         clients: # they use the API, not the agent
           list-mode: lax
-          files: ["**/cmd/picket/**.go", "**/internal/{dashboard,report}/*.go", "!$test"]
+          files: ["**/cmd/picket/**.go", "**/internal/{advice,dashboard,join}/**.go", "!$test"]
           deny: *picket
           allow:
-            - github.com/picketd/picket/configs/charts$
-            - github.com/picketd/picket/agent/backup$
-            - github.com/picketd/picket/agent/clustercidr$
-            - github.com/picketd/picket/agent/daemonset$
-            - github.com/picketd/picket/agent/fleetlevel$
-            - github.com/picketd/picket/agent/manifest$
-            - github.com/picketd/picket/cluster/pki$
+            - *internal
+            - *backup
+            - *clustercidr
+            - *daemonset
+            - *fleetlevel
+            - *manifest
+            - *pki
             - github.com/picketd/picket/cmd/picket/internal/
-            - github.com/picketd/picket/internal/
+            - github.com/picketd/picket/configs/charts$
         cli: # it knows no command package
           list-mode: lax
           files: ["**/cmd/picket/internal/{cli,clitest,failover,redact,start}/*.go", "!$test"]
@@ -296,17 +195,10 @@ linters:
           list-mode: lax
           files: ["**/cmd/picketd/*.go", "!$test"]
           deny: *picket
-          allow:
-            - github.com/picketd/picket/internal/cpuwait$
-            - github.com/picketd/picket/agent$
-            - github.com/picketd/picket/agent/manifest$
-            - github.com/picketd/picket/internal/agentlog$
-            - github.com/picketd/picket/internal/hostfiles$
-            - github.com/picketd/picket/internal/release$
-            - github.com/picketd/picket/internal/typo$
+          allow: [*text, *sys, *protocol, *manifest, github.com/picketd/picket/agent$]
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/{job,overrides,podspec,shortlist}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/internal/{job,spec/overrides,spec/podspec,text/shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax

@@ -17,7 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
 )
 

@@ -24,8 +24,8 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // tokenFleet is a fleet whose doors admit hosts.

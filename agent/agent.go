@@ -39,7 +39,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // freshStateAge is the age up to which the state of a standalone host counts as a new installation.

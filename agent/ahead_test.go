@@ -10,7 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/scripts/promtest"
 )
 

@@ -36,9 +36,9 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/prunedlog"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/protocol/prunedlog"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // Backup implements api.Backups. It returns all user objects; every door has all of them.

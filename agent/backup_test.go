@@ -27,7 +27,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 func (h *testHost) backend() *backend { return &backend{loop: h.loop} }

@@ -24,9 +24,9 @@ import (
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const gossipKeysInterval = 10 * time.Second

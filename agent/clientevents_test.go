@@ -18,7 +18,7 @@ import (
 
 	ownevents "github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // about lists the reasons of the events about a pod as `kubectl describe` asks for them, with how often each happened.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // withCNIHost runs a test on a host with runtime.cniConf.

@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 const guarded = onConfig + ", " + rollsBack + `, picket.io/progress-deadline: "10", picket.io/waves: "kubernetes.io/hostname=host-03"`

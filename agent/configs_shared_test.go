@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // sharerOn returns another DaemonSet that uses the ConfigMap ship, on one host only.

@@ -19,9 +19,9 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // smallestObjects has the required fields of the kinds that need more than a name.

@@ -9,8 +9,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/picketd/picket/agent/internal/network/endpoints"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // readyEndpoints returns the number of ready endpoints in the host's EndpointSlices.

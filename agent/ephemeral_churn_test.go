@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // Names come and go, half of them without a shutdown: 6 in one evening, or with PICKET_SOAK 100 on each of three days. The doors run all

@@ -11,8 +11,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/expiry"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/expiry"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // warnBefore is how long before an administrator's certificate expires the agent begins to warn, every day.

@@ -14,9 +14,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/finding"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // What hosts tell each other through package cluster stays as the first release writes and reads it. What is added is left out where there

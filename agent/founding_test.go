@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withNewFleet runs a fleet without hosts, whose authority was created a week ago for a new fleet at a level.

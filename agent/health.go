@@ -16,9 +16,9 @@ import (
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const healthInterval = 10 * time.Second

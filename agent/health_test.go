@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // expectCondition waits for a condition of host-01 to contain want; for "" it waits for the condition to disappear.

@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

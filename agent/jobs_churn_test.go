@@ -13,8 +13,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // Jobs that are created, read and deleted as by picket each leave almost nothing on the disk or in the heap of a door and a plain host. Each

@@ -14,7 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // Whatever a host loses while it runs the Job, it starts no container twice.

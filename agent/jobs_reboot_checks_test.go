@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // rebootWith completes the requested reboot of a host, whose machine then has a state.

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withMachines runs web on three hosts that can reboot.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 const (

@@ -23,7 +23,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withClients is withFleet with the API on all hosts.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // soakSequences is the number of sequences in `make soak`.

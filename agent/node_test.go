@@ -10,7 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // Prometheus' role node scrapes a Node's address at the port that Kubernetes has for its kubelet.

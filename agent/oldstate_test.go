@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // complaintOf is the message of one of a host's conditions.

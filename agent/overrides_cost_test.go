@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // costlyWeb has overrides that merge a list of 150 items. More than 219 of them exceed the limit.

@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/internal/store/recovery"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // patchConfig sets one key of the ConfigMap c as kubectl patch does: the last-applied annotation stays.

@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/freebind"
+	"github.com/picketd/picket/internal/sys/freebind"
 	"github.com/picketd/picket/runtime"
 )
 

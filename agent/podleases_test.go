@@ -28,8 +28,8 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/finding"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // shortTiming leaves the least time for a leader to step down.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )

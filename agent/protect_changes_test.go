@@ -18,9 +18,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // These tests have the situations that TestProtectionModel does not draw.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // TestProtectionModel tests that no write to a protected DaemonSet, or to what its pods read, changes a pod outside the canaries before

@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/longtest"
 	"github.com/picketd/picket/internal/prune"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // gitHost is a host with a manifests directory. Virtual time does not pass while a directory is watched, so the tests call scan.

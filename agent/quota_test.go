@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 func configMapOfSize(name string, size int) *corev1.ConfigMap {

@@ -19,10 +19,10 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // hostProblems returns what picket status prints about hosts when it asks this one.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 )
 
 // corpusPatience is how long a manifest may take to start, or to end; one waits 30 s before its first probe.

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/prunedlog"
+	"github.com/picketd/picket/internal/protocol/prunedlog"
 )
 
 // runtime.containerLogMaxSize and containerLogMaxFiles reach the logger. A burst that fits the size stays in one file, so a log shipper

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/runtime"
 )
 

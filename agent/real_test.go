@@ -26,7 +26,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"

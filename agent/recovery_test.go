@@ -28,8 +28,8 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // recoverLosses does what picket recover does, and returns the keys that are still missing.

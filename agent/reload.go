@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Reload applies the settings that may change while the agent runs: the host's labels and taints, cluster.join and prometheus. It also

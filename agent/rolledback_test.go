@@ -23,9 +23,9 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
 

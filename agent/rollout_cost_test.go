@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withRaisedFleet runs web on a fleet at the newest level. Each host has the label "tenth", from 0 to 9 in the order of the names.

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // between reports whether traffic is between two groups of hosts, in either direction.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // havoc kills hosts and cuts links for a while, and then lets all be well again.

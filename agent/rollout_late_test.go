@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
 

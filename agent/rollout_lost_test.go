@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // A host that was lost before the apply, or dies without having heard of it, is gone on without, and updates itself when it returns.

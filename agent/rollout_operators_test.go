@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // operators are people who change things on several hosts at a time, without regard for each other and for hosts that fail.

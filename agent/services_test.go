@@ -19,9 +19,9 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func serviceRange(name, cidrs string) string {

@@ -28,8 +28,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // What one agent keeps of a large fleet, and what each piece of news costs it. The other hosts are only what they say, signed.

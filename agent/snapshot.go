@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 

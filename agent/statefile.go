@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/hostfiles"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 // defaultFleet is the fleet name of a standalone host. Older releases use it for every fleet without a cluster.name, regardless of the name

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // TestTrialModel tests that every update ends with the right verdict and its cause, whatever the daemon does. See

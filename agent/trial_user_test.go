@@ -8,7 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 // trialVersion is the part of the user's file that a container sees.

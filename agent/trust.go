@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/hostfiles"
+	"github.com/picketd/picket/internal/sys/file"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 // selfRenewalInterval is how often a host with an authority of its own checks whether its certificates must be renewed.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // A host that boots after half a renewal goes on with the certificates of before, says so, and takes up good ones.

@@ -25,8 +25,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
 

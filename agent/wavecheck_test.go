@@ -17,10 +17,10 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/workload/promql/promqltest"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 const checkQuery = `healthy{node="$(NODE)"}`

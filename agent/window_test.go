@@ -11,9 +11,9 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // windowIn returns a daily window that opens at a full minute, at least a delay from now, and its opening.

@@ -19,8 +19,8 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withGuardedFleet is withFleet with the API on all hosts, at the level that refuses withdrawn certificates.

@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // While a DaemonSet is updated, plans and sums read what is kept of the other hosts. It is always what would be made anew.

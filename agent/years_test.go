@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // skip lets time pass with all agents stopped, because years of gossip would take days. Then it starts hosts, and lets them meet.

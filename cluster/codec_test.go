@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // anyObject draws objects from few versions, so that equal and neighbouring ones come up.

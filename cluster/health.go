@@ -16,7 +16,7 @@ import (
 	"unicode"
 
 	"github.com/picketd/picket/cluster/internal/streak"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // Every host reports its own failed attempts. A host that cannot send its report appears in the report of the host that checks it. Each

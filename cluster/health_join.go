@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/streak"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 const (

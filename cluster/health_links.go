@@ -16,7 +16,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/streak"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 const (

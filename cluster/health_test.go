@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 func TestAHostThatRefusesObjectsIsOutdated(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // Ten writers make 700 writes of 40 objects on a lossy network that is cut in two again and again, and more in a soak test. Every host must

@@ -11,7 +11,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // A member answers honest hosts as it likes. Whatever that is, it is called a bounded number of times, the others do not wait for it,

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // A plain host relays what is true and can change nothing else, whatever it signs.

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // withRogue is a fleet of three that has an object and a status, and an rogue in it.

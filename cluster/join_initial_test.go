@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // Gossip has room for some dozen hosts a second. A fleet that starts at once knows itself long before.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // The churn of a fleet: what happens to hosts in years, in hours. PICKET_SEED repeats one run; PICKET_SOAK makes it a day.

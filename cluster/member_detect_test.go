@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // detectSizes are the fleets that are measured; large ones take minutes.

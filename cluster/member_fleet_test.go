@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 	"go.etcd.io/bbolt"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // attacked runs an attack on three hosts that agree, and checks that nothing of it is left: all are alive, the roster is what it

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 func TestFiftyHostsStartSplitAndHealOverALossyNetwork(t *testing.T) {

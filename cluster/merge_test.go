@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // mergedStore is a store that has merged some objects, for one run of a property.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/picketd/picket/internal/cpuwait"
+	"github.com/picketd/picket/internal/sys/cpuwait"
 )
 
 // Longer timeouts do not save a large fleet whose agents get almost no CPU time: gossip, probes and repairs run at fixed rates, and can use

@@ -19,7 +19,7 @@ import (
 
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // agents are whole hosts of package cluster, membership, store, statuses and replication, with real certificates, over a network in

@@ -13,7 +13,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/gossip"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func openRosterDB(t testing.TB) *bbolt.DB {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // fleetSizes are the fleets of TestWholeFleets: PICKET_HOSTS=50,200,500.

@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // share is what one host keeps of a fleet: the roster, what each host says of itself in an object and in statuses.

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/cluster/internal/merkle"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // openStatuses is a host's statuses with a roster in which all the given hosts are.

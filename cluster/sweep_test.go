@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/internal/boltfile"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // realFile is a state file with a history: pages of every kind, free ones with old content, values of several pages, buckets of

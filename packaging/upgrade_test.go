@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 

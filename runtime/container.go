@@ -22,7 +22,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/sys/signal"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/image"
 	"github.com/picketd/picket/runtime/internal/shim"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/internal/namespace"
 	"github.com/picketd/picket/runtime/runtimetest"

@@ -21,7 +21,7 @@ import (
 	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"

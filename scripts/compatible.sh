@@ -6,9 +6,23 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# The format of an API file depends on the versions of Go and apidiff.
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool; } | sha256sum | cut -c 1-16)
+# An API file depends on the versions of Go and apidiff, and on where the packages of internal are.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool && ls -d internal/*/*/; } | sha256sum | cut -c 1-16)
 mkdir -p "$cache"
+
+# regroup moves the packages of a release's internal into the folders in which they are now. Some of their types occur in exported
+# signatures. apidiff would report the new import path, but a program outside this module cannot use that path.
+regroup() {
+	local to from
+	for to in "$root"/internal/*/*/; do
+		to=${to#"$root"/} to=${to%/} from=internal/${to##*/}
+		[[ -d $from && ! -d $root/$from ]] || continue
+		mkdir -p "${to%/*}"
+		mv "$from" "$to"
+		grep -rlZF --include='*.go' "picket/$from\"" . | xargs -0r sed -i "s,picket/$from\",picket/$to\","
+	done
+}
+
 scripts/tool apidiff -m -w "$work/now" .
 failed=0
 mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' test/upgrade/releases.txt)
@@ -17,7 +31,7 @@ for release in "${releases[@]}"; do
 	if [ ! -e "$api" ]; then
 		mkdir "$work/$release"
 		git archive "$release" | tar -x -C "$work/$release"
-		(cd "$work/$release" && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
+		(cd "$work/$release" && regroup && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
 		mv "$api.$$" "$api"
 	fi
 	changes=$(scripts/tool apidiff -m -incompatible "$api" "$work/now" 2> >(grep -v "^Ignoring internal" >&2))

@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // access is who may do what: the least of the roles viewer, operator and admin; or anybody, without a certificate; or who has one,

@@ -10,7 +10,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // reviewToken evaluates a TokenReview. Only the tokens of this host's pods are valid here.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // serviceAccount is a caller whose permissions come from RBAC instead of a role. Only its requests for Leases leave this host.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/picketd/picket/internal/droppedfields"
+	"github.com/picketd/picket/internal/spec/droppedfields"
 )
 
 // apply handles a server-side apply. It creates the object if it does not exist.

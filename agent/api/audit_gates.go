@@ -8,9 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // creationAttrs returns the log attributes of a new object. The gates of a new workload replace nothing, but new defaults do.

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // maxAuditedText bounds each text that the audit line of a Job takes from its template.

@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // Handlers read a body only with call.readBody, after authorization. It enforces the limits per document (package decodelimit) and across

@@ -6,7 +6,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/nocanary"
+	"github.com/picketd/picket/internal/advice/nocanary"
 )
 
 // canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.

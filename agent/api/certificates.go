@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/expiry"
+	"github.com/picketd/picket/internal/protocol/expiry"
 )
 
 // recheckInterval is how often the callers of long-running requests are checked again.

@@ -2,7 +2,7 @@ package api
 
 import (
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/internal/cnisetup"
+	"github.com/picketd/picket/internal/advice/cnisetup"
 )
 
 // cniWarnings returns what the fleet lacks for a DaemonSet that installs a CNI plugin.

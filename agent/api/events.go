@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // Every host stores only its own events, so a list queries all hosts that may have matching events.

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // selectableFields are the field selectors of a resource besides metadata.name and metadata.namespace.

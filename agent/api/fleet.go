@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // Fleet gives access to the other hosts.

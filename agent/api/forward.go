@@ -20,7 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 const (

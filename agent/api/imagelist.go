@@ -16,7 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // maxAtRiskQueries bounds the hosts queried for images at risk, because users may poll the fleet's status every few seconds.

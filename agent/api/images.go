@@ -19,8 +19,8 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/decodelimit"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // Images gives access to the images of this host and to the known state of images on other hosts.

@@ -26,8 +26,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/polltest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/polltest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // eventually waits for what another goroutine or process brings about.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // jobHostWarnings warns if a new Job matches no host, or matches hosts that it will skip.

@@ -16,7 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // KubeletPort is where pods reach the kubelet's read API.

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/restored"
+	"github.com/picketd/picket/internal/spec/restored"
 )
 
 // Manage records manager in the managedFields of after as the owner of the fields that differ from before, which is nil on create. As in

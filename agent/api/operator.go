@@ -12,7 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // annotationRestartedAt is what `kubectl rollout restart` writes into the pod template.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // ownRoute is one method of a path that picket adds to the Kubernetes API.

@@ -19,10 +19,10 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // enableOwnRoutes sets every option that a route depends on.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 const routesPage = "docs/reference/routes.md"

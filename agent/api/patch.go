@@ -18,7 +18,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // maxPatchOperations is Kubernetes' own limit of a JSON patch.

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // PodResult classifies a request on a port for pods.

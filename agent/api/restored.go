@@ -13,9 +13,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/restored"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file recognizes the writes that restore a pod template, and those that apply the next manifest. See package restored.

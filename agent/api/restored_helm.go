@@ -11,8 +11,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/helm"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/restored"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Without server-side apply, Helm's manifest is only in the Secret of the release, which Helm creates before it patches the objects.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // call is one request with its caller and parsed path.

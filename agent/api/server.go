@@ -27,10 +27,10 @@ import (
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/release"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/protocol/release"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // serveWaveCheck runs ?query= for the available pods of a DaemonSet. If there is no such DaemonSet, Prometheus only validates the query.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/route"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // workloadName returns the DaemonSet or Job in the path of one of ownRoutes.

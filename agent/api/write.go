@@ -26,9 +26,9 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/decodelimit"
-	"github.com/picketd/picket/internal/droppedfields"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/spec/droppedfields"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // writeAttempts bounds the retries of an update without a resourceVersion when the object changes meanwhile.

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // setContainerStatuses derives the container statuses from s. A Status has only the sum of all restarts, which is attributed to the first

@@ -8,7 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // These annotations of a DaemonSet control its rolling updates.

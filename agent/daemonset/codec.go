@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 const (

@@ -3,7 +3,7 @@ package daemonset
 import (
 	"time"
 
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // trialTag precedes Status.Trial: flags 1, disruptions 1, reason 1, exit code 1, since 0-4, fails at 0-4.

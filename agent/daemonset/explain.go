@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // maxDetail limits the detail of a reason that is sent to other hosts, in bytes.
@@ -118,7 +118,7 @@ func WaitingReason(p *corev1.Pod) string {
 	slow := ""
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		switch w, last := c.State.Waiting, c.LastTerminationState.Terminated; {
-		case w == nil || w.Reason == podreason.RestartingAll:
+		case w == nil || w.Reason == reasons.RestartingAll:
 		case w.Reason == "ContainerCreating" || w.Reason == "PodInitializing":
 			if w.Message != "" {
 				slow = w.Reason + ": " + w.Message

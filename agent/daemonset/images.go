@@ -8,8 +8,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.

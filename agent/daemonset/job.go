@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // jobPrefix begins the name of the internal DaemonSet that stands for a Job. No real DaemonSet can have such a name. The pods of an
@@ -35,7 +35,7 @@ func (b *Blueprint) finishedState(s Status, i int) corev1.ContainerState {
 	case s.Job.Exited && i == 0:
 		end.ExitCode, end.Reason = int32(s.Job.ExitCode), "Error"
 	default:
-		end.ExitCode, end.Reason, end.Message = 255, podreason.Lost, "the exit code is unknown here; see the pod on its own host"
+		end.ExitCode, end.Reason, end.Message = 255, reasons.Lost, "the exit code is unknown here; see the pod on its own host"
 	}
 	return corev1.ContainerState{Terminated: end}
 }

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/json"
 
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // These annotations record a pod's Origin. Users cannot change them.

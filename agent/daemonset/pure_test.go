@@ -29,17 +29,17 @@ var allowedImports = map[string][]string{
 	"strings":         nil,
 	"time":            {"Time", "Duration", "Millisecond", "Second", "Minute", "RFC3339", "Unix", "ParseDuration", "Parse", "TimeOnly"},
 
-	"github.com/google/uuid":                          {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
-	"github.com/picketd/picket/internal/failure":      nil,
-	"github.com/picketd/picket/internal/overrides":    nil,
-	"github.com/picketd/picket/internal/podreason":    nil,
-	"github.com/picketd/picket/internal/podspec":      nil,
-	"github.com/picketd/picket/internal/protect":      nil,
-	"github.com/picketd/picket/internal/revisionmeta": nil,
-	"github.com/picketd/picket/internal/shortlist":    nil,
-	"github.com/picketd/picket/internal/trial":        nil,
-	"github.com/picketd/picket/internal/wavecheck":    nil,
-	"github.com/picketd/picket/internal/window":       {"State", "Annotation", "Reason"}, // not the parser, which reads time zones
+	"github.com/google/uuid":                               {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
+	"github.com/picketd/picket/internal/protocol/failure":  nil,
+	"github.com/picketd/picket/internal/spec/overrides":    nil,
+	"github.com/picketd/picket/internal/protocol/reasons":   nil,
+	"github.com/picketd/picket/internal/spec/podspec":      nil,
+	"github.com/picketd/picket/internal/spec/protect":      nil,
+	"github.com/picketd/picket/internal/spec/revisionmeta": nil,
+	"github.com/picketd/picket/internal/text/shortlist":    nil,
+	"github.com/picketd/picket/internal/protocol/trial":    nil,
+	"github.com/picketd/picket/internal/spec/wavecheck":    nil,
+	"github.com/picketd/picket/internal/spec/window":       {"State", "Annotation", "Reason"}, // not the parser, which reads time zones
 
 	"k8s.io/api/apps/v1":                                      nil,
 	"k8s.io/api/core/v1":                                      nil,

@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/shortlist"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // These are the conditions of a DaemonSet. Kubernetes defines none for it; the first two have the same meaning as a Deployment's.

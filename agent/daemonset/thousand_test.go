@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // A rollout of a large fleet in virtual time: every host runs the rule on what it alone knows, and the network is an event queue. What

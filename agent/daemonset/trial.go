@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // This file collects the evidence about the watched pod, decides whether the pod has passed or was disrupted too often, and reports the

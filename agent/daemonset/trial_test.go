@@ -9,7 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // canary is host-01 in a wave with a soak time of ten minutes. The other hosts wait in the last wave, unless a test moves them.

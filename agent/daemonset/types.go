@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/internal/trial"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // View is what this host knows about one DaemonSet.

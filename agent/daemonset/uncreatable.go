@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // This file decides when a revision has failed because no host can create its pod.
@@ -68,7 +68,7 @@ func (p *planner) hasHostFault() bool { return isHostFault(p.prepareFailure().de
 func (s *Status) isUnable() bool { return s.Aside && s.Code == CodeAside && !isHostFault(s.Detail) }
 
 func isHostFault(reason string) bool {
-	return reason == podreason.NotStarted || reason == podreason.ContainerdUnavailable
+	return reason == reasons.NotStarted || reason == reasons.ContainerdUnavailable
 }
 
 // isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // This file watches a new pod after its host's turn, and decides whether the pod has failed. verdict.go decides what that means for the

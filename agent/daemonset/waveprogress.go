@@ -6,8 +6,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // WaveProgress is the state of an update in waves and of its gates, for messages to users.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
 
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/podreason"
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // This file derives the cause of a failed update.
@@ -101,7 +101,7 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 				continue // an earlier exit does not explain that
 			}
 		}
-		if exit != nil && exit.Reason == podreason.Lost && s.Trial.Cause.Reason != trial.None {
+		if exit != nil && exit.Reason == reasons.Lost && s.Trial.Cause.Reason != trial.None {
 			return CauseOfStatus(ds, s) // a reboot is no cause, and has replaced the container's last state
 		}
 		if exit != nil && (last == nil || exit.FinishedAt.After(last.FinishedAt.Time)) {

@@ -8,8 +8,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // This file tells users what happens next while a new pod is in trouble, and when.

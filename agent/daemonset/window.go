@@ -6,7 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // Outside its maintenance window, a host waits in its place: it does not want its turn, and does not abstain. The window is no part of the

@@ -12,14 +12,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/typo"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 const annotationPrefix = "picket.io/"

@@ -22,7 +22,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 var (

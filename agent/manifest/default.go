@@ -12,7 +12,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 // Default sets the defaults that Kubernetes' API server sets, in place, and is idempotent. Defaults that Kubernetes gives to pods but

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	kjson "sigs.k8s.io/json"
 
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 // Default derives fields from other fields, and moves some. kubectl's merge leaves the results as they are: an imagePullPolicy survives a

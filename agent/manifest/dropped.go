@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/droppedfields"
+	"github.com/picketd/picket/internal/spec/droppedfields"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 // Kubernetes sets these labels in addition to batchv1.JobNameLabel and batchv1.ControllerUidLabel.

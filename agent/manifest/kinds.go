@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/internal/typo"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 // kind describes one kind of object that picket stores.

@@ -10,8 +10,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/rbac"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/spec/rbac"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // This file recognizes programs that need a part of Kubernetes that picket lacks. Their pods start, and often look healthy.

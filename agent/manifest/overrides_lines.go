@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // This file locates the errors and warnings about an override: first in the annotation, and then in the file.

@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // ConfigRefs returns the ConfigMaps and Secrets that the containers and volumes of a DaemonSet's template and its overrides refer to,

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 // validateRuntimeClass validates the handler, and the fields that are copied into pods. old is nil on create.

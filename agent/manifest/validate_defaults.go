@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/typo"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 // validateDefaults checks the ConfigMap with the fleet's defaults, whose keys and values are those of annotations.

@@ -4,7 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/poddefaults"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 // validateHostImage checks a container whose command runs in the host's file system.

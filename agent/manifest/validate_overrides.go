@@ -12,8 +12,8 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/internal/decodelimit"
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 var (

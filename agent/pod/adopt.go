@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/containerid"
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -99,7 +99,7 @@ func (d adopter) restoreCheckpoint() {
 		if !ok {
 			continue
 		}
-		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, containerid.Short(d.pod, c.spec.Name, k.Attempt)), k.Inputs
+		c.attempt, c.id, c.inputs = k.Attempt, cmp.Or(k.ID, podspec.ShortContainerID(d.pod, c.spec.Name, k.Attempt)), k.Inputs
 		c.terminated, c.last, c.startedAt = k.Terminated, k.Last, k.StartedAt
 		c.backoff.Delay, c.notBefore, c.stability = k.Backoff, k.NotBefore, k.Stability.clampTo(d.now)
 		if latest := d.now.Add(restartDelayMax); c.notBefore.After(latest) {
@@ -263,7 +263,7 @@ func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, know
 		return
 	}
 	d.adoptRunning(c, a, known)
-	d.containerExited(c.id, exit{code: 255, at: d.now, reason: podreason.Lost})
+	d.containerExited(c.id, exit{code: 255, at: d.now, reason: reasons.Lost})
 	c.notBefore, c.crashLoop = d.now, false
 }
 
@@ -278,7 +278,7 @@ func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 	}
 	c.last = known.Last
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 255, Reason: podreason.Lost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
+		ExitCode: 255, Reason: reasons.Lost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
 	c.notBefore = d.now

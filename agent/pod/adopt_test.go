@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/picketd/picket/internal/containerid"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -50,7 +50,7 @@ func TestContainersKeepTheirIDs(t *testing.T) {
 		b.fake.Exit(id("web", 0), 3)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		long := containerid.Long(b.pod, "web", 1)
+		long := podspec.LongContainerID(b.pod, "web", 1)
 		expect(t, "next id", b.container("web").ContainerID, statusID(long))
 		if !regexp.MustCompile("^[0-9a-f]{64}$").MatchString(long) {
 			t.Errorf("id %s", long)

@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/containerid"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -89,7 +89,7 @@ const hiddenAttempt = -1
 
 type containerCheckpoint struct {
 	Attempt int `json:"attempt"`
-	// ID is the attempt's container id; "" stands for containerid.Short.
+	// ID is the attempt's container id; "" stands for podspec.ShortContainerID.
 	ID string `json:"id,omitempty"`
 	// LongAttempt is the attempt's number when Attempt is hiddenAttempt.
 	LongAttempt int `json:"longAttempt,omitempty"`
@@ -128,7 +128,7 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
 			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability, Reset: c.reset, Retired: c.retired,
 		}
-		if c.id != containerid.Short(m.pod, c.spec.Name, c.attempt) {
+		if c.id != podspec.ShortContainerID(m.pod, c.spec.Name, c.attempt) {
 			if k.ID = c.id; c.state != waiting {
 				k.Attempt, k.LongAttempt = hiddenAttempt, c.attempt
 			}

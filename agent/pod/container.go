@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/containerid"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // containerSet holds the containers of a pod: their current attempts, and the old attempts that are still to be removed.
@@ -98,9 +98,9 @@ func (s *containerSet) queueRemoval(c *container, immediate bool) {
 
 func (s *containerSet) newID(name string, attempt int) string {
 	if s.longIDs {
-		return containerid.Long(s.pod, name, attempt)
+		return podspec.LongContainerID(s.pod, name, attempt)
 	}
-	return containerid.Short(s.pod, name, attempt)
+	return podspec.ShortContainerID(s.pod, name, attempt)
 }
 
 // initComplete reports whether all init containers have completed or, as sidecars, started.

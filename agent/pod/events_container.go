@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -89,7 +89,7 @@ func (m *machine) startFailed(c *container, err error, now time.Time) {
 		ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: at, FinishedAt: at, ContainerID: statusID(c.id),
 	}
 	if errors.Is(err, errNoPermit) {
-		c.terminated.ExitCode, c.terminated.Reason = 255, podreason.Lost
+		c.terminated.ExitCode, c.terminated.Reason = 255, reasons.Lost
 	}
 	c.state, c.startedAt, c.readyAt, c.reset = exited, now, time.Time{}, false
 	m.scheduleRestart(c, now)
@@ -280,7 +280,7 @@ func (m *machine) containerInspected(id string, s runtime.ContainerStatus, err e
 		return
 	}
 	c.inspecting = false
-	lost := exit{code: 255, at: now, reason: podreason.Lost}
+	lost := exit{code: 255, at: now, reason: reasons.Lost}
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
 		m.containerExited(id, lost)

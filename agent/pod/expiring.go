@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const (

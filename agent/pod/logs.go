@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/containerid"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // These are the kubelet's limits for termination messages.
@@ -44,7 +44,7 @@ func (x *executor) logPath(container string, attempt int) string {
 // logLink returns the path of the link in /var/log/containers to an attempt's log. Log shippers parse its name.
 func (x *executor) logLink(container string, attempt int) string {
 	name := fmt.Sprintf("%s_%s_%s", x.pod.Name, x.pod.Namespace, container)
-	suffix := "-" + containerid.Long(x.pod, container, attempt) + ".log"
+	suffix := "-" + podspec.LongContainerID(x.pod, container, attempt) + ".log"
 	if most := 255 - len(suffix); len(name) > most {
 		name = name[:most]
 	}

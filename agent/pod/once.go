@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // The containers of a Job's pod start at most once, except for sidecars and ephemeral containers. Each has a permit, an empty file that is

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // matchingAction returns the action of the first restart rule that matches the container's last exit, or "".
@@ -64,7 +64,7 @@ func (n *stepper) restartAll() {
 		case c.state == created:
 			n.recreateContainer(c)
 		case c.state == running:
-			n.killContainer(c, podreason.RestartingAll, stoppingMessage(c), n.now)
+			n.killContainer(c, reasons.RestartingAll, stoppingMessage(c), n.now)
 			wait = true
 		case c.state == creating, c.state == starting, c.restartsAll() && !n.isDue(c.notBefore):
 			wait = true

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // This file reports what a slow action waits for. A time limit alone would not do: a system call on a dead mount ignores it.

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // A container that fails repeatedly can be ready most of the time. It is reported as unstable, which does not affect its restarts.
@@ -116,7 +116,7 @@ func (b statusBuilder) unstableCondition() []corev1.PodCondition {
 			return []corev1.PodCondition{{
 				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: b.generation, LastTransitionTime: metav1.NewTime(s.Unstable),
 				Reason:  "RepeatedFailures",
-				Message: podreason.UnstablePrefix(c.spec.Name) + fmt.Sprintf("repeatedly %s (stable after %s without a failure)", s.Cause, s.stableAfter()),
+				Message: reasons.UnstablePrefix(c.spec.Name) + fmt.Sprintf("repeatedly %s (stable after %s without a failure)", s.Cause, s.stableAfter()),
 			}}
 		}
 	}

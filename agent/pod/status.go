@@ -12,15 +12,17 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/kubectl/pkg/util/qos"
 
-	"github.com/picketd/picket/internal/containerid"
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // statusID returns a container's id as Kubernetes shows it.
-func statusID(id string) string { return containerid.Scheme + id }
+func statusID(id string) string { return podspec.ContainerIDScheme + id }
 
 // ContainerID returns the runtime's id of a container from the containerID in a pod's status.
-func ContainerID(inStatus string) string { return strings.TrimPrefix(inStatus, containerid.Scheme) }
+func ContainerID(inStatus string) string {
+	return strings.TrimPrefix(inStatus, podspec.ContainerIDScheme)
+}
 
 // AttemptOf returns the attempt's number from the containerID in a pod's status. ok is false if it has none.
 //
@@ -175,7 +177,7 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
 		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
 	case b.awaitsRestartOfAll(c):
-		return &corev1.ContainerStateWaiting{Reason: podreason.RestartingAll, Message: "a restart rule restarts all containers of the pod"}
+		return &corev1.ContainerStateWaiting{Reason: reasons.RestartingAll, Message: "a restart rule restarts all containers of the pod"}
 	case len(b.slow) > 0 && (c.terminated == nil || c.state == creating):
 		return &corev1.ContainerStateWaiting{Reason: b.creatingReason(), Message: b.slow[0].message}
 	}

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/picketd/picket/internal/containerid"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -106,7 +106,7 @@ func TestStorageIsMeasured(t *testing.T) {
 		HostPath: &corev1.HostPathVolumeSource{Path: "/"},
 	}}}
 	p.Status.ContainerStatuses = []corev1.ContainerStatus{
-		{Name: "web", ContainerID: statusID(containerid.Long(p, "web", 3))}, {Name: "log"},
+		{Name: "web", ContainerID: statusID(podspec.LongContainerID(p, "web", 3))}, {Name: "log"},
 	}
 	cfg := &Config{Dir: dir + "/pods", PodLogs: dir + "/logs"}
 	volume := filepath.Join(cfg.Dir, string(p.UID), "volumes", "a")
@@ -137,7 +137,7 @@ func TestStorageIsMeasured(t *testing.T) {
 	if !about(used.EmptyDirs["a"], 2<<20) || len(used.EmptyDirs) != 1 || !about(used.Containers["web"], 8<<20) || !about(used.Files, 2<<20) || used.Containers["log"] != 0 {
 		t.Errorf("%+v", used)
 	}
-	expect(t, "asked for", asked, containerid.Long(p, "web", 3))
+	expect(t, "asked for", asked, podspec.LongContainerID(p, "web", 3))
 	// A container that is gone has its logs only; another failure is one.
 	used, err = cfg.Storage(t.Context(), p, func(context.Context, string) (int64, error) { return 0, runtime.ErrNotFound })
 	if err != nil || !about(used.Containers["web"], 1<<20) {

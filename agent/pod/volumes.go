@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // volumes manages a pod's volumes below <dir>/volumes. It is idempotent, so a restarted agent can use it while containers run.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // identity is a host's certificate and the authority that others check it with.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // FileChanges lists the signed changes of ca.crt, in the administrator's directory of a fleet with managed hosts. It holds no secret.

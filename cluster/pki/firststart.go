@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // AdminName is the user of the certificate that FirstStart issues.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // ReturnWindow is how long after the removal of an authority a host can exchange a certificate of that authority for a new one.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // FileGossipKeys holds the keys that encrypt gossip, one per line in base64. Lines that begin with # are comments.

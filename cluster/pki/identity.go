@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Identity is a host's certificate and the authorities that it trusts.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Init creates a fleet's authority and first gossip key in dir, on an administrator's machine. It replaces nothing, and returns fs.ErrExist

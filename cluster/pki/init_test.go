@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 func TestInitReplacesNothing(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // A renewed certificate is a copy of the original, which the administrator issued, with another serial number, issuer and validity. Its

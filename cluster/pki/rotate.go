@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // AnnotationGossipKeys is on every Node: the comma-separated fingerprints of the host's gossip keys. The first key encrypts.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // reloadCheckInterval limits how often Identity checks the files for changes: it is called for every verified signature.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/prunedlog"
+	"github.com/picketd/picket/internal/protocol/prunedlog"
 )
 
 // These are the kubelet's names: 0.log.20060102-150405, with .gz when it is compressed and .tmp while it is being compressed.

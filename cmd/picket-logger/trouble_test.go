@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 var noticePattern = regexp.MustCompile(`^picket-logger: (\d+) lines were dropped: (.+)$`)

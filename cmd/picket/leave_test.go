@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // leaveAndLinger is a picketd that is slow to exit after it has left. It creates the file socket.closed before it stops to listen, and

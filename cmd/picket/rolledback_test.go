@@ -9,8 +9,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 func TestCommandsAfterARestoredRevision(t *testing.T) {

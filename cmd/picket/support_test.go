@@ -24,7 +24,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/agentlog"
+	"github.com/picketd/picket/internal/sys/agentlog"
 )
 
 // diagnosedFleet has the door host-01 and three plain hosts: host-02 works, host-03 is of an older release, and host-04 is down.

@@ -6,7 +6,7 @@ import (
 
 	kubernetes "k8s.io/component-base/version"
 
-	"github.com/picketd/picket/internal/release"
+	"github.com/picketd/picket/internal/protocol/release"
 )
 
 // version is the version of picket. The Makefile has the linker set it.

@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 const onceManifest = `apiVersion: batch/v1

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/internal/agentlog"
+	"github.com/picketd/picket/internal/sys/agentlog"
 )
 
 // logging is the agent's log. Its level and format can change while it runs.

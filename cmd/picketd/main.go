@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/internal/release"
+	"github.com/picketd/picket/internal/protocol/release"
 )
 
 // version is the version of picket. The Makefile has the linker set it.

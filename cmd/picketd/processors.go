@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/picketd/picket/internal/cpuwait"
+	"github.com/picketd/picket/internal/sys/cpuwait"
 )
 
 // maxProcessors is enough for an agent, even in a fleet of 5,000 hosts.

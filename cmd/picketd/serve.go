@@ -10,7 +10,7 @@ import (
 	"github.com/coreos/go-systemd/v22/journal"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/internal/hostfiles"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 // serve reads the configuration, and runs the agent until it stops.

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/viper"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/internal/typo"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/picketd/picket/internal/typo"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 // maxTypos is the number of typing errors up to which a key is suggested.

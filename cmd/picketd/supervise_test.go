@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // supervised is a supervisor in virtual time, whose file is watched by nobody.

@@ -17,9 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // actionRequest is the body that a page posts. Without Sure it requests a confirmation. Exactly repeats that field of the confirmation: the

@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/internal/dashboard"
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 )
 
 // browser is a tab of a Chromium without a window. A script that fails in it fails the test.

@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 func TestAChangeOfAConfigMapIsADiffOfItsContents(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // user handles the requests of one dashboard user, with that user's permissions.

@@ -8,9 +8,9 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 func (w *watcher) replaceJobs(jobs []batchv1.Job) {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/route"
 )
 
 // notesInterval is the time between requests for the inputs of notes, which cannot be watched.

@@ -16,10 +16,10 @@ import (
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
-	"github.com/picketd/picket/internal/linediff"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/text/linediff"
 )
 
 type revision struct {

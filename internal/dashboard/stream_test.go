@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/dashboard"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // takes is how long the API of scripted explains a daemon set.

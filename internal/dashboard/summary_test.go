@@ -16,9 +16,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestEveryPodReasonHasATitle(t *testing.T) {

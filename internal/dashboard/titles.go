@@ -8,11 +8,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // daemonSetTitles has the titles for the reasons of pods and rollouts that have a more specific title than the default.

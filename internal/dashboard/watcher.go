@@ -18,10 +18,10 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/route"
 )
 
 const (

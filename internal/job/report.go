@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // Report is the state of a Job on all its hosts, for users.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // This file has the random schedules.

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/podreason"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // View is what this host knows about one Job.
@@ -151,7 +151,7 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
 		}
-		if p.Lost = end.Reason == podreason.Lost; p.Lost {
+		if p.Lost = end.Reason == reasons.Lost; p.Lost {
 			break
 		}
 		p.ExitCode = &end.ExitCode

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 const (

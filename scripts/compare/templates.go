@@ -17,7 +17,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/cap"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // podCase is a DaemonSet of a manifest or chart.

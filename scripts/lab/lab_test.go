@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 const reasonsPage = "docs/reference/reasons.md"
@@ -43,9 +43,9 @@ var sinks = []struct{ path, typeName, field, use string }{
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Type", setCondition},
 	{"k8s.io/api/apps/v1", "DaemonSetCondition", "Reason", detail},
 	{"k8s.io/api/batch/v1", "JobCondition", "Reason", detail},
-	{module + "internal/condition", "Row", "Type", nodeCondition},
-	{module + "internal/report", "Problem", "Reason", detail},
-	{module + "internal/report", "DaemonSetLine", "Rollout", detail},
+	{module + "internal/advice/condition", "Row", "Type", nodeCondition},
+	{module + "internal/advice/report", "Problem", "Reason", detail},
+	{module + "internal/advice/report", "DaemonSetLine", "Rollout", detail},
 }
 
 // notTraced has the expressions at which the search for reasons stops, and why no reason is missed.
@@ -114,10 +114,10 @@ func findReasons(t *testing.T) map[string][]string {
 func (f *flow) checkConditions(t *testing.T, uses map[string][]string) {
 	for reason, as := range uses {
 		if _, found := condition.Lookup(corev1.NodeConditionType(reason)); !found && slices.Contains(as, nodeCondition) {
-			t.Errorf("the condition %s needs a row in internal/condition/table.go", reason)
+			t.Errorf("the condition %s needs a row in internal/advice/condition/table.go", reason)
 		}
 	}
-	scope, used := f.member(t, module+"internal/condition", "Row", "Type").Pkg().Scope(), slices.Collect(maps.Values(f.info.Uses))
+	scope, used := f.member(t, module+"internal/advice/condition", "Row", "Type").Pkg().Scope(), slices.Collect(maps.Values(f.info.Uses))
 	for _, name := range scope.Names() {
 		if v, ok := scope.Lookup(name).(*types.Var); ok && !slices.Contains(used, types.Object(v)) {
 			t.Errorf("nothing reports condition.%s: pass it to hosts.Manager.SetProblem", name)

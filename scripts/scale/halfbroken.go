@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/scripts/lab"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/scripts/lab"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/scripts/promtest"
 )
 

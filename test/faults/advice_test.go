@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/polltest"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 

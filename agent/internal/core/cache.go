@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // ConfigReader returns ConfigMaps, Secrets, RuntimeClasses and Services to the pods' workers. It reads the cache, never the loop.

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // Consumer applies the files of the manifests directory (manifest.Directory) through the loop, and remembers their errors.

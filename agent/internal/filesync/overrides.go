@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overridecheck"
+	"github.com/picketd/picket/internal/advice/overridecheck"
 )
 
 // replacement is an object that a file changes. before is nil if the file creates it.

@@ -13,9 +13,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/restored"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // applyObject is manifest.Apply, but also takes over the fields that a rollback or an undo has restored. It ignores the annotations of the

@@ -9,7 +9,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // maxErrorText is how many bytes of a response an error quotes.

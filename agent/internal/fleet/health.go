@@ -6,8 +6,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // ReportHealth calls set for each condition about this host's connections to the fleet, with an empty message if it does not apply.

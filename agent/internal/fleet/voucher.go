@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // A voucher is an annotation with the certificate and the signature of the door that sent a bare pod or a debug container to its host.

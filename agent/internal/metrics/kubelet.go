@@ -12,7 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 

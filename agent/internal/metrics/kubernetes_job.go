@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // jobLabels identify a Job. Prometheus reserves the label job.

@@ -15,7 +15,7 @@ import (
 	stats "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime"
 )
 

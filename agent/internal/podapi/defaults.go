@@ -8,7 +8,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // Defaults publishes the ServiceAccount and the ConfigMap that every namespace has. They are in the cache only, and never stored. Its

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // tokenKeySize is the size of the key that signs tokens, in bytes.

@@ -20,8 +20,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/freebind"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/sys/freebind"
+	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime"
 )
 

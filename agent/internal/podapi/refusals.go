@@ -14,7 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/internal/finding"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestRefusalsThatPersistAreReported(t *testing.T) {

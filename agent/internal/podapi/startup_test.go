@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestAwaitAdoption(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // apiAudience is the issuer of all tokens, and the audience of those for the API. It is Kubernetes' usual value.

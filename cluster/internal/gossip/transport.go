@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/picketd/picket/internal/freebind"
+	"github.com/picketd/picket/internal/sys/freebind"
 )
 
 const (

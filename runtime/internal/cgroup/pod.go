@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // systemdControl is the directory in which systemd stores properties that were set with "set-property --runtime".

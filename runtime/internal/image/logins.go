@@ -17,7 +17,7 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/errdefs"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // programTimeout is how long a credential helper or provider may run. It is the kubelet's limit for providers.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // slowly is a registry that takes its time.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestFailedSubscriptionChecksPeriodically(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"github.com/opencontainers/selinux/go-selinux"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // cniLockPollInterval is the time between two checks whether an earlier agent's plugins have ended.

@@ -14,7 +14,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"github.com/vishvananda/netlink"
 
-	"github.com/picketd/picket/internal/waitfor"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // noLegacyTables is part of the error of iptables-legacy on a kernel that has only nftables. Newer plugins do not need iptables.

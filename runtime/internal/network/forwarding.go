@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Pods need a host that forwards packets, but the kernel cannot forward only theirs. So on a host that did not forward before, picketd

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime/internal/podlog"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/containerd/typeurl/v2"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // runcRoot is the directory in which runc keeps the state of the shims' containers, with one subdirectory for each containerd namespace.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 )
 
 // Eventually is polltest.Poll, and ends the test with the last error.

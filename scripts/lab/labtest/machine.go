@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/polltest"
+	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

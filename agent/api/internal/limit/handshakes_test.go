@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestHandshakesAreLimitedByAddress(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
 
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // Fleet gives access to the hosts. Select calls its functions only for the hosts that it examines.

@@ -18,7 +18,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream/wsstream"
 	utilexec "k8s.io/utils/exec"
 
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // IdleTimeout closes an idle connection, as the kubelet does. It is the last resort against clients that have disappeared.

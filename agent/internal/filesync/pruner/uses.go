@@ -17,10 +17,10 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
 	"github.com/picketd/picket/internal/prune"
-	"github.com/picketd/picket/internal/rbac"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // This file finds the objects that pods and Services depend on. Its functions run in the loop.

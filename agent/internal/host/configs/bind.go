@@ -14,8 +14,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Binding is a DaemonSet that is about to be stored, with the contents of its ConfigMaps.

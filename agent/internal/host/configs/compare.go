@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/linediff"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/text/linediff"
 )
 
 const (

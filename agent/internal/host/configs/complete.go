@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // sameChangeWithin is how long after a change of a ConfigMap the write that adds picket.io/restart-on-config counts as a part of it.

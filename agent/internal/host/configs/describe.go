@@ -11,9 +11,9 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/restored"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // maxNamedKeys limits the keys that the history names for one ConfigMap.

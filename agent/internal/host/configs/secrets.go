@@ -11,8 +11,8 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file has the rules by which the snapshots of Secrets differ from those of ConfigMaps. They may hold credentials.

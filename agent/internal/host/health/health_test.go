@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func TestOnlyPersistentErrorsCount(t *testing.T) {

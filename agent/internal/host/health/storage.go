@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const (

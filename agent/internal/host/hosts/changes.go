@@ -5,7 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // pendingChange is a change of another host that is not published yet. After a start or a network failure, many hosts change at once, and

@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // NodeEntry returns the entry for a host, and creates it if there is none.

@@ -15,8 +15,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // reportAfter delays the correction of this host's Report: two hosts with the same name would otherwise overwrite it constantly.

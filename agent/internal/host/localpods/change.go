@@ -21,7 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // changePod applies what clients may change in an existing pod: its labels, annotations and deadline, and new ephemeral containers.

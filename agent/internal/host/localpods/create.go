@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // CreatePod starts a pod of a revision: the warm pod if it exists, or else a new pod. It does not wait for the disk: if a power failure

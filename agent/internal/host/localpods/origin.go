@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // This file compares what pods took from the Node when they were created (daemonset.Origin) with the present Node, and publishes it.

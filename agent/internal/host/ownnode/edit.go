@@ -17,7 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // The limits of the stored fields, in bytes of JSON. One daemon cannot use up the host's limit.

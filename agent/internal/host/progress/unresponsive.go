@@ -7,7 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // A host can answer gossip and still take no part in an update, because it cannot save, or because no connection to it works. Such a host is

@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 func (m *Manager) stageOf(name types.NamespacedName, d *specs.Entry) daemonset.Stage {

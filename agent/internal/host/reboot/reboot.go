@@ -15,8 +15,8 @@ import (
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/state"
-	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 const (

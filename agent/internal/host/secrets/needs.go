@@ -21,9 +21,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing

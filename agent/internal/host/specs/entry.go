@@ -10,9 +10,9 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
-	"github.com/picketd/picket/internal/podreason"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // RetryStartAfter is the minimum time that a host abstains after its turn could not begin. Afterwards all hosts must acknowledge it again.
@@ -180,7 +180,7 @@ func (d *Entry) RestartConfig() string {
 
 // StartFailed records that the host's turn could not begin, and schedules a plan immediately: the other hosts wait for its status.
 func (d *Entry) StartFailed(err error, now time.Time) {
-	d.Failed = FailedStart{Reason: podreason.NotStarted + ": " + err.Error(), since: now, Retry: now.Add(RetryStartAfter)}
+	d.Failed = FailedStart{Reason: reasons.NotStarted + ": " + err.Error(), since: now, Retry: now.Add(RetryStartAfter)}
 	d.WakeUpBy(now)
 }
 

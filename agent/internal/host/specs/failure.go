@@ -11,9 +11,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // This file decides for how long users see a stored failure.

@@ -7,10 +7,10 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // This file has the two gates that withhold turns: the maintenance window, and the check of a wave.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/podreason"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Resolving is a door's progress with the tags of the current revision.
@@ -55,7 +55,7 @@ func (p *runtimeProbe) MarkWarm(warm []daemonset.Warm) {
 	for i := range warm {
 		w := &warm[i]
 		if w.Prepared = false; w.Trouble == "" || w.TroubleSince.After(p.SilentSince) {
-			w.Trouble, w.TroubleSince = podreason.ContainerdUnavailable+": containerd does not answer", p.SilentSince
+			w.Trouble, w.TroubleSince = reasons.ContainerdUnavailable+": containerd does not answer", p.SilentSince
 		}
 	}
 }

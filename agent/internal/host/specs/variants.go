@@ -11,9 +11,9 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // variants caches what is expensive to derive from a template with overrides. Its fields are set on demand.

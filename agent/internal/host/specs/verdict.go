@@ -10,10 +10,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // kubectl and Helm judge an update by the counts and the observed generation alone. This file keeps these fields of a published DaemonSet

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // sites puts the hosts of a fleet into sites, in turn. They are in no zone.

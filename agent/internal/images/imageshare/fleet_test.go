@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/longtest"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime"
 )
 

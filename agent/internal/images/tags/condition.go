@@ -13,7 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // ConditionImages shows users the digests of a revision's tags. It is not stored.

@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 

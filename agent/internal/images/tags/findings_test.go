@@ -5,7 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 func TestWhyHasFindingsForAWrongImageName(t *testing.T) {

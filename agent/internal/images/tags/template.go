@@ -9,8 +9,8 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // InTemplate returns the tags of a template and its overrides with their pull policies. It omits policy Never, with which a host uses its

@@ -10,9 +10,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/cnisetup"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/cnisetup"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // Certificates describes the certificates that a host uses. Authorities are identified by their fingerprints.

@@ -21,9 +21,9 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // Resource is the name of nodes in the API.

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/internal/decodelimit"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // Recipe builds the Node of another host on demand, from its stored Report and the state that this host has observed. It is immutable.

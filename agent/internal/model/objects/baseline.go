@@ -6,7 +6,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // Baseline returns the object that manifest.Validate compares a write with. That is old, which is nil for a new object, unless the write

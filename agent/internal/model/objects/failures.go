@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/protocol/failure"
 )
 
 // Failures has the last failure of each revision of a DaemonSet, oldest first. It is an object of its own, because doors may see different

@@ -5,7 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // Resources maps the kinds that the store keeps to the resources that the API serves.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // PodContents returns the contents that a pod reads: those of its revision or, if this host no longer has that revision, those with which the

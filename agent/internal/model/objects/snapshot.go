@@ -14,7 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Snapshot names a private, immutable copy of the data of a ConfigMap or Secret, which revisions of a DaemonSet use. See

@@ -9,8 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/containerid"
-	"github.com/picketd/picket/internal/podspec"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -81,11 +80,11 @@ func IdentifyContainers(p *corev1.Pod, containers string, imageIDs map[string]st
 			if c.State.Waiting != nil && c.RestartCount == 0 && p.Status.Phase != corev1.PodRunning {
 				continue // it has not run yet
 			}
-			id := containerid.Long
+			id := podspec.LongContainerID
 			if n&hasShortID != 0 {
-				id = containerid.Short
+				id = podspec.ShortContainerID
 			}
-			if c.ContainerID = containerid.Scheme + id(p, c.Name, int(c.RestartCount)); n&hasOtherImage == 0 {
+			if c.ContainerID = podspec.ContainerIDScheme + id(p, c.Name, int(c.RestartCount)); n&hasOtherImage == 0 {
 				c.ImageID = imageIDs[c.Image]
 			}
 		}

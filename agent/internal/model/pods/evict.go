@@ -9,7 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // A pod that uses more disk than its limit is evicted, as by a kubelet: its containers are killed, it becomes Failed, and the planner

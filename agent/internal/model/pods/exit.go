@@ -5,9 +5,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/podreason"
-	"github.com/picketd/picket/internal/podspec"
-	"github.com/picketd/picket/internal/trial"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // lastExit returns the pod's eviction or the latest exit of a container, and when a container was last lost, as in a reboot. The end of an
@@ -20,7 +20,7 @@ func (h *Pod) lastExit() (exit trial.Exit, lost time.Time) {
 		for _, t := range []*corev1.ContainerStateTerminated{c.LastTerminationState.Terminated, c.State.Terminated} {
 			switch {
 			case t == nil || h.Stop != nil:
-			case t.Reason == podreason.Lost:
+			case t.Reason == reasons.Lost:
 				if t.FinishedAt.After(lost) {
 					lost = t.FinishedAt.Time
 				}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -3,7 +3,7 @@ package state
 import (
 	"go.etcd.io/bbolt"
 
-	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/protocol/failure"
 )
 
 // Evidence is what a host keeps of the last failed pod of a DaemonSet.

@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 	"github.com/picketd/picket/runtime"
 )
 

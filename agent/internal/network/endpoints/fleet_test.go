@@ -28,7 +28,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // testFleet is a fleet as the host "self" sees it. The other hosts are h0, h1 and so on, at 10.1.0.0, 10.1.0.1 and so on.

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // omittedEndpoints returns the reason and message of condition.ServiceEndpointsOmitted, or no message.

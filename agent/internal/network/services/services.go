@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 const (

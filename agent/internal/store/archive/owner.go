@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // The state file belongs to one fleet, identified by its name and its authorities. When the authorities change, at least one must remain.

@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // archivedState is an archived state file, see agent.openStateFile.

@@ -19,7 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // Manager owns the writes that have lost against a concurrent write. Its methods run in the agent's loop.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func electionAmong(n int) *election {

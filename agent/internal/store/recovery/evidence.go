@@ -21,9 +21,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/hostfiles"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 const (

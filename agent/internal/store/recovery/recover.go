@@ -13,7 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
 )
 
 // Survey implements losses.Service.

@@ -21,10 +21,10 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/condition"
-	"github.com/picketd/picket/internal/finding"
-	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // Interval is how often Step must be called.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
 )
 
 const timeInName = "20060102T150405Z"

@@ -24,8 +24,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // snapshotRate is how many bytes of objects per second a door saves at most, on average. A large state gets fewer snapshots.

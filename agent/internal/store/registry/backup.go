@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/decodelimit"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // maxGeneration limits the generation of an object in a backup. Other hosts refuse a higher generation for an object that is new to them.

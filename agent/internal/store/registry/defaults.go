@@ -19,9 +19,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/restored"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file copies the fleet's defaults into DaemonSets. See "Protection" in docs/design/rollouts.md.

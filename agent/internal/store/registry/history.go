@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // addHistory puts a DaemonSet and its revisions into a body, and returns the DaemonSet with its defaults and the marks of its ConfigMaps'

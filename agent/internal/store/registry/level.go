@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/wavecheck"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // checkLevel rejects what hosts of an earlier release would ignore, while the fleet may have such hosts: doors would not assign addresses

@@ -13,9 +13,9 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // This file handles the writes that give a protected DaemonSet another revision, above all one that it has had before.

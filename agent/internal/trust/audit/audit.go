@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Handler is the handler of the audit log. It writes to audit.file or else to the agent's log, regardless of log.level. It numbers the

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 const (

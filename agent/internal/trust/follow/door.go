@@ -24,7 +24,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // PathKeys is where a host asks a door over mutual TLS.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // FileFollowed is in api.pki. It has the time of the last delivery that this host has applied, and the sum of its key.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/hostfiles"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 // becomeDoor installs the files of a door of an existing fleet, without any other host.

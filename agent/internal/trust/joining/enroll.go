@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/expiry"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/protocol/expiry"
 )
 
 const (

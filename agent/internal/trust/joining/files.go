@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/hostfiles"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/sys/file"
+	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
 // host.crt decides whether a host is in a fleet, so it is written last. The journal exists while files are written: with it, Recover knows

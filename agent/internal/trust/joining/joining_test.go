@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/sys/file"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 func newPaths(t *testing.T) Paths {

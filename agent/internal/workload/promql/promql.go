@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/picketd/picket/agent/internal/workload/promql/promqltest"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 const query = `up{node="$(NODE)"}`

@@ -21,9 +21,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/revisionmeta"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime"
 )
 

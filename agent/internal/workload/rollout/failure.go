@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/failure"
+	"github.com/picketd/picket/internal/protocol/failure"
 )
 
 // This file is the doors' part in storing why an update has failed. evidence.go is the part of the failed host.

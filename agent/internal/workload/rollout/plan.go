@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // RunDue plans the DaemonSets that are due, for at most core.MaxRound. It returns how long the loop may sleep.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/cnisetup"
+	"github.com/picketd/picket/internal/advice/cnisetup"
 )
 
 // addCNINeeds warns about what the fleet lacks for the DaemonSets that install a CNI plugin. t is nil if no agent has responded.

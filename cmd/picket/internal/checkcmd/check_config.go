@@ -6,7 +6,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/nocanary"
+	"github.com/picketd/picket/internal/advice/nocanary"
 )
 
 // addUncoveredConfig warns about DaemonSets whose waves or automatic rollback do not apply to changes of their ConfigMaps and Secrets.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/overrides"
+	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // addCostError adds an error if the fleet would refuse overrides that exceed the limit. The file already has a warning about them.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // checkTarget holds the hosts to which the manifests would be applied: the fleet, or a single host that --node-labels describes.

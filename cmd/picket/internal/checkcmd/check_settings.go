@@ -10,7 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // addSettings gives a DaemonSet the defaults that a door would give it, and adds its settings to the file's last placement.

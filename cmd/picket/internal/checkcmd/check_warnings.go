@@ -9,11 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/cnisetup"
-	"github.com/picketd/picket/internal/nocanary"
-	"github.com/picketd/picket/internal/overridecheck"
-	"github.com/picketd/picket/internal/overrides"
-	"github.com/picketd/picket/internal/protect"
+	"github.com/picketd/picket/internal/advice/cnisetup"
+	"github.com/picketd/picket/internal/advice/nocanary"
+	"github.com/picketd/picket/internal/advice/overridecheck"
+	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // addApplyWarnings adds the warnings that applying the workload would print: about overrides, and about changes without a canary. It needs

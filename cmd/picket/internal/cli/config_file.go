@@ -16,7 +16,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // maxKubeconfig limits what is read as a kubeconfig, which has about 2 kB for each context.

@@ -8,7 +8,7 @@ import (
 	certutil "k8s.io/client-go/util/cert"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/expiry"
+	"github.com/picketd/picket/internal/protocol/expiry"
 )
 
 // checkExpiry returns an error if the user's certificate has expired, because the error of TLS would name neither file nor fix. Before that,

@@ -10,7 +10,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 // FetchDiagnosedWhy is FetchWhy with the full reasons of failing pods. Hosts send each other only the first few bytes of a reason.

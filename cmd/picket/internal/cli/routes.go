@@ -19,14 +19,14 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/join"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/route"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // This file has the requests for picket's own routes.

@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/file"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // NewBackupCommand returns `picket backup`.

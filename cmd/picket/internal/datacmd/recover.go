@@ -17,8 +17,8 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // recoverCommand is `picket recover` with its flags.

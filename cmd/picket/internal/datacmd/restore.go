@@ -21,7 +21,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/losses"
+	"github.com/picketd/picket/internal/protocol/losses"
 )
 
 // restoreCommand is `picket restore` with its flags.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/losses"
-	"github.com/picketd/picket/internal/route"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // snapshotList is the result of `picket restore --list`, and the schema of its -o json and yaml.

@@ -19,9 +19,9 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/file"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/route"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // learnTimeout limits the delay of a command by the request for the list of doors.

@@ -20,8 +20,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/route"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // testDoor is an HTTPS server on connections in memory. It answers with its name.

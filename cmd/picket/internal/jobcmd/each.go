@@ -30,9 +30,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/poddefaults"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
 const (

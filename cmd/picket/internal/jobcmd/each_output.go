@@ -12,7 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/prunedlog"
+	"github.com/picketd/picket/internal/protocol/prunedlog"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
 )
 
 // eachResult is the output of picket each.

@@ -25,11 +25,11 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/typo"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 // rebootTTL is how long the Job of picket reboot is kept after it has finished.

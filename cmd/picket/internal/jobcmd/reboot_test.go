@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/simtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // rebootNodes returns Nodes from descriptions such as "a door down". A Node is Ready, can reboot and requires no reboot, unless they differ.

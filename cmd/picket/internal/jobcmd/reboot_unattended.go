@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // unattendedJob is the name of the Job of --unattended. It has no TTL: a failure must stop all later runs until someone has seen it.

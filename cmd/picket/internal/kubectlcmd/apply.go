@@ -30,9 +30,9 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // AddApplyWait makes apply's --wait, which in kubectl waits only for deletions, wait for rollouts and Jobs as well. Progress is printed

@@ -11,7 +11,7 @@ import (
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // kubectlHistoryViewer is kubectl's original HistoryViewerFn.

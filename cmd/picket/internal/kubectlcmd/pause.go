@@ -17,8 +17,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // PauseDaemonSets makes kubectl's rollout pause and resume, which support only Deployments, work on DaemonSets. The flags and

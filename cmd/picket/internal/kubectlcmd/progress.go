@@ -18,9 +18,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // kubectlViewer is kubectl's original StatusViewerFn.

@@ -21,9 +21,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/wavecheck"
+	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // maxCheckWait limits the wait for a check's first result. The door gives up sooner, unless new pods keep starting.

@@ -25,9 +25,9 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/window"
+	"github.com/picketd/picket/internal/spec/window"
 )
 
 // jobResults maps the values of wait's --for that a finished Job either meets or can never meet.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/shortlist"
+	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // rotation holds the options of `picket pki rotate-ca`.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 func TestWhyOfALargeFleet(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/prune"
-	"github.com/picketd/picket/internal/report"
 )
 
 // NewStatusCommand returns `picket status`.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 func TestStatusOfKeys(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 // relabeledHosts returns n available hosts, of which the first have changed labels. Every second host has an override.

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/datacmd"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 // maxProblems is how many problems fit on a screen.

@@ -19,7 +19,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/report"
+	"github.com/picketd/picket/internal/advice/report"
 )
 
 const (

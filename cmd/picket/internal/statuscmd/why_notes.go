@@ -11,9 +11,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/failure"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // printWhyNotes prints when an update will fail or why it has failed, and whether the DaemonSet runs earlier contents of its ConfigMaps.

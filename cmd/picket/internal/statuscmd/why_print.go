@@ -14,9 +14,9 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/protect"
-	"github.com/picketd/picket/internal/report"
-	"github.com/picketd/picket/internal/revisionmeta"
+	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.

@@ -1,0 +1,192 @@
+package report
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/window"
+)
+
+// IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
+func IsSettled(ds *appsv1.DaemonSet) bool { return isComplete(ds) && !isUnstable(ds) }
+
+func isComplete(ds *appsv1.DaemonSet) bool {
+	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete"
+}
+
+func isUnstable(ds *appsv1.DaemonSet) bool {
+	return ConditionOf(ds, daemonset.ConditionUnstable).Status == corev1.ConditionTrue
+}
+
+// HasNoHosts reports whether all hosts have observed a daemon set and none of them runs it.
+func HasNoHosts(ds *appsv1.DaemonSet) bool {
+	return isComplete(ds) && ds.Status.DesiredNumberScheduled == 0
+}
+
+// ConditionOf returns a condition of a daemon set; an empty one if it has none of that type.
+func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv1.DaemonSetCondition {
+	for _, c := range ds.Status.Conditions {
+		if c.Type == kind {
+			return c
+		}
+	}
+	return appsv1.DaemonSetCondition{}
+}
+
+// IsNote reports whether the state of a rollout is no problem, but needs an explanation.
+func IsNote(state string) bool {
+	return state == daemonset.RolloutHeld || state == daemonset.RolloutWindow || state == daemonset.RolloutNoHosts
+}
+
+// addDaemonSet adds the line and the problems of a daemon set. why may be nil.
+func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
+	line := DaemonSetLine{
+		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
+		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
+	}
+	s.addTagLookup(ds, why, &line)
+	switch {
+	case why != nil:
+		// The answer is newer than ds: the line must not show the counts of one and the state of the other.
+		line.Rollout, line.Desired, line.Updated, line.Available = why.Rollout.State, why.Rollout.Desired, why.Rollout.Updated, why.Rollout.Available
+		if IsNote(why.Rollout.State) {
+			line.Message, line.Command = why.Rollout.Message, why.Rollout.Command
+		}
+		s.addWhy(why)
+	case HasNoHosts(ds):
+		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "this DaemonSet matches no host", whyCommand(ds)
+	case !IsSettled(ds):
+		line.Rollout = s.addUnexamined(ds)
+	}
+	s.addOutlook(ds)
+	s.addFailure(ds)
+	if p, outdated := OutdatedConfig(ds); outdated {
+		s.add(p)
+	}
+	s.DaemonSets = append(s.DaemonSets, line)
+}
+
+// addUnexamined judges a daemon set that is not settled by its conditions alone, and returns the state of its rollout. It adds a problem
+// unless all pods are available and stable and the update waits for a user.
+func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
+	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: "NotAvailable", Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
+	state, waits := daemonset.RolloutProgressing, false
+	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
+	case isRolledBack(ds):
+		p.Reason, p.Message = revisionmeta.ReasonRolledBack, progress.Message
+		s.add(p)
+		return p.Reason
+	case ds.Status.ObservedGeneration < ds.Generation:
+	case isComplete(ds):
+		state = daemonset.RolloutComplete
+	case progress.Reason == "RolloutPaused":
+		state, waits = daemonset.RolloutPaused, true
+	case blocked.Reason == daemonset.BlockedByWave:
+		state, waits = daemonset.RolloutHeld, true
+	case blocked.Reason == window.Reason:
+		state, waits = daemonset.RolloutWindow, true
+	case blocked.Status == corev1.ConditionTrue:
+		state, p.Reason, p.Message = daemonset.RolloutBlocked, daemonset.RolloutBlocked, blocked.Message
+	case progress.Reason == "WaitingForDelete":
+		state, waits = daemonset.RolloutOnDelete, true
+	}
+	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
+	case !available || state == daemonset.RolloutBlocked:
+	case isUnstable(ds):
+		p.Reason, p.Message = daemonset.ReasonUnstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
+	case waits:
+		return state
+	default:
+		p.Reason, p.Message = state, ConditionOf(ds, daemonset.ConditionProgressing).Message
+	}
+	s.add(p)
+	return state
+}
+
+func whyCommand(ds *appsv1.DaemonSet) string {
+	return "picket why ds/" + ds.Name + NamespaceFlag(ds.Namespace)
+}
+
+// addWhy adds the problems of the pods. It adds the rollout itself if it is blocked or rolled back, or if it is progressing and no pod
+// explains that. Pods of unreachable hosts are omitted, because the hosts are reported.
+func (s *Status) addWhy(why *daemonset.Why) {
+	of := why.Namespace + "/" + why.Name
+	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
+	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == revisionmeta.ReasonRolledBack {
+		s.add(rollout)
+	}
+	explained := false
+	for _, h := range s.bestDetailsFirst(why.Hosts) {
+		explained = explained || h.State == daemonset.HostSilent
+		if HasProblem(h) {
+			explained = true
+			p := Problem{DaemonSet: of, Hosts: []string{h.Host}, Reason: ReasonOf(h), Message: h.Message, Since: h.Since, Command: podCommand(why, h)}
+			if IsPodFailing(h) {
+				p.Namespace, p.Pod = why.Namespace, h.Pod
+			}
+			s.add(p)
+		}
+	}
+	if why.Rollout.State == daemonset.RolloutProgressing && !explained {
+		s.add(rollout)
+	}
+}
+
+// bestDetailsFirst moves the host with the best details to the front, because a problem shows the message of its first host. That is a host
+// whose message names a missing object, or else the responding plain host, which can read only its own pods.
+func (s *Status) bestDetailsFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost {
+	i := slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && missingObject.MatchString(h.Message) })
+	if i < 0 && s.Doors != nil && s.Doors.PlainHost != "" {
+		i = slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && h.Host == s.Doors.PlainHost })
+	}
+	if i <= 0 {
+		return hosts
+	}
+	return slices.Concat(hosts[i:i+1], hosts[:i], hosts[i+1:])
+}
+
+// HasProblem reports whether a host's pod has a problem that is not just its turn in an update.
+func HasProblem(h daemonset.WhyHost) bool {
+	switch h.State {
+	case daemonset.HostNotReady, daemonset.HostFailed:
+		return true
+	case daemonset.HostNoPod:
+		return h.Placed && h.Reason != daemonset.CodeWave.String() && h.Reason != daemonset.CodeFirstPod.String()
+	}
+	return h.Reason == daemonset.ReasonUnstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
+}
+
+// IsPodFailing reports whether the problem of a host is that its pod does not become ready or is unstable.
+func IsPodFailing(h daemonset.WhyHost) bool {
+	return h.Pod != "" && (h.State == daemonset.HostNotReady || h.State == daemonset.HostFailed || h.Reason == daemonset.ReasonUnstable)
+}
+
+// ReasonOf returns a reason that is equal for hosts with the same problem.
+func ReasonOf(h daemonset.WhyHost) string {
+	switch h.Reason {
+	case "":
+		return h.State
+	case daemonset.CodeErrImagePull.String(): // the two alternate
+		return daemonset.CodeImagePullBackOff.String()
+	}
+	return h.Reason
+}
+
+// podCommand returns the command that solves a pod's problem, or shows its cause.
+func podCommand(why *daemonset.Why, h daemonset.WhyHost) string {
+	switch create := createCommand(why.Namespace, h.Message); {
+	case create != "":
+		return create
+	case h.Pod == "" || h.Reason == daemonset.CodeAside.String():
+		return "picket describe ds/" + why.Name + NamespaceFlag(why.Namespace)
+	case h.Reason == daemonset.CodeSurgeFails.String(): // the name of that pod is known only on its own host
+		return "picket events --types Warning" + NamespaceFlag(why.Namespace)
+	case h.Reason == daemonset.CodeCrashLoopBackOff.String():
+		return "picket logs " + h.Pod + NamespaceFlag(why.Namespace) + " --previous"
+	}
+	return "picket describe pod " + h.Pod + NamespaceFlag(why.Namespace)
+}

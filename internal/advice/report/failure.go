@@ -1,0 +1,65 @@
+package report
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/route"
+)
+
+// addFailure adds the stored cause to the problem of a daemon set's rollout. A retry has no such problem, so its failure becomes one.
+func (s *Status) addFailure(ds *appsv1.DaemonSet) {
+	failed, of := ConditionOf(ds, failure.ConditionFailed), ds.Namespace+"/"+ds.Name
+	i := slices.IndexFunc(s.Problems, func(p Problem) bool {
+		return p.DaemonSet == of && (p.Reason == failure.RolledBack || p.Reason == daemonset.RolloutBlocked)
+	})
+	switch {
+	case failed.Reason == failure.Retrying:
+		s.add(Problem{DaemonSet: of, Reason: failure.Retrying, Message: failed.Message, Since: timeOrNil(failed.LastTransitionTime), Command: whyCommand(ds)})
+	case failed.Reason != "" && i >= 0:
+		s.Problems[i].Message += ". Cause: " + failed.Message
+	}
+}
+
+// addOutlook adds what happens next while a new pod is in trouble.
+func (s *Status) addOutlook(ds *appsv1.DaemonSet) {
+	if c := ConditionOf(ds, failure.ConditionAtRisk); c.Message != "" {
+		s.add(Problem{
+			DaemonSet: ds.Namespace + "/" + ds.Name, Reason: string(failure.ConditionAtRisk), Message: c.Message,
+			Since: timeOrNil(c.LastTransitionTime), Command: whyCommand(ds),
+		})
+	}
+}
+
+// failureLogTimeout limits the wait for the failed host, which may not respond.
+const failureLogTimeout = 5 * time.Second
+
+// DescribeFailureLog returns further lines with the end of the failed pod's log, or with the reason why it cannot be read; "" if there is
+// no such log. get requests a path of the API with the rights of the user.
+func DescribeFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) string {
+	f := why.Failure
+	if f == nil || f.Pod == "" && f.Reason != failure.CheckFailed {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, failureLogTimeout)
+	defer cancel()
+	log, err := get(ctx, route.FailureLog.Path(f.Host, why.Namespace, why.Name, strconv.FormatInt(f.Revision, 10)))
+	if err != nil {
+		return "\nCannot read the log of the failed pod: " + err.Error()
+	}
+	var lines string
+	for line := range strings.Lines(colorCodes.ReplaceAllString(string(log), "")) {
+		lines += "\n  | " + strings.TrimRight(line, "\r\n") // the bar distinguishes a line from a suggested command
+	}
+	if lines == "" {
+		return ""
+	}
+	return "\nLast lines of the log on " + f.Host + ":" + lines
+}

@@ -1,0 +1,73 @@
+package report
+
+import (
+	"fmt"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/spec/window"
+)
+
+// RolloutError returns why waiting for a rollout is pointless, with the stored cause: the update was rolled back, has halted, or is a
+// retry that the window holds.
+func RolloutError(ds *appsv1.DaemonSet) error {
+	err, failed := verdictError(ds), ConditionOf(ds, failure.ConditionFailed)
+	if reason, message := BlockedReason(ds); reason == window.Reason && failed.Reason == failure.Retrying {
+		return fmt.Errorf("daemon set %q: %s: %s", ds.Name, failed.Message, message)
+	}
+	if err != nil && failed.Message != "" {
+		return fmt.Errorf("%w\nCause: %s", err, failed.Message)
+	}
+	return err
+}
+
+func verdictError(ds *appsv1.DaemonSet) error {
+	if isRolledBack(ds) {
+		return fmt.Errorf("daemon set %q: %s", ds.Name, ConditionOf(ds, daemonset.ConditionProgressing).Message)
+	}
+	switch reason, message := BlockedReason(ds); reason {
+	case daemonset.BlockedByStuckHost:
+		if _, failsEarly := daemonset.MaxRestarts(ds); failsEarly { // the deadline may be minutes away
+			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
+		}
+		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
+	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed, protect.ReasonRemovalHeld:
+		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
+	}
+	return nil
+}
+
+func isRolledBack(ds *appsv1.DaemonSet) bool {
+	return ConditionOf(ds, daemonset.ConditionProgressing).Reason == revisionmeta.ReasonRolledBack
+}
+
+// BlockedReason returns why a rollout is blocked; "" if it is not, or if some hosts have not observed the current generation.
+func BlockedReason(ds *appsv1.DaemonSet) (reason, message string) {
+	blocked := ConditionOf(ds, daemonset.ConditionBlocked)
+	if ds.Status.ObservedGeneration < ds.Generation || blocked.Status != corev1.ConditionTrue {
+		return "", ""
+	}
+	return blocked.Reason, blocked.Message
+}
+
+// OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
+func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
+	c, orSecret := ConditionOf(ds, revisionmeta.ConditionOutdated), ""
+	if protect.IsOn(ds.Annotations) {
+		orSecret = " or Secret"
+	}
+	p := Problem{
+		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap" + orSecret,
+	}
+	if c.Reason == revisionmeta.ReasonDeleted || c.Reason == revisionmeta.ReasonNotRestored {
+		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap" + orSecret
+	}
+	return p, c.Status == corev1.ConditionTrue
+}
