@@ -1,6 +1,4 @@
-# make run: a fleet of three hosts on this machine, with the examples, until make fleet-down. make fleet N=5: a fleet of five.
-# make check: lint and the quick tests, before every commit.
-# make test: the tests of every package, real containerd included. All of them install what is missing; `go test ./...` installs nothing.
+# `make help` lists the targets. It prints the comments that begin with ##.
 .DEFAULT_GOAL := build
 SHELL := /bin/bash
 
@@ -19,14 +17,56 @@ export CGO_ENABLED = 0
 # With the same flags everywhere, builds and tests share Go's cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
-# make lint includes vet. TIMINGS names a file to which the duration of each test is appended.
-GOTEST = $(if $(TIMINGS),go run ./scripts/timedtest '$(TIMINGS)',go test) -vet=off
+# make lint includes vet. TIMINGS names a directory for the events of go test, which have the duration of each test.
+GOTESTSUM = scripts/tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile '$(TIMINGS)'/$@-$$$$.json --
+GOTEST = $(if $(TIMINGS),$(GOTESTSUM),go test) -vet=off
 # go test starts packages in this order. The slowest come first, so that none of them runs alone at the end.
 PACKAGES = ./agent ./runtime ./cluster ./internal/dashboard ./...
 # Tests on real hosts often wait, so one more of them than there are processors runs at a time.
 AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 
-.PHONY: check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
+## Build and try:
+##   build                bin/picketd, bin/picket and bin/picket-logger
+##   run                  a fleet of three hosts on this machine, with the examples
+##   fleet                an empty fleet of N hosts (default 3)
+##   fleet-down           remove that fleet
+##   packages             the release, in dist
+##   clean                remove what these targets have made
+##
+## Before a commit:
+##   check                lint, and the quick tests, which need no root
+##   test                 also larger samples, and the tests that need root, containerd or a browser
+##   fmt                  format the Go code
+##   generate             regenerate code and reference pages
+##   reference            regenerate only the reference pages
+##
+## The other stages of .ci/run:
+##   lint                 Go, imports between packages, compatibility, scripts, workflows and JavaScript
+##   race                 the quick tests with the race detector; RACEFLAGS='-run NAME' selects a test
+##   cross                compile picket for macOS and Windows
+##   fleet-test           the large simulations, and the tests named TestReal...
+##   conformance-sample   some of Kubernetes' end-to-end specs
+##   package-test         the packages and the tutorials, on hosts with systemd
+##   ansible-test         the playbooks, on three machines with systemd
+##   upgrade-test         every release beside this source
+##
+## On request:
+##   soak                 all tests and the long campaigns (hours)
+##   conformance          Kubernetes' end-to-end specs; CONFORMANCEFLAGS='-focus REGEXP' selects some
+##   prometheus-test      node-exporter and Prometheus against the API for pods (needs micromamba)
+##   daemons-test         also kube-proxy, CoreDNS and other real daemons (needs micromamba)
+##   vm-test              the package in a virtual machine with cgroup v2, power cuts and SELinux
+##   package-lint         lintian and rpmlint, on the packages in dist
+##
+## Measure:
+##   bench                the benchmarks; nothing fails because of time
+##   scale                100 real hosts, and real hosts among 5,000 light peers (half an hour)
+##   compare              picket against Swarm, Nomad and Kubernetes (needs micromamba and cgroup v1)
+##   compare-pods         what containers get from picket and from a kubelet (needs the same)
+help:
+	@sed -n 's/^## \?//p' Makefile
+
+.PHONY: help check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
 
 # grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
@@ -52,7 +92,6 @@ ci-deps:
 run: deps build
 	@go run ./scripts/run
 
-# fleet starts N hosts and nothing on them.
 N ?= 3
 fleet: deps build
 	@go run ./scripts/run fleet $(N)
@@ -76,13 +115,13 @@ test: test-deps
 # Only the packages that have such tests are linked. The parallel tests of test/e2e run last, after the other packages with many fleets.
 GREP_TESTS = grep -rE --include='*_test.go' --exclude-dir='.?*'
 FLEET_TESTS = Test(Real\w*$(shell $(GREP_TESTS) -hB1 '^\slongtest.SkipUnlessEnabled' . | sed -n 's/^func Test\(\w*\).*/|\1/p' | tr -d '\n'))
-FLEET_PACKAGES = ./test/e2e ./test/faults ./scripts/recipes $(sort $(dir $(shell $(GREP_TESTS) -l '^func $(FLEET_TESTS)\b' .)))
+FLEET_PACKAGES = ./test/host ./test/e2e ./test/faults ./test/recipes $(sort $(dir $(shell $(GREP_TESTS) -l '^func $(FLEET_TESTS)\b' .)))
 test fleet-test: export FLEETS = ^$(FLEET_TESTS)$$
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
 	PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 50m -run "$$FLEETS" $(FLEET_PACKAGES)
 	containerd=$$(scripts/containerd) && \
-		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./agent
+		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test; else echo "Without micromamba, Prometheus' discovery of pods is not tested."; fi
 
 # node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
@@ -174,7 +213,6 @@ vm-test: LAPTOPS =
 vm-test: deps packages
 	root=$$(scripts/vm-root) && PICKET_VM_ROOT=$$root $(GOTEST) -tags vm -count 1 -timeout 60m -v $(if $(filter arm64,$(VM_ARCH)),-run FirstSteps) ./test/vm
 
-# package-lint checks the packages in dist as Debian and Fedora do.
 package-lint:
 	@packaging/lint
 
@@ -203,7 +241,6 @@ generate:
 reference:
 	PICKET_UPDATE_REFERENCE=1 go test -vet=off -count 1 -run '^TestReference' ./cmd/picket ./cmd/picketd ./agent/api ./agent/manifest ./agent/internal/metrics
 
-# bench prints what the bars of the issues are measured by; nothing fails because of time.
 bench: deps build
 	PICKET_LONG=1 go test -tags realhost -run '^$$' -bench . -benchtime 20x -timeout 60m ./...
 
