@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	k8slabels "k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/cluster/pki"
@@ -149,6 +150,14 @@ func (h *Host) defaultConfig() map[string]any {
 		"dataDir":               h.DataDir(),
 		"runDir":                h.runDir(),
 	}
+}
+
+// PressureThresholds are for hosts that share the machine's disk, of which less than the default 15 % may be free.
+var PressureThresholds = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
+
+// thresholdsVariable passes PressureThresholds in the environment, because the first releases refuse that key in their file.
+func thresholdsVariable() string {
+	return "PICKET_NODE_PRESSURETHRESHOLDS=" + k8slabels.Set(PressureThresholds).String()
 }
 
 func (h *Host) podRange() string { return fmt.Sprintf("10.214.%d.0/24", h.index) }

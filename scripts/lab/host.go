@@ -125,7 +125,7 @@ func (h *Host) launchAgent(ctx context.Context, wrapper []string) (*process, err
 	defer log.Close()
 	line := slices.Concat(h.mounts.wrapper(), wrapper, []string{h.binaryPath("picketd"), "--config", h.ConfigFile()})
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", childEnv(), log, log
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = "/", append(childEnv(), thresholdsVariable()), log, log
 	ended, err := runtimetest.Launch(cmd, h.Namespace)
 	if err != nil {
 		return nil, fmt.Errorf("cannot start picketd: %w", err)

@@ -57,9 +57,6 @@ func steps(all ...step) step {
 // starting limits the fleets that start at the same time. A start keeps a processor busy, and many would starve the hosts of other rows.
 var starting = make(chan struct{}, 2)
 
-// lowThresholds are for hosts that share the machine's disk, of which less than the default 15 % may be free.
-var lowThresholds = map[string]string{"nodefs.available": "2%", "imagefs.available": "2%"}
-
 // newFleet starts a new fleet and waits until it is healthy.
 func newFleet(t *testing.T, l layout) *fleet {
 	starting <- struct{}{}
@@ -72,7 +69,6 @@ func newFleet(t *testing.T, l layout) *fleet {
 		Config: func(i int, config map[string]any) {
 			seeds := config["cluster.join"].([]string)
 			config["cluster.join"] = seeds[:min(2, len(seeds))]
-			config["node.pressureThresholds"] = lowThresholds
 			if l.config != nil && f.Fleet != nil {
 				l.config(f.Hosts[i], config)
 			}

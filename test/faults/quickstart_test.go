@@ -28,7 +28,6 @@ func newQuickFleet(t *testing.T, hosts, doors int) *quickFleet {
 	defer func() { <-starting }()
 	f := &quickFleet{fleet: &fleet{Fleet: labtest.NewFleet(t, hosts, lab.Options{
 		Standalone: func(int) bool { return true },
-		Config:     func(_ int, config map[string]any) { config["node.pressureThresholds"] = lowThresholds },
 	})}}
 	first := f.Hosts[0]
 	f.Timeout, f.doors, f.witness, f.affected = 2*time.Minute, f.Hosts[:doors], first, f.Hosts[hosts-1]
