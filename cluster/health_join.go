@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// pathJoinFailure receives the reason why a host with a valid certificate cannot join, as text.
-	pathJoinFailure = PeerPath + "join-failure"
 	// headerUnknown in a response means that the responding host does not know the caller as alive.
 	headerUnknown = "Picket-Unknown-Caller"
 

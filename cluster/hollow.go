@@ -24,14 +24,13 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/wire"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // Light peers for `make scale`: one process answers for thousands of hosts over real UDP, TCP and TLS. Each peer has its own certificate
 // and address, but all share one roster, store and table of statuses. Only builds with the tag hollow contain this code.
 
 const (
-	hollowGossipPort = 9745
-	hollowAPIPort    = 9746
 	// hollowPrefix begins the names of the peers. They sort after those of a lab's hosts, so a real host is the root of the tree.
 	hollowPrefix = "node-"
 )
@@ -54,9 +53,11 @@ type hollowPeer struct {
 	identity *pki.Identity
 }
 
-func (p *hollowPeer) gossipAddr() netip.AddrPort { return netip.AddrPortFrom(p.addr, hollowGossipPort) }
+func (p *hollowPeer) gossipAddr() netip.AddrPort {
+	return netip.AddrPortFrom(p.addr, wellknown.GossipPort)
+}
 
-func (p *hollowPeer) api() string { return netip.AddrPortFrom(p.addr, hollowAPIPort).String() }
+func (p *hollowPeer) api() string { return netip.AddrPortFrom(p.addr, wellknown.APIPort).String() }
 
 func (p *hollowPeer) auth() Authenticator {
 	return Certificates(func() *pki.Identity { return p.identity })
@@ -90,7 +91,7 @@ func RunHollow(config HollowConfig) error {
 	if err != nil {
 		return err
 	}
-	api, err := tls.Listen("tcp4", fmt.Sprint(":", hollowAPIPort), &tls.Config{
+	api, err := tls.Listen("tcp4", fmt.Sprint(":", wellknown.APIPort), &tls.Config{
 		ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: h.peers[0].identity.Authorities, GetCertificate: h.certificateFor,
 	})
 	if err != nil {

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/net/ipv4"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // The types of memberlist's messages that light peers use. Thousands of memberlist instances would need more processors than the
@@ -54,7 +55,7 @@ func newHollowGossip(h *hollow) (*hollowGossip, error) {
 	if err != nil {
 		return nil, err
 	}
-	g, address := &hollowGossip{hollow: h}, fmt.Sprint(":", hollowGossipPort)
+	g, address := &hollowGossip{hollow: h}, fmt.Sprint(":", wellknown.GossipPort)
 	if g.cipher, err = cipher.NewGCM(block); err != nil {
 		return nil, err
 	}
@@ -238,7 +239,7 @@ func (g *hollowGossip) answerPushPull(c net.Conn, userState []byte) error {
 		if err != nil {
 			return err
 		}
-		values = append(values, nodeState{Name: p.Node, Addr: p.addr.AsSlice(), Meta: meta, Vsn: []byte{1, 5, 2, 0, 0, 0}, Port: hollowGossipPort, Incarnation: 1})
+		values = append(values, nodeState{Name: p.Node, Addr: p.addr.AsSlice(), Meta: meta, Vsn: []byte{1, 5, 2, 0, 0, 0}, Port: wellknown.GossipPort, Incarnation: 1})
 	}
 	answer := append(hollowEncode(hollowPushPull, values...), state...)
 	log.Printf("sent to %s: %d bytes of push/pull", theirs.node, len(answer))

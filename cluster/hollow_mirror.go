@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 const (
@@ -111,7 +112,7 @@ func (m *hollowMirror) sayAll(statusOf func(peer int) Status) {
 }
 
 func (m *hollowMirror) push(batch []byte) {
-	url := "https://" + netip.AddrPortFrom(m.ModelAddr, hollowAPIPort).String() + pathPush
+	url := "https://" + netip.AddrPortFrom(m.ModelAddr, wellknown.APIPort).String() + pathPush
 	res, err := m.client.Post(url, "", bytes.NewReader(wire.AppendBytes(nil, batch)))
 	if err == nil {
 		err = res.Body.Close()

@@ -11,7 +11,7 @@ import (
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// lossy is the network of the bar: 5 % are lost, 20 % overtaken.
+// lossy is a network on which replication must still converge: 5 % of the packets are lost, and 20 % are overtaken.
 var lossy = clustertest.Faults{Loss: 0.05, Reorder: 0.2, ReorderBy: 20 * time.Millisecond, Delay: time.Millisecond, Jitter: 2 * time.Millisecond}
 
 func TestFiftyAgentsOnALossyNetwork(t *testing.T) {

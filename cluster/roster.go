@@ -23,7 +23,7 @@ var errOlderCertificate = errors.New("this host's certificate is older than the 
 
 // Roster holds the highest notices about every host that ever was in the fleet, except expired ephemeral hosts. It is in memory
 // and in a bbolt file; everything it returns has been saved, except for notices that refuse certificates while the file cannot be written
-// (unsaved.go). Any goroutine may call its methods.
+// (store_unsaved.go). Any goroutine may call its methods.
 type Roster struct {
 	db    *bbolt.DB
 	path  string // of db, whose Path method races with Close

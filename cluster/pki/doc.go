@@ -18,7 +18,11 @@
 // are replaced atomically; keys have mode 0600.
 package pki
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/picketd/picket/internal/protocol/wellknown"
+)
 
 // The files of a directory of certificates.
 const (
@@ -37,7 +41,7 @@ const (
 )
 
 // AnnotationDoor is on every Node: "true" for a door, "false" for a plain host. The fleet derives it from the host's certificate.
-const AnnotationDoor = "picket.io/door"
+const AnnotationDoor = wellknown.AnnotationDoor
 
 // Role is the organization of a user's certificate. Each role includes the permissions of the roles listed before it.
 type Role string

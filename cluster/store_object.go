@@ -26,7 +26,7 @@ func (v Version) Compare(o Version) int {
 }
 
 // Object is a replicated object with its metadata. A tombstone (Deleted) keeps the object from coming back, until a deletion
-// list replaces it (deletions.go).
+// list replaces it (store_deletions.go).
 type Object struct {
 	Key     string // "DaemonSet/default/web"; opaque here
 	Version Version
@@ -37,7 +37,7 @@ type Object struct {
 	// Content is the hash of what the author wrote, a manifest file for example, before it was merged with other authors' fields. A
 	// tombstone has zero. It does not order versions.
 	Content [32]byte
-	// Past holds the hashes of earlier contents, newest last, and after them the ancestry of a traced object (ancestry.go): at most
+	// Past holds the hashes of earlier contents, newest last, and after them the ancestry of a traced object (store_ancestry.go): at most
 	// 100 entries in all. Tombstones keep them too. Contents returns the hashes without the ancestry.
 	Past [][32]byte
 
@@ -50,7 +50,7 @@ type Object struct {
 	Credential []byte
 	Signature  []byte
 
-	// Withheld reports that the object is private and its content is not on this host: Body, Content and Past are empty. See private.go.
+	// Withheld reports that the object is private and its content is not on this host: Body, Content and Past are empty. See store_private.go.
 	Withheld bool
 
 	private    bool
@@ -80,7 +80,7 @@ func (e *TooLargeError) Error() string {
 // The head, up to headSum, is the same in every format, so the version of an unreadable record is known. Numbers are big endian,
 // fields of variable length have a length prefix. The signature covers everything before the credential. Format 1 has no credential
 // and no signature. Format 3 has an extension after the body, for fields of later releases; a release that does not know them keeps
-// and forwards them. Format 4 is for private objects (private.go).
+// and forwards them. Format 4 is for private objects (store_private.go).
 const (
 	recordFormat         = 2
 	recordFormatExtended = 3

@@ -12,21 +12,6 @@ import (
 	"time"
 )
 
-// Paths of the requests between agents. The API's listener serves them, to other agents only.
-const (
-	PeerPath = "/picket/v1/"
-
-	pathPush    = PeerPath + "push"
-	pathCompare = PeerPath + "compare"
-	pathBuckets = PeerPath + "buckets"
-	pathItems   = PeerPath + "items"
-	pathFetch   = PeerPath + "fetch"
-	pathRoster  = PeerPath + "roster"
-	pathNotices = PeerPath + "notices"
-	pathConfirm = PeerPath + "confirm"
-	pathOrphans = PeerPath + "orphans"
-)
-
 const (
 	// maxRequests bounds the concurrent requests of all hosts, and maxRequestsPerHost those of one host. An honest host has one push and
 	// one comparison in flight, and two more may be left over from before its restart.
@@ -122,33 +107,6 @@ func (r *Replication) authenticateCaller(req *http.Request) (Signer, error) {
 		return Signer{}, fmt.Errorf("%s is only for the agents of other hosts", req.URL.Path)
 	}
 	return r.config.Peers.Caller(req.TLS.VerifiedChains[0][0])
-}
-
-func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]byte, error) {
-	switch path {
-	case pathPush:
-		return r.receivePush(from.Node, body)
-	case pathCompare:
-		return r.sets.answerCompare(body)
-	case pathBuckets:
-		return r.sets.answerBuckets(body)
-	case pathItems:
-		return r.sets.answerItems(body)
-	case pathFetch:
-		return r.sets.answerFetch(from, body)
-	case pathJoinFailure:
-		r.monitor.joins.recordPeerFailure(from.Node, body)
-		return nil, nil
-	case pathRoster:
-		return r.roster.answerRoster(body)
-	case pathNotices:
-		return nil, r.config.Membership.mergeNotices(body)
-	case pathOrphans:
-		return r.config.Store.answerOrphans(from, string(body))
-	case pathConfirm:
-		return r.answerConfirm(from.Node, body)
-	}
-	return nil, fmt.Errorf("%s is not served", path)
 }
 
 // requestLimiter limits concurrent requests such that no host can keep others out.

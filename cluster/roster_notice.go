@@ -57,7 +57,7 @@ type Notice struct {
 	Credential []byte // the signer's certificate, to verify the signature with
 	Signature  []byte
 
-	extension []byte // a deadline (ephemeral.go) and fields of a later release, signed too; nil when there are none
+	extension []byte // a deadline (roster_ephemeral.go) and fields of a later release, signed too; nil when there are none
 }
 
 // The roster keeps the highest notice of each source, so that no source can revoke what only another one may. The host's own

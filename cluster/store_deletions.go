@@ -12,7 +12,7 @@ import (
 )
 
 // A deletion list replaces many tombstones. It has an entry for each deleted key, which covers the key's versions up to a tombstone of the
-// entry's generation. Every host deletes and refuses covered versions (compact.go). Lists are merged by taking the higher generation for
+// entry's generation. Every host deletes and refuses covered versions (store_compact.go). Lists are merged by taking the higher generation for
 // each key, so hosts converge in any order, and no clock is involved.
 //
 // Entries never expire. Without an entry, a host could not tell a deleted object from an object that it has not received yet.
@@ -20,7 +20,7 @@ import (
 // A list is the body of an object that a door signs. Its key contains the hash of the body, so concurrent lists do not replace each other.
 //
 //	(id 8 | generation | length | ancestry) ...      in the order of the ids; other numbers are uvarints
-//	ancestry: completeAbove | count 1 | ancestors, as in ancestry.go
+//	ancestry: completeAbove | count 1 | ancestors, as in store_ancestry.go
 const (
 	deletionListPrefix = "Deletions//"
 	// maxListedGeneration keeps the generations of new objects within maxJump, whatever a door signs.

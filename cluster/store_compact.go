@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-// Deletions is the part of the Store that replaces tombstones with deletion lists (deletions.go). Safe for concurrent use.
+// Deletions is the part of the Store that replaces tombstones with deletion lists (store_deletions.go). Safe for concurrent use.
 type Deletions struct {
 	store *Store
 	state atomic.Pointer[deletionState]

@@ -1,0 +1,23 @@
+// Package wellknown has the names and numbers on which several of picket's programs and packages must agree.
+package wellknown
+
+// Labels of a container in containerd. Package pod sets them, and package runtime derives the kubelet's labels from them.
+const (
+	LabelPodUID       = "picket.io/pod-uid"
+	LabelPodName      = "picket.io/pod-name"
+	LabelPodNamespace = "picket.io/pod-namespace"
+	LabelContainer    = "picket.io/container"
+	LabelAttempt      = "picket.io/attempt"
+)
+
+// AnnotationDoor is described at pki.AnnotationDoor.
+const AnnotationDoor = "picket.io/door"
+
+// The default ports.
+const (
+	GossipPort    = 9745
+	APIPort       = 9746
+	MetricsPort   = 9747
+	DashboardPort = 9748
+	PodAPIPort    = 9749
+)
