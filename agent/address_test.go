@@ -204,3 +204,15 @@ func freeAddress(t testing.TB) string {
 	t.Fatal(err)
 	return ""
 }
+
+func TestAHostBootsWithoutNetwork(t *testing.T) {
+	for _, join := range []string{"dns+picket.invalid:9745", "10.0.0.1:9745"} {
+		cfg := fleetConfig(t, "host-01")
+		cfg.Cluster.Join = []string{join}
+		withoutNetwork(t, func() {
+			if a := boots(t, cfg, "host-01"); a.cfg.address != (address{ip: "127.0.0.1", from: fromInterface}) {
+				t.Errorf("%s: its address is %v", join, a.cfg.address)
+			}
+		})
+	}
+}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
-	"github.com/picketd/picket/scripts/tutorial"
+	"github.com/picketd/picket/test/tutorial"
 )
 
 // TestFleet follows the tutorial for three hosts, and the README. Then a fourth machine boots with a token file, and gets its network later.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab/labtest"
-	"github.com/picketd/picket/scripts/recipes"
+	"github.com/picketd/picket/test/recipes"
 )
 
 // before is the release that hosts are upgraded from. It had no package.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
-	"github.com/picketd/picket/scripts/tutorial"
+	"github.com/picketd/picket/test/tutorial"
 )
 
 var update = flag.Bool("update", false, "write the actual output into the tutorials where it differs")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fetches the Debian packages whose programs the tests run in containers (agent/real_daemons_test.go), in runc's place
-# (runtime/start_test.go), in networks of their own (runtime/network_firewalld_test.go, agent/real_firewalls_test.go), on the rules for Prometheus
+# Fetches the Debian packages whose programs the tests run in containers (test/host/daemons_test.go), in runc's place
+# (runtime/start_test.go), in networks of their own (runtime/network_firewalld_test.go, test/host/firewalls_test.go), on the rules for Prometheus
 # (scripts/promtest) and in machines (test/ansible, packaging), and unpacks them into the user's cache. Nothing is installed: no machine
 # gets a syslog daemon, a firewall or sshd for a test. With everything there it does nothing.
 set -euo pipefail

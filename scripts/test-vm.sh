@@ -3,7 +3,7 @@
 # plugins. It is made in .scratch/vm/RELEASE.
 #
 #   scripts/test-vm.sh                                    ./runtime, whole
-#   scripts/test-vm.sh ./agent -test.run TestRealPodLife  arguments are the test binary's
+#   scripts/test-vm.sh ./test/host -test.run PodLife  arguments are the test binary's
 #   RELEASE=bullseye scripts/test-vm.sh                   Debian 11; bookworm (12) is the default, trixie is 13
 #   CGROUPS=hybrid scripts/test-vm.sh                     cgroup v1 beside an empty v2, or legacy: v1 alone; unified (v2) is the default
 #   CONTAINER=1 scripts/test-vm.sh                        in a privileged container of that machine, as in the workflow

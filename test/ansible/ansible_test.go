@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab/labtest"
-	"github.com/picketd/picket/scripts/recipes"
+	"github.com/picketd/picket/test/recipes"
 )
 
 const (

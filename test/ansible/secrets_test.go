@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
-	"github.com/picketd/picket/scripts/recipes"
+	"github.com/picketd/picket/test/recipes"
 )
 
 func secretManifest(name, password string) string {
