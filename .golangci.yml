@@ -35,7 +35,7 @@ linters:
           list-mode: lax
           files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/agent/fleetlevel/*.go", "!$test"]
           deny: *picket
-          allow: [&text github.com/picketd/picket/internal/text/, &spec github.com/picketd/picket/internal/spec/]
+          allow: [&text github.com/picketd/picket/internal/text/, &spec github.com/picketd/picket/internal/spec/, github.com/picketd/picket/internal/protocol/reasons$]
         protocol:
           list-mode: lax
           files: ["**/internal/protocol/**.go", "!$test"]

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // address is the IP at which other hosts reach this host, according to the kernel's routing table.
@@ -260,7 +261,7 @@ func (a *Agent) listenAddressTask() periodicTask {
 	return periodicTask{interval: addressCheckInterval, atStart: true, run: func(ctx context.Context) error {
 		if missing := strings.Join(cfg.MissingAddresses(), "; "); missing != reported {
 			reported = missing
-			a.loop.hosts.ReportProblem(ctx, condition.ListenAddressMissing, "AddressNotAssigned", missing)
+			a.loop.hosts.ReportProblem(ctx, condition.ListenAddressMissing, reasons.AddressNotAssigned, missing)
 		}
 		return nil
 	}}

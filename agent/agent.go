@@ -40,6 +40,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // freshStateAge is the age up to which the state of a standalone host counts as a new installation.
@@ -153,7 +154,7 @@ func newAgent(cfg Config, p *platform) (_ *Agent, err error) {
 		return nil, err
 	}
 	if err := a.configCopy.Do(cfg.saveCopy); err != nil {
-		a.loop.Warn("ConfigurationNotKept", err)
+		a.loop.Warn(reasons.ConfigurationNotKept, err)
 	}
 	a.metricsServer = metrics.NewServer(metrics.Content{
 		Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: a.fleet.Members, Node: a.loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
@@ -270,7 +271,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		a.loop.levels.Founding.WaitForTurn(ctx)
 		_ = a.loop.Do(ctx, func() error { // before the files, which are merged into the existing objects
 			if err := a.loop.levels.Founding.Ensure(); err != nil {
-				a.loop.Warn("FleetNotInitialized", err) // the next write retries
+				a.loop.Warn(reasons.FleetNotInitialized, err) // the next write retries
 			}
 			a.loop.archive.RecoverArchived()
 			return nil
@@ -327,14 +328,14 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 			err = fmt.Errorf("podAPI.address: %w", err)
 		}
 		if s.Harmless {
-			a.notify("PodAPINotServed", err.Error())
+			a.notify(reasons.PodAPINotServed, err.Error())
 			err = nil
 		} else if failed {
-			l.Warn("PodAPIUnavailable", err)
+			l.Warn(reasons.PodAPIUnavailable, err)
 		}
 		_ = l.Do(ctx, func() error { // it fails only when the loop has ended
 			l.Defaults.PublishAll() // the keys may have been loaded only now
-			l.hosts.SetProblem(condition.PodAPIUnavailable, "SetupFailed", nodes.MessageOf(err))
+			l.hosts.SetProblem(condition.PodAPIUnavailable, reasons.SetupFailed, nodes.MessageOf(err))
 			return nil
 		})
 	}

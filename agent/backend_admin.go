@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -159,7 +160,7 @@ func (b *backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 		if why := l.progress.CourseOf(d).Refusal(p.All, d.IsPending()); why != "" {
 			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, errors.New(why))
 		}
-		if l.progress.AggregateStatus(d); !p.All && slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool { return c.Reason == window.Reason }) {
+		if l.progress.AggregateStatus(d); !p.All && slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool { return c.Reason == reasons.WindowClosed }) {
 			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, window.ErrUnfinishedWave)
 		}
 		number, _ := d.Common.Stage.Promoted(p.All)

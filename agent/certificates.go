@@ -18,14 +18,12 @@ import (
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/state"
-	"github.com/picketd/picket/agent/internal/store/leases"
-	"github.com/picketd/picket/agent/internal/trust/admission"
 	"github.com/picketd/picket/agent/internal/trust/follow"
-	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -150,21 +148,6 @@ func (m *certManager) renewCertificate(ctx context.Context, cert *x509.Certifica
 	return r.Renew(cert, m.trust.now())
 }
 
-// peerHandler serves requests from the agents of other hosts.
-func (a *Agent) peerHandler() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle(cluster.PeerPath, a.fleet.Replication)
-	mux.HandleFunc("POST "+cluster.PathRenew, a.certs.serveRenewal)
-	mux.HandleFunc("POST "+admission.PathClaim, a.loop.admission.ServeClaim)
-	mux.HandleFunc("POST "+cluster.PathCheckCaller, a.joining.ServeCheck)
-	mux.HandleFunc("POST "+follow.PathKeys, a.followDoor().ServeKeys)
-	mux.HandleFunc("GET "+leases.PathVote, a.loop.leases.Access.ServeVote)
-	mux.HandleFunc("GET "+string(rollout.PathCause), a.loop.rollout.ServeCause)
-	a.images.Handle(mux)
-	a.pruner.Handle(mux)
-	return mux
-}
-
 // serveRenewal renews the certificate of the connection. One that was issued for a join token must be in the roster.
 func (m *certManager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
@@ -201,7 +184,7 @@ func (c Config) gossipKeys() []string {
 // why the file is unusable; the previous keys then stay in effect.
 func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	if err != nil {
-		a.loop.Warn("InvalidGossipKeys", err)
+		a.loop.Warn(reasons.InvalidGossipKeys, err)
 	}
 	var remedy finding.Cause
 	if a.trust.managed {
@@ -210,7 +193,7 @@ func (a *Agent) reportGossipKeys(ctx context.Context, err error) {
 	}
 	keys := a.fleet.Membership.Stats().KeyFingerprints
 	_ = a.loop.Do(ctx, func() error { // fails only when the agent stops
-		a.loop.hosts.SetProblem(condition.GossipKeysInvalid, "InvalidGossipKeys", nodes.MessageOf(err), finding.Of(nodes.MessageOf(err), remedy)...)
+		a.loop.hosts.SetProblem(condition.GossipKeysInvalid, reasons.InvalidGossipKeys, nodes.MessageOf(err), finding.Of(nodes.MessageOf(err), remedy)...)
 		if report := &a.loop.Node.Report; !slices.Equal(report.GossipKeys, keys) {
 			report.GossipKeys = keys
 			a.loop.hosts.PublishNode(a.loop.Node)
@@ -240,7 +223,7 @@ func (m *certManager) certificateTask() periodicTask {
 	return periodicTask{interval: selfRenewalInterval, atStart: true, wake: [2]<-chan struct{}{m.trust.reloaded}, run: func(ctx context.Context) error {
 		if m.trust.own != "" {
 			if err := m.trust.renewOwn(); err != nil {
-				m.trust.warn("CertificateNotRenewed", err)
+				m.trust.warn(reasons.CertificateNotRenewed, err)
 			}
 			return nil
 		}
@@ -292,7 +275,7 @@ func (a *Agent) followTask() periodicTask {
 			a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
 		},
 		Report: func(ctx context.Context, err error) {
-			a.loop.hosts.ReportProblem(ctx, condition.KeysOutdated, "CannotFollow", nodes.MessageOf(err))
+			a.loop.hosts.ReportProblem(ctx, condition.KeysOutdated, reasons.CannotFollow, nodes.MessageOf(err))
 		},
 	}
 	var level uint

@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -209,7 +210,7 @@ func DefaultConfig() Config {
 	return Config{
 		Cluster: ClusterConfig{Profile: "lan", GossipKeys: "/etc/picket/pki/gossip.keys", ReapAfter: 72 * time.Hour},
 		API:     APIConfig{PKI: "/etc/picket/pki"},
-		Metrics: MetricsConfig{Listen: "0.0.0.0:9747"},
+		Metrics: MetricsConfig{Listen: fmt.Sprint("0.0.0.0:", wellknown.MetricsPort)},
 		Runtime: RuntimeConfig{
 			Address: "/run/containerd/containerd.sock", Namespace: "picket", HostsDir: "/etc/containerd/certs.d",
 			CNIBin: []string{"/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"}, PodCIDR: defaultPodCIDR, ContainerLogs: "/var/log/containers",
@@ -237,12 +238,12 @@ func (c *Config) FillIn(hostname string, exists func(path string) bool) (warning
 		c.Cluster.Join = []string{"file:" + seeds}
 	}
 	// A standalone host listens on loopback only. (CheckFiles refuses cluster.join without a certificate.)
-	gossip, api := "127.0.0.1:9745", "127.0.0.1:9746"
+	host := "127.0.0.1:"
 	if c.inFleet(exists) {
-		gossip, api = "0.0.0.0:9745", "0.0.0.0:9746"
+		host = "0.0.0.0:"
 	}
-	c.Cluster.Bind = cmp.Or(c.Cluster.Bind, gossip)
-	c.API.Listen = cmp.Or(c.API.Listen, api)
+	c.Cluster.Bind = cmp.Or(c.Cluster.Bind, fmt.Sprint(host, wellknown.GossipPort))
+	c.API.Listen = cmp.Or(c.API.Listen, fmt.Sprint(host, wellknown.APIPort))
 	if c.Runtime.PodLogs == "" && exists(kubeletState) {
 		c.Runtime.PodLogs = "/var/log/picket/pods"
 		warnings = append(warnings, fmt.Sprintf("a kubelet runs on this host and would delete picket's logs in /var/log/pods, so runtime.podLogs "+

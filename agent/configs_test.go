@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -213,7 +214,7 @@ func TestAbsentConfigMaps(t *testing.T) {
 			}
 			remove(h)
 			h.fake.Exit(id, 1)
-			if h.expectConfig("1/a/a"); h.outdatedConfig().Reason != revisionmeta.ReasonDeleted {
+			if h.expectConfig("1/a/a"); h.outdatedConfig().Reason != reasons.ConfigMapDeleted {
 				t.Errorf("%+v", h.outdatedConfig())
 			}
 		})

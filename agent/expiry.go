@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/expiry"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // warnBefore is how long before an administrator's certificate expires the agent begins to warn, every day.
@@ -29,10 +30,10 @@ func (t *trust) checkCertificates() (reason, message string) {
 	refused := t.refused
 	t.mu.Unlock()
 	if refused != "" {
-		return "InvalidCertificate", refused
+		return reasons.InvalidCertificate, refused
 	}
 	t.saveCopy()
-	return "CertificateExpires", t.expiryWarning()
+	return reasons.CertificateExpires, t.expiryWarning()
 }
 
 // setRenewal records whether the fleet renews certificates, and why this host's certificate is not renewed.
@@ -57,7 +58,7 @@ func (t *trust) expiryWarning() string {
 	if err == nil {
 		return ""
 	}
-	t.warn("CertificateExpires", err)
+	t.warn(reasons.CertificateExpires, err)
 	return err.Error()
 }
 

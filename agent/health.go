@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -66,8 +67,8 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 		if unsaved == nil { // these would block on a disk that hangs
 			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.trust.identityCopy.RetryFailed(), a.loop.recovery.MarkWrite.RetryFailed())
 			results = []checkResult{
-				{condition.AuditLogFailed, "CannotWrite", a.audit.Resume()},
-				{condition.DashboardCertificateInvalid, "InvalidCertificate", a.cfg.Dashboard.certificateError()},
+				{condition.AuditLogFailed, reasons.CannotWrite, a.audit.Resume()},
+				{condition.DashboardCertificateInvalid, reasons.InvalidCertificate, a.cfg.Dashboard.certificateError()},
 			}
 		}
 		l, failing := a.loop, errors.Join(a.failures.Err(), checkKubelet())
@@ -76,10 +77,10 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 			unsaved = cmp.Or(unsaved, l.hosts.ReportErr)
 			l.hosts.SetStorageError(unsaved)
 			for _, r := range append(results,
-				checkResult{condition.StorageFailed, nodes.ReasonStorage, unsaved},
-				checkResult{condition.OperationFailing, "ErrorPersists", failing},
-				checkResult{condition.StateDamaged, "UnreadableObject", unreadableObjects(l)},
-				checkResult{condition.UnmanagedContainers, "DaemonSetUnknown", localpods.UnknownPods(l.localPods)},
+				checkResult{condition.StorageFailed, reasons.CannotWrite, unsaved},
+				checkResult{condition.OperationFailing, reasons.ErrorPersists, failing},
+				checkResult{condition.StateDamaged, reasons.UnreadableObject, unreadableObjects(l)},
+				checkResult{condition.UnmanagedContainers, reasons.DaemonSetUnknown, localpods.UnknownPods(l.localPods)},
 			) {
 				message := nodes.MessageOf(r.err)
 				if message != "" && message != l.Node.Report.Problems[r.condition.Type].Message {
@@ -87,7 +88,7 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 				}
 				l.hosts.SetProblem(r.condition, r.reason, message)
 			}
-			l.hosts.SetProblem(condition.PodRequestsRefused, "RefusedRepeatedly", finding.Message(refusals...), refusals...)
+			l.hosts.SetProblem(condition.PodRequestsRefused, reasons.RefusedRepeatedly, finding.Message(refusals...), refusals...)
 			return nil
 		})
 	}
@@ -109,7 +110,7 @@ func unreadableObjects(l *loop) error {
 func clusterDNSTask(r RuntimeConfig, l *loop) periodicTask {
 	dns := health.ClusterDNS{Servers: r.ClusterDNS, Domain: cmp.Or(r.ClusterDomain, pod.DefaultClusterDomain), Port: "53"}
 	return periodicTask{interval: healthInterval, run: func(ctx context.Context) error {
-		l.hosts.ReportProblem(ctx, condition.ClusterDNSUnavailable, "NoResponse", nodes.MessageOf(dns.Check(ctx)))
+		l.hosts.ReportProblem(ctx, condition.ClusterDNSUnavailable, reasons.NoResponse, nodes.MessageOf(dns.Check(ctx)))
 		return nil
 	}}
 }
@@ -120,7 +121,7 @@ func (a *Agent) fleetNameTask() periodicTask {
 	reported := false
 	return periodicTask{interval: 10 * time.Second, run: func(ctx context.Context) error {
 		if err := a.fleet.FleetMismatch(); err != nil || reported {
-			a.loop.hosts.ReportProblem(ctx, condition.FleetNameMismatch, "CertificatesOfAnotherFleet", nodes.MessageOf(err))
+			a.loop.hosts.ReportProblem(ctx, condition.FleetNameMismatch, reasons.CertificatesOfAnotherFleet, nodes.MessageOf(err))
 			reported = err != nil
 		}
 		return nil
@@ -129,5 +130,5 @@ func (a *Agent) fleetNameTask() periodicTask {
 
 // reportFleetKept reports that the host ignores its cluster.name. Call it before the loop runs, or in the loop.
 func (a *Agent) reportFleetKept() {
-	a.loop.hosts.SetProblem(condition.FleetNameChanged, "HostRunsPods", nodes.MessageOf(a.fleet.Settings.NameIgnored))
+	a.loop.hosts.SetProblem(condition.FleetNameChanged, reasons.HostRunsPods, nodes.MessageOf(a.fleet.Settings.NameIgnored))
 }

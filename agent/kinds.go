@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // userObject is a stored object of a kind that users write, with its decoded forms.
@@ -60,7 +61,7 @@ func (l *loop) applyDaemonSet(o userObject) error {
 	l.secrets.InvalidateNeeds()
 	name := types.NamespacedName{Namespace: object.Namespace, Name: object.Name}
 	if err := errors.Join(l.specs.LoadFailures(name, d), l.tags.ApplyImages(name)); err != nil {
-		l.Warn("UnreadableObject", err)
+		l.Warn(reasons.UnreadableObject, err)
 	}
 	l.specs.PublishRevisions(d)
 	l.registry.CheckConfigsSoon()
@@ -72,7 +73,7 @@ func (l *loop) applyDaemonSet(o userObject) error {
 	l.specs.PublishDaemonSet(d)
 	l.progress.OtherPods.SetDaemonSet(object, b.Revisions)
 	for _, w := range manifest.Warnings(object) {
-		l.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", object), corev1.EventTypeWarning, "FieldNotHonoured", w.Field+": "+w.Text)
+		l.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", object), corev1.EventTypeWarning, reasons.FieldNotHonoured, w.Field+": "+w.Text)
 	}
 	return nil
 }

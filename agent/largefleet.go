@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -33,9 +34,9 @@ func (a *Agent) overloadTask() periodicTask {
 			checks = 0
 		}
 		if checks == overloadChecks {
-			a.loop.hosts.ReportProblem(ctx, condition.Overloaded, "TimeoutsExtended", overloadMessage)
+			a.loop.hosts.ReportProblem(ctx, condition.Overloaded, reasons.TimeoutsExtended, overloadMessage)
 		} else if reported && checks == 0 {
-			a.loop.hosts.ReportProblem(ctx, condition.Overloaded, "TimeoutsExtended", "")
+			a.loop.hosts.ReportProblem(ctx, condition.Overloaded, reasons.TimeoutsExtended, "")
 		}
 		return nil
 	}}
@@ -56,7 +57,7 @@ func (a *Agent) neighborTableTask() periodicTask {
 			}
 		}
 		err = health.CheckNeighborTable(os.DirFS("/proc/sys"), own, hosts)
-		a.loop.hosts.ReportProblem(ctx, condition.NeighborTableSmall, "TooManyHosts", nodes.MessageOf(err))
+		a.loop.hosts.ReportProblem(ctx, condition.NeighborTableSmall, reasons.TooManyHosts, nodes.MessageOf(err))
 		return nil
 	}}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // ErrLeft is returned by Run after Leave.
@@ -79,6 +80,7 @@ func (a *Agent) leave() {
 		a.log.Error("this host is leaving the fleet with problems", "problems", problems)
 		a.leaveErr = &apierrors.StatusError{ErrStatus: metav1.Status{
 			Code: http.StatusInternalServerError, Message: a.cfg.Node.Name + " has left the fleet, with problems:\n" + strings.Join(problems, "\n"),
+			Details: &metav1.StatusDetails{Causes: []metav1.StatusCause{{Type: route.CauseLeft}}},
 		}}
 	}
 	close(a.left)

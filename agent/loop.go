@@ -47,6 +47,7 @@ import (
 	"github.com/picketd/picket/agent/internal/workload/jobs"
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -99,9 +100,9 @@ func newLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 	for _, err := range slices.Concat(l.Store.Damaged(), l.localPods.Pods.Load(l.Now()), []error{archive.CheckFormat(db)}) {
 		switch newer := (*state.NewerError)(nil); {
 		case errors.As(err, &newer):
-			l.Warn("NewerFormat", err)
+			l.Warn(reasons.NewerFormat, err)
 		case err != nil:
-			l.Warn("StateDamaged", err)
+			l.Warn(reasons.StateDamaged, err)
 		}
 	}
 	grants := fleet.Grants{Cache: l.Cache, Fleet: f}

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // namespaceDeletionWindow is how much later than the deletion of a namespace the deletions of its objects may arrive.
@@ -54,7 +55,7 @@ func (l *loop) ApplyAll(list []cluster.Object) {
 				continue
 			}
 			if err := l.Apply(o); err != nil {
-				l.Warn("UnreadableObject", err)
+				l.Warn(reasons.UnreadableObject, err)
 				if objects.IsUserObject(o) { // a kind of a newer release is not damaged
 					l.unreadable[o.Key] = err
 				}
@@ -211,7 +212,7 @@ func (l *loop) applyLevel(o cluster.Object) {
 		return
 	}
 	l.OutdatedReason = fmt.Sprintf("picketd %s on this host is too old for the fleet (it supports level %d, and the fleet is at level %d)", l.Node.Report.Info.KubeletVersion, l.KnownLevel, level)
-	l.Warn("PicketdOutdated", fmt.Errorf("%s: install picketd %s or later. Until then this host applies no changes, and its containers keep running", l.OutdatedReason, objects.RaisedBy(o)))
+	l.Warn(reasons.PicketdOutdated, fmt.Errorf("%s: install picketd %s or later. Until then this host applies no changes, and its containers keep running", l.OutdatedReason, objects.RaisedBy(o)))
 	l.hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 

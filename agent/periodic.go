@@ -23,10 +23,10 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/bridge"
-	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/internal/store/recovery"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -144,7 +144,7 @@ func (k *housekeeper) storageTask() periodicTask {
 		volumes.check(ctx)
 		next := map[types.UID]time.Time{}
 		for _, p := range core.OwnPods(k.loop.Env) {
-			if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || !pod.LimitsStorage(p) {
+			if p.DeletionTimestamp != nil || p.Status.Reason == reasons.Evicted || !pod.LimitsStorage(p) {
 				continue
 			}
 			if next[p.UID] = due[p.UID]; time.Now().Before(due[p.UID]) {
@@ -185,7 +185,7 @@ func (k *housekeeper) imageGCTask() periodicTask {
 		k.metrics.ObserveImageGC(c)
 		k.recordCollection(c, err, failed)
 		if failed && !isGCPostponed(err) {
-			k.loop.hosts.ReportProblem(ctx, condition.ImageGCFailed, "ImageGCFailed", nodes.MessageOf(err))
+			k.loop.hosts.ReportProblem(ctx, condition.ImageGCFailed, reasons.ImageGCFailed, nodes.MessageOf(err))
 		}
 		failed = err != nil
 		return nil
@@ -214,11 +214,11 @@ func (k *housekeeper) recordCollection(c runtime.ImageCollection, err error, fai
 	switch {
 	case isGCPostponed(err):
 	case err != nil && failedBefore:
-		l.Warn("ImageGCFailed", err)
+		l.Warn(reasons.ImageGCFailed, err)
 	case err != nil:
 		l.Log.Warn("cannot remove images", "error", err)
 	case c.Short():
-		l.Warn("FreeDiskSpaceFailed", fmt.Errorf("Insufficient free disk space on the node's image filesystem (%d%% of %s used). "+ //nolint:staticcheck // the kubelet's words
+		l.Warn(reasons.FreeDiskSpaceFailed, fmt.Errorf("Insufficient free disk space on the node's image filesystem (%d%% of %s used). "+ //nolint:staticcheck // the kubelet's words
 			"Failed to free sufficient space by deleting unused images (freed %d bytes). "+
 			"Investigate disk usage, as it could be used by active images, logs, volumes, or other data.", c.UsedPercent, binarySize(c.Capacity), c.Freed))
 	}
@@ -248,7 +248,7 @@ func (w *volumeWatch) check(ctx context.Context) {
 	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.runtime.Containers(ctx) })
 	checked := map[types.UID]pod.Directories{}
 	for _, p := range core.OwnPods(l.Env) {
-		if p.DeletionTimestamp != nil || p.Status.Reason == pods.ReasonEvicted || pods.IsFinished(p) {
+		if p.DeletionTimestamp != nil || p.Status.Reason == reasons.Evicted || pods.IsFinished(p) {
 			continue
 		}
 		before, known := w.checked[p.UID]
@@ -332,12 +332,12 @@ func (k *housekeeper) pressureTask(p *platform) periodicTask {
 		}
 		_ = k.loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
 			k.loop.hosts.UpdatePressure(r)
-			k.loop.hosts.SetProblem(condition.PodNetworkRefused, "ForwardingRefused", refused)
-			k.loop.hosts.SetProblem(condition.PodRangeUnusable, "SetupFailed", nodes.MessageOf(podRange.Err))
-			if k.loop.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == podranges.ReasonChanged {
+			k.loop.hosts.SetProblem(condition.PodNetworkRefused, reasons.ForwardingRefused, refused)
+			k.loop.hosts.SetProblem(condition.PodRangeUnusable, reasons.SetupFailed, nodes.MessageOf(podRange.Err))
+			if k.loop.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == reasons.PodRangeChanged {
 				outdated = "" // that condition lists the pods, and the cause
 			}
-			k.loop.hosts.SetProblem(condition.PodAddressesOutdated, "OutsidePodRange", outdated)
+			k.loop.hosts.SetProblem(condition.PodAddressesOutdated, reasons.OutsidePodRange, outdated)
 			return nil
 		})
 		return nil
@@ -349,7 +349,7 @@ func (a *Agent) forwardingTask() periodicTask {
 	check, cfg := a.cfg.platform().openForwarding, a.cfg.runtimeConfig(a.log)
 	return periodicTask{interval: time.Hour, atStart: true, run: func(ctx context.Context) error {
 		if warning := check(cfg, ctx); warning != "" {
-			a.loop.Warn("HostForwardsAll", errors.New(warning))
+			a.loop.Warn(reasons.HostForwardsAll, errors.New(warning))
 		}
 		return nil
 	}}
@@ -387,7 +387,7 @@ func (k *housekeeper) cniTask() periodicTask {
 			if flipped { // otherwise an update would stop the old pod first, and only then find that the warm pod is outdated
 				l.localPods.Pods.DiscardNetworked("the host's CNI configuration appeared or became unusable")
 			}
-			l.hosts.SetProblem(condition.PodNetworkNotReady, "NetworkPluginNotReady", problem)
+			l.hosts.SetProblem(condition.PodNetworkNotReady, reasons.NetworkPluginNotReady, problem)
 			l.hosts.SaveReport() // with Report.CNI, once the fleet level allows it
 			return nil
 		})
@@ -410,7 +410,7 @@ func (k *housekeeper) defaultRuntimeTask() periodicTask {
 		// While containerd does not answer, the host is not ready, and the last result stays.
 		if problem, err := k.runtime.CheckDefaultRuntime(check); err == nil && problem != reported {
 			reported = problem
-			k.loop.hosts.ReportProblem(ctx, condition.DefaultRuntimeUnusable, "RuncUsed", nodes.Shorten(problem))
+			k.loop.hosts.ReportProblem(ctx, condition.DefaultRuntimeUnusable, reasons.RuncUsed, nodes.Shorten(problem))
 		}
 		return nil
 	}}
@@ -428,9 +428,9 @@ func (k *housekeeper) importTask() periodicTask {
 			return nil
 		}
 		if reported = nodes.MessageOf(err); err != nil {
-			k.loop.Warn("ImageImportFailed", err)
+			k.loop.Warn(reasons.ImageImportFailed, err)
 		}
-		k.loop.hosts.ReportProblem(ctx, condition.ImageImportFailed, "InvalidArchive", nodes.MessageOf(err))
+		k.loop.hosts.ReportProblem(ctx, condition.ImageImportFailed, reasons.InvalidArchive, nodes.MessageOf(err))
 		return nil
 	}}
 }

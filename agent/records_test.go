@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 var update = flag.Bool("update", false, "add new formats to testdata/records.txt")
@@ -46,7 +47,7 @@ func storedPod() pods.Record {
 			Status: corev1.PodStatus{Phase: corev1.PodRunning, HostIP: "10.0.0.1"},
 		},
 		Stop:     &pod.Stop{Deadline: storedAt, Reason: "an update", Linger: time.Second},
-		Evicted:  &pods.Eviction{Reason: pods.ReasonEvicted, Message: "it took too much", At: storedAt, Grace: time.Second},
+		Evicted:  &pods.Eviction{Reason: reasons.Evicted, Message: "it took too much", At: storedAt, Grace: time.Second},
 		Labelled: true, Warm: true, Format: pods.RecordFormat,
 	}
 }

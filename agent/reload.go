@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -39,7 +40,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	defer cancel()
 	a.reportGossipKeys(ctx, a.fleet.Membership.ReloadKeys())
 	if err := a.configCopy.Do(cfg.saveCopy); err != nil {
-		a.loop.Warn("ConfigurationNotKept", err)
+		a.loop.Warn(reasons.ConfigurationNotKept, err)
 	}
 	return restart, a.loop.Do(ctx, func() error {
 		a.cfg.Node.Labels, a.cfg.Node.Taints, a.cfg.Cluster.Join, a.cfg.Ignored = cfg.Node.Labels, cfg.Node.Taints, cfg.Cluster.Join, cfg.Ignored
@@ -51,7 +52,7 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 		}
 		a.loop.hosts.PublishNode(a.loop.Node)
 		a.loop.hosts.SaveReport()
-		a.loop.hosts.SetProblem(condition.RestartNeeded, "ConfigurationChanged", pending)
+		a.loop.hosts.SetProblem(condition.RestartNeeded, reasons.ConfigurationChanged, pending)
 		return nil
 	})
 }
@@ -64,7 +65,7 @@ func newJoining(a *Agent) *joining.Host {
 		Paths: a.cfg.joinPaths(), Log: a.log, Fleet: a.fleet, Standalone: a.trust.own != "", Target: a.cfg.joinTarget, Node: a.loop.NodeObject,
 		Network: a.cfg.joinNetwork, StateCreated: a.loop.State.Created, ExpectAuthorities: a.expectAuthorities,
 		Report: func(ctx context.Context, message string) {
-			a.loop.hosts.ReportProblem(ctx, condition.JoinTokenPending, "NotJoinedYet", nodes.Shorten(message))
+			a.loop.hosts.ReportProblem(ctx, condition.JoinTokenPending, reasons.NotJoinedYet, nodes.Shorten(message))
 		},
 	})
 }
@@ -128,8 +129,8 @@ func (a *Agent) Reloaded(err error) {
 		_ = a.loop.Do(ctx, func() error { a.reportIgnoredKeys(); return nil }) // fails only when the agent stops
 		return
 	}
-	a.loop.Warn("InvalidConfiguration", err)
-	a.loop.hosts.ReportProblem(ctx, condition.ConfigurationInvalid, "InvalidConfiguration", nodes.MessageOf(err))
+	a.loop.Warn(reasons.InvalidConfiguration, err)
+	a.loop.hosts.ReportProblem(ctx, condition.ConfigurationInvalid, reasons.InvalidConfiguration, nodes.MessageOf(err))
 }
 
 // reportIgnoredKeys reports, as a condition of the Node, which keys of the current configuration this release does not know.
@@ -138,7 +139,7 @@ func (a *Agent) reportIgnoredKeys() {
 	if a.cfg.Ignored != "" {
 		ignored = nodes.Shorten("picketd ignores configuration keys that this release does not support: " + a.cfg.Ignored)
 	}
-	a.loop.hosts.SetProblem(condition.ConfigurationInvalid, "UnknownKeys", ignored)
+	a.loop.hosts.SetProblem(condition.ConfigurationInvalid, reasons.UnknownKeys, ignored)
 }
 
 // reloadable lists the keys that may change while the agent runs. cmd/picketd handles log itself.

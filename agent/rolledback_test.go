@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
@@ -138,7 +139,7 @@ func (f *testFleet) expectRolledBack() {
 	for _, h := range f.hosts {
 		ds, problems := h.daemonSet("web"), h.fleetStatus().Problems
 		reported := slices.ContainsFunc(problems, func(p report.Problem) bool {
-			return p.Reason == revisionmeta.ReasonRolledBack && strings.HasPrefix(p.Command, "picket annotate ds/web picket.io/update-failed-")
+			return p.Reason == reasons.RolledBack && strings.HasPrefix(p.Command, "picket annotate ds/web picket.io/update-failed-")
 		})
 		if h.rolledOut() || report.RolloutError(ds) == nil || !reported {
 			f.t.Fatalf("%s reports no rollback: %+v\n%+v", h.cfg.Node.Name, ds.Status, problems)

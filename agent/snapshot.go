@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
@@ -64,7 +65,7 @@ func (a *Agent) kubernetesMetrics() metrics.Kubernetes {
 	l, u := a.loop, usage.NewMeter(a.loop.Env, a.runtime)
 	return metrics.Kubernetes{
 		Node: a.cfg.Node.Name, Host: u.HostUsage, Containers: u.Containers, Interfaces: u.Interfaces, Pods: func() []*corev1.Pod { return core.OwnPods(l.Env) },
-		Evictions: func() uint64 { return l.Events.Totals()[pods.ReasonEvicted] },
+		Evictions: func() uint64 { return l.Events.Totals()[reasons.Evicted] },
 		Expiry: func() time.Duration {
 			host, _ := a.fleet.Identity().Expiry()
 			return host.Sub(l.Now())

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
@@ -72,7 +73,7 @@ func (n fleetNamer) hasSeedIn(fleet string) bool {
 	config.Gossip.Transport = n.cfg.platform().newTransport()
 	answers, err := cluster.FleetAnswers(config)
 	if err != nil {
-		n.trust.warn("FleetNameUnknown", err)
+		n.trust.warn(reasons.FleetNameUnknown, err)
 	}
 	return answers
 }
@@ -177,7 +178,7 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		return nil, err
 	}
 	if damaged != "" {
-		t.warn("StateSetAside", fmt.Errorf("the state file was damaged and is archived as %s. Running pods are not affected. Missing DaemonSets are "+
+		t.warn(reasons.StateSetAside, fmt.Errorf("the state file was damaged and is archived as %s. Running pods are not affected. Missing DaemonSets are "+
 			"restored from other hosts or the manifests directory; otherwise run picket recover", damaged))
 	}
 	was, err := archive.ReadOwner(db)
@@ -211,14 +212,14 @@ func openState(cfg *Config, t *trust) (*bbolt.DB, error) {
 		to = path + archive.RenamedSuffix + was.Fleet + time.Now().UTC().Format(".20060102T150405.000") // see archive.Manager.RecoverArchived
 	case same && cfg.data().hasPods():
 		cfg.Cluster.Name, is.Fleet = was.Fleet, was.Fleet
-		t.warn("FleetNameChanged", cfg.ignoredNameError())
+		t.warn(reasons.FleetNameChanged, cfg.ignoredNameError())
 		return db, closeOnError(db, archive.SaveBinding(db, was, is))
 	default:
 		to = was.ArchivePath(path)
 		if len(was.Authorities) == 0 {
 			break // see archive.Manager.RecoverArchived
 		}
-		t.warn("StateSetAside", fmt.Errorf("this host no longer belongs to the fleet %s: its cluster.name or its CA has changed. The state of that "+
+		t.warn(reasons.StateSetAside, fmt.Errorf("this host no longer belongs to the fleet %s: its cluster.name or its CA has changed. The state of that "+
 			"fleet is archived as %s until the host rejoins it. All pods keep running; stop unwanted pods with picket delete pod", was.Fleet, to))
 	}
 	if err := errors.Join(db.Close(), os.Rename(from, to)); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/sys/hostfiles"
 )
@@ -60,7 +61,7 @@ func newTrust(cfg Config, log *slog.Logger) (*trust, error) {
 	t := &trust{cfg: cfg, now: cfg.platform().now, reloaded: make(chan struct{}, 1), host: pki.Host{Node: cfg.Node.Name, Door: true, Addresses: []string{cfg.apiAddress()}}}
 	dir := cfg.API.PKI
 	if err := cfg.joinPaths().Recover(); err != nil {
-		t.warn("JoinNotUndone", err)
+		t.warn(reasons.JoinNotUndone, err)
 	}
 	switch _, err := os.Stat(cfg.hostCert()); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -112,7 +113,7 @@ func (t *trust) loadCertificates(dir string, report func(error)) error {
 func (t *trust) setRefused(err error) {
 	text := ""
 	if err != nil {
-		t.warn("InvalidCertificate", err)
+		t.warn(reasons.InvalidCertificate, err)
 		text = err.Error()
 	}
 	t.mu.Lock()
@@ -138,7 +139,7 @@ func (t *trust) saveCopy() {
 		return nil
 	})
 	if err != nil {
-		t.warn("CertificateNotKept", err)
+		t.warn(reasons.CertificateNotKept, err)
 	}
 }
 
@@ -166,7 +167,7 @@ func (t *trust) syncRenewed() {
 		from, to = to, from
 	}
 	if err := hostfiles.Copy(from, to); err != nil {
-		t.warn("CertificateNotKept", fmt.Errorf("cannot copy the renewed certificate, so this host needs a new one if it loses %s: %w", from, err))
+		t.warn(reasons.CertificateNotKept, fmt.Errorf("cannot copy the renewed certificate, so this host needs a new one if it loses %s: %w", from, err))
 	}
 }
 
@@ -228,7 +229,7 @@ func (t *trust) renewOwn() error {
 		return err
 	}
 	if start.Stale != "" {
-		t.warn("CertificateNotRenewed", errors.New(start.Stale))
+		t.warn(reasons.CertificateNotRenewed, errors.New(start.Stale))
 	}
 	if len(start.Admin.Cert) == 0 {
 		return nil

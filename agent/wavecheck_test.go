@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/workload/promql/promqltest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -195,7 +196,7 @@ func TestShortFailureOnlyDelaysTheWave(t *testing.T) {
 		f.report("0", "1")
 		time.Sleep(50 * time.Second)
 		f.report("1", "1")
-		f.expectStay(90*time.Second, wavecheck.ReasonNotPassed, "has failed recently on host-03")
+		f.expectStay(90*time.Second, reasons.CheckNotPassed, "has failed recently on host-03")
 		f.rollsOut(90*time.Second, "busybox:2", 1)
 	})
 }
@@ -205,8 +206,8 @@ func TestOldSamplesDoNotPass(t *testing.T) {
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		f.report("silent", "1")
 		f.door.apply(strings.Replace(webChecked("busybox:2", "10s", rollsBack), checkQuery, checkQuery+" or vector(1)", 1))
-		f.expectStay(2*time.Minute, wavecheck.ReasonNotPassed, "has only samples from before the pod started")
-		f.expectStay(4*time.Minute, wavecheck.ReasonNotPassed, "the pod is silent")
+		f.expectStay(2*time.Minute, reasons.CheckNotPassed, "has only samples from before the pod started")
+		f.expectStay(4*time.Minute, reasons.CheckNotPassed, "the pod is silent")
 		if command := f.door.why().Rollout.Command; !strings.Contains(command, "rollout undo") || !strings.Contains(command, "rollout promote") {
 			t.Errorf("the command is %q", command)
 		}
@@ -228,8 +229,8 @@ func TestCheckWithoutAResult(t *testing.T) {
 			{"0", "0", "also on hosts that are not updated"},
 		} {
 			f.report(tt[0], tt[1])
-			f.expectStay(4*wavecheck.Interval, wavecheck.ReasonNotPassed, tt[2])
-			if got, _ := report.BlockedReason(f.canary.daemonSet("web")); f.door.fleetStatus().OK || got != wavecheck.ReasonNotPassed {
+			f.expectStay(4*wavecheck.Interval, reasons.CheckNotPassed, tt[2])
+			if got, _ := report.BlockedReason(f.canary.daemonSet("web")); f.door.fleetStatus().OK || got != reasons.CheckNotPassed {
 				t.Errorf("with %q, the door reports no problem, or the plain host reports %q", tt, got)
 			}
 		}
@@ -244,12 +245,12 @@ func TestFailedCheckHalts(t *testing.T) {
 		f.update("busybox:2", "Hold", "")
 		f.expectStay(time.Minute, daemonset.BlockedByWave, "the check passes on host-03")
 		f.report("0", "1")
-		f.expectStay(6*time.Minute, wavecheck.ReasonFailed, "has failed its check")
+		f.expectStay(6*time.Minute, reasons.CheckFailed, "has failed its check")
 
 		f.report("1", "1")
 		f.door.powerCut()
 		f.door.boot()
-		f.expectStay(2*time.Minute, wavecheck.ReasonFailed, "has failed its check") // the verdict is stored
+		f.expectStay(2*time.Minute, reasons.CheckFailed, "has failed its check") // the verdict is stored
 		if why := f.canary.why(); !strings.Contains(why.PromotionWarning(), "has not passed its check") || !strings.Contains(why.Rollout.Command, "undo") {
 			t.Errorf("the warning is %q, and the command %q", why.PromotionWarning(), why.Rollout.Command)
 		}
@@ -263,7 +264,7 @@ func TestCorrectedQueryEndsTheFailure(t *testing.T) {
 	withChecks(t, func(_ *testing.T, f *checkedFleet) {
 		f.report("0", "1")
 		f.update("busybox:2", "2s", "")
-		f.expectStay(2*time.Minute, wavecheck.ReasonFailed, "the check fails on host-03")
+		f.expectStay(2*time.Minute, reasons.CheckFailed, "the check fails on host-03")
 		f.door.edit(func(ds *appsv1.DaemonSet) { ds.Annotations[wavecheck.Annotation] += " == bool 0" })
 		f.rollsOut(time.Minute, "busybox:2", 1)
 	})
@@ -297,7 +298,7 @@ func TestUnchangedCanaryIsChecked(t *testing.T) {
 	withChecks(t, func(_ *testing.T, f *checkedFleet) {
 		const labels = "metadata: {labels: {app: web}"
 		f.report("0", "1")
-		for grace, reason := range []string{wavecheck.ReasonFailed, wavecheck.ReasonNotPassed} {
+		for grace, reason := range []string{reasons.CheckFailed, reasons.CheckNotPassed} {
 			override := fmt.Sprintf(`[{nodes: "kubernetes.io/hostname=host-02", spec: {terminationGracePeriodSeconds: %d}}]`, grace+1)
 			f.door.apply(strings.Replace(webChecked("busybox:2", "2s", ""), labels, labels+", annotations: {picket.io/overrides: '"+override+"'}", 1))
 			f.expectStay(2*time.Minute, reason, "the check fails on host-03")
@@ -344,7 +345,7 @@ func TestOneDoorWithPrometheusIsEnough(t *testing.T) {
 		f.within(time.Minute, "all are ready", f.allReady)
 		f.report("", "1")
 		f.update("busybox:2", "2s", "")
-		f.expectStay(time.Minute, wavecheck.ReasonNotPassed, "prometheus.url")
+		f.expectStay(time.Minute, reasons.CheckNotPassed, "prometheus.url")
 		f.report("1", "1")
 		f.rollsOut(time.Minute, "busybox:2", 1)
 	})

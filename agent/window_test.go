@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
@@ -217,7 +218,7 @@ func TestJobWaitsForItsWindow(t *testing.T) {
 		text, opens := windowIn(3*time.Minute, time.Minute)
 		door.apply(taskOf(fmt.Sprintf("%s: %q, picket.io/progress-deadline: '30'", window.Annotation, text), "", ""))
 		time.Sleep(5 * time.Second)
-		if r := door.taskReport(); r.Reason != window.Reason || door.problems() != "" {
+		if r := door.taskReport(); r.Reason != reasons.WindowClosed || door.problems() != "" {
 			t.Errorf("the Job has the state %s: %s; the problems are %v", r.Reason, r.Message, door.problems())
 		}
 		if metric := fmt.Sprintf(`picket_job_window_opens_timestamp_seconds{job_name="task",namespace="default"} %g`, float64(opens.Unix())); !strings.Contains(door.get("/metrics"), metric) {

@@ -29,11 +29,8 @@ import (
 
 // Labels that this package sets on every containerd container, in addition to the caller's.
 const (
-	labelID      = "picket.io/container-id" // the caller's id; containerd's id may be a hash of it
-	labelPodUID  = "picket.io/pod-uid"
-	labelName    = "picket.io/container"
-	labelAttempt = "picket.io/attempt"
-	labelOOM     = "picket.io/oom-killed"
+	labelID  = "picket.io/container-id" // the caller's id; containerd's id may be a hash of it
+	labelOOM = "picket.io/oom-killed"
 )
 
 // undoTimeout bounds the clean-up after a failed create.

@@ -5,15 +5,17 @@ import (
 
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/errdefs"
+
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // kubeletLabels maps the labels by which security agents and monitors find the pod of a container to picket's labels with the same value.
 // picket never reads the kubelet's labels.
 var kubeletLabels = map[string]string{
-	"io.kubernetes.pod.name":       "picket.io/pod-name",
-	"io.kubernetes.pod.namespace":  "picket.io/pod-namespace",
-	"io.kubernetes.pod.uid":        labelPodUID,
-	"io.kubernetes.container.name": labelName,
+	"io.kubernetes.pod.name":       wellknown.LabelPodName,
+	"io.kubernetes.pod.namespace":  wellknown.LabelPodNamespace,
+	"io.kubernetes.pod.uid":        wellknown.LabelPodUID,
+	"io.kubernetes.container.name": wellknown.LabelContainer,
 }
 
 // The values of the label by which monitors tell a pod's containers from its helper, the reaper.

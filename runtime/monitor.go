@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/containerd/v2/core/events"
 	"github.com/containerd/typeurl/v2"
 
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"
@@ -191,7 +192,7 @@ func (m *monitor) syncContainers(ctx context.Context) (running map[string]int, e
 // cacheContainer adds a container that containerd listed to the cache. process is nil if the container has no task.
 func (m *monitor) cacheContainer(record containers.Container, process *task.Process) {
 	m.cache.add(record.ID, cachedContainer{
-		id: record.Labels[labelID], podUID: record.Labels[labelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
+		id: record.Labels[labelID], podUID: record.Labels[wellknown.LabelPodUID], hasLogWriter: strings.HasPrefix(process.GetStdout(), "binary:"),
 		shimUnresponsive: process != nil && process.Status == task.Status_UNKNOWN, customRuntime: !shim.CanRelease(record.Runtime),
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
@@ -349,7 +350,7 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 	}
 	labels := b.labelsOfImage(img)
 	maps.Copy(labels, c.Labels)
-	labels[labelID], labels[labelPodUID], labels[labelName], labels[labelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
+	labels[labelID], labels[wellknown.LabelPodUID], labels[wellknown.LabelContainer], labels[wellknown.LabelAttempt] = c.ID, c.Pod.UID, c.Name, strconv.Itoa(c.Attempt)
 	maps.Copy(labels, missingKubeletLabels(labels))
 	labels[image.ContentLabel] = img.Digest
 	b.setKind(labels, kindContainer)

@@ -10,6 +10,8 @@ import (
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
+
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // ContainerStatus returns a container's status, ErrNotFound if it does not exist, or ErrUnavailable if its shim does not respond.
@@ -69,10 +71,10 @@ func (m *monitor) listContainers(ctx context.Context) ([]containers.Container, m
 // buildStatus combines containerd's data with the cache. process is nil if the container has no task.
 func (m *monitor) buildStatus(record containers.Container, process *task.Process) ContainerStatus {
 	labels := maps.Clone(record.Labels)
-	attempt, _ := strconv.Atoi(labels[labelAttempt]) // written by containerRecord
+	attempt, _ := strconv.Atoi(labels[wellknown.LabelAttempt]) // written by containerRecord
 	c := m.cache.get(record.ID)
 	s := ContainerStatus{
-		ID: labels[labelID], PodUID: labels[labelPodUID], Name: labels[labelName], Attempt: attempt, Labels: labels,
+		ID: labels[labelID], PodUID: labels[wellknown.LabelPodUID], Name: labels[wellknown.LabelContainer], Attempt: attempt, Labels: labels,
 		ImageRef: record.Image, State: ContainerUnknown, CreatedAt: record.CreatedAt, StartedAt: c.startedAt,
 		OOMKilled: c.oomKilled || labels[labelOOM] != "", LogWriterLost: c.writerLost,
 	}

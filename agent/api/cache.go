@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/google/btree"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/conversion"
 	"k8s.io/apimachinery/pkg/fields"
@@ -15,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/utils/third_party/forked/golang/btree"
 
 	"github.com/picketd/picket/agent/api/internal/response"
 )
@@ -44,8 +44,8 @@ func NewCache(next func() uint64) *Cache {
 
 // resourceStore holds the objects of one resource and its recent changes.
 type resourceStore struct {
-	entries *btree.BTreeG[entry] // sorted by namespace and name
-	bytes   int                  // size of the objects
+	entries *btree.BTree[entry] // sorted by namespace and name
+	bytes   int                 // size of the objects
 	history history
 	// changed is closed at the next change; nil while there are no waiters.
 	changed chan struct{}
@@ -56,7 +56,7 @@ type resourceStore struct {
 	supplyState
 }
 
-func newEntries() *btree.BTreeG[entry] { return btree.NewG(16, entry.less) }
+func newEntries() *btree.BTree[entry] { return btree.New(16, entry.less) }
 
 func (c *Cache) storeFor(gr schema.GroupResource) *resourceStore {
 	s, ok := c.stores[gr]

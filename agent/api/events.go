@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
@@ -78,7 +79,7 @@ func (e *fleetEvents) likelyHosts(ctx context.Context, sel selection, name strin
 	var doors, notReady []string
 	e.cache.snapshot(corev1.Resource("nodes")).entries.Ascend(func(entry entry) bool {
 		switch node := entry.object().(*corev1.Node); {
-		case node.Annotations["picket.io/door"] == "true":
+		case node.Annotations[wellknown.AnnotationDoor] == "true":
 			doors = append(doors, node.Name)
 		case readyCondition(node).Status == corev1.ConditionFalse:
 			notReady = append(notReady, node.Name)

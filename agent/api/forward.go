@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -296,5 +297,5 @@ func (h *hostClient) isUnreachable(node string) bool {
 		return false
 	}
 	ready := readyCondition(obj.(*corev1.Node))
-	return ready.Status == corev1.ConditionUnknown && (ready.Reason == "NodeStatusUnknown" || ready.Reason == "NodeDown")
+	return ready.Status == corev1.ConditionUnknown && (ready.Reason == reasons.NodeStatusUnknown || ready.Reason == reasons.NodeDown)
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/stream"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // annotationDefaultContainer selects the container for logs and exec if the request specifies none.
@@ -224,9 +225,9 @@ func checkHasLog(pod *corev1.Pod, container string, previous bool) error {
 		return nil
 	case status.State.Waiting == nil:
 		return refuse("is waiting to start - no logs yet")
-	case status.State.Waiting.Reason == "ErrImagePull":
+	case status.State.Waiting.Reason == reasons.ErrImagePull:
 		return refuse("is waiting to start: image can't be pulled")
-	case status.State.Waiting.Reason == "ImagePullBackOff":
+	case status.State.Waiting.Reason == reasons.ImagePullBackOff:
 		return refuse("is waiting to start: trying and failing to pull image")
 	default:
 		return refuse("is waiting to start: %v", status.State.Waiting.Reason)

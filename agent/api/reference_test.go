@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/scripts/reference"
+	"github.com/picketd/picket/test/reference"
 )
 
 func TestReferenceOfResources(t *testing.T) {

@@ -4,12 +4,12 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/google/btree"
+	"k8s.io/utils/third_party/forked/golang/btree"
 )
 
 // snapshot is the state of a resource at a resourceVersion. It shares memory with the cache, and never changes.
 type snapshot struct {
-	entries *btree.BTreeG[entry]
+	entries *btree.BTree[entry]
 	version uint64
 }
 

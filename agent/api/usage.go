@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/condition"
 )
 
 // `kubectl top` reads the group metrics.k8s.io. Hosts measure only on request. Usage needs two samples, so a host that was not queried
@@ -194,7 +194,7 @@ func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
 func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once bool) hostUsage {
 	if node, ok := u.cache.Get(corev1.Resource("nodes"), "", host); ok {
 		if ready := readyCondition(node.(*corev1.Node)); ready.Status == corev1.ConditionUnknown {
-			why := "cannot be reached: " + strings.TrimPrefix(ready.Message, host+": ")
+			why := "cannot be reached: " + condition.WithoutHost(host, ready.Message)
 			return hostUsage{err: &unreachableError{node: host, reason: why, code: http.StatusServiceUnavailable}}
 		}
 	}

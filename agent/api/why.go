@@ -12,8 +12,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
-	"github.com/picketd/picket/internal/spec/window"
 )
 
 // workloadName returns the DaemonSet or Job in the path of one of ownRoutes.
@@ -90,9 +90,9 @@ func (o *objectReader) rolloutWarnings(sel selection) []string {
 	}
 	for _, c := range obj.(*appsv1.DaemonSet).Status.Conditions {
 		switch {
-		case c.Type == daemonset.ConditionProgressing && c.Reason == "RolloutPaused":
+		case c.Type == daemonset.ConditionProgressing && c.Reason == reasons.RolloutPaused:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.name, c.Message, sel.name)}
-		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == daemonset.BlockedByWave || c.Reason == window.Reason):
+		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == daemonset.BlockedByWave || c.Reason == reasons.WindowClosed):
 			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.name, c.Message)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.name, c.Message)}

@@ -11,11 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 )
-
-// reasonNodeNotReady is the reason that Kubernetes' node lifecycle controller gives to pods of a node that does not report.
-const reasonNodeNotReady = "NodeNotReady"
 
 // Blueprint creates the Pods of one revision that run on other hosts, from the statuses of those hosts. These Pods share containers,
 // volumes, labels and other fields, so callers must not change them.
@@ -138,21 +136,21 @@ func (b *Blueprint) podConditions(s Status, status *corev1.PodStatus) []corev1.P
 	}
 	switch {
 	case s.Silent != "":
-		ready.Status, ready.Reason, ready.Message = corev1.ConditionFalse, reasonNodeNotReady, s.Silent
+		ready.Status, ready.Reason, ready.Message = corev1.ConditionFalse, reasons.NodeNotReady, s.Silent
 		if !s.SilentSince.IsZero() {
 			ready.LastTransitionTime = metav1.NewTime(s.SilentSince)
 		}
 	case !s.Ready:
 		ready.Status = corev1.ConditionFalse
 		if names := unreadyNames(b.longLived(status)); len(names) > 0 {
-			ready.Reason, ready.Message = "ContainersNotReady", fmt.Sprintf("containers with unready status: [%s]", strings.Join(names, " "))
+			ready.Reason, ready.Message = reasons.ContainersNotReady, fmt.Sprintf("containers with unready status: [%s]", strings.Join(names, " "))
 		}
 	}
 	done := corev1.PodCondition{Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(s.Created)}
 	initialized := done
 	if !b.isInitialized(s) {
 		incomplete := strings.Join(unreadyNames(status.InitContainerStatuses), " ")
-		initialized.Status, initialized.Reason = corev1.ConditionFalse, "ContainersNotInitialized"
+		initialized.Status, initialized.Reason = corev1.ConditionFalse, reasons.ContainersNotInitialized
 		initialized.Message = fmt.Sprintf("containers with incomplete status: [%s]", incomplete)
 	}
 	list := []corev1.PodCondition{initialized, ready, ready, done}

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // These annotations of a DaemonSet control its rolling updates.
@@ -33,7 +34,7 @@ const (
 	// AnnotationRolledBack is written by an automatic rollback: the revision that failed, ">" and the one that replaced it.
 	AnnotationRolledBack = "picket.io/rolled-back"
 	// AnnotationOutcome is on revisions: whether the revision was available or had failed when another one replaced it.
-	AnnotationOutcome = "picket.io/outcome"
+	AnnotationOutcome = revisionmeta.AnnotationOutcome
 )
 
 const defaultMaxRestarts = 5

@@ -3,6 +3,8 @@ package daemonset
 import (
 	"strconv"
 	"strings"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Code is the compact reason why a host is not available or not up to date. The meaning of a number never changes. A host that receives an
@@ -101,16 +103,16 @@ type codeInfo struct {
 }
 
 var codeInfos = [...]codeInfo{
-	CodeDeleted:  {"Deleted", fixedText("the DaemonSet was deleted")},
-	CodeNodeName: {"NodeName", detailText("spec.nodeName selects ", "")},
-	CodeOS: {"OS", func(w messageArgs) string {
+	CodeDeleted:  {reasons.Deleted, fixedText("the DaemonSet was deleted")},
+	CodeNodeName: {reasons.NodeName, detailText("spec.nodeName selects ", "")},
+	CodeOS: {reasons.OS, func(w messageArgs) string {
 		return "spec.os.name requires " + w.detail + withPrefix(", but the host runs ", w.localDetail)
 	}},
-	CodeNodeSelector:       {"NodeSelector", detailText("node selector ", " does not match")},
-	CodeAffinity:           {"NodeAffinity", detailText("required node affinity does not match: ", "")},
-	CodeAffinityUnreadable: {"NodeAffinityUnreadable", detailText("required node affinity cannot be read: ", "")},
-	CodeTaint:              {"Taint", detailText("taint ", " is not tolerated")},
-	CodeEvicted: {"Evicted", func(w messageArgs) string {
+	CodeNodeSelector:       {reasons.NodeSelector, detailText("node selector ", " does not match")},
+	CodeAffinity:           {reasons.NodeAffinity, detailText("required node affinity does not match: ", "")},
+	CodeAffinityUnreadable: {reasons.NodeAffinityUnreadable, detailText("required node affinity cannot be read: ", "")},
+	CodeTaint:              {reasons.Taint, detailText("taint ", " is not tolerated")},
+	CodeEvicted: {reasons.Evicted, func(w messageArgs) string {
 		limit := w.localDetail
 		if limit == "" {
 			limit = "a limited time"
@@ -118,92 +120,92 @@ var codeInfos = [...]codeInfo{
 		return "taint " + w.detail + " is tolerated for " + limit + " only; no pod runs on this host until the taint is removed"
 	}},
 
-	CodeNoPod:       {"NoPod", fixedText("no pod is running yet")},
-	CodeTerminating: {"Terminating", func(w messageArgs) string { return "pod " + w.pod + " is terminating" }},
-	CodeFinished: {"Finished", func(w messageArgs) string {
+	CodeNoPod:       {reasons.NoPod, fixedText("no pod is running yet")},
+	CodeTerminating: {reasons.Terminating, func(w messageArgs) string { return "pod " + w.pod + " is terminating" }},
+	CodeFinished: {reasons.Finished, func(w messageArgs) string {
 		return "pod " + w.pod + " is " + string(w.status.Phase) + "; the next attempt" + w.parenthesize("", " so far") + " is at " + w.detail
 	}},
-	CodeNotReady: {"NotReady", func(w messageArgs) string { return w.notReadyMessage("", "") }},
-	CodeOther:    {"Other", func(w messageArgs) string { return w.notReadyMessage(w.detail, "") }},
-	CodeMinReady: {"MinReadySeconds", func(w messageArgs) string {
+	CodeNotReady: {reasons.NotReady, func(w messageArgs) string { return w.notReadyMessage("", "") }},
+	CodeOther:    {reasons.Other, func(w messageArgs) string { return w.notReadyMessage(w.detail, "") }},
+	CodeMinReady: {reasons.MinReadySeconds, func(w messageArgs) string {
 		return "pod " + w.pod + " is ready and counts as available at " + w.detail + w.parenthesize("minReadySeconds ", "")
 	}},
 
-	CodeProbe: {"ReadinessProbe", func(w messageArgs) string { return w.notReadyMessage("its readiness probe fails", w.localDetail) }},
-	CodeFailedLate: {"FailedAfterUpdate", func(w messageArgs) string {
+	CodeProbe: {reasons.ReadinessProbe, func(w messageArgs) string { return w.notReadyMessage("its readiness probe fails", w.localDetail) }},
+	CodeFailedLate: {reasons.FailedAfterUpdate, func(w messageArgs) string {
 		if !w.status.HasPod {
 			return "no pod is running yet: the previous pod failed after its update"
 		}
 		return "pod " + w.pod + " failed after its update, and has not stayed ready for long enough since then"
 	}},
 
-	CodeFirstPod: {"FirstPod", detailText("no pod is running yet: ", "")},
-	CodeCutOff:   {"CutOff", fixedText("the host lost contact with the other hosts while it ran the new pod, so it has stopped that pod")},
+	CodeFirstPod: {reasons.FirstPod, detailText("no pod is running yet: ", "")},
+	CodeCutOff:   {reasons.CutOff, fixedText("the host lost contact with the other hosts while it ran the new pod, so it has stopped that pod")},
 
-	CodeRemoval: {"Removal", func(w messageArgs) string { return "the update removes pod " + w.pod + " in the last wave" }},
-	CodeReplacing: {"Replacing", func(w messageArgs) string {
+	CodeRemoval: {reasons.Removal, func(w messageArgs) string { return "the update removes pod " + w.pod + " in the last wave" }},
+	CodeReplacing: {reasons.Replacing, func(w messageArgs) string {
 		if w.status.OnlyConfig {
 			return "pod " + w.pod + " is being replaced: its ConfigMaps or Secrets have changed"
 		}
 		return "pod " + w.pod + " of an older revision is being replaced"
 	}},
-	CodePaused:   {"Paused", delayedText("the update is paused by the annotation " + AnnotationPaused)},
-	CodeOnDelete: {"OnDelete", delayedText("the update strategy is OnDelete: the pod is replaced when it is deleted")},
-	CodeSurging: {"Surging", func(w messageArgs) string {
+	CodePaused:   {reasons.Paused, delayedText("the update is paused by the annotation " + AnnotationPaused)},
+	CodeOnDelete: {reasons.OnDelete, delayedText("the update strategy is OnDelete: the pod is replaced when it is deleted")},
+	CodeSurging: {reasons.Surging, func(w messageArgs) string {
 		return w.delayedMessage("waiting for the pod" + withPrefix(" ", w.localDetail) + " of the new revision to become available")
 	}},
-	CodeSurgeFails: {"SurgePodFails", func(w messageArgs) string {
+	CodeSurgeFails: {reasons.SurgePodFails, func(w messageArgs) string {
 		return w.delayedMessage("the new pod that runs next to it (maxSurge) is not becoming ready: " + w.detail + w.parenthesize("pod ", ""))
 	}},
-	CodeOthersHere: {"OthersHere", delayedText("waiting for the DaemonSet's other pods on this host to terminate")},
-	CodeNoRevision: {"NoRevision", delayedText("the DaemonSet has no revision history")},
+	CodeOthersHere: {reasons.OthersHere, delayedText("waiting for the DaemonSet's other pods on this host to terminate")},
+	CodeNoRevision: {reasons.NoRevision, delayedText("the DaemonSet has no revision history")},
 
-	CodeUnheard:        waitCode("Unheard", "which has not reported on this DaemonSet yet"),
-	CodeFailed:         waitCode("Failed", "which is unreachable; if it is permanently gone, remove it with picket delete node"),
-	CodeQuiet:          waitCode("Quiet", "which is temporarily unreachable"),
-	CodeUnacknowledged: waitCode("Unacknowledged", "which has not acknowledged this update yet"),
-	CodeUpdating:       waitCode("Updating", "which is being updated"),
-	CodeUnavailable:    waitCode("Unavailable", "which has no available pod"),
-	CodeBefore:         waitCode("Before", "which is earlier in the update order"),
-	CodeReturned:       waitCode("Returned", "which can no longer be skipped: it is reachable again, or it had already received the new version"),
-	CodeStranger:       waitCode("Stranger", "which does not have this host in its member list yet"),
-	CodeHalted:         waitCode("Halted", "whose update is stuck, so the rollout is halted"),
+	CodeUnheard:        waitCode(reasons.Unheard, "which has not reported on this DaemonSet yet"),
+	CodeFailed:         waitCode(reasons.Failed, "which is unreachable; if it is permanently gone, remove it with picket delete node"),
+	CodeQuiet:          waitCode(reasons.Quiet, "which is temporarily unreachable"),
+	CodeUnacknowledged: waitCode(reasons.Unacknowledged, "which has not acknowledged this update yet"),
+	CodeUpdating:       waitCode(reasons.Updating, "which is being updated"),
+	CodeUnavailable:    waitCode(reasons.Unavailable, "which has no available pod"),
+	CodeBefore:         waitCode(reasons.Before, "which is earlier in the update order"),
+	CodeReturned:       waitCode(reasons.Returned, "which can no longer be skipped: it is reachable again, or it had already received the new version"),
+	CodeStranger:       waitCode(reasons.Stranger, "which does not have this host in its member list yet"),
+	CodeHalted:         waitCode(reasons.Halted, "whose update is stuck, so the rollout is halted"),
 
-	CodeAwaitingTurn: {"AwaitingTurn", delayedText("waiting for its turn")},
+	CodeAwaitingTurn: {reasons.AwaitingTurn, delayedText("waiting for its turn")},
 
-	CodeRaising:   {"Raising", delayedText("waiting for all hosts to acknowledge this host again")},
-	CodePreparing: {"Preparing", delayedText("the new pod is being prepared")},
-	CodeAside: {"Aside", func(w messageArgs) string {
+	CodeRaising:   {reasons.Raising, delayedText("waiting for all hosts to acknowledge this host again")},
+	CodePreparing: {reasons.Preparing, delayedText("the new pod is being prepared")},
+	CodeAside: {reasons.Aside, func(w messageArgs) string {
 		return w.delayedMessage("the new pod cannot be created" + withPrefix(": ", w.detail) + withPrefix(": ", w.localDetail))
 	}},
 
-	CodeWave: {"Wave", func(w messageArgs) string {
+	CodeWave: {reasons.Wave, func(w messageArgs) string {
 		return w.delayedMessage("this host is in wave " + strings.Replace(w.detail, "/", " of ", 1))
 	}},
-	CodeNoWaves: {"NoWaves", func(w messageArgs) string {
+	CodeNoWaves: {reasons.NoWaves, func(w messageArgs) string {
 		return w.delayedMessage("picketd on " + w.detail + " " + wavesUnsupported)
 	}},
-	CodeSoaking: {"Soaking", detailText("this host's wave lasts at least until ", "")},
-	CodeWindow:  {"Window", func(w messageArgs) string { return w.delayedMessage(w.detail) }},
+	CodeSoaking: {reasons.Soaking, detailText("this host's wave lasts at least until ", "")},
+	CodeWindow:  {reasons.Window, func(w messageArgs) string { return w.delayedMessage(w.detail) }},
 
-	CodeContainerCreating:          containerCode("ContainerCreating"),
-	CodePodInitializing:            containerCode("PodInitializing"),
-	CodeCrashLoopBackOff:           containerCode("CrashLoopBackOff"),
-	CodeErrImagePull:               containerCode("ErrImagePull"),
-	CodeImagePullBackOff:           containerCode("ImagePullBackOff"),
-	CodeErrImageNeverPull:          containerCode("ErrImageNeverPull"),
-	CodeInvalidImageName:           containerCode("InvalidImageName"),
-	CodeCreateContainerConfigError: containerCode("CreateContainerConfigError"),
-	CodeCreateContainerError:       containerCode("CreateContainerError"),
-	CodeRunContainerError:          containerCode("RunContainerError"),
-	CodePostStartHookError:         containerCode("PostStartHookError"),
+	CodeContainerCreating:          containerCode(reasons.ContainerCreating),
+	CodePodInitializing:            containerCode(reasons.PodInitializing),
+	CodeCrashLoopBackOff:           containerCode(reasons.CrashLoopBackOff),
+	CodeErrImagePull:               containerCode(reasons.ErrImagePull),
+	CodeImagePullBackOff:           containerCode(reasons.ImagePullBackOff),
+	CodeErrImageNeverPull:          containerCode(reasons.ErrImageNeverPull),
+	CodeInvalidImageName:           containerCode(reasons.InvalidImageName),
+	CodeCreateContainerConfigError: containerCode(reasons.CreateContainerConfigError),
+	CodeCreateContainerError:       containerCode(reasons.CreateContainerError),
+	CodeRunContainerError:          containerCode(reasons.RunContainerError),
+	CodePostStartHookError:         containerCode(reasons.PostStartHookError),
 
-	CodeCompleted:     containerCode("Completed"),
-	CodeError:         containerCode("Error"),
-	CodeOOMKilled:     containerCode("OOMKilled"),
-	CodeStartError:    containerCode("StartError"),
-	CodeUnknown:       containerCode("Unknown"),
-	CodeLogWriterLost: containerCode("LogWriterLost"),
+	CodeCompleted:     containerCode(reasons.Completed),
+	CodeError:         containerCode(reasons.Error),
+	CodeOOMKilled:     containerCode(reasons.OOMKilled),
+	CodeStartError:    containerCode(reasons.StartError),
+	CodeUnknown:       containerCode(reasons.Unknown),
+	CodeLogWriterLost: containerCode(reasons.LogWriterLost),
 }
 
 // String returns the code's name, in one word.

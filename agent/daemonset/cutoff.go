@@ -76,7 +76,7 @@ func (p *planner) followCutoff() {
 
 // isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended.
 func (p *planner) isCanary() bool {
-	return p.view.Common.Stage.Number == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && p.isProtected()
+	return p.view.Common.Stage.OpenWave() == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && p.isProtected()
 }
 
 func (p *planner) hasHostsOutsideWave() bool {

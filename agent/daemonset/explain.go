@@ -118,12 +118,12 @@ func WaitingReason(p *corev1.Pod) string {
 	slow := ""
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		switch w, last := c.State.Waiting, c.LastTerminationState.Terminated; {
-		case w == nil || w.Reason == reasons.RestartingAll:
-		case w.Reason == "ContainerCreating" || w.Reason == "PodInitializing":
+		case w == nil || w.Reason == reasons.RestartingAllContainers:
+		case w.Reason == reasons.ContainerCreating || w.Reason == reasons.PodInitializing:
 			if w.Message != "" {
 				slow = w.Reason + ": " + w.Message
 			}
-		case last != nil && last.Reason == "StartError": // the container has no log that shows the error
+		case last != nil && last.Reason == reasons.StartError: // the container has no log that shows the error
 			return w.Reason + withPrefix(": ", last.Message)
 		default:
 			return w.Reason + withPrefix(": ", w.Message)
@@ -173,7 +173,7 @@ func notReadyCause(reason string) cause {
 	switch {
 	case reason == "":
 		return cause{code: CodeNotReady}
-	case name == "readiness probe failed": // see package pod
+	case name == reasons.ReadinessProbeFailed:
 		return cause{code: CodeProbe, localDetail: message}
 	case !ok:
 		return cause{code: CodeOther, detail: reason}

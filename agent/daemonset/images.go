@@ -8,22 +8,23 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
-const ConditionImages appsv1.DaemonSetConditionType = "ImagesResolved"
+const ConditionImages appsv1.DaemonSetConditionType = reasons.ImagesResolved
 
 // These are the reasons of ConditionImages.
 const (
-	ImagesResolved    = "Resolved"
-	ImagesNotKnown    = "NotKnown"            // a lookup is in progress
-	ImagesRefused     = "RegistryRefused"     // with a status such as 401, 404 or 429
-	ImagesUnreachable = "RegistryUnreachable" // and there is no fallback
-	ImagesFallback    = "FallbackImage"       // the pods run a digest that the registry has not confirmed
-	ImagesImported    = "ImportedImage"       // the same, but a user has imported that image
-	ImagesLocal       = "LocalImages"         // the pods may run their hosts' local copies
+	ImagesResolved    = reasons.Resolved
+	ImagesNotKnown    = reasons.NotKnown            // a lookup is in progress
+	ImagesRefused     = reasons.RegistryRefused     // with a status such as 401, 404 or 429
+	ImagesUnreachable = reasons.RegistryUnreachable // and there is no fallback
+	ImagesFallback    = reasons.FallbackImage       // the pods run a digest that the registry has not confirmed
+	ImagesImported    = reasons.ImportedImage       // the same, but a user has imported that image
+	ImagesLocal       = reasons.LocalImages         // the pods may run their hosts' local copies
 )
 
 // ImageNotFound follows an image reference in the message of ConditionImages if the registry does not have that image.

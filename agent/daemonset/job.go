@@ -33,9 +33,9 @@ func (b *Blueprint) finishedState(s Status, i int) corev1.ContainerState {
 	switch {
 	case s.Phase == corev1.PodSucceeded:
 	case s.Job.Exited && i == 0:
-		end.ExitCode, end.Reason = int32(s.Job.ExitCode), "Error"
+		end.ExitCode, end.Reason = int32(s.Job.ExitCode), reasons.Error
 	default:
-		end.ExitCode, end.Reason, end.Message = 255, reasons.Lost, "the exit code is unknown here; see the pod on its own host"
+		end.ExitCode, end.Reason, end.Message = 255, reasons.Unknown, "the exit code is unknown here; see the pod on its own host"
 	}
 	return corev1.ContainerState{Terminated: end}
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 func keptPod(p *Pod) { p.Kept = true }
@@ -104,12 +106,12 @@ func TestOutcomeWithKeptPods(t *testing.T) {
 		statuses []Status
 		want     string
 	}{
-		"no pod changes":                       {[]Status{kept, kept}, outcomeAvailable},
-		"the changed pod is available":         {[]Status{kept, replaced}, outcomeAvailable},
-		"the changed pod cannot be created":    {[]Status{kept, broken, unable}, outcomeFailed},
+		"no pod changes":                       {[]Status{kept, kept}, revisionmeta.OutcomeAvailable},
+		"the changed pod is available":         {[]Status{kept, replaced}, revisionmeta.OutcomeAvailable},
+		"the changed pod cannot be created":    {[]Status{kept, broken, unable}, revisionmeta.OutcomeFailed},
 		"an unchanged pod is broken":           {[]Status{broken, replaced}, ""},
 		"the host that may change is away":     {[]Status{kept, kept, away}, ""},
-		"a host is away, and another tried it": {[]Status{kept, replaced, away}, outcomeAvailable},
+		"a host is away, and another tried it": {[]Status{kept, replaced, away}, revisionmeta.OutcomeAvailable},
 	} {
 		if got := revisionOutcome(makeDS(), c.statuses, Stage{}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -131,12 +133,12 @@ func TestRollbackDoesNotUndoWhatKeptPodsRun(t *testing.T) {
 	}{
 		"a host cannot create its pod":        {"", unable, refused},
 		"a host is stuck":                     {"", stuck, refused},
-		"the previous revision has failed":    {outcomeFailed, unable, refused},
-		"the previous revision was available": {outcomeAvailable, unable, "b"},
+		"the previous revision has failed":    {revisionmeta.OutcomeFailed, unable, refused},
+		"the previous revision was available": {revisionmeta.OutcomeAvailable, unable, "b"},
 		"the previous revision broke a pod":   {"", keptStuck, "a"},
 	} {
 		history := after("a", "b", "c")
-		setAnnotation(&history[0].Annotations, AnnotationOutcome, outcomeAvailable)
+		setAnnotation(&history[0].Annotations, AnnotationOutcome, revisionmeta.OutcomeAvailable)
 		setAnnotation(&history[1].Annotations, AnnotationOutcome, c.previous)
 		back, _, got := Rollback(makeDS(image("c")), history, []Status{kept, c.other})
 		if back != nil {

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // watchSlack covers the difference between the clocks of hosts, and the time in which a failure becomes a rollback.
@@ -17,7 +19,7 @@ func MayReturnTo(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, sta
 		return nil
 	}
 	unfinished := sum.ObservedGeneration < ds.Generation || min(sum.UpdatedNumberScheduled, sum.NumberAvailable) < sum.DesiredNumberScheduled
-	mayRollBack := rollsBack(ds) && outcomeOf(history[last]) != outcomeAvailable
+	mayRollBack := rollsBack(ds) && outcomeOf(history[last]) != revisionmeta.OutcomeAvailable
 	if !unfinished && !(mayRollBack && anyStatus(statuses, func(s *Status) bool { return s.mayBeWatched(ds, now) })) {
 		return nil
 	}

@@ -73,7 +73,7 @@ func (p *planner) earlierRevisionHere() string {
 // DaemonSet whose placement applies. A label or a taint that the pod's own revision does not allow removes the pod at once.
 func (p *planner) retainPlacement() *appsv1.DaemonSet {
 	ds := p.view.DaemonSet
-	if !p.placesInWaves() || p.view.Common.Stage.isLast() || Place(ds, p.self.Node).ShouldContinue {
+	if !p.placesInWaves() || p.view.Common.Stage.IsLast() || Place(ds, p.self.Node).ShouldContinue {
 		return ds
 	}
 	revision := p.Memory.Last
@@ -117,7 +117,7 @@ func (p *planner) awaitFirstPod() {
 	if !p.isNewlyPlaced() {
 		return
 	}
-	updating := !p.view.Common.Stage.isLast() || p.rule.hasOldPods(SelfState{}) // otherwise the host has joined later
+	updating := !p.view.Common.Stage.IsLast() || p.rule.hasOldPods(SelfState{}) // otherwise the host has joined later
 	switch {
 	case p.isWaveClosed():
 		p.firstPod = p.waveReason()

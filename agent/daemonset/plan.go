@@ -270,7 +270,7 @@ func (p *planner) createPod(message string) {
 	// Other hosts also wait for a host where no pod ran, but only until a deadline. With OnDelete there is no deadline, so that a user who
 	// deletes pods one by one is not overruled.
 	revision := p.revisionToCreate()
-	isTrial := p.isNewlyPlaced() && !p.view.Common.Stage.isLast()
+	isTrial := p.isNewlyPlaced() && !p.view.Common.Stage.IsLast()
 	if (p.ruling.Pending || isTrial) && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
 		p.beginAttempt()
 		p.Memory.Broken = !isTrial

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // prepareNextPod creates the next pod ahead of the host's turn, and discards preparations that are no longer needed.
@@ -83,7 +85,7 @@ func (p *planner) prepareFailure() cause {
 			name, message, _ := strings.Cut(w.Trouble, ": ")
 			return cause{code: CodeAside, detail: name, localDetail: message}
 		default:
-			return cause{code: CodeAside, detail: "DeadlineExceeded", localDetail: "still being prepared since " + formatTime(w.Since)}
+			return cause{code: CodeAside, detail: reasons.DeadlineExceeded, localDetail: "still being prepared since " + formatTime(w.Since)}
 		}
 	}
 	return cause{}

@@ -13,14 +13,6 @@ import (
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// These are the values of AnnotationOutcome.
-const (
-	outcomeAvailable = "Available" // on all hosts
-	outcomeFailed    = "Failed"    // on some host, by the deadline or while it was watched
-	// outcomeProvisional: the current revision was available on all hosts at a write that did not replace it. It can still fail late.
-	outcomeProvisional = "Provisional"
-)
-
 // revisionOutcome returns whether the DaemonSet's template has been available on all hosts or has failed, from the statuses of all hosts; ""
 // while that is not known. Hosts whose pod was broken before do not count, nor do failures after a change of only ConfigMaps or Secrets.
 // Unreachable hosts that do not run the template
@@ -33,7 +25,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 		reachable += int(oneIf(s.Silent == ""))
 		switch {
 		case isStuck(ds, &s) && !s.OnlyConfig:
-			return outcomeFailed
+			return revisionmeta.OutcomeFailed
 		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
 			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
 		case s.Trial.WasDown && !isBehind(ds, &s):
@@ -47,16 +39,16 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 	}
 	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
 	forConfig := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig && !s.Updated && s.Silent == "" })
-	inWaves := !stage.isReleased() && (stage.Number > 0 && !forConfig || missing > 0)
-	removedAll := stage.isLast() && protect.IsOn(ds.Annotations) // no pod is left to prove the revision, but a user has promoted it
+	inWaves := !stage.IsReleased() && (stage.Number > 0 && !forConfig || missing > 0)
+	removedAll := stage.IsLast() && protect.IsOn(ds.Annotations) // no pod is left to prove the revision, but a user has promoted it
 	switch {
 	case stage.Failed && !forConfig:
-		return outcomeFailed
+		return revisionmeta.OutcomeFailed
 	case missing >= reachable:
 	case (available > 0 || (kept > 0 || removedAll) && missing == 0) && everywhere && !inWaves:
-		return outcomeAvailable
+		return revisionmeta.OutcomeAvailable
 	case available == 0 && !able && unable:
-		return outcomeFailed // no host can create the pod
+		return revisionmeta.OutcomeFailed // no host can create the pod
 	}
 	return ""
 }
@@ -74,14 +66,14 @@ func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, st
 		return history
 	}
 	before := outcomeOf(history[last])
-	if before == outcomeAvailable { // a host whose pod was broken before cannot spoil that, even if no other host has tried
+	if before == revisionmeta.OutcomeAvailable { // a host whose pod was broken before cannot spoil that, even if no other host has tried
 		statuses = slices.DeleteFunc(slices.Clone(statuses), func(s Status) bool { return s.Trial.WasDown })
 	}
 	outcome := cmp.Or(revisionOutcome(ds, statuses, stage), before)
 	switch pods := healthOf(history[last], statuses); {
-	case pods.halting > 0, before != outcomeAvailable && pods.isMajority(pods.unstable):
-		outcome = outcomeFailed
-	case before != outcomeAvailable && outcome != outcomeFailed && pods.disrupted > 1 && pods.isMajority(pods.disrupted):
+	case pods.halting > 0, before != revisionmeta.OutcomeAvailable && pods.isMajority(pods.unstable):
+		outcome = revisionmeta.OutcomeFailed
+	case before != revisionmeta.OutcomeAvailable && outcome != revisionmeta.OutcomeFailed && pods.disrupted > 1 && pods.isMajority(pods.disrupted):
 		outcome = "" // most pods have failed once, and have not had the time to fail again
 	}
 	return withOutcome(history, last, outcome)
@@ -96,10 +88,10 @@ func DeferOutcome(before, next []*appsv1.ControllerRevision, level uint) []*apps
 	was := before[len(before)-1]
 	switch i := slices.IndexFunc(next, func(r *appsv1.ControllerRevision) bool { return r.Name == was.Name }); {
 	case i < 0:
-	case i < len(next)-1 && outcomeOf(next[i]) == outcomeProvisional:
-		return withOutcome(next, i, outcomeAvailable)
-	case i == len(next)-1 && outcomeOf(next[i]) == outcomeAvailable && outcomeOf(was) != outcomeAvailable:
-		return withOutcome(next, i, outcomeProvisional)
+	case i < len(next)-1 && outcomeOf(next[i]) == revisionmeta.OutcomeProvisional:
+		return withOutcome(next, i, revisionmeta.OutcomeAvailable)
+	case i == len(next)-1 && outcomeOf(next[i]) == revisionmeta.OutcomeAvailable && outcomeOf(was) != revisionmeta.OutcomeAvailable:
+		return withOutcome(next, i, revisionmeta.OutcomeProvisional)
 	}
 	return next
 }
@@ -150,7 +142,7 @@ func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[Annot
 func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlier []string, ran bool) {
 	for i, r := range history {
 		if i == len(history)-1 {
-			return earlier, outcomeOf(r) == outcomeAvailable && (!RestartsOnConfig(ds) || metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents))
+			return earlier, outcomeOf(r) == revisionmeta.OutcomeAvailable && (!RestartsOnConfig(ds) || metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents))
 		}
 		earlier = append(earlier, RevisionHash(r))
 	}
@@ -163,10 +155,10 @@ func Fallback(history []*appsv1.ControllerRevision) string {
 	var available, notFailed, earlier string
 	for i, r := range history {
 		switch hash := RevisionHash(r); {
-		case outcomeOf(r) == outcomeAvailable, outcomeOf(r) == outcomeProvisional:
+		case outcomeOf(r) == revisionmeta.OutcomeAvailable, outcomeOf(r) == revisionmeta.OutcomeProvisional:
 			available = hash
 		case i == len(history)-1:
-		case outcomeOf(r) == outcomeFailed, revisionmeta.IsUnproven(r):
+		case outcomeOf(r) == revisionmeta.OutcomeFailed, revisionmeta.IsUnproven(r):
 			earlier = hash
 		default:
 			notFailed = hash
@@ -193,11 +185,11 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	}
 	current, earlier := history[last], slices.DeleteFunc(slices.Clone(history[:last]), func(r *appsv1.ControllerRevision) bool {
 		pods := healthOf(r, statuses) // they may have failed or recovered after the revision was replaced
-		return outcomeOf(r) == outcomeFailed && !stillWorks(r, history[last], statuses) || pods.isMajority(pods.failing)
+		return outcomeOf(r) == revisionmeta.OutcomeFailed && !stillWorks(r, history[last], statuses) || pods.isMajority(pods.failing)
 	})
 	from = RevisionHash(current)
 	switch {
-	case outcomeOf(current) == outcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == outcomeAvailable:
+	case outcomeOf(current) == revisionmeta.OutcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == revisionmeta.OutcomeAvailable:
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, so its pod template is not the cause", current.Revision)
 	case onlyConfigFailed(statuses, from):
 		return nil, from, fmt.Sprintf("revision %d ran on all hosts before its ConfigMaps or Secrets changed", current.Revision)
@@ -210,7 +202,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	}
 	to := earlier[len(earlier)-1]
 	for _, r := range earlier {
-		if outcomeOf(r) == outcomeAvailable || stillWorks(r, current, statuses) {
+		if outcomeOf(r) == revisionmeta.OutcomeAvailable || stillWorks(r, current, statuses) {
 			to = r // later ones are newer
 		}
 	}

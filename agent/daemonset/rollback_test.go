@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // became is what two hosts say of the current revision.
@@ -78,17 +80,17 @@ func TestOutcome(t *testing.T) {
 		change func(*Status)
 		want   string
 	}{
-		"well":                                {func(*Status) {}, outcomeAvailable},
-		"it is not placed":                    {func(s *Status) { *s = Status{Node: "b", Generation: 1} }, outcomeAvailable},
+		"well":                                {func(*Status) {}, revisionmeta.OutcomeAvailable},
+		"it is not placed":                    {func(s *Status) { *s = Status{Node: "b", Generation: 1} }, revisionmeta.OutcomeAvailable},
 		"it runs an older one":                {func(s *Status) { s.Updated, s.Revision = false, revA }, ""},
 		"it has not heard of it":              {func(s *Status) { s.Generation, s.Revision = 0, revA }, ""},
 		"its pod is not available":            {func(s *Status) { s.Available = false }, ""},
-		"it was lost":                         {func(s *Status) { s.Silent, s.Unheard, s.Generation = "no word", true, 0 }, outcomeAvailable},
+		"it was lost":                         {func(s *Status) { s.Silent, s.Unheard, s.Generation = "no word", true, 0 }, revisionmeta.OutcomeAvailable},
 		"it was lost in its turn":             {func(s *Status) { s.Silent, s.Updating = "no word", true }, ""},
-		"it failed":                           {func(s *Status) { s.Available, s.Stuck = false, true }, outcomeFailed},
+		"it failed":                           {func(s *Status) { s.Available, s.Stuck = false, true }, revisionmeta.OutcomeFailed},
 		"it cannot create its pod":            {func(s *Status) { s.Updated, s.Revision, s.Aside = false, revA, true }, ""},
-		"it failed with a new ConfigMap":      {func(s *Status) { s.Available, s.Stuck, s.OnlyConfig = false, true, true }, outcomeAvailable},
-		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, outcomeAvailable},
+		"it failed with a new ConfigMap":      {func(s *Status) { s.Available, s.Stuck, s.OnlyConfig = false, true, true }, revisionmeta.OutcomeAvailable},
+		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, revisionmeta.OutcomeAvailable},
 	} {
 		words := became(well)
 		if c.change(&words[1]); revisionOutcome(makeDS(), words, Stage{}) != c.want {
@@ -105,7 +107,7 @@ func TestOutcomeOfWhatNobodyCanMake(t *testing.T) {
 		t.Errorf("it is %q while one host may be able to", got)
 	}
 	words[1].Aside = true
-	if got := revisionOutcome(makeDS(), words, Stage{}); got != outcomeFailed {
+	if got := revisionOutcome(makeDS(), words, Stage{}); got != revisionmeta.OutcomeFailed {
 		t.Errorf("it is %q", got)
 	}
 }
@@ -116,7 +118,7 @@ func TestJudge(t *testing.T) {
 	if Judge(nil, ds, became(well)) != nil || outcomeOf(Judge(history, ds, []Status{{Node: "a", Generation: 1}})[1]) != "" {
 		t.Error("it judges what is not there")
 	}
-	if got := Judge(history, ds, became(badly)); outcomeOf(got[1]) != outcomeFailed || outcomeOf(got[0]) != "" || outcomeOf(history[1]) != "" {
+	if got := Judge(history, ds, became(badly)); outcomeOf(got[1]) != revisionmeta.OutcomeFailed || outcomeOf(got[0]) != "" || outcomeOf(history[1]) != "" {
 		t.Errorf("got %v, and %v is left", got[1].Annotations, history[1].Annotations)
 	}
 }
@@ -143,16 +145,16 @@ func TestOutcomeWithUnreachableHosts(t *testing.T) {
 		stage Stage
 		want  string
 	}{
-		"a minority is unreachable":           {[]Status{runs, runs, away}, Stage{}, outcomeAvailable},
+		"a minority is unreachable":           {[]Status{runs, runs, away}, Stage{}, revisionmeta.OutcomeAvailable},
 		"this host is isolated":               {[]Status{runs, away, away}, Stage{}, ""},
 		"half of the hosts are unreachable":   {[]Status{runs, away}, Stage{}, ""},
 		"an isolated host cannot pull":        {[]Status{cannot, away, away}, Stage{}, ""},
-		"a majority cannot pull":              {[]Status{cannot, cannot, away}, Stage{}, outcomeFailed},
+		"a majority cannot pull":              {[]Status{cannot, cannot, away}, Stage{}, revisionmeta.OutcomeFailed},
 		"the host of the last wave is away":   {[]Status{runs, runs, away}, Stage{Waves: 2, Number: 1}, ""},
 		"the last wave has been reaped":       {[]Status{runs, runs}, Stage{Waves: 2, Number: 1}, ""},
-		"the canaries were promoted":          {[]Status{runs, runs, away}, Stage{Waves: 2, Number: 2}, outcomeAvailable},
+		"the canaries were promoted":          {[]Status{runs, runs, away}, Stage{Waves: 2, Number: 2}, revisionmeta.OutcomeAvailable},
 		"the waves were changed in an update": {[]Status{runs, runs, away}, Stage{Waves: 2}, ""},
-		"the waves were added afterwards":     {[]Status{runs, runs}, Stage{Waves: 2}, outcomeAvailable},
+		"the waves were added afterwards":     {[]Status{runs, runs}, Stage{Waves: 2}, revisionmeta.OutcomeAvailable},
 	} {
 		if got := revisionOutcome(makeDS(), c.words, c.stage); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)

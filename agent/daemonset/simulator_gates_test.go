@@ -144,7 +144,7 @@ func (s *simulation) isOnTrial(i int) bool {
 	h := s.hosts[i]
 	stage := s.view(h.common).common.Stage
 	wave, open := stage.currentWave()
-	return s.up(i) && open && !stage.isLast() && s.waveOf(i) == wave && h.available && !h.updating && h.runs == s.current(h.common) &&
+	return s.up(i) && open && !stage.IsLast() && s.waveOf(i) == wave && h.available && !h.updating && h.runs == s.current(h.common) &&
 		(h.soaked != h.runs+1 || s.versions[h.common.version].holds(wave))
 }
 

@@ -54,7 +54,7 @@ func (s *simulation) word(i int) Peer {
 		word.Updating = false
 	}
 	if stage := s.view(h.common).common.Stage; stage.Waves > 0 {
-		word.Soaking = h.soaked != h.runs+1 && !stage.isLast() && (!word.Done || s.turn(i).needsSoak())
+		word.Soaking = h.soaked != h.runs+1 && !stage.IsLast() && (!word.Done || s.turn(i).needsSoak())
 		if (h.available && !word.Done || word.absent) && s.isEarly(i) {
 			word.Wave = s.turnOf(i, stage)
 		}

@@ -290,7 +290,7 @@ func (s *simulation) promote(i int) {
 // failCheck is a door whose queries have failed for the open wave.
 func (s *simulation) failCheck(i int) {
 	h := s.hosts[i]
-	if stage := s.view(h.common).common.Stage; s.up(i) && h.common.roster[i] > 0 && !h.common.isOut(i) && stage.Number%2 == 1 && !stage.isLast() {
+	if stage := s.view(h.common).common.Stage; s.up(i) && h.common.roster[i] > 0 && !h.common.isOut(i) && stage.Number%2 == 1 && !stage.IsLast() {
 		s.late = true
 		s.open(i, stage.Number|simFailed)
 	}

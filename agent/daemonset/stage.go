@@ -19,29 +19,48 @@ type Stage struct {
 	Failed bool
 }
 
-// isOpen reports whether hosts of a wave may start.
-func (s Stage) isOpen(wave uint) bool {
-	return s.Waves == 0 || s.Number == 2*wave-1 && !s.Failed || s.isLast()
+// stageOpening returns the Number at which a wave is open.
+func stageOpening(wave uint) uint { return 2*wave - 1 }
+
+// stageAwaiting returns the Number at which all waves before the given wave have ended.
+func stageAwaiting(wave uint) uint { return 2*wave - 2 }
+
+// OpenWave returns the wave that has begun and has not ended, or 0.
+func (s Stage) OpenWave() uint {
+	if wave, open := s.currentWave(); open {
+		return wave
+	}
+	return 0
 }
 
-// isLast reports whether the last wave has begun, in which all hosts may start.
-func (s Stage) isLast() bool { return s.Waves > 0 && s.Number >= 2*s.Waves-1 }
+// HasEnded reports whether a wave is over.
+func (s Stage) HasEnded(wave uint) bool { return s.Number > stageOpening(wave) }
+
+// isOpen reports whether hosts of a wave may start.
+func (s Stage) isOpen(wave uint) bool {
+	return s.Waves == 0 || s.Number == stageOpening(wave) && !s.Failed || s.IsLast()
+}
+
+// IsLast reports whether the last wave has begun, in which all hosts may start.
+func (s Stage) IsLast() bool { return s.Waves > 0 && s.Number >= stageOpening(s.Waves) }
 
 // isAhead reports whether a wave has not begun yet. Wave 0, of a host that is not placed, never begins.
-func (s Stage) isAhead(wave uint) bool { return s.Waves > 0 && (wave == 0 || 2*wave-1 > s.Number) }
+func (s Stage) isAhead(wave uint) bool {
+	return s.Waves > 0 && (wave == 0 || stageOpening(wave) > s.Number)
+}
 
 // currentWave returns the wave that is open or comes next.
 func (s Stage) currentWave() (wave uint, open bool) { return s.Number/2 + 1, s.Number%2 == 1 }
 
 // Promoted returns the stage after a user has ended the open wave, or all waves. ok is false if there is nothing to end.
 func (s Stage) Promoted(all bool) (number uint, ok bool) {
-	switch last := 2*s.Waves - 2; {
+	switch last := stageAwaiting(s.Waves); {
 	case s.Waves == 0 || s.Number >= last:
 		return s.Number, false
 	case all:
 		return last, true
 	}
-	return s.Number + 1, s.Number%2 == 1
+	return s.Number + 1, s.OpenWave() > 0
 }
 
 // isGated reports whether another wave has to end before the given wave begins.
@@ -50,14 +69,14 @@ func (s Stage) isGated(wave uint) bool {
 	return s.Waves > 0 && wave > next
 }
 
-// isReleased reports whether all waves before the last one have ended.
-func (s Stage) isReleased() bool { return s.Waves == 0 || s.Number >= 2*s.Waves-2 }
+// IsReleased reports whether all waves before the last one have ended.
+func (s Stage) IsReleased() bool { return s.Waves == 0 || s.Number >= stageAwaiting(s.Waves) }
 
 // nextStage returns the next stage, or false while the current stage is not complete. Any door may write it; concurrent writes are equal.
 // self is this host's last status. ran is whether the revision has been available on all hosts before, so that no wave has to try it.
 func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
-	if s.Waves == 0 || s.isLast() || s.Failed || !t.View.isCounted(t.Self) {
+	if s.Waves == 0 || s.IsLast() || s.Failed || !t.View.isCounted(t.Self) {
 		return 0, false
 	}
 	wave, open := s.currentWave()
@@ -81,15 +100,15 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	}
 	switch {
 	case s.Number > 0 && t.isFinished(self) && t.othersFinished():
-		return 2*s.Waves - 1, true // no host is left to update, by clause l: hosts that join later wait for no wave
+		return stageOpening(s.Waves), true // no host is left to update, by clause l: hosts that join later wait for no wave
 	case !pending, open && waves[wave-1].Hold, t.isUntried(self, waves): // clauses l, g, and f and m
 		return 0, false
 	case s.Number == 0 && ran:
-		return 2*s.Waves - 2, true
+		return stageAwaiting(s.Waves), true
 	case s.Number == 0, open:
 		return s.Number + 1, true
 	}
-	return 2*next - 1, true // an empty wave is skipped, except the first, whose selector may be misspelled
+	return stageOpening(next), true // an empty wave is skipped, except the first, whose selector may be misspelled
 }
 
 // peerOrSelf returns self for this host, and the Peer of any other host.
@@ -105,7 +124,7 @@ func (t Turn) peerOrSelf(node string, self Peer) Peer {
 // A relabeled host counts only if no host of the wave is left that the revision may change (clause o).
 func (t Turn) isUntried(self Peer, waves []Wave) bool {
 	wave, open := t.View.Stage.currentWave()
-	if !open || t.View.Stage.isLast() {
+	if !open || t.View.Stage.IsLast() {
 		return false
 	}
 	needed, kept, left := wave == 1, false, false
@@ -182,7 +201,7 @@ func (t Turn) othersFinished() bool {
 // older revision: a DaemonSet that is new, or is not being updated, stays in that stage. The canaries of a protected update soak even
 // if no other host has a pod, because a host may join.
 func (t Turn) needsSoak() bool {
-	return t.protected && t.View.Stage.Number == 1 || (t.View.Stage.Number > 0 || t.hasOldPods(SelfState{})) && !t.othersFinished()
+	return t.protected && t.View.Stage.OpenWave() == 1 || (t.View.Stage.Number > 0 || t.hasOldPods(SelfState{})) && !t.othersFinished()
 }
 
 // isIsolated reports whether the fleet has other hosts, and none of them is reachable.

@@ -11,32 +11,31 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
-	"github.com/picketd/picket/internal/spec/wavecheck"
-	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
 // These are the conditions of a DaemonSet. Kubernetes defines none for it; the first two have the same meaning as a Deployment's.
 const (
 	// ConditionAvailable is True when every placed host has an available pod.
-	ConditionAvailable appsv1.DaemonSetConditionType = "Available"
+	ConditionAvailable appsv1.DaemonSetConditionType = reasons.Available
 	// ConditionProgressing is True while an update makes progress and when it is complete, Unknown while it is paused.
-	ConditionProgressing appsv1.DaemonSetConditionType = "Progressing"
+	ConditionProgressing appsv1.DaemonSetConditionType = reasons.Progressing
 	// ConditionBlocked is True when an update needs a user. Its reason is a Blocked constant; its message lists the hosts and the remedy.
-	ConditionBlocked appsv1.DaemonSetConditionType = "RolloutBlocked"
+	ConditionBlocked appsv1.DaemonSetConditionType = reasons.RolloutBlocked
 )
 
 // These are the reasons of ConditionBlocked, the most serious first.
 const (
-	BlockedByStuckHost   = "HostStuck"
-	BlockedByLostHost    = "HostLost"
-	BlockedByFailingHost = "HostUnavailable"
-	BlockedByLateHost    = "HostBehind"
-	BlockedByAsideHosts  = "CannotMakePod"
-	BlockedByWave        = "WaveHeld"  // a user decides whether the next wave begins
-	BlockedByStuckWave   = "WaveStuck" // see the constant WaveStuck
-	BlockedByPause       = "Paused"
+	BlockedByStuckHost   = reasons.HostStuck
+	BlockedByLostHost    = reasons.HostLost
+	BlockedByFailingHost = reasons.HostUnavailable
+	BlockedByLateHost    = reasons.HostBehind
+	BlockedByAsideHosts  = reasons.CannotMakePod
+	BlockedByWave        = reasons.WaveHeld  // a user decides whether the next wave begins
+	BlockedByStuckWave   = reasons.WaveStuck // see the constant WaveStuck
+	BlockedByPause       = reasons.Paused
 )
 
 // BlockedReasons and WaveReasons together list all of these reasons; the latter are for updates in waves.
@@ -151,10 +150,10 @@ func oneIf(yes bool) int32 {
 }
 
 func availableCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status) appsv1.DaemonSetCondition {
-	c := appsv1.DaemonSetCondition{Type: ConditionAvailable, Status: corev1.ConditionTrue, Reason: "AllPodsAvailable"}
+	c := appsv1.DaemonSetCondition{Type: ConditionAvailable, Status: corev1.ConditionTrue, Reason: reasons.AllPodsAvailable}
 	c.Message = fmt.Sprintf("%d of %d pods are available", sum.NumberAvailable, sum.DesiredNumberScheduled)
 	if sum.NumberUnavailable > 0 {
-		c.Status, c.Reason = corev1.ConditionFalse, "PodsUnavailable"
+		c.Status, c.Reason = corev1.ConditionFalse, reasons.PodsUnavailable
 		missing := func(s *Status) bool { return s.Placed && !s.Available }
 		c.Message += describeHosts(statuses, missing, func(s *Status) string { return cmp.Or(s.Silent, s.Explain(ds.Name)) })
 	}
@@ -168,19 +167,19 @@ func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, stat
 	named := func(s *Status) bool { return isBehind(ds, s) || (s.Placed && !s.Updated) }
 	switch {
 	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }):
-		c.Status, c.Reason = corev1.ConditionFalse, "ProgressDeadlineExceeded"
+		c.Status, c.Reason = corev1.ConditionFalse, reasons.ProgressDeadlineExceeded
 		named = func(s *Status) bool { return isStuck(ds, s) }
 	case complete && sum.NumberUnavailable == 0:
-		c.Reason = "RolloutComplete"
+		c.Reason = reasons.RolloutComplete
 	case complete:
-		c.Reason = "WaitingForAvailability"
+		c.Reason = reasons.WaitingForAvailability
 		c.Message += fmt.Sprintf(", %d of them available", sum.NumberAvailable)
 	case Paused(ds):
-		c.Status, c.Reason = corev1.ConditionUnknown, "RolloutPaused"
+		c.Status, c.Reason = corev1.ConditionUnknown, reasons.RolloutPaused
 	case isOnDelete(ds):
-		c.Reason = "WaitingForDelete"
+		c.Reason = reasons.WaitingForDelete
 	default:
-		c.Reason = "RolloutInProgress"
+		c.Reason = reasons.RolloutInProgress
 		c.Message += withPrefix("; ", wave)
 	}
 	c.Message += describeHosts(statuses, named, func(s *Status) string {
@@ -237,7 +236,7 @@ func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
 func failingHosts(ds *appsv1.DaemonSet, statuses []Status, stage Stage) func(*Status) bool {
 	waitedFor := awaitedHosts(ds, statuses, CodeUnavailable)
 	return func(s *Status) bool {
-		holdsWave := !stage.isReleased() && s.staysBroken() && !s.isHeldByWave()
+		holdsWave := !stage.IsReleased() && s.staysBroken() && !s.isHeldByWave()
 		return s.Late && !s.Unheard && !s.HostRebooting && (waitedFor(s) || holdsWave)
 	}
 }
@@ -258,7 +257,7 @@ func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Stat
 
 // blockedCondition returns ConditionBlocked with the hosts that need attention.
 func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, course WaveProgress, at Position) appsv1.DaemonSetCondition {
-	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: "NotBlocked", Message: "the rollout is not blocked"}
+	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: reasons.NotBlocked, Message: "the rollout is not blocked"}
 	explain := func(s *Status) string {
 		if isLate(s) {
 			return behindMessage
@@ -273,17 +272,17 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		whole           bool
 	}{
 		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
-		{wavecheck.ReasonFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
-		{protect.ReasonRemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
+		{reasons.CheckFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
+		{reasons.RemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
 		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
 		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == WaveHeld},
 		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
 		{BlockedByStuckWave, wave, nil, running && at.State == WaveStuck},
-		{wavecheck.ReasonNotPassed, wave, nil, running && course.isCheckBlocking(at)},
+		{reasons.CheckNotPassed, wave, nil, running && course.isCheckBlocking(at)},
 		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
-		{window.Reason, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
+		{reasons.WindowClosed, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
 	} {
 		if (blocker.whole || blocker.hosts != nil && anyStatus(statuses, blocker.hosts)) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
 			c.Status, c.Reason, c.Message = corev1.ConditionTrue, blocker.reason, blocker.message
@@ -298,7 +297,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 
 // holdsRemoval reports whether the update waits for a user because it would remove most pods.
 func (c WaveProgress) holdsRemoval(ds *appsv1.DaemonSet) bool {
-	return protect.PlacementOf(ds.Annotations).Removes != "" && len(c.Waves) > 0 && c.Stage.Number == 1
+	return protect.PlacementOf(ds.Annotations).Removes != "" && len(c.Waves) > 0 && c.Stage.OpenWave() == 1
 }
 
 func removalMessage(ds *appsv1.DaemonSet) string {

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // canary is host-01 in a wave with a soak time of ten minutes. The other hosts wait in the last wave, unless a test moves them.
@@ -367,8 +368,8 @@ func TestAGoodRevisionStaysGood(t *testing.T) {
 		status Status
 		want   string
 	}{
-		"a pod is unready":                 {unready, outcomeAvailable},
-		"a pod was broken before":          {heard(t, broken.plan().Status), outcomeAvailable},
+		"a pod is unready":                 {unready, revisionmeta.OutcomeAvailable},
+		"a pod was broken before":          {heard(t, broken.plan().Status), revisionmeta.OutcomeAvailable},
 		"a pod has never become available": {heard(t, starting), ""},
 	} {
 		if got := revisionOutcome(makeDS(), append(became(well), tc.status), Stage{}); got != tc.want {

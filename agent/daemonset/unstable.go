@@ -7,6 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // A pod is unstable while one of its containers fails repeatedly; package pod has the rule. An unstable pod that is ready counts as
@@ -15,13 +17,13 @@ const (
 	// PodUnstable is the condition of the pod, on its own host.
 	PodUnstable corev1.PodConditionType = "picket.io/Unstable"
 	// ConditionUnstable is the condition of a DaemonSet that has unstable pods.
-	ConditionUnstable appsv1.DaemonSetConditionType = "PodsUnstable"
+	ConditionUnstable appsv1.DaemonSetConditionType = reasons.PodsUnstable
 	// NodePodsUnstable is the condition of a Node with unstable pods that no DaemonSet's status reports.
-	NodePodsUnstable corev1.NodeConditionType = "PodsUnstable"
+	NodePodsUnstable corev1.NodeConditionType = reasons.PodsUnstable
 )
 
 // ReasonUnstable is the WhyHost.Reason of a host whose pod is unstable.
-const ReasonUnstable = "Unstable"
+const ReasonUnstable = reasons.Unstable
 
 // Instability returns a pod's condition PodUnstable; nil if the pod is stable.
 func Instability(p *corev1.Pod) *corev1.PodCondition {
@@ -51,7 +53,7 @@ func unstableCondition(ds *appsv1.DaemonSet, statuses []Status, rest Rest) []app
 	if named == "" {
 		return nil
 	}
-	c := appsv1.DaemonSetCondition{Type: ConditionUnstable, Status: corev1.ConditionTrue, Reason: "RepeatedFailures", Message: "pods fail repeatedly" + named}
+	c := appsv1.DaemonSetCondition{Type: ConditionUnstable, Status: corev1.ConditionTrue, Reason: reasons.RepeatedFailures, Message: "pods fail repeatedly" + named}
 	return []appsv1.DaemonSetCondition{withTransitionTime(ds, statuses, rest, c)}
 }
 

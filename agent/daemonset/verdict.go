@@ -71,7 +71,7 @@ func (p *planner) judgeUpdate(pod Pod) {
 
 // enoughHaveFailed reports whether the failed pods, including this host's pod, halt the update. In the first wave, one pod is enough.
 func (p *planner) enoughHaveFailed() bool {
-	if stage := p.view.Common.Stage; stage.Waves > 1 && stage.Number == 1 && p.ownWave() == 1 {
+	if stage := p.view.Common.Stage; stage.Waves > 1 && stage.OpenWave() == 1 && p.ownWave() == 1 {
 		return true
 	}
 	return p.isFailingShare(true, true) && !p.awaitsStatuses()

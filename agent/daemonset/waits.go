@@ -108,7 +108,7 @@ func (p *planner) isStopped() bool {
 // isIdle reports whether no host may start, and the stage cannot end.
 func (p *planner) isIdle() bool {
 	wave, open := p.view.Common.Stage.currentWave()
-	if p.isStopped() || !open || p.view.Common.Stage.isLast() || p.own.Old && p.own.Placed && !p.heldByWave {
+	if p.isStopped() || !open || p.view.Common.Stage.IsLast() || p.own.Old && p.own.Placed && !p.heldByWave {
 		return p.isStopped()
 	}
 	held := p.view.Waves[wave-1].Hold || p.Status.Code == CodeSoaking

@@ -91,7 +91,7 @@ func (p *planner) followPod(pod Pod) {
 	case w.Revision == pod.Revision:
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
-	case p.isCurrent(pod) && !pod.Kept && !stage.isReleased() && !stage.isAhead(p.ownWave()):
+	case p.isCurrent(pod) && !pod.Kept && !stage.IsReleased() && !stage.isAhead(p.ownWave()):
 		p.beginWatch(pod.Unstable, false) // the pod is from before the fleet level was raised, or the memory was lost
 	default:
 		*w = watch{}
@@ -216,7 +216,7 @@ func (p *planner) isWatchOver(pod Pod) bool {
 
 // updateContinues reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.
 func (p *planner) updateContinues() bool {
-	if stage := p.view.Common.Stage; stage.Number > 0 && !stage.isReleased() {
+	if stage := p.view.Common.Stage; stage.Number > 0 && !stage.IsReleased() {
 		return true
 	}
 	for node, w := range p.view.Others {

@@ -39,7 +39,7 @@ func (p *planner) isHeldByWave() bool {
 // isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
 func (p *planner) isSoaking(pod Pod) bool {
 	end := p.soakEnd(pod)
-	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.isLast() || p.needsNoSoak() {
+	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.IsLast() || p.needsNoSoak() {
 		return false
 	}
 	if !p.now.Before(end) {
@@ -96,7 +96,7 @@ func (p *planner) recordSoakState() {
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
-	case !alone || !p.isCurrent(pod) || stage.isLast() || stage.Waves == 0:
+	case !alone || !p.isCurrent(pod) || stage.IsLast() || stage.Waves == 0:
 		*i = Isolation{}
 	case p.rule.isIsolated():
 		if i.Since.IsZero() && p.isSoaking(pod) {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // revHeld is a revision that reached only the canary, and was then replaced by revB.
@@ -102,9 +104,9 @@ func TestAGatedHostLeavesItsTurn(t *testing.T) {
 
 func TestFallback(t *testing.T) {
 	for want, outcomes := range map[int][3]string{
-		0: {outcomeAvailable, "", ""}, // not the one that was held
-		1: {outcomeFailed, outcomeFailed, ""},
-		2: {outcomeAvailable, "", outcomeAvailable},
+		0: {revisionmeta.OutcomeAvailable, "", ""}, // not the one that was held
+		1: {revisionmeta.OutcomeFailed, revisionmeta.OutcomeFailed, ""},
+		2: {revisionmeta.OutcomeAvailable, "", revisionmeta.OutcomeAvailable},
 	} {
 		history := after("a", "b", "c")
 		for i, outcome := range outcomes {

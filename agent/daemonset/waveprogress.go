@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -34,23 +35,25 @@ func (c WaveProgress) waveTitle(wave uint) string {
 
 // Entered returns the message for the start of a stage, including how the stage ends.
 func (c WaveProgress) Entered(stage uint) string {
+	wave, open := Stage{Number: stage}.currentWave()
+	isLast := wave == c.Stage.Waves
 	switch {
-	case stage == 2*c.Stage.Waves-1 && c.Stage.Number%2 == 1:
+	case isLast && open && c.Stage.OpenWave() > 0:
 		return "all waves are finished"
-	case stage == 2*c.Stage.Waves-2 && stage > c.Stage.Number+1:
+	case isLast && !open && stage > c.Stage.Number+1:
 		return "the last wave is next"
-	case stage == 2*c.Stage.Waves-2:
-		return c.waveTitle(stage/2) + " is finished; the last wave is next"
-	case stage%2 == 0:
-		return c.waveTitle(stage/2) + " is finished"
+	case isLast && !open:
+		return c.waveTitle(wave-1) + " is finished; the last wave is next"
+	case !open:
+		return c.waveTitle(wave-1) + " is finished"
 	}
-	switch w := c.Waves[stage/2]; {
+	switch w := c.Waves[wave-1]; {
 	case w.Hold:
-		return c.waveTitle(stage/2+1) + " begins (it lasts until you run picket rollout promote)"
+		return c.waveTitle(wave) + " begins (it lasts until you run picket rollout promote)"
 	case w.Soak > 0:
-		return c.waveTitle(stage/2+1) + " begins (it lasts until its pods have been available for " + w.Soak.String() + ")"
+		return c.waveTitle(wave) + " begins (it lasts until its pods have been available for " + w.Soak.String() + ")"
 	}
-	return c.waveTitle(stage/2+1) + " begins"
+	return c.waveTitle(wave) + " begins"
 }
 
 // Refusal returns why no wave can be promoted, or "". pending is whether any host has an older revision.
@@ -63,7 +66,7 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case !pending:
 		return "all hosts already run the current revision"
-	case c.Stage.isLast() || c.Stage.Number == 2*c.Stage.Waves-2:
+	case c.Stage.IsLast() || c.Stage.Number == stageAwaiting(c.Stage.Waves):
 		return "the last wave has begun or is about to begin"
 	case !ok:
 		wave, _ := c.Stage.currentWave()
@@ -74,11 +77,11 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 
 // These are the states of a wave.
 const (
-	WaveWaiting = "Waiting" // it has not begun
-	WaveOpen    = "Open"    // its hosts are updating
-	WaveSoaking = "Soaking" // its pods have to stay available for some time
-	WaveHeld    = "Held"    // its hosts are updated, and it waits for a promotion
-	WaveStuck   = "Stuck"   // it does not end by itself, because no host has tried the new revision, or cannot begin
+	WaveWaiting = "Waiting"       // it has not begun
+	WaveOpen    = "Open"          // its hosts are updating
+	WaveSoaking = reasons.Soaking // its pods have to stay available for some time
+	WaveHeld    = reasons.Held    // its hosts are updated, and it waits for a promotion
+	WaveStuck   = "Stuck"         // it does not end by itself, because no host has tried the new revision, or cannot begin
 	WaveDone    = "Done"
 )
 
@@ -94,7 +97,7 @@ type Position struct {
 // currentPosition returns the position of the update. statuses must be normalized. tried is whether any other host has an available pod of
 // the current revision.
 func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, tried bool) Position {
-	if len(c.Waves) == 0 || c.Stage.isLast() {
+	if len(c.Waves) == 0 || c.Stage.IsLast() {
 		return Position{}
 	}
 	wave, open := c.Stage.currentWave()
@@ -113,7 +116,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		switch old := s.isOld(); {
 		case old && (awaited || s.Silent == ""):
 			pending = true
-		case old && !c.Stage.isReleased():
+		case old && !c.Stage.IsReleased():
 			unreachable = append(unreachable, s.Node)
 		}
 		tried = tried || s.Placed && s.Updated && s.Available

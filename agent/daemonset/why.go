@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -60,15 +61,15 @@ type WhyRollout struct {
 
 // These are the states of a rollout.
 const (
-	RolloutComplete    = "Complete"
-	RolloutProgressing = "Progressing"
-	RolloutBlocked     = "Blocked"
-	RolloutHeld        = "Held" // a user decides whether the next wave begins
-	RolloutPaused      = "Paused"
-	RolloutOnDelete    = "WaitingForDelete"
-	RolloutNoHosts     = "NoHosts"          // no host runs the DaemonSet; that is not a failure
-	RolloutWindow      = "WaitingForWindow" // the maintenance window is closed
-	RolloutRebooting   = "WaitingForReboot" // it is complete on all hosts except those that reboot on purpose
+	RolloutComplete    = reasons.Complete
+	RolloutProgressing = reasons.Progressing
+	RolloutBlocked     = reasons.Blocked
+	RolloutHeld        = reasons.Held // a user decides whether the next wave begins
+	RolloutPaused      = reasons.Paused
+	RolloutOnDelete    = reasons.WaitingForDelete
+	RolloutNoHosts     = reasons.NoHosts          // no host runs the DaemonSet; that is not a failure
+	RolloutWindow      = reasons.WaitingForWindow // the maintenance window is closed
+	RolloutRebooting   = reasons.WaitingForReboot // it is complete on all hosts except those that reboot on purpose
 )
 
 // WhyImage is the digest that all hosts use for a tag.
@@ -114,16 +115,16 @@ type WhyHost struct {
 
 // These are the states of a host.
 const (
-	HostAvailable   = "Available"
-	HostReady       = "Ready" // not yet for minReadySeconds
-	HostNotReady    = "NotReady"
-	HostUpdating    = "Updating" // it is in its turn, and nothing is wrong with its new pod so far
-	HostTerminating = "Terminating"
-	HostFailed      = "Failed" // its new pod was not available in time
-	HostSilent      = "Silent" // it is unreachable; its pods continue to run
-	HostNoPod       = "NoPod"
-	HostNotPlaced   = "NotPlaced"
-	HostRebooting   = "Rebooting" // it reboots on purpose, and its pod is not available yet
+	HostAvailable   = reasons.Available
+	HostReady       = reasons.Ready // not yet for minReadySeconds
+	HostNotReady    = reasons.NotReady
+	HostUpdating    = reasons.Updating // it is in its turn, and nothing is wrong with its new pod so far
+	HostTerminating = reasons.Terminating
+	HostFailed      = reasons.Failed // its new pod was not available in time
+	HostSilent      = reasons.Silent // it is unreachable; its pods continue to run
+	HostNoPod       = reasons.NoPod
+	HostNotPlaced   = reasons.NotPlaced
+	HostRebooting   = reasons.Rebooting // it reboots on purpose, and its pod is not available yet
 )
 
 // NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
@@ -145,7 +146,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))
 	}
 	if why.Rollout.State == RolloutNoHosts {
-		why.Rollout.Message, why.Rollout.Command = noHosts(why.Hosts)
+		why.Rollout.Message, why.Rollout.Command = b.noHosts(why.Hosts)
 	}
 	b.addWaves(why)
 	return why

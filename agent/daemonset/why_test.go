@@ -10,6 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 const whyUID = "6a1fd4c8-4cf2-5bd5-8a1c-0d8c1f0a7b9e"
@@ -89,7 +91,7 @@ func TestWhyInOneSentence(t *testing.T) {
 		},
 		{
 			"stuck, and nothing to go back to", func(ds *appsv1.DaemonSet) {
-				ds.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationOutcome: outcomeAvailable}
+				ds.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationOutcome: revisionmeta.OutcomeAvailable}
 			},
 			[]Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))},
 			RolloutBlocked,

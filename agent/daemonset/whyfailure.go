@@ -101,7 +101,7 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 				continue // an earlier exit does not explain that
 			}
 		}
-		if exit != nil && exit.Reason == reasons.Lost && s.Trial.Cause.Reason != trial.None {
+		if exit != nil && exit.Reason == reasons.Unknown && s.Trial.Cause.Reason != trial.None {
 			return CauseOfStatus(ds, s) // a reboot is no cause, and has replaced the container's last state
 		}
 		if exit != nil && (last == nil || exit.FinishedAt.After(last.FinishedAt.Time)) {

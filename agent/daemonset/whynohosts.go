@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// maxExclusions limits how many different reasons the message of RolloutNoHosts has.
+// maxExclusions limits how many different causes the message of RolloutNoHosts has.
 const maxExclusions = 3
 
 // noHosts returns why no host runs a DaemonSet, and a command that shows the hosts' labels or taints.
-func noHosts(hosts []WhyHost) (message, command string) {
-	var reasons, unreported []string
+func (b whyBuilder) noHosts(hosts []WhyHost) (message, command string) {
+	var causes, unreported []string
 	names := map[string][]string{}
 	command = "picket get nodes --show-labels"
 	for _, h := range hosts {
@@ -19,7 +19,7 @@ func noHosts(hosts []WhyHost) (message, command string) {
 			continue
 		}
 		if names[h.By] == nil {
-			reasons = append(reasons, h.By)
+			causes = append(causes, h.By)
 		}
 		names[h.By] = append(names[h.By], h.Host)
 	}
@@ -27,15 +27,24 @@ func noHosts(hosts []WhyHost) (message, command string) {
 		return "this DaemonSet matches only hosts that have not reported on it yet: " + Named(unreported), "picket describe node " + unreported[0]
 	}
 	// A taint is checked last: these hosts match otherwise, so they are the ones that the user meant.
-	if i := slices.IndexFunc(reasons, func(reason string) bool { return strings.HasPrefix(reason, "taint ") }); i >= 0 {
-		command = "picket describe node " + names[reasons[i]][0]
+	if i := slices.IndexFunc(b.statuses, b.isExcludedByTaint); i >= 0 {
+		command = "picket describe node " + b.statuses[i].Node
 	}
 	var parts []string
-	for _, reason := range reasons[:min(len(reasons), maxExclusions)] {
+	for _, reason := range causes[:min(len(causes), maxExclusions)] {
 		parts = append(parts, reason+" ("+Named(names[reason])+")")
 	}
-	if len(reasons) > maxExclusions {
+	if len(causes) > maxExclusions {
 		parts = append(parts, "other hosts are excluded for other reasons")
 	}
 	return "this DaemonSet matches no host" + withPrefix(": ", strings.Join(parts, "; ")), command
+}
+
+// isExcludedByTaint reports whether hostPlacement names a taint for a host that is not placed.
+func (b whyBuilder) isExcludedByTaint(s Status) bool {
+	code := s.Code
+	if here := Place(b.ds, b.nodes[s.Node]); !here.ShouldRun {
+		code = here.cause.code
+	}
+	return code == CodeTaint || code == CodeEvicted
 }

@@ -8,10 +8,9 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/wavecheck"
-	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
@@ -27,22 +26,22 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	wave := b.course.describePosition(b.wavePosition())
 	why, command := b.describeBlocker(wave)
 	switch reason := reasonOf(s, ConditionProgressing); {
-	case reason == "RolloutComplete" && r.Desired == 0:
+	case reason == reasons.RolloutComplete && r.Desired == 0:
 		r.State = RolloutNoHosts // noHosts has the message
-	case reason == "RolloutComplete":
+	case reason == reasons.RolloutComplete:
 		r.State, r.Message = RolloutComplete, fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
-	case reason == "RolloutPaused":
+	case reason == reasons.RolloutPaused:
 		r.State, r.Message, r.Command = RolloutPaused, "paused: "+counted, rolloutCommand(b.ds, "resume")
 	case why != "" && reasonOf(s, ConditionBlocked) == BlockedByWave:
 		r.State, r.Message, r.Command = RolloutHeld, "held: "+counted+"; "+why, command
-	case reasonOf(s, ConditionBlocked) == window.Reason && b.course.Window.Closed:
+	case reasonOf(s, ConditionBlocked) == reasons.WindowClosed && b.course.Window.Closed:
 		r.State, r.Message = RolloutWindow, "waiting: "+counted+"; "+b.course.Window.Message
 		r.Command = rolloutCommand(b.ds, "resume") + " --ignore-window  # only if the update cannot wait"
 	case why != "":
 		r.State, r.Message, r.Command = RolloutBlocked, "blocked: "+counted+"; "+why, command
 	case b.waitsOnlyForReboots():
 		r.State, r.Message = RolloutRebooting, fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
-	case reason == "WaitingForDelete":
+	case reason == reasons.WaitingForDelete:
 		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
 	default:
 		r.State, r.Message = RolloutProgressing, counted+withPrefix("; ", wave)
@@ -70,7 +69,7 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 	if r.State == RolloutComplete {
 		r.Message = fmt.Sprintf("%d of %d pods run the restored revision %d", r.Updated, r.Desired, r.Revision)
 	}
-	r.State, r.Message = revisionmeta.ReasonRolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
+	r.State, r.Message = reasons.RolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
 	switch {
 	case r.Command != "":
 	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):
@@ -138,14 +137,14 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 			failure = " did not stay available"
 		}
 		return Named(b.matchingHosts(stuck)) + failure + b.notRolledBack() + hint, command
-	case reason == wavecheck.ReasonFailed:
+	case reason == reasons.CheckFailed:
 		hint, command := b.undoAdvice((*Status).isOld)
 		return wave + b.notRolledBack() + hint, command
-	case reason == protect.ReasonRemovalHeld:
+	case reason == reasons.RemovalHeld:
 		_, undo := b.undoAdvice((*Status).isOld)
 		return removalMessage(b.ds), cmp.Or(undo, "picket apply -f FILE") + "  # to remove the pods instead, run: " + promoteCommand(b.ds)
 	case len(b.updatingHosts()) > 0:
-	case reason == wavecheck.ReasonNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
+	case reason == reasons.CheckNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
 		if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}

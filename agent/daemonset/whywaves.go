@@ -96,7 +96,7 @@ func (b whyBuilder) describeStuckWave(position string) (why, command string) {
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
 func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 	wave := WaveOf(b.course.Waves, labels.Set(node.Labels))
-	if s := b.course.Stage; 2*wave-1 < s.Number && !h.Current && h.State != HostUpdating || h.Reason == CodeRemoval.String() {
+	if b.course.Stage.HasEnded(wave) && !h.Current && h.State != HostUpdating || h.Reason == CodeRemoval.String() {
 		return uint(len(b.course.Waves))
 	}
 	return wave

@@ -12,6 +12,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
@@ -49,7 +50,7 @@ func setIfNil[T any](field **T, value T) {
 
 func defaultServiceCIDR(c *networkingv1.ServiceCIDR) {
 	c.Status.Conditions = []metav1.Condition{{
-		Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Reason: "Stored", LastTransitionTime: metav1.Unix(0, 0),
+		Type: networkingv1.ServiceCIDRConditionReady, Status: metav1.ConditionTrue, Reason: reasons.Stored, LastTransitionTime: metav1.Unix(0, 0),
 	}}
 }
 

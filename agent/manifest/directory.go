@@ -14,6 +14,8 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -45,11 +47,11 @@ type DirectoryConsumer interface {
 }
 
 // ConditionInvalid is the condition of a host's Node while its manifests directory has errors; the message lists them.
-const ConditionInvalid corev1.NodeConditionType = "ManifestsInvalid"
+const ConditionInvalid corev1.NodeConditionType = reasons.ManifestsInvalid
 
 // ConditionOutdated is the condition of a host's Node while the content of one of its manifest files is not in effect; the message gives
 // the file and the reason.
-const ConditionOutdated corev1.NodeConditionType = "ManifestsOutdated"
+const ConditionOutdated corev1.NodeConditionType = reasons.ManifestsOutdated
 
 // DirectoryConfig configures a Directory. Zero durations take the defaults.
 type DirectoryConfig struct {

@@ -7,12 +7,14 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // defaultBudget sets a fixed status, which has what clients such as Helm wait for.
 func defaultBudget(b *policyv1.PodDisruptionBudget) {
 	b.Status = policyv1.PodDisruptionBudgetStatus{Conditions: []metav1.Condition{{ // Argo CD waits for a condition
-		Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionTrue, Reason: "NotEnforced", LastTransitionTime: metav1.Unix(0, 0),
+		Type: policyv1.DisruptionAllowedCondition, Status: metav1.ConditionTrue, Reason: reasons.NotEnforced, LastTransitionTime: metav1.Unix(0, 0),
 	}}}
 }
 

@@ -75,10 +75,12 @@ func lineSuffix(line int) string {
 	if line == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (line %d of the annotation)", line)
+	return fmt.Sprintf(lineSuffixFormat, line)
 }
 
-var lineSuffixPattern = regexp.MustCompile(`(?::? )\(line (\d+) of the annotation\)$`)
+const lineSuffixFormat = " (line %d of the annotation)"
+
+var lineSuffixPattern = regexp.MustCompile(":?" + strings.Replace(regexp.QuoteMeta(lineSuffixFormat), "%d", `(\d+)`, 1) + "$")
 
 // locate returns the line of a field in the file, and the text of the field's error or warning. It converts a lineSuffix if the annotation
 // is a literal block (|), whose lines are lines of the file.

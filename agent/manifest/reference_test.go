@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/scripts/reference"
+	"github.com/picketd/picket/test/reference"
 )
 
 func TestReferenceOfKindsAndFields(t *testing.T) {

@@ -16,6 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // Validate checks a defaulted object with Kubernetes' rules, paths and texts. It also refuses fields that picket can neither honour
@@ -175,7 +177,7 @@ func validateSurgePorts(spec *appsv1.DaemonSetSpec, pod *field.Path) field.Error
 		}
 	}
 	for i := range spec.Template.Spec.InitContainers {
-		if c := &spec.Template.Spec.InitContainers[i]; isSidecar(c) {
+		if c := &spec.Template.Spec.InitContainers[i]; podspec.IsSidecar(c) {
 			refuse(c, pod.Child("initContainers").Index(i))
 		}
 	}

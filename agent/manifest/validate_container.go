@@ -24,7 +24,7 @@ func validateContainers(spec *corev1.PodSpec, volumes map[string]*corev1.Volume,
 	for i := range spec.InitContainers {
 		c, at := &spec.InitContainers[i], path.Child("initContainers").Index(i)
 		errs = append(errs, validateContainer(c, spec, volumes, names, at)...)
-		if !isSidecar(c) {
+		if !podspec.IsSidecar(c) {
 			errs = append(errs, validatePlainInit(c, at)...)
 		}
 	}
@@ -32,10 +32,6 @@ func validateContainers(spec *corev1.PodSpec, volumes map[string]*corev1.Volume,
 		errs = append(errs, validateContainer(&spec.Containers[i], spec, volumes, names, path.Child("containers").Index(i))...)
 	}
 	return append(errs, validateHostPorts(spec, path)...)
-}
-
-func isSidecar(c *corev1.Container) bool {
-	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
 // validatePlainInit checks init containers that are not sidecars. They run to completion, so there is nothing to probe.
@@ -132,7 +128,7 @@ func validateHostPorts(spec *corev1.PodSpec, path *field.Path) field.ErrorList {
 		}
 	}
 	for i := range spec.InitContainers {
-		if isSidecar(&spec.InitContainers[i]) {
+		if podspec.IsSidecar(&spec.InitContainers[i]) {
 			check(spec.InitContainers[i].Ports, path.Child("initContainers").Index(i).Child("ports"))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -195,7 +196,7 @@ func refuseContainerRestarts(containers []corev1.Container, areInit bool, path *
 		if len(c.RestartPolicyRules) > 0 {
 			errs = append(errs, field.Forbidden(path.Index(i).Child("restartPolicyRules"), why))
 		}
-		if ptr.Deref(c.RestartPolicy, corev1.ContainerRestartPolicyNever) != corev1.ContainerRestartPolicyNever && (!areInit || !isSidecar(c)) {
+		if ptr.Deref(c.RestartPolicy, corev1.ContainerRestartPolicyNever) != corev1.ContainerRestartPolicyNever && (!areInit || !podspec.IsSidecar(c)) {
 			errs = append(errs, field.Forbidden(path.Index(i).Child("restartPolicy"), why))
 		}
 	}

@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // These are Kubernetes' limits for one container and for one rule.
@@ -48,6 +50,6 @@ func OverridesRestartPolicy(spec *corev1.PodSpec) bool {
 		return len(c.RestartPolicyRules) > 0 || c.RestartPolicy != nil && corev1.RestartPolicy(*c.RestartPolicy) != spec.RestartPolicy
 	}
 	return slices.ContainsFunc(spec.Containers, overrides) || slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool {
-		return overrides(c) && (!isSidecar(&c) || len(c.RestartPolicyRules) > 0)
+		return overrides(c) && (!podspec.IsSidecar(&c) || len(c.RestartPolicyRules) > 0)
 	})
 }

@@ -263,7 +263,7 @@ func (d adopter) adoptWithoutTask(c *container, a *runtime.ContainerStatus, know
 		return
 	}
 	d.adoptRunning(c, a, known)
-	d.containerExited(c.id, exit{code: 255, at: d.now, reason: reasons.Lost})
+	d.containerExited(c.id, exit{code: 255, at: d.now, reason: reasons.Unknown})
 	c.notBefore, c.crashLoop = d.now, false
 }
 
@@ -278,7 +278,7 @@ func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 	}
 	c.last = known.Last
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 255, Reason: reasons.Lost, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
+		ExitCode: 255, Reason: reasons.Unknown, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
 	c.notBefore = d.now

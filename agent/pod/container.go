@@ -15,17 +15,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime"
 )
 
 // Labels on every container, by which a restarted agent finds and adopts it. Package runtime derives the io.kubernetes labels from them.
 const (
-	LabelPodUID       = "picket.io/pod-uid"
-	LabelPodName      = "picket.io/pod-name"
-	LabelPodNamespace = "picket.io/pod-namespace"
-	LabelContainer    = "picket.io/container"
-	LabelAttempt      = "picket.io/attempt"
+	LabelPodUID       = wellknown.LabelPodUID
+	LabelPodName      = wellknown.LabelPodName
+	LabelPodNamespace = wellknown.LabelPodNamespace
+	LabelContainer    = wellknown.LabelContainer
+	LabelAttempt      = wellknown.LabelAttempt
 	LabelDaemonSet    = "picket.io/daemonset"
 	LabelRevision     = "picket.io/revision"
 )

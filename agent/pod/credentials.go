@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
@@ -48,7 +49,7 @@ func Credentials(o Objects, namespace string, secrets []corev1.LocalObjectRefere
 // reportUnusableSecret records the kubelet's event for a pull that is tried without one of its secrets.
 func (w *Worker) reportUnusableSecret(secret, why string) {
 	w.post(func(m *machine, _ time.Time) {
-		m.report(corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
+		m.report(corev1.EventTypeWarning, reasons.FailedToRetrieveImagePullSecret,
 			"Unable to retrieve image pull secret %s (%s); attempting to pull the image may not succeed.", secret, why)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -31,28 +32,28 @@ func (m *machine) imageEnsured(key imageKey, img runtime.Image, err error, now t
 		return
 	}
 	i.reason, i.message = imageFailure(err), err.Error()
-	m.report(corev1.EventTypeWarning, "Failed", "Failed to pull image %q: %v", key.Ref, err)
-	m.report(corev1.EventTypeWarning, "Failed", "Error: %s", i.reason)
+	m.report(corev1.EventTypeWarning, reasons.Failed, "Failed to pull image %q: %v", key.Ref, err)
+	m.report(corev1.EventTypeWarning, reasons.Failed, "Error: %s", i.reason)
 }
 
 func imageFailure(err error) string {
 	switch {
 	case errors.Is(err, runtime.ErrInvalidImageName):
-		return "InvalidImageName"
+		return reasons.InvalidImageName
 	case errors.Is(err, runtime.ErrImageNeverPull):
-		return "ErrImageNeverPull"
+		return reasons.ErrImageNeverPull
 	}
-	return "ErrImagePull"
+	return reasons.ErrImagePull
 }
 
 func (m *machine) reportPulled(key imageKey, img runtime.Image, took time.Duration) {
 	if img.Pulled {
-		m.report(corev1.EventTypeNormal, "Pulled", "Successfully pulled image %q in %s", key.Ref, took.Round(time.Millisecond))
+		m.report(corev1.EventTypeNormal, reasons.Pulled, "Successfully pulled image %q in %s", key.Ref, took.Round(time.Millisecond))
 	} else {
-		m.report(corev1.EventTypeNormal, "Pulled", "Container image %q already present on machine", key.Ref)
+		m.report(corev1.EventTypeNormal, reasons.Pulled, "Container image %q already present on machine", key.Ref)
 	}
 	if img.Warning != "" {
-		m.report(corev1.EventTypeWarning, "RegistryUnreachable", "%s", img.Warning)
+		m.report(corev1.EventTypeWarning, reasons.RegistryUnreachable, "%s", img.Warning)
 	}
 }
 
@@ -68,7 +69,7 @@ func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 	}
 	if errors.Is(err, runtime.ErrNetworkNotReady) {
 		if m.sandbox.err == nil || m.sandbox.err.Error() != err.Error() || m.sandbox.retry.failures%notReadyReportTries == 0 {
-			m.reportFailure(err, "NetworkNotReady", "")
+			m.reportFailure(err, reasons.NetworkNotReady, "")
 		}
 		m.sandbox.fail(now, networkNotReadyDelays, err)
 		return
@@ -78,7 +79,7 @@ func (m *machine) podSetUp(ips []string, err error, now time.Time) {
 		delays = networkPluginDelays
 	}
 	m.sandbox.fail(now, delays, err)
-	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to create pod sandbox: ")
+	m.reportFailure(err, reasons.FailedCreatePodSandBox, "Failed to create pod sandbox: ")
 }
 
 // portsPublished handles the result of actionPublishPorts.
@@ -91,7 +92,7 @@ func (m *machine) portsPublished(err error, now time.Time) {
 		return
 	}
 	m.ports.fail(now, podDelays, err)
-	m.reportFailure(err, "FailedCreatePodSandBox", "Failed to publish the pod's ports: ")
+	m.reportFailure(err, reasons.FailedCreatePodSandBox, "Failed to publish the pod's ports: ")
 }
 
 // volumesMounted handles the result of actionMountVolumes.
@@ -109,7 +110,7 @@ func (m *machine) volumesMounted(err error, now time.Time) {
 		}
 	}
 	m.volumes.fail(now, mountDelays, err)
-	m.reportFailure(err, "FailedMount", "")
+	m.reportFailure(err, reasons.FailedMount, "")
 }
 
 // volumesRemounted handles the result of actionRemountVolumes.
@@ -119,7 +120,7 @@ func (m *machine) volumesRemounted(err error, now time.Time) {
 		return
 	}
 	m.remount.fail(now, mountDelays, err)
-	m.reportFailure(err, "FailedMount", "")
+	m.reportFailure(err, reasons.FailedMount, "")
 }
 
 // volumesRefreshed handles the result of actionRefreshVolumes. A volume that cannot be refreshed keeps its old content.
@@ -133,7 +134,7 @@ func (m *machine) volumesRefreshed(err error, now time.Time) {
 	}
 	m.needsRefresh = true
 	m.refresh.fail(now, mountDelays, err)
-	m.reportFailure(err, "FailedMount", "")
+	m.reportFailure(err, reasons.FailedMount, "")
 }
 
 func (m *machine) reportFailure(err error, reason, prefix string) {
@@ -155,7 +156,7 @@ func (m *machine) objectsChanged(outdated []*container) {
 		m.needsRefresh, m.refresh.retry.at = true, time.Time{}
 	}
 	for _, c := range m.containers {
-		if c.failure != nil && c.failure.reason == "CreateContainerConfigError" {
+		if c.failure != nil && c.failure.reason == reasons.CreateContainerConfigError {
 			c.create.at = time.Time{}
 		}
 	}
@@ -188,7 +189,7 @@ func (m *machine) finishTeardownStep(s *step, err error, now time.Time) {
 	}
 	s.fail(now, podDelays, err)
 	if !s.retry.awaitsContainerd {
-		m.report(corev1.EventTypeWarning, "FailedKillPod", "error killing pod: %v", err)
+		m.report(corev1.EventTypeWarning, reasons.FailedKillPod, "error killing pod: %v", err)
 	}
 }
 

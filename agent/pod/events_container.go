@@ -32,7 +32,7 @@ func (m *machine) containerCreated(id string, err error, now time.Time) {
 	switch {
 	case err == nil:
 		c.state = created
-		m.report(corev1.EventTypeNormal, "Created", "Created container %s", c.spec.Name)
+		m.report(corev1.EventTypeNormal, reasons.Created, "Created container %s", c.spec.Name)
 		if m.stage != StageRun {
 			c.failure, c.create = nil, retry{}
 		}
@@ -70,15 +70,15 @@ func (m *machine) createFailed(c *container, err error, now time.Time) {
 	if c.create.awaitsContainerd || m.stop != nil {
 		return
 	}
-	reason := "CreateContainerError"
+	reason := reasons.CreateContainerError
 	switch {
 	case errors.Is(err, runtime.ErrConfig):
-		reason = "CreateContainerConfigError"
+		reason = reasons.CreateContainerConfigError
 	case errors.Is(err, runtime.ErrStart):
-		reason = "RunContainerError"
+		reason = reasons.RunContainerError
 	}
 	c.failure = &failure{reason, err.Error()}
-	m.report(corev1.EventTypeWarning, "Failed", "Error: %v", err)
+	m.report(corev1.EventTypeWarning, reasons.Failed, "Error: %v", err)
 }
 
 // startFailed records the termination of an attempt whose process never ran.
@@ -86,16 +86,16 @@ func (m *machine) startFailed(c *container, err error, now time.Time) {
 	err = c.explainStartError(err)
 	at := metav1.NewTime(now)
 	c.terminated = &corev1.ContainerStateTerminated{
-		ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: at, FinishedAt: at, ContainerID: statusID(c.id),
+		ExitCode: 128, Reason: reasons.StartError, Message: err.Error(), StartedAt: at, FinishedAt: at, ContainerID: statusID(c.id),
 	}
 	if errors.Is(err, errNoPermit) {
-		c.terminated.ExitCode, c.terminated.Reason = 255, reasons.Lost
+		c.terminated.ExitCode, c.terminated.Reason = 255, reasons.Unknown
 	}
 	c.state, c.startedAt, c.readyAt, c.reset = exited, now, time.Time{}, false
 	m.scheduleRestart(c, now)
-	c.failure = &failure{"RunContainerError", err.Error()}
+	c.failure = &failure{reasons.RunContainerError, err.Error()}
 	c.create = retry{failedAt: now}
-	m.report(corev1.EventTypeWarning, "Failed", "Error: %v", err)
+	m.report(corev1.EventTypeWarning, reasons.Failed, "Error: %v", err)
 }
 
 // containerStarted handles the result of actionStart.
@@ -120,7 +120,7 @@ func (m *machine) containerStarted(id string, err error, now time.Time) {
 		m.startFailed(c, err, now)
 	default:
 		c.markRunning(now)
-		m.report(corev1.EventTypeNormal, "Started", "Started container %s", c.spec.Name)
+		m.report(corev1.EventTypeNormal, reasons.Started, "Started container %s", c.spec.Name)
 		if early != nil {
 			m.containerExited(id, *early)
 		}
@@ -191,7 +191,7 @@ func (m *machine) containerExited(id string, e exit) {
 	}
 	m.scheduleRestart(c, e.at)
 	if c.hookFailed != "" {
-		c.failure, c.create = &failure{"PostStartHookError", c.hookFailed}, retry{failedAt: e.at}
+		c.failure, c.create = &failure{reasons.PostStartHookError, c.hookFailed}, retry{failedAt: e.at}
 	}
 }
 
@@ -203,11 +203,11 @@ func (e exit) terminatedReason() string {
 	case e.reason != "":
 		return e.reason
 	case e.oom && e.code != 0:
-		return "OOMKilled"
+		return reasons.OOMKilled
 	case e.code == 0:
-		return "Completed"
+		return reasons.Completed
 	}
-	return "Error"
+	return reasons.Error
 }
 
 // scheduleRestart sets when the next attempt may start, unless the container will not be restarted.
@@ -219,7 +219,7 @@ func (m *machine) scheduleRestart(c *container, finishedAt time.Time) {
 	c.notBefore = c.backoff.recordExit(attemptTimes{c.id, c.startedAt, c.readyAt, finishedAt}, m.kubeletBackoff)
 	c.crashLoop = c.notBefore.After(finishedAt)
 	if c.crashLoop && m.stop == nil {
-		m.report(corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container %s in pod %s", c.spec.Name, formatPod(m.pod))
+		m.report(corev1.EventTypeWarning, reasons.BackOff, "Back-off restarting failed container %s in pod %s", c.spec.Name, formatPod(m.pod))
 	}
 }
 
@@ -228,8 +228,8 @@ func (s *containerSet) oomKilled(id string) {
 	if c := s.byID(id); c != nil {
 		c.oom = true
 	}
-	if t := s.terminationOf(id); t != nil && t.Reason == "Error" {
-		t.Reason = "OOMKilled"
+	if t := s.terminationOf(id); t != nil && t.Reason == reasons.Error {
+		t.Reason = reasons.OOMKilled
 	}
 }
 
@@ -247,8 +247,8 @@ func (m *machine) logWriterLost(id string, now time.Time) {
 	if c == nil || c.state != running || c.kill != nil {
 		return
 	}
-	m.killContainer(c, "LogWriterLost", stoppingMessage(c), now.Add(gracePeriod(m.pod)))
-	m.report(corev1.EventTypeWarning, "LogWriterLost", "The log writer of container %s exited unexpectedly; the container will be restarted", c.spec.Name)
+	m.killContainer(c, reasons.LogWriterLost, stoppingMessage(c), now.Add(gracePeriod(m.pod)))
+	m.report(corev1.EventTypeWarning, reasons.LogWriterLost, "The log writer of container %s exited unexpectedly; the container will be restarted", c.spec.Name)
 }
 
 // containerSignalled handles the result of actionSignal.
@@ -268,7 +268,7 @@ func (m *machine) containerSignalled(id string, err error, now time.Time) {
 	}
 	k.retry.recordFailure(now, podDelays, err)
 	if !k.retry.awaitsContainerd {
-		m.report(corev1.EventTypeWarning, "FailedKillPod", "error killing container %s: %v", c.spec.Name, err)
+		m.report(corev1.EventTypeWarning, reasons.FailedKillPod, "error killing container %s: %v", c.spec.Name, err)
 	}
 	k.termSent = k.killSent // SIGKILL is repeated in any case
 }
@@ -280,7 +280,7 @@ func (m *machine) containerInspected(id string, s runtime.ContainerStatus, err e
 		return
 	}
 	c.inspecting = false
-	lost := exit{code: 255, at: now, reason: reasons.Lost}
+	lost := exit{code: 255, at: now, reason: reasons.Unknown}
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
 		m.containerExited(id, lost)
@@ -327,6 +327,6 @@ func (m *machine) containerRemoved(id string, err error, now time.Time) {
 	}
 	r.retry.recordFailure(now, podDelays, err)
 	if !r.retry.awaitsContainerd {
-		m.report(corev1.EventTypeWarning, "FailedKillPod", "cannot remove container %s: %v", r.container, err)
+		m.report(corev1.EventTypeWarning, reasons.FailedKillPod, "cannot remove container %s: %v", r.container, err)
 	}
 }

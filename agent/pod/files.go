@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // hostFiles are the host's own files that pods get copies of.
@@ -203,7 +205,7 @@ func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
 	servers, searches := len(d.nameservers), len(d.searches)
 	d.applyLimits()
 	warn := func(what, line string) {
-		list = append(list, kubeEvent{corev1.EventTypeWarning, "DNSConfigForming", what + " have been omitted, the applied " + line})
+		list = append(list, kubeEvent{corev1.EventTypeWarning, reasons.DNSConfigForming, what + " have been omitted, the applied " + line})
 	}
 	if len(d.searches) < searches {
 		warn("Search Line limits were exceeded, some search paths", "search line is: "+strings.Join(d.searches, " "))

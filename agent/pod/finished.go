@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // A pod finishes when none of its main containers will run again. Its status and logs stay until it is deleted.
@@ -51,9 +53,9 @@ func (s *containerSet) finalPhase() (phase corev1.PodPhase, reason string) {
 		return (c.role == roleMain || c.role == roleInit) && c.exitedWithError()
 	}
 	if slices.ContainsFunc(s.containers, failed) {
-		return corev1.PodFailed, "PodFailed"
+		return corev1.PodFailed, reasons.PodFailed
 	}
-	return corev1.PodSucceeded, "PodCompleted"
+	return corev1.PodSucceeded, reasons.PodCompleted
 }
 
 // syncFinished stops the remaining sidecars and ephemeral containers of a finished pod, and releases its host ports.

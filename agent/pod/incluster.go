@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
@@ -148,7 +149,7 @@ func (x *executor) addTokenMount(v volumes, container string, mounts []runtime.M
 	}
 	if parent := innermostMount(mounts, tokenDir); parent.ReadOnly && !v.isPayloadDir(parent.Source) { // the runtime could not create the mount point
 		if x.cfg.OnEvent != nil && NeedsToken(v.pod, v.api) {
-			x.cfg.OnEvent(v.pod, corev1.EventTypeWarning, "TokenNotMounted", fmt.Sprintf("Container %s gets no service account token, because %s is "+
+			x.cfg.OnEvent(v.pod, corev1.EventTypeWarning, reasons.TokenNotMounted, fmt.Sprintf("Container %s gets no service account token, because %s is "+
 				"mounted read-only: mount the volume elsewhere, or set automountServiceAccountToken to false", container, parent.Destination))
 		}
 		return mounts, nil

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -209,7 +210,7 @@ func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
 
 // initRole returns the role of an init container.
 func initRole(c *corev1.Container) role {
-	if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+	if podspec.IsSidecar(c) {
 		return roleSidecar
 	}
 	return roleInit

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // probeKind is the type of a probe.
@@ -48,14 +50,14 @@ type probeReport struct {
 
 // toEvent returns the event for a check, with the kubelet's text. ok is false if there is none.
 func (p probeReport) toEvent() (n kubeEvent, ok bool) {
-	n = kubeEvent{kind: corev1.EventTypeWarning, reason: "Unhealthy"}
+	n = kubeEvent{kind: corev1.EventTypeWarning, reason: reasons.Unhealthy}
 	switch {
 	case p.failed:
 		n.message = string(p.kind) + " probe failed: " + p.output
 	case p.errored:
 		n.message = string(p.kind) + " probe errored and resulted in unknown state: " + p.output
 	case p.warned:
-		n.reason, n.message = "ProbeWarning", string(p.kind)+" probe warning: "+p.output
+		n.reason, n.message = reasons.ProbeWarning, string(p.kind)+" probe warning: "+p.output
 	default:
 		return kubeEvent{}, false
 	}

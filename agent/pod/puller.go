@@ -19,9 +19,6 @@ import (
 // tagLookupTimeout is how long a new pod waits for a door to resolve its tags. It exceeds the door's own registry timeout.
 const tagLookupTimeout = 40 * time.Second
 
-// usesLocalCopy follows the cause in runtime.Image.Warning.
-const usesLocalCopy = "; the image that is present"
-
 // TagLookups is an optional interface of Tags that reports why the fleet has no digest for a tag.
 type TagLookups interface {
 	// Throttled returns an error while the registry is rate limiting requests.
@@ -117,7 +114,7 @@ func (p *imagePuller) pullOrUseImport(ctx context.Context, r, imported runtime.I
 	if failed != nil {
 		return pulled, err
 	}
-	cause, _, _ := strings.Cut(pulled.Warning, usesLocalCopy)
+	cause := pulled.PullError
 	if err != nil {
 		cause = err.Error()
 	}
@@ -144,8 +141,7 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 	case i.Warning == "":
 		p.reportDigest(r.Ref, i)
 	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref)):
-		cause, _, _ := strings.Cut(i.Warning, usesLocalCopy)
-		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", cause)
+		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", i.PullError)
 	case IsOfJob(p.pod): // the other hosts must run the copy that this host tries
 		p.reportDigest(r.Ref, i)
 	}

@@ -11,6 +11,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/kubectl/pkg/util/qos"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
@@ -47,7 +48,7 @@ func missingLimitEvents(pod *corev1.Pod, missing []string) (list []kubeEvent) {
 		for _, c := range podspec.Containers(&pod.Spec) {
 			for name := range podspec.Limits(&pod.Spec, &c) {
 				if strings.HasPrefix(string(name), limitedBy[controller]) {
-					list = append(list, kubeEvent{corev1.EventTypeWarning, "LimitLeftOut", fmt.Sprintf(
+					list = append(list, kubeEvent{corev1.EventTypeWarning, reasons.LimitLeftOut, fmt.Sprintf(
 						"Container %s runs without its %s limit, because the %s cgroup controller is not available on this host", c.Name, name, controller)})
 				}
 			}

@@ -64,7 +64,7 @@ func (n *stepper) restartAll() {
 		case c.state == created:
 			n.recreateContainer(c)
 		case c.state == running:
-			n.killContainer(c, reasons.RestartingAll, stoppingMessage(c), n.now)
+			n.killContainer(c, reasons.RestartingAllContainers, stoppingMessage(c), n.now)
 			wait = true
 		case c.state == creating, c.state == starting, c.restartsAll() && !n.isDue(c.notBefore):
 			wait = true
@@ -120,7 +120,7 @@ func (b statusBuilder) setRestartingCondition() {
 	case b.isFinished():
 		_, condition.Reason = b.finalPhase()
 	case b.stop == nil && b.isRestartingAll():
-		condition = corev1.PodCondition{Status: corev1.ConditionTrue, Reason: "RestartAllContainersStarted", Message: "container exited with restart policy rule"}
+		condition = corev1.PodCondition{Status: corev1.ConditionTrue, Reason: reasons.RestartAllContainersStarted, Message: "container exited with restart policy rule"}
 	}
 	b.setCondition(corev1.AllContainersRestarting, condition)
 }

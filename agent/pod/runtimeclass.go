@@ -6,6 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // AnnotationClassRequired marks a pod that may not start without its RuntimeClass. Earlier releases ignored runtimeClassName, and their
@@ -45,7 +47,7 @@ func (r resolver) runtimeHandler() (string, error) {
 // warnOfMissingClass reports a container that has got the default runtime although its pod has a class.
 func (x *executor) warnOfMissingClass(pod *corev1.Pod, handler string) {
 	if class := ptr.Deref(pod.Spec.RuntimeClassName, ""); class != "" && handler == "" && x.cfg.OnEvent != nil {
-		x.cfg.OnEvent(pod, corev1.EventTypeWarning, "RuntimeClassNotFound", fmt.Sprintf("RuntimeClass %q not found: this pod was created by an "+
+		x.cfg.OnEvent(pod, corev1.EventTypeWarning, reasons.RuntimeClassNotFound, fmt.Sprintf("RuntimeClass %q not found: this pod was created by an "+
 			"earlier release and uses the default runtime, but a new pod will not start; create the class, or remove runtimeClassName", class))
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
@@ -66,7 +67,7 @@ func (w *Worker) performWatched(ctx context.Context, a action) (event, error) {
 		w.post(func(m *machine, _ time.Time) {
 			if m.recordSlow(s) && !mayTakeLong {
 				w.log.Warn("a step of a pod is slow", "state", s.message)
-				m.report(corev1.EventTypeWarning, "SlowStep", "%s", s.message)
+				m.report(corev1.EventTypeWarning, reasons.SlowStep, "%s", s.message)
 			}
 		})
 	}

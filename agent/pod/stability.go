@@ -115,7 +115,7 @@ func (b statusBuilder) unstableCondition() []corev1.PodCondition {
 		if s := &c.stability; !s.Unstable.IsZero() && b.stop == nil && !b.finished && !b.isDone(c) {
 			return []corev1.PodCondition{{
 				Type: manifest.PodUnstable, Status: corev1.ConditionTrue, ObservedGeneration: b.generation, LastTransitionTime: metav1.NewTime(s.Unstable),
-				Reason:  "RepeatedFailures",
+				Reason:  reasons.RepeatedFailures,
 				Message: reasons.UnstablePrefix(c.spec.Name) + fmt.Sprintf("repeatedly %s (stable after %s without a failure)", s.Cause, s.stableAfter()),
 			}}
 		}

@@ -145,9 +145,9 @@ func (c *container) isReady() bool {
 // creatingReason returns the reason why a container does not run yet when there is no error.
 func (b statusBuilder) creatingReason() string {
 	if len(b.pod.Spec.InitContainers) > 0 {
-		return "PodInitializing"
+		return reasons.PodInitializing
 	}
-	return "ContainerCreating"
+	return reasons.ContainerCreating
 }
 
 // restartCount returns the number of attempts before the latest attempt that was started.
@@ -172,12 +172,12 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 	case missing != nil && missing.reason != "":
 		return missing.waitingState(b.now)
 	case c.state == waiting && !hasTarget:
-		return &corev1.ContainerStateWaiting{Reason: "TargetNotRunning", Message: "waiting for target container " + c.target + ", which is not running"}
+		return &corev1.ContainerStateWaiting{Reason: reasons.TargetNotRunning, Message: "waiting for target container " + c.target + ", which is not running"}
 	case c.crashLoop:
 		message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s", c.restartDelay(), c.spec.Name, formatPod(b.pod))
-		return &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: message}
+		return &corev1.ContainerStateWaiting{Reason: reasons.CrashLoopBackOff, Message: message}
 	case b.awaitsRestartOfAll(c):
-		return &corev1.ContainerStateWaiting{Reason: reasons.RestartingAll, Message: "a restart rule restarts all containers of the pod"}
+		return &corev1.ContainerStateWaiting{Reason: reasons.RestartingAllContainers, Message: "a restart rule restarts all containers of the pod"}
 	case len(b.slow) > 0 && (c.terminated == nil || c.state == creating):
 		return &corev1.ContainerStateWaiting{Reason: b.creatingReason(), Message: b.slow[0].message}
 	}
@@ -186,7 +186,7 @@ func (b statusBuilder) waitingState(c *container) *corev1.ContainerStateWaiting 
 
 // isStartFailure reports whether the restart back-off follows the failure.
 func (f *failure) isStartFailure() bool {
-	return f.reason == "RunContainerError" || f.reason == "PostStartHookError"
+	return f.reason == reasons.RunContainerError || f.reason == reasons.PostStartHookError
 }
 
 // restartDelay returns the length of a container's current back-off.
@@ -199,9 +199,9 @@ func (c *container) restartDelay() time.Duration {
 }
 
 func (i *image) waitingState(now time.Time) *corev1.ContainerStateWaiting {
-	if i.reason == "ErrImagePull" && !now.Before(i.retry.failedAt.Add(failureDisplayTime)) {
+	if i.reason == reasons.ErrImagePull && !now.Before(i.retry.failedAt.Add(failureDisplayTime)) {
 		message := fmt.Sprintf("Back-off pulling image %q: %s: %s", i.key.Ref, i.reason, i.message)
-		return &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff", Message: message}
+		return &corev1.ContainerStateWaiting{Reason: reasons.ImagePullBackOff, Message: message}
 	}
 	return &corev1.ContainerStateWaiting{Reason: i.reason, Message: i.message}
 }
@@ -221,8 +221,8 @@ func (b statusBuilder) setConditions() {
 		}
 		ran = ran || c.isReady()
 	}
-	initialized := containersCondition(incomplete, "ContainersNotInitialized", "containers with incomplete status: [%s]")
-	ready := containersCondition(unready, "ContainersNotReady", "containers with unready status: [%s]")
+	initialized := containersCondition(incomplete, reasons.ContainersNotInitialized, "containers with incomplete status: [%s]")
+	ready := containersCondition(unready, reasons.ContainersNotReady, "containers with unready status: [%s]")
 	if b.isFinished() {
 		_, reason := b.finalPhase()
 		ready = corev1.PodCondition{Status: corev1.ConditionFalse, Reason: reason}
@@ -269,7 +269,7 @@ func (b statusBuilder) unreadyMessage() string {
 				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
 		}
 		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.readinessFailure != "" {
-			return "readiness probe failed: container " + c.spec.Name + ": " + c.readinessFailure
+			return reasons.ReadinessProbeFailed + ": container " + c.spec.Name + ": " + c.readinessFailure
 		}
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -207,7 +208,7 @@ func (n *stepper) ensureImage(key imageKey) {
 	i := n.images[key]
 	if i.state == stepRunning && !i.announced && n.isDue(i.since.Add(pullingEventDelay)) {
 		i.announced = true
-		n.report(corev1.EventTypeNormal, "Pulling", "Pulling image %q", key.Ref)
+		n.report(corev1.EventTypeNormal, reasons.Pulling, "Pulling image %q", key.Ref)
 	}
 	if i.state == stepPending && i.retry.failures > 0 {
 		n.isDue(i.retry.failedAt.Add(failureDisplayTime)) // the reason changes then
@@ -289,7 +290,7 @@ func (n *stepper) advanceContainer(c *container) bool {
 			return false
 		}
 		// A failed start left nothing worth keeping.
-		n.newAttempt(c, c.terminated != nil && c.terminated.Reason == "StartError")
+		n.newAttempt(c, c.terminated != nil && c.terminated.Reason == reasons.StartError)
 		return n.advanceContainer(c)
 	case waiting:
 		return n.beginCreate(c)

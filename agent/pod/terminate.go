@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -40,7 +41,7 @@ func (m *machine) killContainer(c *container, reason, message string, deadline t
 	if l := c.spec.Lifecycle; l != nil && l.PreStop != nil {
 		c.kill.hook = stepPending
 	}
-	m.report(corev1.EventTypeNormal, "Killing", "%s", message)
+	m.report(corev1.EventTypeNormal, reasons.Killing, "%s", message)
 }
 
 func stoppingMessage(c *container) string { return "Stopping container " + c.spec.Name }
@@ -193,7 +194,7 @@ func (m *machine) preStopRan(id string, err error) {
 	}
 	c.kill.hook = stepDone
 	if err != nil && c.state == running {
-		m.report(corev1.EventTypeWarning, "FailedPreStopHook", "PreStopHook failed: %v", err)
+		m.report(corev1.EventTypeWarning, reasons.FailedPreStopHook, "PreStopHook failed: %v", err)
 	}
 }
 
@@ -213,6 +214,6 @@ func (m *machine) postStartRan(id string, err error, now time.Time) {
 		return
 	}
 	c.hookFailed = fmt.Sprintf("PostStartHook failed: %v", err)
-	m.report(corev1.EventTypeWarning, "FailedPostStartHook", "%s", c.hookFailed)
+	m.report(corev1.EventTypeWarning, reasons.FailedPostStartHook, "%s", c.hookFailed)
 	m.killContainer(c, "", fmt.Sprintf("FailedPostStartHook: container %s will be restarted", c.spec.Name), now.Add(gracePeriod(m.pod)))
 }

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -94,14 +95,14 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 	for _, s := range []struct {
 		step   *step
 		reason string
-	}{{&m.sandbox, "FailedCreatePodSandBox"}, {&m.volumes, "FailedMount"}} {
+	}{{&m.sandbox, reasons.FailedCreatePodSandBox}, {&m.volumes, reasons.FailedMount}} {
 		if s.step.state != stepDone && s.step.err != nil {
 			return false, formatTrouble(s.reason, s.step.err)
 		}
 		prepared = prepared && s.step.state == stepDone
 	}
 	if m.refresh.err != nil { // a ConfigMap or Secret was deleted
-		return false, formatTrouble("FailedMount", m.refresh.err)
+		return false, formatTrouble(reasons.FailedMount, m.refresh.err)
 	}
 	for _, c := range m.warmContainers() {
 		switch {
@@ -120,7 +121,7 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 // formatTrouble returns "reason: err", or a fixed text if containerd is unavailable.
 func formatTrouble(reason string, err error) string {
 	if errors.Is(err, runtime.ErrUnavailable) {
-		return "ContainerdUnavailable: containerd does not answer"
+		return reasons.ContainerdUnavailable + ": containerd does not answer"
 	}
 	return reason + ": " + err.Error()
 }
@@ -129,7 +130,7 @@ func formatTrouble(reason string, err error) string {
 // pod before. Warnings about failures are dropped: OnPrepared reports the error instead.
 func (p *publisher) publishWarm(m *machine) {
 	m.events = slices.DeleteFunc(m.events, func(n kubeEvent) bool {
-		return n.kind != corev1.EventTypeNormal && n.reason != "DNSConfigForming" && n.reason != "LimitLeftOut"
+		return n.kind != corev1.EventTypeNormal && n.reason != reasons.DNSConfigForming && n.reason != reasons.LimitLeftOut
 	})
 	m.events = slices.Compact(m.events) // every try to pull an image adds the same events
 	prepared, trouble := m.warmProgress()

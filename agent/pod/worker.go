@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -60,7 +61,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
 	if err != nil {
 		w.log.Warn("rebuilding the pod's state from its containers", "error", err)
-		m.report(corev1.EventTypeWarning, "StateRebuilt", "%v", err)
+		m.report(corev1.EventTypeWarning, reasons.StateRebuilt, "%v", err)
 	}
 	if known != nil || len(begin.Adopted) > 0 {
 		m.restore(known, begin.Adopted, now)

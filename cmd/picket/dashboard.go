@@ -23,10 +23,8 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/dashboard"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
-
-// dashboardPort is the preferred port. With a fixed port, dashboard URLs also work on a colleague's machine.
-const dashboardPort = 9748
 
 func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	port, open := 0, false
@@ -61,12 +59,13 @@ func newDashboardCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) 
 			return serveDashboard(cmd.Context(), config, listener, open, streams)
 		},
 	}
-	cmd.Flags().IntVar(&port, "port", port, fmt.Sprintf("The port to listen on at 127.0.0.1 (default %d, or a free port if that port is in use).", dashboardPort))
+	cmd.Flags().IntVar(&port, "port", port, fmt.Sprintf("The port to listen on at 127.0.0.1 (default %d, or a free port if that port is in use).", wellknown.DashboardPort))
 	cmd.Flags().BoolVar(&open, "open", false, "If true, open the link in the default browser. This is the default in a terminal on macOS and Windows.")
 	return cmd
 }
 
-// listenLocally listens on the loopback interface. If port is 0, it tries dashboardPort and then any free port.
+// listenLocally listens on the loopback interface. If port is 0, it tries the default port, with which URLs also work on a
+// colleague's machine, and then any free port.
 func listenLocally(port int) (net.Listener, error) {
 	listen := func(port int) (net.Listener, error) {
 		return net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
@@ -78,7 +77,7 @@ func listenLocally(port int) (net.Listener, error) {
 		}
 		return listener, err
 	}
-	if listener, err := listen(dashboardPort); err == nil {
+	if listener, err := listen(wellknown.DashboardPort); err == nil {
 		return listener, nil
 	}
 	return listen(0)

@@ -10,7 +10,7 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	kubectl "k8s.io/kubectl/pkg/cmd"
 
-	"github.com/picketd/picket/scripts/reference"
+	"github.com/picketd/picket/test/reference"
 )
 
 // commandPage collects the parts of docs/reference/picket.md.

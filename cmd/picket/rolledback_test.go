@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -46,7 +47,7 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	expect("status", "", 1, "picket rollout restart ds/web")
 	expect("rollout status ds/web", "", 0, "successfully") // an undo has succeeded
 
-	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: daemonset.ConditionProgressing, Reason: revisionmeta.ReasonRolledBack, Message: "it failed"})
+	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: daemonset.ConditionProgressing, Reason: reasons.RolledBack, Message: "it failed"})
 	expect(wait, object("Secret", "used"), 1, "it failed")
 	expect("rollout status ds/web --timeout=1m", "", 1, "it failed")
 	expect("why ds/web", "", 0, "Cause: not stored")

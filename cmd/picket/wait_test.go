@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -38,10 +39,10 @@ func finishOnce(host *apitest.Host, result batchv1.JobConditionType) {
 			j := object.(*batchv1.Job).DeepCopy()
 			j.Status.Conditions = []batchv1.JobCondition{{Type: result, Status: corev1.ConditionTrue, Message: "host-02 has failed"}}
 			if result == batchv1.JobComplete {
-				j.Status.Conditions[0].Reason, j.Status.Conditions[0].Message = job.ReasonHostsMissed, "missed host-02"
+				j.Status.Conditions[0].Reason, j.Status.Conditions[0].Message = reasons.HostsMissed, "missed host-02"
 			}
 			if result == job.ConditionBlocked {
-				j.Status.Conditions[0].Reason = window.Reason
+				j.Status.Conditions[0].Reason = reasons.WindowClosed
 				j.Annotations[window.Annotation] = time.Now().UTC().Add(72*time.Hour).Format("Mon") + " 01:00-02:00 UTC"
 			}
 			host.Cache.Set(batchv1.Resource("jobs"), j)

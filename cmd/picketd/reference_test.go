@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/scripts/reference"
+	"github.com/picketd/picket/test/reference"
 )
 
 func TestReferenceOfCommands(t *testing.T) {

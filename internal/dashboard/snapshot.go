@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // snapshot is the state of the fleet that browsers render. Its JSON is compact: each host or pod is one letter of a string.
@@ -82,7 +83,7 @@ const (
 const settleTime = 15 * time.Second
 
 // startingReasons are the reasons that are normal for a starting pod.
-var startingReasons = []string{"", "ContainerCreating", "PodInitializing", "NotReady", "NoPod", "ReadinessProbe"}
+var startingReasons = []string{"", reasons.ContainerCreating, reasons.PodInitializing, reasons.NotReady, reasons.NoPod, reasons.ReadinessProbe}
 
 func cellOf(h daemonset.WhyHost, now time.Time) byte {
 	switch {

@@ -10,8 +10,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -33,24 +33,24 @@ var daemonSetTitles = map[string]string{
 	daemonset.HostNoPod:                               "Pod is missing",
 	daemonset.ReasonUnstable:                          "Pod is unstable",
 	daemonset.RolloutBlocked:                          "Rollout is blocked",
-	revisionmeta.ReasonRolledBack:                     "Update was rolled back",
+	reasons.RolledBack:                                "Update was rolled back",
 	string(failure.ConditionAtRisk):                   "Update may fail",
 	failure.Retrying:                                  "Failed update is retried",
 	revisionmeta.ConditionOutdated:                    "Configuration is outdated",
 	daemonset.ImagesFallback:                          "Image tag lookup failed",
 	daemonset.ImagesRefused:                           "Image tag lookup failed",
 	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
-	"UpgradeRequired":                                 "Annotation needs a finished upgrade",
-	"InvalidOverrides":                                "Overrides are invalid",
+	reasons.UpgradeRequired:                           "Annotation needs a finished upgrade",
+	reasons.InvalidOverrides:                          "Overrides are invalid",
 	string(condition.PodRequestsRefused.Type):         condition.PodRequestsRefused.Title,
 }
 
 // jobTitles has the titles for the reasons of Jobs that have not failed.
 var jobTitles = map[string]string{
-	job.ReasonHostsMissed:     "Job missed hosts",
-	job.ReasonHostUnreachable: "Job is blocked",
-	job.ReasonHostNotReady:    "Job is blocked",
-	report.ReasonHostsFailed:  "Job is failing",
+	reasons.HostsMissed:     "Job missed hosts",
+	reasons.HostUnreachable: "Job is blocked",
+	reasons.HostNotReady:    "Job is blocked",
+	reasons.HostsFailed:     "Job is failing",
 }
 
 // titleOf returns the heading of a problem. It depends first on what has the problem, so an unknown reason, such as one from a newer
@@ -80,11 +80,11 @@ func titleOf(p report.Problem, node *corev1.Node) string {
 // hostTitle returns the title for a Node condition, or for a problem that the report finds itself.
 func hostTitle(reason string) string {
 	switch reason {
-	case "OtherGossipKeys":
+	case reasons.OtherGossipKeys:
 		return "Gossip keys differ"
-	case "OtherAuthorities":
+	case reasons.OtherAuthorities:
 		return "CA bundle differs"
-	case report.ReasonRebootOverdue:
+	case reasons.RebootOverdue:
 		return "Host has not returned from its reboot"
 	}
 	row, _ := condition.Lookup(corev1.NodeConditionType(reason))

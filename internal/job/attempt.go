@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -52,11 +53,11 @@ func (p *planner) observeAttempt() {
 	case p.isPastDeadline():
 		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
 	case p.placement.Evicts:
-		p.end(Failed, causeStopped, joinReason("Evicted", p.placement.Reason))
+		p.end(Failed, causeStopped, joinReason(reasons.Evicted, p.placement.Reason))
 	case p.View.Finish != nil && (!pod.Started || pod.isHeld() && !pod.Busy): // clause 7
 		p.end(Failed, causeTooLate, "")
 	case p.cannotStart(pod):
-		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, ReasonStalled))
+		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, reasons.ProgressDeadlineExceeded))
 	}
 }
 

@@ -10,19 +10,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // These are the reasons for which a Job finishes. Only with the first two is it complete.
 const (
-	ReasonCompleted   = batchv1.JobReasonCompletionsReached
-	ReasonHostsMissed = "HostsMissed"
+	ReasonCompleted = batchv1.JobReasonCompletionsReached
 
 	ReasonBackoffLimitExceeded = batchv1.JobReasonBackoffLimitExceeded
 	ReasonDeadlineExceeded     = batchv1.JobReasonDeadlineExceeded
-	ReasonStalled              = "ProgressDeadlineExceeded"
-	ReasonHostLost             = "HostLost"
-	ReasonRebootFailed         = "RebootFailed"
-	ReasonNoHosts              = "NoHosts"
 )
 
 const (
@@ -44,7 +40,7 @@ type Finish struct {
 
 // IsComplete reports whether the Job has succeeded. It may have missed hosts.
 func (f *Finish) IsComplete() bool {
-	return f.Reason == ReasonCompleted || f.Reason == ReasonHostsMissed
+	return f.Reason == ReasonCompleted || f.Reason == reasons.HostsMissed
 }
 
 // coordinate does the work of a door.
@@ -78,7 +74,7 @@ func (p *planner) isInformed() bool {
 // mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
 // doors, because a failure would replace their finish (clause 10), unless they cannot complete the Job without it (clause 18).
 func (p *planner) mayBeMistaken(reason string) bool {
-	stalled := reason == ReasonStalled || reason == ReasonHostLost
+	stalled := reason == reasons.ProgressDeadlineExceeded || reason == reasons.HostLost
 	if !p.host.Isolated.IsZero() && len(p.Doors) > 1 {
 		_, absent := p.Scope.Absent[p.self]
 		needed := p.Record.Timers.Overdue != "" && !absent
@@ -106,11 +102,11 @@ func (p *planner) outcome() (reason, message string) {
 	missed := p.names(func(h *host) bool { return h.state != Succeeded && h.state != NotPlaced })
 	switch {
 	case succeeded == 0 && len(missed) == 0:
-		return ReasonNoHosts, "no host fits the Job's node selector, affinity and tolerations"
+		return reasons.NoHosts, "no host fits the Job's node selector, affinity and tolerations"
 	case succeeded == 0:
-		return ReasonNoHosts, "no host ran the Job; it missed " + daemonset.Named(missed)
+		return reasons.NoHosts, "no host ran the Job; it missed " + daemonset.Named(missed)
 	case len(missed) > 0:
-		return ReasonHostsMissed, fmt.Sprintf("succeeded on %s, but missed %s", countHosts(succeeded), daemonset.Named(missed))
+		return reasons.HostsMissed, fmt.Sprintf("succeeded on %s, but missed %s", countHosts(succeeded), daemonset.Named(missed))
 	}
 	return ReasonCompleted, "succeeded on " + countHosts(succeeded)
 }
@@ -129,10 +125,10 @@ func (p *planner) failure() (reason, message string) {
 		lost = p.rememberedOverdue()
 	}
 	if len(lost) > 0 {
-		return ReasonHostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
+		return reasons.HostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
 	}
 	if !t.Idle.IsZero() && p.hasPassed(t.Idle.Add(p.Deadline)) {
-		return ReasonStalled, joinReason(fmt.Sprintf("no host could start within the progress deadline of %s", p.Deadline), p.obstacle().message)
+		return reasons.ProgressDeadlineExceeded, joinReason(fmt.Sprintf("no host could start within the progress deadline of %s", p.Deadline), p.obstacle().message)
 	}
 	return "", ""
 }
@@ -140,10 +136,10 @@ func (p *planner) failure() (reason, message string) {
 // hostFailure returns why a host fails the Job; "" if none does. Unless strict is set, only failures of reboots count.
 func (f *fleet) hostFailure(strict bool) (reason, message string) {
 	if nodes := f.names(func(h *host) bool { return h.state.isFinal() && h.cause().isFailedReboot() }); len(nodes) > 0 {
-		return ReasonRebootFailed, f.failedOn(nodes)
+		return reasons.RebootFailed, f.failedOn(nodes)
 	}
 	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() && !f.isOffDuty(h) }); len(nodes) > 0 && (strict || f.Reboots()) {
-		return ReasonHostLost, daemonset.Named(nodes) + " left the member list without a result"
+		return reasons.HostLost, daemonset.Named(nodes) + " left the member list without a result"
 	}
 	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() }); len(nodes) > 0 && strict {
 		if slices.ContainsFunc(f.hosts, func(h host) bool {

@@ -160,7 +160,7 @@ func (f *fleet) nextStage() uint {
 // isHeld reports whether the hosts of the open wave have their results, and the next wave waits for a soak time or a promotion.
 func (f *fleet) isHeld() bool {
 	stage := f.common.Stage
-	if stage.Number%2 == 0 || stage.Admits(stage.Waves) {
+	if stage.OpenWave() == 0 || stage.Admits(stage.Waves) {
 		return false
 	}
 	for i := range f.hosts {
@@ -168,7 +168,7 @@ func (f *fleet) isHeld() bool {
 			return false
 		}
 	}
-	if f.Waves[stage.Number/2].Hold {
+	if f.Waves[stage.OpenWave()-1].Hold {
 		return true
 	}
 	// Without Hold, the wave is either soaking, or ends as soon as all hosts have acknowledged the view, or was not tried by any host.

@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Host is the state of a Job on one host, for users.
@@ -33,8 +34,10 @@ type Host struct {
 const (
 	HostUnreachable  = "Unreachable"
 	HostRemoved      = "Removed"
+	HostNoStatus     = "NoStatus"
+	HostJobFinished  = "JobFinished"
 	HostNotReturned  = "NotReturned" // from its reboot
-	HostAwaitingTurn = "AwaitingTurn"
+	HostAwaitingTurn = reasons.AwaitingTurn
 
 	HostRebootNotRequired = "RebootNotRequired"
 	// HostBusy and HostCheckingBefore are why a host in its turn does not reboot yet.
@@ -68,7 +71,7 @@ func (f *fleet) describe(h *host) Host {
 	case h.failed && !h.isSettled():
 		d.Reason, d.Message = HostUnreachable, "the host is unreachable"
 	case !h.reported:
-		d.Reason, d.Message = "NoStatus", "the host has not reported on this Job"
+		d.Reason, d.Message = HostNoStatus, "the host has not reported on this Job"
 	case why != causeNone:
 		d.Reason, d.Message = why.word(), explainCause(why, s, d)
 	case s.Code != daemonset.CodeNone:
@@ -83,9 +86,9 @@ func (f *fleet) describe(h *host) Host {
 func explainCause(why Cause, s daemonset.Status, d Host) string {
 	text := cmp.Or(s.Reason, why.text(s.Detail))
 	if why == causePodFailed && d.ExitCode != nil {
-		text = fmt.Sprintf("%s (exit code %d)", text, *d.ExitCode)
+		text = fmt.Sprintf("%s (%s)", text, d.ExitText())
 		if s.Detail == "" {
-			text = fmt.Sprintf("exit code %d", *d.ExitCode)
+			text = d.ExitText()
 		}
 	}
 	if d.State == Running && (why == causePodFailed || why == causeNotStarted || why == causePodLost) {
@@ -94,13 +97,16 @@ func explainCause(why Cause, s daemonset.Status, d Host) string {
 	return text
 }
 
+// ExitText describes ExitCode, which must be set. It is the whole Message if no more is known.
+func (h Host) ExitText() string { return fmt.Sprint("exit code ", *h.ExitCode) }
+
 // afterFinish returns the state of a host in a finished Job.
 func (h Host) afterFinish() Host {
 	switch {
 	case h.State == Waiting && (h.Unreachable || h.Reason == HostUnreachable):
 		h.State = Missed
 	case h.State == Waiting:
-		h.State, h.Reason, h.Message = Missed, "JobFinished", "the Job finished before the host's turn"
+		h.State, h.Reason, h.Message = Missed, HostJobFinished, "the Job finished before the host's turn"
 	case h.State == Rebooting && h.Unreachable:
 		h.Reason, h.Message = HostNotReturned, "the host has not returned from its reboot"
 		h.State = Interrupted

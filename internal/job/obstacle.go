@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // obstacle is what keeps a Job from continuing. Without a reason, it is usually over within moments.
@@ -20,27 +21,27 @@ func waitingFor(reason, text string, hosts []string) obstacle {
 // obstacle returns what the Job waits for, apart from hosts that are in their turn.
 func (f *fleet) obstacle() obstacle {
 	if nodes := f.names(func(h *host) bool { return h.failed && h.state != Rebooting && (f.isLost(h) || !h.isSettled()) }); len(nodes) > 0 {
-		return waitingFor(ReasonHostUnreachable, "waiting for unreachable hosts: ", nodes)
+		return waitingFor(reasons.HostUnreachable, "waiting for unreachable hosts: ", nodes)
 	}
 	if slices.ContainsFunc(f.hosts, func(h host) bool { return h.state == Rebooting && h.cause() != causeCannotSave }) {
 		return obstacle{}
 	}
 	if nodes := f.names((*host).isAway); f.Reboots() && len(nodes) >= f.Parallelism {
-		return waitingFor(ReasonHostUnreachable, "hosts that are already down use up the parallelism: ", nodes)
+		return waitingFor(reasons.HostUnreachable, "hosts that are already down use up the parallelism: ", nodes)
 	}
 	for i := range f.hosts {
 		if h := &f.hosts[i]; h.cause() == causeDoorDown {
-			return obstacle{reason: ReasonHostUnreachable, message: h.name + ": " + f.describe(h).Message}
+			return obstacle{reason: reasons.HostUnreachable, message: h.name + ": " + f.describe(h).Message}
 		}
 	}
 	notReady := func(h *host) bool {
 		return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced || h.cause() == causeNoRuntime || h.cause() == causeCannotSave
 	}
 	if nodes := f.names(notReady); len(nodes) > 0 {
-		return waitingFor(ReasonHostNotReady, "waiting for hosts that are not ready or not synced: ", nodes)
+		return waitingFor(reasons.HostNotReady, "waiting for hosts that are not ready or not synced: ", nodes)
 	}
 	if nodes := f.silentHosts(); len(nodes) > 0 && f.Stalled {
-		return waitingFor(ReasonHostNotReady, "waiting for hosts that are alive but do not respond, perhaps because of their disks or connections: ", nodes)
+		return waitingFor(reasons.HostNotReady, "waiting for hosts that are alive but do not respond, perhaps because of their disks or connections: ", nodes)
 	}
 	if nodes := f.unresponsive(); len(nodes) > 0 {
 		return waitingFor("", "waiting for the acknowledgment of ", nodes)
@@ -71,7 +72,7 @@ func (f *fleet) commandWithout(why obstacle, target string) string {
 	hosts := why.hosts
 	harmed := slices.ContainsFunc(f.hosts, func(h host) bool { return h.state.isInTurn() && slices.Contains(hosts, h.name) })
 	switch {
-	case why.reason == ReasonHostNotReady && !f.Stalled: // hosts sync for a moment when a Job begins
+	case why.reason == reasons.HostNotReady && !f.Stalled: // hosts sync for a moment when a Job begins
 		return ""
 	case len(hosts) < f.Parallelism, !slices.ContainsFunc(f.queue(), func(node string) bool { return !slices.Contains(hosts, node) }):
 		return ""

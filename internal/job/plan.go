@@ -250,7 +250,7 @@ func (p *planner) reportedPod() (newest *daemonset.Pod) {
 
 // awaitedWave returns the wave in which this host runs. A host that has missed its wave runs in the last one.
 func (p *planner) awaitedWave() uint {
-	if stage := p.Common.Stage; 2*p.wave-1 < stage.Number {
+	if stage := p.Common.Stage; stage.HasEnded(p.wave) {
 		return stage.Waves
 	}
 	return p.wave

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -39,23 +40,15 @@ type Report struct {
 const (
 	JobRunning   = "Running"
 	JobSuspended = "Suspended"
-	JobHeld      = "Held"    // a wave waits for a promotion, or the Job for its maintenance window
-	JobBlocked   = "Blocked" // it waits for a host or another Job
-	JobFailing   = "Failing" // a host has failed, and no door has written the finish yet
-	JobComplete  = "Complete"
-	JobFailed    = "Failed"
+	JobHeld      = reasons.Held    // a wave waits for a promotion, or the Job for its maintenance window
+	JobBlocked   = reasons.Blocked // it waits for a host or another Job
+	JobFailing   = "Failing"       // a host has failed, and no door has written the finish yet
+	JobComplete  = reasons.Complete
+	JobFailed    = reasons.Failed
 )
 
 // ConditionBlocked is the condition of a Job that is JobHeld or JobBlocked.
-const ConditionBlocked batchv1.JobConditionType = "Blocked"
-
-// These are the reasons of ConditionBlocked.
-const (
-	ReasonHeld            = "WaveHeld"
-	ReasonHostUnreachable = "HostUnreachable"
-	ReasonHostNotReady    = "HostNotReady"
-	ReasonOtherReboot     = "OtherReboot"
-)
+const ConditionBlocked batchv1.JobConditionType = reasons.Blocked
 
 // Counts are the numbers of hosts by state. Desired is the sum of the others; it excludes hosts that no longer fit.
 type Counts struct {
@@ -120,7 +113,7 @@ func (f *Finish) amend(h Host) Host {
 	} else if f.Omitted == 0 {
 		return Host{Node: h.Node, State: Succeeded, Reason: HostNoDetails, Message: "the host has not reported the details", Wave: h.Wave, Unreachable: h.Unreachable}
 	}
-	if h.State == Rebooting && f.Reason != ReasonHostLost {
+	if h.State == Rebooting && f.Reason != reasons.HostLost {
 		return h // the Job has ended for another reason, and the host may be on time
 	}
 	return h.afterFinish()
@@ -142,25 +135,25 @@ func (f *fleet) setState(r *Report) {
 	r.State, r.Message = JobRunning, fmt.Sprintf("succeeded on %d of %s", r.Counts.Succeeded, countHosts(int(r.Counts.Desired)))
 	switch why := f.obstacle(); {
 	case f.Parallelism == 0:
-		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because parallelism is 0"
+		r.State, r.Reason, r.Message = JobSuspended, reasons.JobSuspended, "no host starts, because parallelism is 0"
 	case f.Suspended:
-		r.State, r.Reason, r.Message = JobSuspended, "JobSuspended", "no host starts, because spec.suspend is true"
+		r.State, r.Reason, r.Message = JobSuspended, reasons.JobSuspended, "no host starts, because spec.suspend is true"
 		r.Command = "picket edit " + target
 	case f.Reboots() && f.Older != "":
-		r.State, r.Reason, r.Message = JobBlocked, ReasonOtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts"
+		r.State, r.Reason, r.Message = JobBlocked, reasons.OtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts"
 	case f.isHeld():
-		wave := f.common.Stage.Number / 2
-		title := fmt.Sprintf("wave %d of %d (%s)", wave+1, len(f.Waves), f.Waves[wave].Selector)
+		wave := f.common.Stage.OpenWave()
+		title := fmt.Sprintf("wave %d of %d (%s)", wave, len(f.Waves), f.Waves[wave-1].Selector)
 		if !f.soakEnd().IsZero() {
 			r.Message += fmt.Sprintf("; %s ends at %s", title, f.soakEnd().Format(time.RFC3339))
 			return
 		}
-		r.State, r.Reason, r.Message, r.Command = JobHeld, ReasonHeld, title+" is finished and awaits promotion", "picket rollout promote "+target
-		if !f.Waves[wave].Hold {
+		r.State, r.Reason, r.Message, r.Command = JobHeld, reasons.WaveHeld, title+" is finished and awaits promotion", "picket rollout promote "+target
+		if !f.Waves[wave-1].Hold {
 			r.Message = "no host in " + title + " has run the Job"
 		}
 	case f.awaitsWindow():
-		r.State, r.Reason, r.Message, r.Command = JobHeld, window.Reason, r.Message+"; "+f.Window.Message, IgnoreWindowCommand(target)
+		r.State, r.Reason, r.Message, r.Command = JobHeld, reasons.WindowClosed, r.Message+"; "+f.Window.Message, IgnoreWindowCommand(target)
 		if why.reason != "" {
 			r.Message += "; " + why.message
 		}
@@ -187,12 +180,12 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 	stage := f.common.Stage
 	for i, w := range f.Waves {
 		wave := daemonset.WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: daemonset.WaveOpen}
-		switch open := uint(2*i + 1); {
-		case stage.Number > open, r.State == JobComplete:
+		switch n := uint(i + 1); {
+		case stage.HasEnded(n), r.State == JobComplete:
 			wave.State = daemonset.WaveDone
-		case stage.Number < open:
+		case stage.OpenWave() != n:
 			wave.State = daemonset.WaveWaiting
-		case r.Reason == window.Reason:
+		case r.Reason == reasons.WindowClosed:
 			wave.State = daemonset.WaveWaiting
 		case r.State == JobHeld && w.Hold:
 			wave.State = daemonset.WaveHeld
@@ -271,7 +264,7 @@ func StateOf(j *batchv1.Job) (string, batchv1.JobCondition) {
 		case batchv1.JobSuspended:
 			return JobSuspended, c
 		case ConditionBlocked:
-			if c.Reason == ReasonHeld || c.Reason == window.Reason {
+			if c.Reason == reasons.WaveHeld || c.Reason == reasons.WindowClosed {
 				return JobHeld, c
 			}
 			return JobBlocked, c

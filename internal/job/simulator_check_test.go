@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // This file checks the guarantees of docs/design/jobs.md against what really happens in the simulator.
@@ -152,7 +153,7 @@ func (s *simulation) checkWriter(h *simHost, j *simJob, f *Finish) {
 		h.state[j.index].State != Succeeded {
 		return
 	}
-	timer := f.Reason == ReasonStalled || strings.Contains(f.Message, "did not return") || strings.Contains(f.Message, "activeDeadlineSeconds")
+	timer := f.Reason == reasons.ProgressDeadlineExceeded || strings.Contains(f.Message, "did not return") || strings.Contains(f.Message, "activeDeadlineSeconds")
 	if timer && s.seesNobody(h) && len(s.viewOf(h, j).Doors) > 1 {
 		s.fail("the isolated door %s fails the Job: %s", h.node.Name, f.Message)
 	}
@@ -208,7 +209,7 @@ func (s *simulation) isKnownLost(h *simHost, j *simJob, other *simHost) bool {
 
 // checkFinish checks that the Job has run on every host that a finish does not list, and that no deadline ends a Job that could continue.
 func (s *simulation) checkFinish(j *simJob, f *Finish) {
-	if (f.Reason == ReasonStalled || f.Reason == ReasonHostLost) && !s.healed.IsZero() && s.now.After(s.healed.Add(syncGrace)) {
+	if (f.Reason == reasons.ProgressDeadlineExceeded || f.Reason == reasons.HostLost) && !s.healed.IsZero() && s.now.After(s.healed.Add(syncGrace)) {
 		s.fail("the Job stalls in a healthy fleet: %s", f.Message)
 	}
 	for i, h := range s.hosts {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // State is how far a host is with a Job.
@@ -15,12 +16,12 @@ type State string
 const (
 	Waiting     State = "Waiting"
 	Running     State = "Running" // also between two attempts
-	Rebooting   State = "Rebooting"
+	Rebooting   State = reasons.Rebooting
 	Succeeded   State = "Succeeded"
-	Failed      State = "Failed"
-	Interrupted State = "Interrupted" // the host began the Job, and the result is not known
-	Missed      State = "Missed"      // the host did not run the Job, and will not
-	NotPlaced   State = "NotPlaced"   // the host no longer fits
+	Failed      State = reasons.Failed
+	Interrupted State = "Interrupted"     // the host began the Job, and the result is not known
+	Missed      State = "Missed"          // the host did not run the Job, and will not
+	NotPlaced   State = reasons.NotPlaced // the host no longer fits
 )
 
 // states are indexed by daemonset.JobStatus.State. The meaning of a number never changes.
@@ -87,38 +88,38 @@ const (
 
 // causes has a word and a text for each cause. The text is followed by the detail, if there is one.
 var causes = [...]struct{ word, text string }{
-	causeWave:            {"Wave", "waiting for its wave"},
+	causeWave:            {reasons.Wave, "waiting for its wave"},
 	causeNotSynced:       {"NotSynced", "waiting until it reaches a door and has synced with its peers"},
-	causeOtherJob:        {"OtherReboot", "waiting for another Job that reboots hosts"},
+	causeOtherJob:        {reasons.OtherReboot, "waiting for another Job that reboots hosts"},
 	causeDoorDown:        {"DoorUnreachable", "this door does not reboot while another door is unreachable"},
 	causeNewState:        {"NewState", "the host's state is newer than the Job, so the host cannot tell whether it has already run the Job"},
-	causePodFailed:       {"PodFailed", "the pod failed"},
+	causePodFailed:       {reasons.PodFailed, "the pod failed"},
 	causeNotStarted:      {"PodNotStarted", "the pod could not start"},
 	causePodLost:         {"PodLost", "the pod was deleted, or lost in a crash or shutdown, before it had a result"},
 	causeStopped:         {"PodStopped", "the pod was stopped"},
 	causeNotRequired:     {HostRebootNotRequired, "no reboot was required"},
-	causeSoaking:         {"Soaking", "its wave lasts at least until"},
+	causeSoaking:         {reasons.Soaking, "its wave lasts at least until"},
 	causeCannotReboot:    {"CannotReboot", "the host cannot reboot"},
 	causeNotRebooted:     {"NotRebooted", "the host was not rebooted, because the Job could not continue"},
 	causeGoingDown:       {"RebootRequested", "the reboot was requested"},
 	causeRecovering:      {"Recovering", "the host has rebooted, and is waiting for"},
-	causeNoReboot:        {"RebootFailed", "the reboot was requested, but did not happen"},
+	causeNoReboot:        {reasons.RebootFailed, "the reboot was requested, but did not happen"},
 	causeNotRecovered:    {"NotRecovered", "the host has rebooted, but the progress deadline passed while it was waiting for"},
-	causeNoRuntime:       {"ContainerdUnreachable", "the host cannot list its containers"},
+	causeNoRuntime:       {reasons.ContainerdUnreachable, "the host cannot list its containers"},
 	causeCannotSave:      {"CannotSave", "the host starts nothing, because it cannot write to its state file; see picket status"},
 	causeOldPod:          {"OldPod", "waiting until the pod of an earlier Job of this name has stopped"},
 	causeTooLate:         {"JobFinished", "the Job finished before the pod's containers could start"},
 	causeHostsDown:       {"HostsDown", "the reboot waits, because other hosts use up the parallelism"},
 	causeAwaitingDaemons: {"AwaitingDaemons", "no reboot is required, but the host is waiting for"},
 	causeDaemonsLost:     {"DaemonsLost", "no reboot was required, but the progress deadline passed while the host was waiting for"},
-	causeHostLost:        {ReasonHostLost, "the host does not reboot, because another host did not return within the progress deadline"},
+	causeHostLost:        {reasons.HostLost, "the host does not reboot, because another host did not return within the progress deadline"},
 	causeBusy:            {HostBusy, "the reboot is waiting for"},
 	causeStayedBusy:      {"StayedBusy", "the host was not rebooted, because the progress deadline passed while it was waiting for"},
 	causeCheckingBefore:  {HostCheckingBefore, "the reboot is waiting for its check to succeed"},
-	causeBeforeFailed:    {"CheckFailed", "the host was not rebooted, because its check did not succeed within the progress deadline"},
+	causeBeforeFailed:    {reasons.CheckFailed, "the host was not rebooted, because its check did not succeed within the progress deadline"},
 	causeSettling:        {"Settling", "the host has rebooted, and must stay healthy until"},
 	causeCheckingAfter:   {"CheckingAfter", "the host has rebooted, and is waiting for its check to succeed"},
-	causeAfterFailed:     {"CheckFailed", "the host has rebooted, but its check did not succeed within the progress deadline"},
+	causeAfterFailed:     {reasons.CheckFailed, "the host has rebooted, but its check did not succeed within the progress deadline"},
 	causeUnitFailed:      {"UnitFailed", "the host has rebooted, but a systemd unit has failed"},
 	causeRelapsed:        {HostRelapsed, "a systemd unit or a daemon has failed after the host's turn"},
 }
@@ -127,7 +128,7 @@ func (c Cause) word() string {
 	if int(c) < len(causes) {
 		return causes[c].word
 	}
-	return "Unknown"
+	return reasons.Unknown
 }
 
 func (c Cause) text(detail string) string {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -151,11 +152,11 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
 		}
-		if p.Lost = end.Reason == reasons.Lost; p.Lost {
+		if p.Lost = end.Reason == reasons.Unknown; p.Lost {
 			break
 		}
 		p.ExitCode = &end.ExitCode
-		if p.Failure == "" && end.Reason != "Error" {
+		if p.Failure == "" && end.Reason != reasons.Error {
 			p.Failure = joinReason(end.Reason, end.Message)
 		}
 	}
@@ -164,7 +165,7 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 
 func isSidecar(pod *corev1.Pod, name string) bool {
 	return slices.ContainsFunc(pod.Spec.InitContainers, func(c corev1.Container) bool {
-		return c.Name == name && c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
+		return c.Name == name && podspec.IsSidecar(&c)
 	})
 }
 

@@ -216,7 +216,8 @@ func (f *Fake) ensureTagged(r runtime.ImageRequest) (runtime.Image, error) {
 	digest, err := f.tags.lookUpDigest(r.Ref, r.Digest)
 	if isUnreachable(err) && local != "" {
 		fallback := image(local, false)
-		fallback.Warning = err.Error() + "; the image that is present on this host is used instead"
+		fallback.PullError = err.Error()
+		fallback.Warning = fallback.PullError + "; the image that is present on this host is used instead"
 		return fallback, nil
 	}
 	if err == nil {

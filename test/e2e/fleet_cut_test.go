@@ -85,7 +85,7 @@ func TestRealFleetCut(t *testing.T) {
 		}
 		return f.ready(f.Hosts, 3) && len(slices.Compact(c)) == 1
 	})
-	t.Logf("all agree %s after the heal", time.Since(healed).Round(10*time.Millisecond)) // the bar is 10 s
+	t.Logf("all agree %s after the heal", time.Since(healed).Round(10*time.Millisecond)) // it should take less than 10 s
 	told := ""
 	for _, h := range f.Hosts {
 		told += f.Run(h, "", "get", "events", "--field-selector", "reason=Overwritten")

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"time"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Work is one step of a Round.
@@ -59,7 +61,7 @@ func (r *Round) Run(ctx context.Context) time.Duration {
 		if now.Before(r.pausedUntil[i]) {
 			least = pausedSleep
 		} else if err := r.env.Recover(func() { sleep = min(sleep, step.RunDue(ctx, now)) }); err != nil {
-			r.env.ReportFailure("Panic", fmt.Errorf("cannot complete a step of the main loop because of an %w", err))
+			r.env.ReportFailure(reasons.Panic, fmt.Errorf("cannot complete a step of the main loop because of an %w", err))
 			r.pausedUntil[i] = now.Add(Tick)
 			if r.panics[i]++; r.panics[i] == maxPanics {
 				panic(err)

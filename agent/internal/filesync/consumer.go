@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Consumer applies the files of the manifests directory (manifest.Directory) through the loop, and remembers their errors.
@@ -66,7 +67,7 @@ func (f *Consumer) Keep(paths []string) {
 			}
 		}
 		if len(left) > 0 {
-			f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestRemoved",
+			f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, reasons.ManifestRemoved,
 				fmt.Sprintf("%s was removed, but its objects still exist: %s. To delete the objects that no other file defines, run: picket prune", path, strings.Join(left, ", ")))
 		}
 	}
@@ -93,7 +94,7 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 	}
 	for _, s := range c.File.Skipped {
 		f.manager.Log.Info("skipping a manifest object that has no effect in picket", "file", c.Path, "object", s.String())
-		f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, "ManifestSkipped",
+		f.manager.Events.Record(f.manager.Node.Reference(), corev1.EventTypeNormal, reasons.ManifestSkipped,
 			fmt.Sprintf("%s: skipped %s, which has no effect in picket", filepath.Base(c.Path), s))
 	}
 	for _, w := range c.File.Warnings {
@@ -112,13 +113,13 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 // Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.
 func (f *Consumer) Report(path string, errs manifest.Errors) {
 	f.SetErrors(path, errs)
-	f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsInvalid, "InvalidManifest", f.ErrorSummary())
+	f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsInvalid, reasons.InvalidManifest, f.ErrorSummary())
 	if len(errs) == 0 {
 		f.manager.Log.Info("manifest is valid again", "file", path)
 		return
 	}
 	for _, e := range errs {
-		f.manager.Warn("InvalidManifest", e)
+		f.manager.Warn(reasons.InvalidManifest, e)
 	}
 }
 

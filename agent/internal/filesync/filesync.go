@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Manager writes the objects of a file. Its methods run in the agent's loop; Consumer calls them from outside.
@@ -110,7 +111,7 @@ func (m *Manager) warnAboutOutdated(path string, outdated []manifest.Object, rep
 	for _, object := range outdated {
 		ref := manifest.RefOf(object)
 		if stored, _ := m.Store.Get(objects.Key(ref)); !isReplaced(replacements, ref) && !isRolledBack(stored, object) && !isApplied(stored, object) {
-			m.Warn("ManifestOutdated", fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use picket apply, "+
+			m.Warn(reasons.ManifestOutdated, fmt.Errorf("%s: %s was not applied, because this version of it was already %s. To restore it, use picket apply, "+
 				"or change the object in the file", path, ref, describeChange(stored, object)))
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -79,7 +80,7 @@ func (f *Consumer) reportOutdated() {
 		message += ". To restore the content of a file, run picket apply -f FILE. To keep the change, remove or update the file on every host that has it"
 	}
 	if message != f.lastMessage {
-		f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsOutdated, "ManifestOutdated", message)
+		f.manager.hosts.ReportProblem(context.Background(), condition.ManifestsOutdated, reasons.ManifestOutdated, message)
 		f.lastMessage = message
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/overridecheck"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // replacement is an object that a file changes. before is nil if the file creates it.
@@ -26,7 +27,7 @@ func (m *Manager) warnAboutOverrides(path string, replacements []replacement) {
 			nodes = append(nodes, node.(*corev1.Node))
 		}
 		for _, w := range overridecheck.Warnings(before, after, nodes) {
-			m.Warn("OverrideMismatch", fmt.Errorf("%s: %s: %s", path, manifest.RefOf(after), w))
+			m.Warn(reasons.OverrideMismatch, fmt.Errorf("%s: %s: %s", path, manifest.RefOf(after), w))
 		}
 	}
 }

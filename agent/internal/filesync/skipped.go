@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // skippedKinds are the kinds that the releases up to f29c854 skip in a manifest file.
@@ -53,7 +54,7 @@ func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manif
 		err = m.State.SetApplied(path, record)
 	}
 	if err != nil {
-		m.ReportFailure("InvalidManifest", fmt.Errorf("cannot create the objects of %s that an earlier release skipped: %w", path, err))
+		m.ReportFailure(reasons.InvalidManifest, fmt.Errorf("cannot create the objects of %s that an earlier release skipped: %w", path, err))
 	}
 }
 

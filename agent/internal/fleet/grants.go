@@ -33,7 +33,7 @@ type Grants struct {
 }
 
 // MayRead reports whether a host may have the content of a ConfigMap or Secret. It is the policy behind cluster.Privacy.May, which
-// objectReplica.records in cluster/replica.go enforces.
+// objectReplica.records in cluster/replication_replica.go enforces.
 func (g Grants) MayRead(node, key string) bool {
 	if s, ok := objects.ParseSnapshotKey(key); ok {
 		return g.mayReadSnapshot(node, s)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // ReportHealth calls set for each condition about this host's connections to the fleet, with an empty message if it does not apply.
@@ -17,11 +18,11 @@ func (f *Connection) ReportHealth(set func(row condition.Row, reason, message st
 	}
 	h := f.Replication.Health()
 	joinFailing, unreachable := h.Findings()
-	set(condition.NotJoined, "JoinFailed", h.NotJoined)
-	set(condition.PeerCannotJoin, "JoinFailed", h.JoinFailing, joinFailing)
-	set(condition.PeerUnreachable, "CheckFailed", h.Unreachable, unreachable)
-	set(condition.ObjectsOutdated, "ReplicationFailed", h.Outdated)
-	set(condition.ClockSkewed, "ClockDiffers", describeOffset(h.ClockOffset))
+	set(condition.NotJoined, reasons.JoinFailed, h.NotJoined)
+	set(condition.PeerCannotJoin, reasons.JoinFailed, h.JoinFailing, joinFailing)
+	set(condition.PeerUnreachable, reasons.CheckFailed, h.Unreachable, unreachable)
+	set(condition.ObjectsOutdated, reasons.ReplicationFailed, h.Outdated)
+	set(condition.ClockSkewed, reasons.ClockDiffers, describeOffset(h.ClockOffset))
 }
 
 // Patience returns how much longer than usual other hosts may take, because of overload.

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // The annotations with which a pod asks to be scraped.
@@ -113,7 +115,7 @@ func tcpPorts(spec *corev1.PodSpec) (ports []corev1.ContainerPort) {
 		ports = append(ports, spec.Containers[i].Ports...)
 	}
 	for i := range spec.InitContainers {
-		if c := &spec.InitContainers[i]; c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+		if c := &spec.InitContainers[i]; podspec.IsSidecar(c) {
 			ports = append(ports, c.Ports...)
 		}
 	}

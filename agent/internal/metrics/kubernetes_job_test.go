@@ -8,15 +8,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // testJobs returns a complete, a failed and a blocked Job.
 func testJobs() (jobs []*batchv1.Job) {
 	start, end := metav1.Unix(1000, 0), metav1.Unix(2000, 0)
 	for _, r := range []job.Report{
-		{State: job.JobComplete, Reason: job.ReasonHostsMissed, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 2, Missed: 1}},
+		{State: job.JobComplete, Reason: reasons.HostsMissed, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 2, Missed: 1}},
 		{State: job.JobFailed, Reason: job.ReasonBackoffLimitExceeded, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 1, Failed: 2}},
-		{State: job.JobBlocked, Reason: job.ReasonHostUnreachable, Counts: job.Counts{Desired: 3, Running: 1}},
+		{State: job.JobBlocked, Reason: reasons.HostUnreachable, Counts: job.Counts{Desired: 3, Running: 1}},
 	} {
 		j := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: r.State, CreationTimestamp: start}}
 		r.Started = start

@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -221,23 +222,23 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 		"RolledBack, WaveHeld, WaveStuck, RemovalHeld, CheckFailed, CheckNotPassed or WindowClosed. The condition RolloutBlocked lists the hosts." + fleetWide, prometheus.GaugeValue,
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
-		reasons := daemonset.BlockedReasons[:]
+		possible := daemonset.BlockedReasons[:]
 		if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
-			reasons = slices.Concat(reasons, daemonset.WaveReasons[:])
+			possible = slices.Concat(possible, daemonset.WaveReasons[:])
 		}
 		if protect.IsOn(ds.Annotations) {
-			reasons = slices.Concat(reasons, []string{protect.ReasonRemovalHeld})
+			possible = slices.Concat(possible, []string{reasons.RemovalHeld})
 		}
 		if ds.Annotations[wavecheck.Annotation] != "" {
-			reasons = slices.Concat(reasons, []string{wavecheck.ReasonFailed, wavecheck.ReasonNotPassed})
+			possible = slices.Concat(possible, []string{reasons.CheckFailed, reasons.CheckNotPassed})
 		}
 		if ds.Annotations[window.Annotation] != "" {
-			reasons = slices.Concat(reasons, []string{window.Reason})
+			possible = slices.Concat(possible, []string{reasons.WindowClosed})
 		}
 		if strings.EqualFold(protect.Get(ds.Annotations, daemonset.AnnotationOnFailure), "Rollback") || revisionmeta.HasFailed(ds) {
-			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, revisionmeta.ReasonRolledBack)
+			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, reasons.RolledBack)
 		}
-		for _, reason := range reasons {
+		for _, reason := range possible {
 			is := func(condition appsv1.DaemonSetCondition) bool {
 				return condition.Type == daemonset.ConditionBlocked && condition.Status == corev1.ConditionTrue && condition.Reason == reason
 			}

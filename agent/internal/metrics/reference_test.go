@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/picketd/picket/scripts/reference"
+	"github.com/picketd/picket/test/reference"
 )
 
 const metricsIntroduction = `# Metrics

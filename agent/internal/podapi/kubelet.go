@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // KubeletFiles returns the usual paths of the kubelet, of the programs that contain one, and of its keys. The keys reveal a kubelet at any
@@ -126,9 +127,9 @@ func (k *Kubelet) setYielded(why string) {
 	switch {
 	case why == k.yielded:
 	case why == "":
-		k.Notify("KubeletAPIServed", "picketd now serves the kubelet API on "+k.Address)
+		k.Notify(reasons.KubeletAPIServed, "picketd now serves the kubelet API on "+k.Address)
 	default:
-		k.Notify("KubeletAPINotServed", "picketd does not serve the kubelet API on "+k.Address+", because "+why)
+		k.Notify(reasons.KubeletAPINotServed, "picketd does not serve the kubelet API on "+k.Address+", because "+why)
 	}
 	k.yielded = why
 }

@@ -19,13 +19,14 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // DefaultAddress is the address of the API unless another is configured.
 const DefaultAddress = "10.87.0.1"
 
 // ListenPort is the port behind pod.APIPort, which stays free for pods on the host's network.
-const ListenPort = 9749
+const ListenPort = wellknown.PodAPIPort
 
 // Issuer gives the pods of this host their credentials. It implements pod.API, and is safe for concurrent use.
 type Issuer struct {

@@ -2,7 +2,7 @@
 // and pods cannot write a condition that has a row.
 //
 // A new condition needs a row in table.go, a call of hosts.Manager.SetProblem, and an entry in docs/reference/reasons.md. The tests in
-// scripts/reference fail if the row is unused or the entry is missing.
+// test/reference fail if the row is unused or the entry is missing.
 package condition
 
 import (
@@ -47,3 +47,9 @@ func Lookup(kind corev1.NodeConditionType) (r Row, found bool) {
 func (r Row) CommandFor(host string) string {
 	return strings.ReplaceAll(cmp.Or(r.Command, "picket describe node HOST"), "HOST", host)
 }
+
+// WithHost returns the message of the condition Ready of an unreachable host.
+func WithHost(host, text string) string { return host + ": " + text }
+
+// WithoutHost returns the text that was given to WithHost. Other messages are unchanged.
+func WithoutHost(host, message string) string { return strings.TrimPrefix(message, WithHost(host, "")) }

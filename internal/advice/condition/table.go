@@ -5,6 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // The conditions of a kubelet. Every Node has them.
@@ -29,8 +30,8 @@ var (
 
 // picket's own conditions, in alphabetical order. They exist only while they are true.
 var (
-	AuditLogFailed              = define(Row{Type: "AuditLogFailed", Title: "Audit log failed"})
-	AuthorityReplaced           = define(Row{Type: "AuthorityReplaced", Title: "Authority replaced"})
+	AuditLogFailed              = define(Row{Type: reasons.AuditLogFailed, Title: "Audit log failed"})
+	AuthorityReplaced           = define(Row{Type: reasons.AuthorityReplaced, Title: "Authority replaced"})
 	CertificateProblem          = define(Row{Type: "CertificateProblem", Title: "Certificate problem"})
 	ClockSkewed                 = define(Row{Type: "ClockSkewed", Title: "Clock skewed", Command: "timedatectl set-ntp true  # on HOST"})
 	ClusterDNSUnavailable       = define(Row{Type: "ClusterDNSUnavailable", Title: "Cluster DNS unavailable", DuringReboot: true})
@@ -41,11 +42,11 @@ var (
 		Type: "DefaultRuntimeUnusable", Title: "Default runtime unusable",
 		Command: "containerd config dump | grep -i runtime  # on HOST",
 	})
-	FleetNameChanged  = define(Row{Type: "FleetNameChanged", Title: "Fleet name changed"})
+	FleetNameChanged  = define(Row{Type: reasons.FleetNameChanged, Title: "Fleet name changed"})
 	FleetNameMismatch = define(Row{Type: "FleetNameMismatch", Title: "Fleet name mismatch"})
 	GossipKeysInvalid = define(Row{Type: "GossipKeysInvalid", Title: "Gossip keys invalid"})
-	ImageGCFailed     = define(Row{Type: "ImageGCFailed", Title: "Image GC failed"})
-	ImageImportFailed = define(Row{Type: "ImageImportFailed", Title: "Image import failed"})
+	ImageGCFailed     = define(Row{Type: reasons.ImageGCFailed, Title: "Image GC failed"})
+	ImageImportFailed = define(Row{Type: reasons.ImageImportFailed, Title: "Image import failed"})
 	JoinTokenPending  = define(Row{
 		Type: "JoinTokenPending", Title: "Join token pending",
 		Command: "journalctl -u picketd -p warning  # on HOST; picketd retries until you fix the cause, or replace or remove the token file",
@@ -81,7 +82,7 @@ var (
 		Type: "PeerUnreachable", Title: "Peer unreachable", DuringReboot: true,
 		Command: "date -u; picketd check  # on HOST, then on the other host",
 	})
-	PodAPIUnavailable    = define(Row{Type: "PodAPIUnavailable", Title: "Pod API unavailable"})
+	PodAPIUnavailable    = define(Row{Type: reasons.PodAPIUnavailable, Title: "Pod API unavailable"})
 	PodAddressesOutdated = define(Row{
 		Type: "PodAddressesOutdated", Title: "Pod addresses outdated",
 		Command: "picket get pods -A -o wide --field-selector spec.nodeName=HOST",
@@ -99,7 +100,7 @@ var (
 		Type: "RestartNeeded", Title: "Restart needed",
 		Command: "systemctl restart picketd  # on HOST; its containers keep running",
 	})
-	SecretsLocked   = define(Row{Type: "SecretsLocked", Title: "Secrets locked"})
+	SecretsLocked   = define(Row{Type: reasons.SecretsLocked, Title: "Secrets locked"})
 	ServiceConflict = define(Row{
 		Type: "ServiceConflict", Title: "Service conflict",
 		Command: "picket get services -A",
@@ -113,9 +114,9 @@ var (
 		Command: "picket get pods -A --field-selector spec.nodeName=HOST",
 	})
 	SnapshotFailed  = define(Row{Type: "SnapshotFailed", Title: "Snapshot failed", Command: "df -h; df -i; dmesg | tail  # on HOST"})
-	StateDamaged    = define(Row{Type: "StateDamaged", Title: "State damaged"})
+	StateDamaged    = define(Row{Type: reasons.StateDamaged, Title: "State damaged"})
 	StateKeyInvalid = define(Row{Type: "StateKeyInvalid", Title: "State key invalid"})
-	StateSetAside   = define(Row{Type: "StateSetAside", Title: "State set aside"})
+	StateSetAside   = define(Row{Type: reasons.StateSetAside, Title: "State set aside"})
 	StorageFailed   = define(Row{
 		Type: "StorageFailed", Title: "Storage failed",
 		Command: "df -h; df -i; dmesg | tail  # on HOST",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 )
 
@@ -20,7 +21,7 @@ func (s *Status) addUncheckedAnnotations(ds DaemonSet, level *fleetlevel.Status)
 	name := ds.Namespace + "/" + ds.Name
 	if !fleetlevel.Level7.EnabledAt(level.Level) {
 		s.add(Problem{
-			DaemonSet: name, Reason: "UpgradeRequired", Command: "picket finish-upgrade  # when all hosts run this release",
+			DaemonSet: name, Reason: reasons.UpgradeRequired, Command: "picket finish-upgrade  # when all hosts run this release",
 			Message: fmt.Sprintf("earlier releases ignore the annotation %s, and %s", annotation, level.Unfinished()),
 		})
 	}
@@ -28,7 +29,7 @@ func (s *Status) addUncheckedAnnotations(ds DaemonSet, level *fleetlevel.Status)
 		return
 	}
 	if err := ValidateOverrides(ds.DaemonSet); err != nil {
-		s.add(Problem{DaemonSet: name, Reason: "InvalidOverrides", Message: err.Error(), Command: "picket edit ds/" + ds.Name + NamespaceFlag(ds.Namespace)})
+		s.add(Problem{DaemonSet: name, Reason: reasons.InvalidOverrides, Message: err.Error(), Command: "picket edit ds/" + ds.Name + NamespaceFlag(ds.Namespace)})
 	}
 }
 

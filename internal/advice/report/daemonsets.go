@@ -7,15 +7,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
 func IsSettled(ds *appsv1.DaemonSet) bool { return isComplete(ds) && !isUnstable(ds) }
 
 func isComplete(ds *appsv1.DaemonSet) bool {
-	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == "RolloutComplete"
+	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == reasons.RolloutComplete
 }
 
 func isUnstable(ds *appsv1.DaemonSet) bool {
@@ -73,25 +72,25 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 // addUnexamined judges a daemon set that is not settled by its conditions alone, and returns the state of its rollout. It adds a problem
 // unless all pods are available and stable and the update waits for a user.
 func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
-	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: "NotAvailable", Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
+	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.NotAvailable, Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
 	state, waits := daemonset.RolloutProgressing, false
 	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
 	case isRolledBack(ds):
-		p.Reason, p.Message = revisionmeta.ReasonRolledBack, progress.Message
+		p.Reason, p.Message = reasons.RolledBack, progress.Message
 		s.add(p)
 		return p.Reason
 	case ds.Status.ObservedGeneration < ds.Generation:
 	case isComplete(ds):
 		state = daemonset.RolloutComplete
-	case progress.Reason == "RolloutPaused":
+	case progress.Reason == reasons.RolloutPaused:
 		state, waits = daemonset.RolloutPaused, true
 	case blocked.Reason == daemonset.BlockedByWave:
 		state, waits = daemonset.RolloutHeld, true
-	case blocked.Reason == window.Reason:
+	case blocked.Reason == reasons.WindowClosed:
 		state, waits = daemonset.RolloutWindow, true
 	case blocked.Status == corev1.ConditionTrue:
 		state, p.Reason, p.Message = daemonset.RolloutBlocked, daemonset.RolloutBlocked, blocked.Message
-	case progress.Reason == "WaitingForDelete":
+	case progress.Reason == reasons.WaitingForDelete:
 		state, waits = daemonset.RolloutOnDelete, true
 	}
 	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
@@ -116,7 +115,7 @@ func whyCommand(ds *appsv1.DaemonSet) string {
 func (s *Status) addWhy(why *daemonset.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
-	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == revisionmeta.ReasonRolledBack {
+	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == reasons.RolledBack {
 		s.add(rollout)
 	}
 	explained := false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // A fleet needs a second door in case the first is down. Each further door is another host whose theft compromises the whole fleet.
@@ -90,7 +91,7 @@ func (s *Status) addLostDoors(nodes []corev1.Node, self string) {
 	}
 	if own != nil && len(doors) > 0 {
 		s.add(Problem{
-			Hosts: doors, Reason: "NoDoorReachable",
+			Hosts: doors, Reason: reasons.NoDoorReachable,
 			Message: "no door is reachable, so you cannot change the fleet. Only if all doors are permanently lost, make this host a door",
 			Command: strings.ReplaceAll(withAddress(makeDoor, own)+"  # without the CA directory, run on HOST: picket init --recover", "HOST", self),
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // addHosts counts the hosts, and adds the problems in their Node conditions.
@@ -64,7 +65,7 @@ func statusOf(n *corev1.Node, kind corev1.NodeConditionType) corev1.ConditionSta
 }
 
 func (s *Status) addReady(host string, ready corev1.NodeCondition) {
-	p := Problem{Hosts: []string{host}, Reason: ready.Reason, Message: strings.TrimPrefix(ready.Message, host+": "), Since: timeOrNil(ready.LastTransitionTime)}
+	p := Problem{Hosts: []string{host}, Reason: ready.Reason, Message: condition.WithoutHost(host, ready.Message), Since: timeOrNil(ready.LastTransitionTime)}
 	switch ready.Status {
 	case corev1.ConditionTrue:
 		s.Hosts.Ready++
@@ -73,17 +74,17 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 		s.Hosts.NotReady++
 		p.Command = "journalctl -u picketd -u containerd  # on " + host
 		switch ready.Reason {
-		case "ContainerdUnreachable":
+		case reasons.ContainerdUnreachable:
 			p.Command = "systemctl status containerd  # on " + host + "; then start or restart containerd"
-		case "NodeDeleted":
+		case reasons.NodeDeleted:
 			p.Command = "picket admit " + host + "  # on a door, to let the host rejoin"
-		case "PicketdOutdated":
+		case reasons.PicketdOutdated:
 			p.Command = "picketd --version  # on " + host + "; then install the release that the other hosts run"
 		}
 	default:
 		s.Hosts.NotHeard++
 		p.Command = "picket status  # on " + host
-		if ready.Reason == "NodeDown" {
+		if ready.Reason == reasons.NodeDown {
 			p.Command += ", after you start it"
 		}
 		p.Command += "; if the host is permanently gone, run: picket delete node " + host
@@ -99,8 +100,8 @@ func (s *Status) HasNotJoined() bool {
 // addKeys reports the hosts whose gossip keys or authorities differ from the majority: their files are outdated, or a rotation is in
 // progress.
 func (s *Status) addKeys(nodes []corev1.Node) {
-	s.addOutliers(nodes, pki.AnnotationGossipKeys, "OtherGossipKeys", "the gossip keys differ: this host has %s, but most hosts have %s")
-	s.addOutliers(nodes, pki.AnnotationAuthorities, "OtherAuthorities", "the CA bundle (ca.crt) differs: this host has %s, but most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationGossipKeys, reasons.OtherGossipKeys, "the gossip keys differ: this host has %s, but most hosts have %s")
+	s.addOutliers(nodes, pki.AnnotationAuthorities, reasons.OtherAuthorities, "the CA bundle (ca.crt) differs: this host has %s, but most hosts have %s")
 }
 
 // addOutliers reports the hosts whose annotation differs from the most common value. Hosts without the annotation are ignored.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // The Jobs of `picket each` have the label LabelManagedBy with the value ManagedByEach.
@@ -20,9 +20,6 @@ const (
 	LabelManagedBy = "app.kubernetes.io/managed-by"
 	ManagedByEach  = "picket-each"
 )
-
-// ReasonHostsFailed is the reason of the problem that a Job continues although it has failed on some hosts.
-const ReasonHostsFailed = "HostsFailed"
 
 // JobLine has the state of a Job, and the numbers of its hosts.
 type JobLine struct {
@@ -65,7 +62,7 @@ func (s *Status) addJob(j *batchv1.Job) {
 		return
 	case state == job.JobFailing, state == job.JobBlocked && !s.isWaitExpected(c.Reason):
 	case line.Failed > 0:
-		p.Reason, p.Since = ReasonHostsFailed, nil
+		p.Reason, p.Since = reasons.HostsFailed, nil
 		p.Message = fmt.Sprintf("failed on %d of %d hosts so far, and continues", line.Failed, line.Desired)
 	default:
 		return
@@ -76,7 +73,7 @@ func (s *Status) addJob(j *batchv1.Job) {
 // resumeCommand returns the command that continues a Job that waits for a user; "" for another Job.
 func resumeCommand(j *batchv1.Job, state, reason, target string) string {
 	switch {
-	case reason == window.Reason:
+	case reason == reasons.WindowClosed:
 		return job.IgnoreWindowCommand(target)
 	case state == job.JobHeld:
 		return "picket rollout promote " + target
@@ -90,7 +87,7 @@ func resumeCommand(j *batchv1.Job, state, reason, target string) string {
 
 // isWaitExpected reports whether reboots explain why a Job is blocked: it waits for an older Job, or all missing hosts are rebooting.
 func (s *Status) isWaitExpected(reason string) bool {
-	return reason == job.ReasonOtherReboot || s.Hosts.Rebooting > 0 && s.Hosts.NotHeard+s.Hosts.NotReady == 0
+	return reason == reasons.OtherReboot || s.Hosts.Rebooting > 0 && s.Hosts.NotHeard+s.Hosts.NotReady == 0
 }
 
 // JobHostGroup holds the hosts that have the same state and reason for a Job.

@@ -66,7 +66,7 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 	if len(containers) > 1 {
 		d.Command += " -c " + c.Name
 	}
-	if exit != nil && exit.Reason != "StartError" { // Message has that error
+	if exit != nil && exit.Reason != reasons.StartError { // Message has that error
 		d.Message = crashText(pod, c, exit, time.Now()) + lastOutput(pods, pod, log, exit)
 	}
 	return d
@@ -90,7 +90,7 @@ func isCrashing(pod *corev1.Pod, c corev1.ContainerStatus) bool {
 // (7 restarts, next in 26s)".
 func crashText(pod *corev1.Pod, c corev1.ContainerStatus, exit *corev1.ContainerStateTerminated, now time.Time) string {
 	var details []string
-	if reason := exit.Reason; reason != "" && reason != "Error" && reason != "Completed" {
+	if reason := exit.Reason; reason != "" && reason != reasons.Error && reason != reasons.Completed {
 		details = append(details, strings.Trim(quoteOutput(reason), `"`))
 	}
 	state := daemonset.ExplainPod(pod)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -22,7 +23,7 @@ func (s *Status) addProtection(in Input) {
 
 func lostDefaults(lost string) Problem {
 	p := Problem{
-		Reason: "DefaultsLost", Command: "picket protect  # or, to end the protection: picket protect --off",
+		Reason: reasons.DefaultsLost, Command: "picket protect  # or, to end the protection: picket protect --off",
 		Message: fmt.Sprintf("the ConfigMap %s/%s is %s, so the DaemonSets keep their last defaults", protect.Namespace, protect.ConfigMap, lost),
 	}
 	if lost == protect.LostInvalid {

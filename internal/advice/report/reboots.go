@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // RebootingHost is a host that a Job reboots.
@@ -23,11 +24,8 @@ type RebootingHost struct {
 // IsRebooting reports whether a host reboots on purpose, and is not overdue.
 func IsRebooting(n *corev1.Node) bool { return fleetinfo.IsRebooting(n.Annotations) }
 
-// ReasonRebootOverdue is the reason of the problem that a host has not returned from its reboot in time.
-const ReasonRebootOverdue = "RebootOverdue"
-
 // lastingReasons are the reasons of the condition Ready that do not end with a reboot.
-var lastingReasons = []string{"NodeDeleted", "PicketdOutdated"}
+var lastingReasons = []string{reasons.NodeDeleted, reasons.PicketdOutdated}
 
 func (s *Status) addRebooting(nodes []corev1.Node) {
 	for i := range nodes {
@@ -50,7 +48,7 @@ func (s *Status) addAvailability(n *corev1.Node, ready corev1.NodeCondition) {
 	default:
 		s.Hosts.NotHeard++
 		s.add(Problem{
-			Hosts: []string{n.Name}, Reason: ReasonRebootOverdue, Since: &metav1.Time{Time: r.Deadline}, groupByMessage: true,
+			Hosts: []string{n.Name}, Reason: reasons.RebootOverdue, Since: &metav1.Time{Time: r.Deadline}, groupByMessage: true,
 			Message: "the host has not returned from its reboot for Job " + r.Job,
 			Command: "journalctl -b -p warning  # on the console of " + n.Name + "; if the host is permanently gone, run: picket delete node " + n.Name,
 		})

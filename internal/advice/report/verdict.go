@@ -8,17 +8,16 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/wavecheck"
-	"github.com/picketd/picket/internal/spec/window"
 )
 
 // RolloutError returns why waiting for a rollout is pointless, with the stored cause: the update was rolled back, has halted, or is a
 // retry that the window holds.
 func RolloutError(ds *appsv1.DaemonSet) error {
 	err, failed := verdictError(ds), ConditionOf(ds, failure.ConditionFailed)
-	if reason, message := BlockedReason(ds); reason == window.Reason && failed.Reason == failure.Retrying {
+	if reason, message := BlockedReason(ds); reason == reasons.WindowClosed && failed.Reason == failure.Retrying {
 		return fmt.Errorf("daemon set %q: %s: %s", ds.Name, failed.Message, message)
 	}
 	if err != nil && failed.Message != "" {
@@ -37,14 +36,14 @@ func verdictError(ds *appsv1.DaemonSet) error {
 			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
 		}
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave, wavecheck.ReasonFailed, protect.ReasonRemovalHeld:
+	case daemonset.BlockedByStuckWave, reasons.CheckFailed, reasons.RemovalHeld:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	}
 	return nil
 }
 
 func isRolledBack(ds *appsv1.DaemonSet) bool {
-	return ConditionOf(ds, daemonset.ConditionProgressing).Reason == revisionmeta.ReasonRolledBack
+	return ConditionOf(ds, daemonset.ConditionProgressing).Reason == reasons.RolledBack
 }
 
 // BlockedReason returns why a rollout is blocked; "" if it is not, or if some hosts have not observed the current generation.
@@ -66,7 +65,7 @@ func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
 		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap" + orSecret,
 	}
-	if c.Reason == revisionmeta.ReasonDeleted || c.Reason == revisionmeta.ReasonNotRestored {
+	if c.Reason == reasons.ConfigMapDeleted || c.Reason == reasons.ContentsNotRestored {
 		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap" + orSecret
 	}
 	return p, c.Status == corev1.ConditionTrue

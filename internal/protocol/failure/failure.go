@@ -11,6 +11,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
@@ -18,29 +19,26 @@ import (
 // These conditions of a DaemonSet exist only while they are true.
 const (
 	// ConditionFailed has a Failure as its message, and the State of that Failure as its reason.
-	ConditionFailed appsv1.DaemonSetConditionType = "UpdateFailed"
+	ConditionFailed appsv1.DaemonSetConditionType = reasons.UpdateFailed
 	// ConditionAtRisk reports when a new pod that is in trouble fails the update, and what happens then.
-	ConditionAtRisk appsv1.DaemonSetConditionType = "UpdateAtRisk"
+	ConditionAtRisk appsv1.DaemonSetConditionType = reasons.UpdateAtRisk
 )
 
 // These are the states of a failure that has been neither corrected nor accepted.
 const (
-	RolledBack = "RolledBack"
-	Halted     = "Halted"
-	Retrying   = "Retrying" // the revision was applied again, and no canary has passed yet
+	RolledBack = reasons.RolledBack
+	Halted     = reasons.Halted
+	Retrying   = reasons.Retrying // the revision was applied again, and no canary has passed yet
 )
 
 // These are picket's own reasons of a Cause. All others are Kubernetes' reasons of a container, such as OOMKilled or ErrImagePull.
 const (
 	Exited      = "Exited"
-	Evicted     = "Evicted"
-	NotReady    = "NotReady"
-	CheckFailed = "CheckFailed"
-	CutOff      = "CutOff"
+	Evicted     = reasons.Evicted
+	NotReady    = reasons.NotReady
+	CheckFailed = reasons.CheckFailed
+	CutOff      = reasons.CutOff
 )
-
-// ReasonTroubled is the reason of ConditionAtRisk.
-const ReasonTroubled = "PodInTrouble"
 
 // Outlook is the content of ConditionAtRisk; zero if no new pod is in trouble.
 type Outlook struct {
@@ -85,7 +83,7 @@ func (c *Cause) SetExit(code int32) {
 
 // TookPodDown reports whether the revision has run. An image or an object that is missing harms no host, and may exist by now.
 func (c Cause) TookPodDown() bool {
-	missing := slices.Contains([]string{"ErrImagePull", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}, c.Reason)
+	missing := slices.Contains([]string{reasons.ErrImagePull, reasons.ErrImageNeverPull, reasons.InvalidImageName, reasons.CreateContainerConfigError}, c.Reason)
 	return !missing && (c.Pod != "" || c.ExitCode != nil || slices.Contains([]string{Evicted, NotReady, CheckFailed, CutOff}, c.Reason))
 }
 

@@ -86,3 +86,6 @@ func (p Pattern) Match(path string) (values map[string]string, ok bool) {
 	}
 	return values, true
 }
+
+// CauseLeft is in the details of an error of Leave if the host has left the fleet anyway.
+const CauseLeft = "Left"

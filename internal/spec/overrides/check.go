@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	kjson "sigs.k8s.io/json"
+
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 const fixedContainers = "an override cannot add, remove or reorder containers; change the template itself, or use a second DaemonSet"
@@ -39,12 +41,9 @@ func (r *renderer) checkFixedFields(spec *corev1.PodSpec) {
 
 func (r *renderer) checkPorts(base, merged *corev1.Container, isInit bool, path string) {
 	const fix = "; change the template itself, or use a second DaemonSet"
-	isSidecar := func(c *corev1.Container) bool {
-		return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
-	}
 	if !equality.Semantic.DeepEqual(base.Ports, merged.Ports) {
 		r.errs.add(path+".ports", "an override cannot change ports"+fix)
-	} else if isInit && len(base.Ports) > 0 && isSidecar(base) != isSidecar(merged) {
+	} else if isInit && len(base.Ports) > 0 && podspec.IsSidecar(base) != podspec.IsSidecar(merged) {
 		r.errs.add(path+".restartPolicy", "an override cannot change whether an init container with ports is a sidecar"+fix)
 	}
 }

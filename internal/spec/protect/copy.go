@@ -49,9 +49,6 @@ type Placement struct {
 	Removes string
 }
 
-// ReasonRemovalHeld is the reason of the condition RolloutBlocked while Placement.Removes holds the first wave.
-const ReasonRemovalHeld = "RemovalHeld"
-
 // PlacementOf returns the Placement of a DaemonSet's Copy.
 func PlacementOf(annotations map[string]string) Placement {
 	text := annotations[AnnotationCopy]

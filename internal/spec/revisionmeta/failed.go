@@ -5,9 +5,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ReasonRolledBack is the rollout state, and the reason in the conditions, of a DaemonSet that has AnnotationFailed.
-const ReasonRolledBack = "RolledBack"
-
 // HasFailed reports whether the last update of a DaemonSet was rolled back, and no user has dealt with that yet.
 func HasFailed(ds *appsv1.DaemonSet) bool {
 	return metav1.HasAnnotation(ds.ObjectMeta, AnnotationFailed)
@@ -22,40 +19,46 @@ func AcceptCommand(ds *appsv1.DaemonSet) string {
 	return command
 }
 
-// annotationOutcome is daemonset.AnnotationOutcome; that package imports this one.
-const annotationOutcome = "picket.io/outcome"
+// AnnotationOutcome is on revisions: whether the revision was available or had failed when another one replaced it.
+const AnnotationOutcome = "picket.io/outcome"
+
+// These are the values of AnnotationOutcome.
+const (
+	OutcomeAvailable = "Available" // on all hosts
+	OutcomeFailed    = "Failed"    // on some host, by the deadline or while it was watched
+	// OutcomeProvisional: the current revision was available on all hosts at a write that did not replace it. It can still fail late.
+	OutcomeProvisional = "Provisional"
+	outcomeUnproven    = "Unproven" // the revision of a protected DaemonSet was replaced before its last wave
+)
 
 // IsFailedRevision reports whether an earlier revision of a DaemonSet is known to have failed.
 func IsFailedRevision(ds *appsv1.DaemonSet, r *appsv1.ControllerRevision) bool {
-	return r.Annotations[annotationOutcome] == "Failed" || HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey]
+	return r.Annotations[AnnotationOutcome] == OutcomeFailed || HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey]
 }
 
 // WasAvailable reports whether a revision was available on all hosts when another one replaced it.
 func WasAvailable(r *appsv1.ControllerRevision) bool {
-	return r.Annotations[annotationOutcome] == "Available"
+	return r.Annotations[AnnotationOutcome] == OutcomeAvailable
 }
-
-// outcomeUnproven is the outcome of a protected DaemonSet's revision that was replaced before its last wave.
-const outcomeUnproven = "Unproven"
 
 // IsUnproven reports whether a revision was replaced before its last wave.
 func IsUnproven(r *appsv1.ControllerRevision) bool {
-	return r.Annotations[annotationOutcome] == outcomeUnproven
+	return r.Annotations[AnnotationOutcome] == outcomeUnproven
 }
 
 // SetUnproven sets the result of IsUnproven, unless the revision has another outcome.
 func SetUnproven(r *appsv1.ControllerRevision, unproven bool) {
 	switch {
-	case unproven && r.Annotations[annotationOutcome] == "":
-		metav1.SetMetaDataAnnotation(&r.ObjectMeta, annotationOutcome, outcomeUnproven)
+	case unproven && r.Annotations[AnnotationOutcome] == "":
+		metav1.SetMetaDataAnnotation(&r.ObjectMeta, AnnotationOutcome, outcomeUnproven)
 	case !unproven && IsUnproven(r):
-		delete(r.Annotations, annotationOutcome)
+		delete(r.Annotations, AnnotationOutcome)
 	}
 }
 
 // MarkAvailable makes WasAvailable true.
 func MarkAvailable(r *appsv1.ControllerRevision) {
-	metav1.SetMetaDataAnnotation(&r.ObjectMeta, annotationOutcome, "Available")
+	metav1.SetMetaDataAnnotation(&r.ObjectMeta, AnnotationOutcome, OutcomeAvailable)
 }
 
 // UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest

@@ -1,6 +1,8 @@
 // Package revisionmeta has the annotations with which picketd records the configuration of a revision, and a return to an earlier revision.
 package revisionmeta
 
+import "github.com/picketd/picket/internal/protocol/reasons"
+
 const (
 	// AnnotationSnapshots, on a pod template, is a fingerprint that distinguishes revisions which differ only in their Contents.
 	AnnotationSnapshots = "picket.io/config-snapshots"
@@ -19,13 +21,7 @@ const (
 
 // ConditionOutdated is the condition of a DaemonSet whose current revision has earlier contents than its ConfigMaps, or
 // should have them.
-const ConditionOutdated = "ConfigOutdated"
-
-// ReasonDeleted is the reason of ConditionOutdated if a required ConfigMap no longer exists. A restart of the rollout does not help then.
-const ReasonDeleted = "ConfigMapDeleted"
-
-// ReasonNotRestored is the reason of ConditionOutdated if an undo or a rollback has returned to a revision with AnnotationUnknown.
-const ReasonNotRestored = "ContentsNotRestored"
+const ConditionOutdated = reasons.ConfigOutdated
 
 // KindSnapshot begins the key of a snapshot in the store and in backups. It is not a kind of the API.
 const KindSnapshot = "ConfigSnapshot"

@@ -9,12 +9,6 @@ import (
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
-// These are the reasons of the condition RolloutBlocked.
-const (
-	ReasonFailed    = "CheckFailed"    // the revision has failed
-	ReasonNotPassed = "CheckNotPassed" // the soak time is over, and the wave waits for its check
-)
-
 const (
 	// Interval is how often a door judges a wave, and the longest time between two rounds. EarlyInterval applies while Round.Early is set.
 	Interval      = 30 * time.Second

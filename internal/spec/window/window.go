@@ -12,8 +12,6 @@ const (
 	Annotation = "picket.io/window"
 	// AnnotationIgnore lifts the window of a DaemonSet for one update. Its value is State.Update.
 	AnnotationIgnore = "picket.io/ignore-window"
-	// Reason is the reason of the condition that says that an update or a Job waits for its window.
-	Reason = "WindowClosed"
 )
 
 // ErrUnfinishedWave refuses a promotion. Clients return both at a hold and at a closed window, so a script may take one for the other.

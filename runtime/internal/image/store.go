@@ -30,7 +30,9 @@ type Image struct {
 	ID string
 	// Warning is set when the registry could not be reached and the image that was already present is used.
 	Warning string
-	Pulled  bool
+	// PullError is the cause of Warning. It is not stored in pod records.
+	PullError string `json:"-"`
+	Pulled    bool
 	// Imported is set for an image from an archive in this host's imagesDir. It is not stored in pod records.
 	Imported bool `json:"-"`
 }
@@ -118,7 +120,8 @@ func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Cr
 		return name.toImage(result), nil
 	case present.digest != "" && (isOutage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
 		image := name.toImage(pullResult{digest: present.digest})
-		image.Warning = err.Error() + "; the image that is present on this host is used instead"
+		image.PullError = err.Error()
+		image.Warning = image.PullError + "; the image that is present on this host is used instead"
 		return image, nil
 	}
 	return Image{}, present.annotateError(err)

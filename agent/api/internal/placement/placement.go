@@ -18,6 +18,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
 
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
@@ -169,7 +170,7 @@ func (d demand) needsPort(taken corev1.ContainerPort) bool {
 // hostPorts returns the host ports of a pod's containers and sidecars.
 func hostPorts(pod *corev1.Pod) (ports []corev1.ContainerPort) {
 	for _, c := range pod.Spec.InitContainers {
-		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+		if podspec.IsSidecar(&c) {
 			ports = append(ports, c.Ports...)
 		}
 	}

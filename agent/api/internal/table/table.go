@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // Printer prints objects of one kind as a table for kubectl. Columns and cells are those of Kubernetes' own printers.
@@ -198,7 +199,7 @@ func nodeStatus(n *corev1.Node) string {
 
 func nodeRoles(n *corev1.Node) string {
 	var roles []string
-	if n.Annotations["picket.io/door"] == "true" { // not a label, so that a new certificate moves no pods
+	if n.Annotations[wellknown.AnnotationDoor] == "true" { // not a label, so that a new certificate moves no pods
 		roles = append(roles, "door")
 	}
 	for key, value := range n.Labels {

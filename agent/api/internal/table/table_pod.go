@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // Pods prints Pods.
@@ -56,7 +58,7 @@ func summarizePod(pod *corev1.Pod) podSummary {
 	}
 	sidecars := map[string]bool{}
 	for _, c := range pod.Spec.InitContainers {
-		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways {
+		if podspec.IsSidecar(&c) {
 			sidecars[c.Name] = true
 			s.containers++
 		}
@@ -67,7 +69,7 @@ func summarizePod(pod *corev1.Pod) podSummary {
 	}
 	switch {
 	case pod.DeletionTimestamp == nil:
-	case pod.Status.Reason == "NodeLost":
+	case pod.Status.Reason == nodeLost:
 		s.status = "Unknown"
 	case pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed:
 		s.status = "Terminating"
@@ -91,7 +93,7 @@ func (s *podSummary) addInit(pod *corev1.Pod, sidecars map[string]bool) (initial
 		switch {
 		case c.State.Terminated != nil:
 			s.status = "Init:" + terminatedReason(c.State.Terminated)
-		case c.State.Waiting != nil && c.State.Waiting.Reason != "" && c.State.Waiting.Reason != "PodInitializing":
+		case c.State.Waiting != nil && c.State.Waiting.Reason != "" && c.State.Waiting.Reason != reasons.PodInitializing:
 			s.status = "Init:" + c.State.Waiting.Reason
 		default:
 			s.status = fmt.Sprintf("Init:%d/%d", i, len(pod.Spec.InitContainers))
@@ -128,7 +130,7 @@ func (s *podSummary) addMain(pod *corev1.Pod, sidecars map[string]bool) {
 		}
 	}
 	switch { // "Completed" applies to one container only; check the others
-	case s.status != "Completed":
+	case s.status != reasons.Completed:
 	case running && isConditionTrue(pod, corev1.PodReady):
 		s.status = "Running"
 	case failed != "":
@@ -177,3 +179,6 @@ func readinessGates(pod *corev1.Pod) string {
 	}
 	return fmt.Sprintf("%d/%d", met, len(pod.Spec.ReadinessGates))
 }
+
+// nodeLost is a reason of a pod that only Kubernetes sets.
+const nodeLost = "NodeLost"

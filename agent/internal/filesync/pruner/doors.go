@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// pathInventory serves a door's prune.Inventory to other doors.
-	pathInventory = cluster.PeerPath + "manifests"
+	// PathInventory serves a door's prune.Inventory to other doors.
+	PathInventory = cluster.PeerPath + "manifests"
 	// askTimeout limits the wait for all doors, and rescanTimeout does so if they read their directories first.
 	askTimeout    = 3 * time.Second
 	rescanTimeout = 10 * time.Second
@@ -77,7 +77,7 @@ func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (
 	if door == p.Node.Name {
 		return p.takeInventory(ctx, rescan), nil
 	}
-	inventory, path := &prune.Inventory{}, fmt.Sprintf("%s?%s=%t", pathInventory, prune.ParamRescan, rescan)
+	inventory, path := &prune.Inventory{}, fmt.Sprintf("%s?%s=%t", PathInventory, prune.ParamRescan, rescan)
 	err := p.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodPost, Path: path, Into: inventory, MaxBytes: decodelimit.Collection.Bytes})
 	switch {
 	case fleet.HasStatus(err, http.StatusBadRequest): // how earlier releases refuse an unknown route
@@ -88,14 +88,8 @@ func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (
 	return inventory, nil
 }
 
-// Handle adds the route at which other doors fetch this door's inventory.
-func (p *Pruner) Handle(mux *http.ServeMux) { mux.HandleFunc("POST "+pathInventory, p.serveInventory) }
-
-func (p *Pruner) serveInventory(w http.ResponseWriter, r *http.Request) {
-	if caller, err := p.Fleet.CallerOf(r); err != nil || !p.Fleet.IsDoor(caller) {
-		http.Error(w, "only doors may list the manifest files of a host", http.StatusForbidden)
-		return
-	}
+// ServeInventory lists the manifest files of this host.
+func (p *Pruner) ServeInventory(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p.takeInventory(r.Context(), r.URL.Query().Get(prune.ParamRescan) == "true")) // the caller reports a failure
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -80,7 +81,7 @@ func (p *Pruner) PruneAutomatically(ctx context.Context) {
 		_, err = p.attempt(ctx, prune.Request{Rescan: true, User: "picketd@" + p.Node.Name}, AutomaticQuiet)
 	}
 	if err != nil && ctx.Err() == nil && !apierrors.IsForbidden(err) { // the Node of a deleted or outdated door already shows that
-		p.ReportFailure("PruneFailed", fmt.Errorf("cannot prune: %w", err))
+		p.ReportFailure(reasons.PruneFailed, fmt.Errorf("cannot prune: %w", err))
 	}
 }
 
@@ -105,7 +106,7 @@ func (p *Pruner) ForgetMoved(ctx context.Context) {
 	}
 	p.askDoors(ctx, doors[1:], false)
 	if err := p.Files.ForgetDropped(prune.FindMoved(own.Dropped, doors[1:])); err != nil {
-		p.ReportFailure("PruneFailed", fmt.Errorf("cannot record that manifests have moved to another door: %w", err))
+		p.ReportFailure(reasons.PruneFailed, fmt.Errorf("cannot record that manifests have moved to another door: %w", err))
 	}
 }
 
@@ -171,7 +172,7 @@ func (p *Pruner) recordDeletions(deleted []prune.Object, user string) {
 	for _, o := range deleted {
 		p.Audit.Info("audit", "user", user, "verb", "delete", "resource", objects.Resources[o.Kind].Resource, "namespace", o.Namespace, "name", o.Name,
 			"reason", "prune", "file", o.File)
-		p.Events.Record(corev1.ObjectReference{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, corev1.EventTypeNormal, "Pruned",
+		p.Events.Record(corev1.ObjectReference{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}, corev1.EventTypeNormal, reasons.Pruned,
 			fmt.Sprintf("Deleted by %s, because no manifest file defines it any more; it was in %s", user, o.File))
 	}
 }

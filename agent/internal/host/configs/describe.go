@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/text/shortlist"
@@ -83,7 +84,7 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, since metav1.Time) {
 	c := appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since}
 	if len(history) > 0 && restored.IsPending(ds) {
-		c.Reason, c.Message = revisionmeta.ReasonNotRestored, revisionmeta.NotRestored(history[len(history)-1])
+		c.Reason, c.Message = reasons.ContentsNotRestored, revisionmeta.NotRestored(history[len(history)-1])
 	}
 	if c.Message == "" {
 		c.Reason, c.Message = describeSkipped(ds, history)
@@ -105,10 +106,10 @@ func describeSkipped(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision)
 		return live[name] != revisionmeta.Absent || !slices.Contains(required, snapshotOf(ds, name, "").Source())
 	})
 	if len(deleted) > 0 {
-		return revisionmeta.ReasonDeleted, "the pods use the last contents of " + revisionmeta.Describe(deleted) + ", which was deleted; " +
+		return reasons.ConfigMapDeleted, "the pods use the last contents of " + revisionmeta.Describe(deleted) + ", which was deleted; " +
 			"apply the " + kindOf(deleted) + " again, or remove it from the pod template"
 	}
-	return "EarlierContents", "the pods use the earlier contents of " + revisionmeta.Describe(names) + ", which an undo or a rollback restored; " +
+	return reasons.EarlierContents, "the pods use the earlier contents of " + revisionmeta.Describe(names) + ", which an undo or a rollback restored; " +
 		"apply a corrected or the earlier " + kindOf(names) + ", or restart the rollout to try the change again"
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -63,7 +64,7 @@ func (m *Manager) readReport(n *nodes.Node) {
 	var report nodes.Report
 	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
 		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
-			m.Warn("UnreadableObject", fmt.Errorf("cannot read the host report of %s: %w", n.Name, err))
+			m.Warn(reasons.UnreadableObject, fmt.Errorf("cannot read the host report of %s: %w", n.Name, err))
 			return
 		}
 	}

@@ -6,12 +6,13 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // ForgetObsolete deletes the obsolete objects from the store, and then the entries of hosts that are in neither the roster nor the store.
 func (m *Manager) ForgetObsolete() {
 	if err := m.Store.Forget(); err != nil {
-		m.ReportFailure("NotForgotten", fmt.Errorf("cannot delete obsolete objects, such as exclusions of finished updates: %w", err))
+		m.ReportFailure(reasons.NotForgotten, fmt.Errorf("cannot delete obsolete objects, such as exclusions of finished updates: %w", err))
 	}
 	for name, n := range m.Nodes {
 		if n.Written != nil && !m.isStored(objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: name})) {

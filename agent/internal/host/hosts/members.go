@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Member is the part of a cluster.Member that the loop needs.
@@ -96,9 +97,9 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 		}
 		m.refreshMembersBy(m.Now().Add(core.Tick))
 		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: on the copy, change the hostname or node.name, and run picket reset", c.Node, c.Addresses[0], c.Addresses[1])
-		m.nameConflicts[c.Node] = nodes.ProblemCondition(condition.NameTakenTwice.Type, "NodeNameTakenTwice", err.Error(), c.Since)
+		m.nameConflicts[c.Node] = nodes.ProblemCondition(condition.NameTakenTwice.Type, reasons.NodeNameTakenTwice, err.Error(), c.Since)
 		if _, reported := before[c.Node]; !reported {
-			m.Warn("NodeNameTakenTwice", err)
+			m.Warn(reasons.NodeNameTakenTwice, err)
 			m.PublishNode(m.NodeEntry(c.Node))
 		}
 	}
@@ -115,14 +116,14 @@ func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 		case !was.Listed: // gossip's verdicts about a host are not checked before the roster has it
 		case was.Alive && !is.Alive && n.IsRebooting():
 			m.Log.Info("host is rebooting", "host", n.Name)
-			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "Rebooting", fmt.Sprintf("%s has gone down for its reboot, as seen from %s", n.Name, m.Node.Name))
+			m.Events.Record(n.Reference(), corev1.EventTypeNormal, reasons.Rebooting, fmt.Sprintf("%s has gone down for its reboot, as seen from %s", n.Name, m.Node.Name))
 		case was.Alive && !is.Alive:
 			m.Log.Warn("host is unreachable", "host", n.Name)
 			_, why := whyUnreachable(m.Fleet.Statuses, n.Name, is)
-			m.Events.Record(n.Reference(), corev1.EventTypeWarning, "NodeNotReady", fmt.Sprintf("%s cannot reach %s: %s", m.Node.Name, n.Name, why))
+			m.Events.Record(n.Reference(), corev1.EventTypeWarning, reasons.NodeNotReady, fmt.Sprintf("%s cannot reach %s: %s", m.Node.Name, n.Name, why))
 		case !was.Alive && is.Alive:
 			m.Log.Info("host is reachable again", "host", n.Name)
-			m.Events.Record(n.Reference(), corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("%s can reach %s again", m.Node.Name, n.Name))
+			m.Events.Record(n.Reference(), corev1.EventTypeNormal, reasons.NodeReady, fmt.Sprintf("%s can reach %s again", m.Node.Name, n.Name))
 		}
 	}
 	if now, _ := m.Fleet.Roster.Standing(n.Name); now.State >= cluster.RosterLeft && n != m.Node { // it may have rejoined since

@@ -9,7 +9,9 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 )
 
@@ -93,7 +95,7 @@ func (m *Manager) healthOf(n *nodes.Node) nodes.Health {
 	unknown := nodes.Unknown{Since: member.Since, Tainted: fleetlevel.Level6.EnabledAt(m.Fleet.Level())}
 	if !member.Alive {
 		reason, message := whyUnreachable(m.Fleet.Statuses, name, member)
-		unknown.Reason, unknown.Message = reason, name+": "+message
+		unknown.Reason, unknown.Message = reason, condition.WithHost(name, message)
 		return unknown
 	}
 	if st, ok := m.Fleet.Statuses.Get(name, nodes.StatusUnit); ok {
@@ -102,7 +104,7 @@ func (m *Manager) healthOf(n *nodes.Node) nodes.Health {
 			return w
 		}
 	}
-	unknown.Reason, unknown.Message = "NodeStatusNeverUpdated", "the host is reachable, but has not reported its status yet"
+	unknown.Reason, unknown.Message = reasons.NodeStatusNeverUpdated, "the host is reachable, but has not reported its status yet"
 	return unknown
 }
 
@@ -119,8 +121,8 @@ func UnreachableSince(m Member) string {
 func whyUnreachable(statuses *cluster.Statuses, host string, m Member) (reason, message string) {
 	if st, ok := statuses.Get(host, nodes.StatusUnit); ok {
 		if last, err := nodes.DecodeStatus(st.Body); err == nil && last.GoingDown {
-			return "NodeDown", "the host shut down at " + last.Since.UTC().Format(time.RFC3339) + " and stopped its pods"
+			return reasons.NodeDown, "the host shut down at " + last.Since.UTC().Format(time.RFC3339) + " and stopped its pods"
 		}
 	}
-	return "NodeStatusUnknown", UnreachableSince(m) + ": the host, its picketd or the network is down; its pods may still be running"
+	return reasons.NodeStatusUnknown, UnreachableSince(m) + ": the host, its picketd or the network is down; its pods may still be running"
 }

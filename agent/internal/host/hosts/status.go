@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // reportAfter delays the correction of this host's Report: two hosts with the same name would otherwise overwrite it constantly.
@@ -121,7 +122,7 @@ func (m *Manager) SaveReport() {
 	}
 	if err != nil {
 		m.ReportErr = fmt.Errorf("cannot save this host's Node: %w", err)
-		m.ReportFailure("HostNotTold", m.ReportErr)
+		m.ReportFailure(reasons.HostNotTold, m.ReportErr)
 		m.nextReport = m.Now().Add(core.Tick)
 	}
 }
@@ -144,9 +145,9 @@ func (m *Manager) UpdateRemoved() {
 	case why == "":
 		m.Log.Info("this host has rejoined the fleet")
 	case m.Leaving:
-		m.Warn("OutOfFleet", fmt.Errorf("%s: its pods stop, and then picketd exits. The host rejoins when you start picketd again", why))
+		m.Warn(reasons.OutOfFleet, fmt.Errorf("%s: its pods stop, and then picketd exits. The host rejoins when you start picketd again", why))
 	default:
-		m.Warn("OutOfFleet", fmt.Errorf("%s, so its pods stop. To let it rejoin, run picket admit %s on a door, or give it a new certificate", why, m.Node.Name))
+		m.Warn(reasons.OutOfFleet, fmt.Errorf("%s, so its pods stop. To let it rejoin, run picket admit %s on a door, or give it a new certificate", why, m.Node.Name))
 	}
 	m.specs.PlanAll()
 }
@@ -157,7 +158,7 @@ func (m *Manager) ReportTask() core.Task { return core.Task{Due: &m.nextReport, 
 // BeginShutdown records that the host is shutting down, and reports it to the other hosts.
 func (m *Manager) BeginShutdown() {
 	m.Log.Warn("the host is shutting down; stopping its pods")
-	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "Shutdown", "Shutdown manager detected shutdown event")
+	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, reasons.Shutdown, "Shutdown manager detected shutdown event")
 	m.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true })
 }
 

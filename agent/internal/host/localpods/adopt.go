@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -55,7 +56,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		m.stopIfRenamed(h)
 		name := pods.Owner(h.Pod)
 		if d := m.specs.EntryOf(name); !d.Known && pods.IsDaemon(h.Pod) {
-			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "UnknownDaemonSet",
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasons.UnknownDaemonSet,
 				fmt.Sprintf("DaemonSet %s is unknown on this host. The pod keeps running until you apply the DaemonSet again or run picket delete pod", name))
 		}
 	}
@@ -72,11 +73,11 @@ func (m *Manager) stopIfRenamed(h *pods.Pod) {
 	if was == m.Node.Name || h.Stop != nil {
 		return
 	}
-	m.Warn("NodeRenamed", fmt.Errorf("this host was renamed from %s to %s, so pod %s is replaced. Labels and taints that were set on node %s with "+
+	m.Warn(reasons.NodeRenamed, fmt.Errorf("this host was renamed from %s to %s, so pod %s is replaced. Labels and taints that were set on node %s with "+
 		"picket or kubectl do not carry over to node %s",
 		was, m.Node.Name, h.Pod.Name, was, m.Node.Name))
 	if err := m.Pods.Stop(h.Pod.UID, nil, "the host was renamed", m.Now()); err != nil {
-		m.Warn("FailedDelete", err)
+		m.Warn(reasons.FailedDelete, err)
 	}
 }
 
@@ -88,7 +89,7 @@ func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers
 		m.Strays[uid] = containers
 		if d, ok := m.specs.Entries[name]; !ok || d.Object == nil {
 			m.Log.Warn("found running containers of an unknown DaemonSet; leaving them running", "pod", podName, "daemonset", name)
-			m.Events.Record(m.Node.Reference(), corev1.EventTypeWarning, "UnknownPod",
+			m.Events.Record(m.Node.Reference(), corev1.EventTypeWarning, reasons.UnknownPod,
 				fmt.Sprintf("pod %s is running, but its DaemonSet %s is unknown on this host. The pod is not managed until you apply the DaemonSet again", podName, name))
 		}
 		return true

@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
@@ -128,7 +129,7 @@ func (m *Manager) releaseDebugContainers(h *pods.Pod, now time.Time) {
 			if now.Before(deadline) {
 				continue
 			}
-			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasons.ContentNotReceived, fmt.Sprintf(
 				"%s has not received %s for the container %s: run picket debug through a door, after any upgrade is finished", m.Node.Name, missing[0], c.Name))
 		}
 		delete(h.DebugDeadlines, c.Name)
@@ -164,7 +165,7 @@ func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
 func (m *Manager) StopBarePods(namespace string) {
 	for _, h := range m.Pods.ByUID.Of(types.NamespacedName{Namespace: namespace}) {
 		if err := m.Pods.Stop(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
-			m.Warn("FailedDelete", err)
+			m.Warn(reasons.FailedDelete, err)
 		}
 	}
 }
@@ -175,7 +176,7 @@ func (m *Manager) ReportPods() {
 	if unstable := m.Pods.UnstableOnNode(); len(unstable) > 0 {
 		f = finding.Finding{Namespace: unstable[0].Namespace, Pod: unstable[0].Name, Message: daemonset.UnstablePodsMessage(unstable)}
 	}
-	m.hosts.SetProblem(condition.PodsUnstable, "RepeatedFailures", f.Message, f)
+	m.hosts.SetProblem(condition.PodsUnstable, reasons.RepeatedFailures, f.Message, f)
 	if m.UpdateCopied() || !equality.Semantic.DeepEqual(m.Pods.ExtraPods(), m.Node.Report.Pods) {
 		m.hosts.SaveReport()
 	}

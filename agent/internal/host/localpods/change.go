@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -149,15 +150,15 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	}
 	about := events.ReferenceTo("v1", "Pod", h.Pod)
 	if pods.IsCritical(h.Pod) && !critical {
-		m.Events.Record(about, corev1.EventTypeWarning, "NotEvicted", message+"A critical pod is not evicted.")
+		m.Events.Record(about, corev1.EventTypeWarning, reasons.NotEvicted, message+"A critical pod is not evicted.")
 		return nil
 	}
 	if err := m.Pods.Evict(h, pods.Eviction{Message: message, At: m.Now()}); err != nil {
-		m.ReportFailure("EvictionFailed", fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
+		m.ReportFailure(reasons.EvictionFailed, fmt.Errorf("cannot evict pod %s: %w", h.Pod.Name, err))
 		return err
 	}
 	m.Log.Warn("evicting pod", "pod", h.Pod.Namespace+"/"+h.Pod.Name, "reason", message)
-	m.Events.Record(about, corev1.EventTypeWarning, pods.ReasonEvicted, message)
+	m.Events.Record(about, corev1.EventTypeWarning, reasons.Evicted, message)
 	m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // EnforceDeadlines fails the pods that have exceeded their activeDeadlineSeconds, and returns how long the loop may sleep. The time counts
@@ -35,9 +36,9 @@ func (m *Manager) EnforceDeadlines(now time.Time) time.Duration {
 func (m *Manager) failOverdue(h *pods.Pod, now time.Time) {
 	const message = "Pod was active on the node longer than the specified deadline"
 	grace := pod.Grace(ptr.Deref(h.Pod.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds))
-	if err := m.Pods.Evict(h, pods.Eviction{Reason: pods.ReasonDeadlineExceeded, Message: message, At: now, Grace: grace}); err != nil {
-		m.ReportFailure("EvictionFailed", fmt.Errorf("cannot stop pod %s at its deadline: %w", h.Pod.Name, err))
+	if err := m.Pods.Evict(h, pods.Eviction{Reason: reasons.DeadlineExceeded, Message: message, At: now, Grace: grace}); err != nil {
+		m.ReportFailure(reasons.EvictionFailed, fmt.Errorf("cannot stop pod %s at its deadline: %w", h.Pod.Name, err))
 		return
 	}
-	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, pods.ReasonDeadlineExceeded, message)
+	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, reasons.DeadlineExceeded, message)
 }

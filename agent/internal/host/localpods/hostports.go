@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -19,12 +20,8 @@ import (
 // Kubernetes, a pod whose port is in use is Pending until the port is free. A DaemonSet reserves its ports between two of its pods, also
 // across a reboot.
 
-// Kubernetes' reasons and message for a pod whose port is taken.
-const (
-	reasonFailedScheduling = "FailedScheduling"
-	reasonPortConflict     = "HostPortConflict"
-	noFreePorts            = "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: "
-)
+// noFreePorts is Kubernetes' message for a pod whose port is taken.
+const noFreePorts = "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: "
 
 // takenPort describes a host port that the pod needs and that another pod or DaemonSet holds. It returns "" if all ports are free. Pods of
 // one DaemonSet do not conflict: the planner starts the next pod only after the previous pod has exited.
@@ -95,7 +92,7 @@ func (m *Manager) markUnschedulable(h *pods.Pod, taken string) {
 	ready.Type = corev1.PodReady // metrics and alerts read it
 	h.Pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Message: taken, Conditions: []corev1.PodCondition{ready, scheduled}}
 	m.Pods.Publish(h)
-	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonFailedScheduling, noFreePorts+taken)
+	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasons.FailedScheduling, noFreePorts+taken)
 	m.specs.EntryOf(pods.Owner(h.Pod)).MarkDirty()
 }
 
@@ -151,7 +148,7 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 		case rank(h) > 0:
 			m.markUnschedulable(h, taken)
 		default: // an older release let both run
-			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasonPortConflict, taken+" too; both pods keep running until one of them is replaced")
+			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasons.HostPortConflict, taken+" too; both pods keep running until one of them is replaced")
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
@@ -89,7 +90,7 @@ func lacksOnlyTopology(p *corev1.Pod, next daemonset.Origin) bool {
 // warnOfMissingKeys reports the keys of picket.io/from-node that a new pod lacks.
 func warnOfMissingKeys(env *core.Env, p *corev1.Pod) {
 	if keys := p.Annotations[daemonset.AnnotationNotOnNode]; keys != "" {
-		env.Events.Record(events.ReferenceTo("v1", "Pod", p), corev1.EventTypeWarning, "NodeKeyMissing", fmt.Sprintf(
+		env.Events.Record(events.ReferenceTo("v1", "Pod", p), corev1.EventTypeWarning, reasons.NodeKeyMissing, fmt.Sprintf(
 			"Node %s has no label or annotation for these keys of picket.io/from-node, so the pod reads them as empty: %s. Set them on the Node, "+
 				"and delete the pod", p.Spec.NodeName, keys))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -44,7 +45,7 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 	if o, ok := env.Store.Get(nodes.Key(env.Node.Name)); ok && !o.Deleted {
 		var stored nodes.Report
 		if err := decodelimit.Collection.Unmarshal(o.Body, &stored); err != nil {
-			env.Warn("UnreadableObject", fmt.Errorf("cannot restore the conditions and annotations of daemons: %w", err))
+			env.Warn(reasons.UnreadableObject, fmt.Errorf("cannot restore the conditions and annotations of daemons: %w", err))
 		}
 		env.Node.Report.Daemons = stored.Daemons
 	}
@@ -136,7 +137,7 @@ func (m *Manager) expire() {
 	maps.DeleteFunc(after.Conditions, func(_ string, f nodes.DaemonField[corev1.NodeCondition]) bool { return expired(f.Owner) })
 	maps.DeleteFunc(after.Annotations, func(_ string, f nodes.DaemonField[string]) bool { return expired(f.Owner) })
 	if removed := len(before.Conditions) + len(before.Annotations) - len(after.Conditions) - len(after.Annotations); removed > 0 {
-		m.Inform("DaemonFieldsExpired", fmt.Sprintf("removed %d conditions and annotations, because the pods that wrote them are gone", removed))
+		m.Inform(reasons.DaemonFieldsExpired, fmt.Sprintf("removed %d conditions and annotations, because the pods that wrote them are gone", removed))
 		m.publish(after)
 	}
 	m.goneSince, m.nextExpiry = gone, now.Add(core.Tick)

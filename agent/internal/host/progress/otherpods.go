@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // PublishHost republishes a host's Node and pods after its reachability, its membership or its Report has changed.
@@ -80,7 +81,7 @@ func (m *Manager) removeBarePod(name types.NamespacedName) {
 func markNotReady(p *corev1.Pod, why string, since time.Time) {
 	for i := range p.Status.Conditions {
 		if c := &p.Status.Conditions[i]; c.Status == corev1.ConditionTrue && (c.Type == corev1.PodReady || c.Type == corev1.ContainersReady) {
-			c.Status, c.Reason, c.Message, c.LastTransitionTime = corev1.ConditionFalse, "NodeNotReady", why, metav1.NewTime(since)
+			c.Status, c.Reason, c.Message, c.LastTransitionTime = corev1.ConditionFalse, reasons.NodeNotReady, why, metav1.NewTime(since)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -221,14 +222,14 @@ func (m *Manager) execute(r request) {
 	}
 	fail := func(err error) {
 		err = fmt.Errorf("cannot reboot: %w", err)
-		m.Warn("RebootFailed", err)
+		m.Warn(reasons.RebootFailed, err)
 		r.failed(err)
 	}
 	if err := m.setRequested(r.job); err != nil {
 		fail(err)
 		return
 	}
-	m.Inform("Rebooting", "rebooting this host for the Job "+j.Name)
+	m.Inform(reasons.Rebooting, "rebooting this host for the Job "+j.Name)
 	m.inBackground(func(ctx context.Context) func() {
 		var err error
 		if obstacle := m.support().Obstacle(); obstacle != "" {

@@ -8,6 +8,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const LevelAuthor = "picketd"
@@ -25,7 +26,7 @@ func (m *Manager) EnsureHashKey() bool {
 		return false
 	}
 	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {
-		m.ReportFailure("HashKeyNotMade", fmt.Errorf("cannot create the key for content hashes, so a host could test guesses of Secrets that it does "+
+		m.ReportFailure(reasons.HashKeyNotMade, fmt.Errorf("cannot create the key for content hashes, so a host could test guesses of Secrets that it does "+
 			"not hold: %w", err))
 	}
 	return true

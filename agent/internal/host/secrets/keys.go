@@ -10,19 +10,20 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // ReportStateKeys reports problems with the state keys, and a newly generated key. It is called once, at startup.
 func (m *Manager) ReportStateKeys() {
 	for _, err := range m.Fleet.Settings.StateKeys.Problems {
-		m.Warn("InvalidStateKey", err)
+		m.Warn(reasons.InvalidStateKey, err)
 	}
-	m.hosts.SetProblem(condition.StateKeyInvalid, "InvalidStateKey", nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
+	m.hosts.SetProblem(condition.StateKeyInvalid, reasons.InvalidStateKey, nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
 	if m.checkLocked(); m.LockedMessage != "" {
-		m.Warn("SecretsLocked", errors.New(m.LockedMessage))
+		m.Warn(reasons.SecretsLocked, errors.New(m.LockedMessage))
 	}
 	if m.Fleet.Settings.StateKeys.Made {
-		m.Inform("StateKeyMade", fmt.Sprintf("created the state key %s, which encrypts the Secrets in %s. Keep a copy of the key outside this host: a "+
+		m.Inform(reasons.StateKeyMade, fmt.Sprintf("created the state key %s, which encrypts the Secrets in %s. Keep a copy of the key outside this host: a "+
 			"backup of that directory cannot be read without it",
 			m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir))
 	}
@@ -37,7 +38,7 @@ func (m *Manager) checkLocked() {
 	if len(locked) > 0 {
 		m.LockedMessage = m.MissingKeyError(locked, with, m.Fleet.DB.Path()).Error()
 	}
-	m.hosts.SetProblem(condition.SecretsLocked, "StateKeyMissing", m.LockedMessage)
+	m.hosts.SetProblem(condition.SecretsLocked, reasons.StateKeyMissing, m.LockedMessage)
 }
 
 // MissingKeyError returns which objects in a state file cannot be decrypted, and what a user can do.
@@ -53,7 +54,7 @@ func (m *Manager) encryptContents() {
 		return
 	}
 	if err := m.Store.Encrypt(); err != nil {
-		m.ReportFailure("NotEncrypted", err)
+		m.ReportFailure(reasons.NotEncrypted, err)
 		return
 	}
 	m.needsEncryption = false
@@ -64,7 +65,7 @@ func (m *Manager) encryptContents() {
 		}
 	}
 	if len(former) > 0 {
-		m.Inform("StateKeyReplaced", fmt.Sprintf("the key %s in %s now encrypts the Secrets in %s. These keys are no longer needed, except for older "+
+		m.Inform(reasons.StateKeyReplaced, fmt.Sprintf("the key %s in %s now encrypts the Secrets in %s. These keys are no longer needed, except for older "+
 			"copies of the state: %s",
 			pki.Fingerprint(m.Fleet.Settings.StateKeys.Keys[0]), m.Fleet.Settings.StateKeys.Files[0], m.Fleet.Settings.DataDir, strings.Join(former, ", ")))
 	}

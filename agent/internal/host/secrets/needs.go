@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -158,19 +159,19 @@ func (m *Manager) dropUnneeded() {
 	default:
 		shed, err := m.Store.Shed()
 		if err != nil {
-			m.ReportFailure("NotForgotten", fmt.Errorf("cannot remove unused ConfigMaps and Secrets from this host's disk: %w", err))
+			m.ReportFailure(reasons.NotForgotten, fmt.Errorf("cannot remove unused ConfigMaps and Secrets from this host's disk: %w", err))
 		}
 		m.Objects.ApplyAll(shed)
 	}
 	m.encryptContents()
 	more, err := m.Store.ScrubSome()
 	if err != nil {
-		m.ReportFailure("NotForgotten", err)
+		m.ReportFailure(reasons.NotForgotten, err)
 	}
 	if more {
 		m.nextDrop = now.Add(scrubPause)
 	} else if spare := m.Store.Spare(); since.IsZero() && len(spare) > 0 {
-		m.Warn("NotForgotten", fmt.Errorf(
+		m.Warn(reasons.NotForgotten, fmt.Errorf(
 			"keeping %d unused ConfigMaps and Secrets on this host's disk: no other door is reachable, and this host may have the last copy", len(spare)))
 	}
 }
@@ -192,7 +193,7 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 		d.ContentsMissingSince = now
 	case !now.Before(d.ContentsMissingSince.Add(contentsTimeout)) && !d.ContentsMissingReported && m.LockedMessage == "":
 		d.ContentsMissingReported = true
-		m.Events.Record(d.Reference(), corev1.EventTypeWarning, "ContentNotReceived", fmt.Sprintf(
+		m.Events.Record(d.Reference(), corev1.EventTypeWarning, reasons.ContentNotReceived, fmt.Sprintf(
 			"%s has not received %s: no door is reachable, or according to the doors this %s does not run on that host",
 			m.Node.Name, missing[0], d.Reference().Kind))
 	}

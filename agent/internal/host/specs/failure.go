@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 // This file decides for how long users see a stored failure.
@@ -86,7 +86,7 @@ func (d *Entry) Failure() *failure.Failure {
 }
 
 func (d *Entry) isHalted() bool {
-	return d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, wavecheck.ReasonFailed)
+	return d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, reasons.CheckFailed)
 }
 
 // IsRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
@@ -102,13 +102,13 @@ func (d *Entry) IsRetry() bool {
 // HasRetryPassed reports whether the first wave of a retry has ended, or the whole update. A door then removes the failure.
 func (d *Entry) HasRetryPassed() bool {
 	observed := d.Object.Status.ObservedGeneration >= d.Object.Generation // otherwise the status and the stage may be of the rollback
-	passed := d.Common.Stage.Number > 1 || d.hasReason(daemonset.ConditionProgressing, "RolloutComplete")
+	passed := d.Common.Stage.HasEnded(1) || d.hasReason(daemonset.ConditionProgressing, reasons.RolloutComplete)
 	return observed && passed && d.IsRetry()
 }
 
-func (d *Entry) hasReason(kind appsv1.DaemonSetConditionType, reasons ...string) bool {
+func (d *Entry) hasReason(kind appsv1.DaemonSetConditionType, anyOf ...string) bool {
 	return slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool {
-		return c.Type == kind && slices.Contains(reasons, c.Reason)
+		return c.Type == kind && slices.Contains(anyOf, c.Reason)
 	})
 }
 

@@ -87,14 +87,14 @@ func (d *Entry) CheckQuery() string {
 
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is never checked.
 func (d *Entry) CheckedWave() uint {
-	number := d.Common.Stage.Number
-	if d.CheckQuery() == "" || number%2 == 0 || int(number/2) >= len(d.Waves) || d.isRollingBack() {
+	wave := d.Common.Stage.OpenWave()
+	if d.CheckQuery() == "" || wave == 0 || int(wave) > len(d.Waves) || d.isRollingBack() {
 		return 0
 	}
-	if w := d.Waves[number/2]; !w.Hold && w.Soak == 0 {
+	if w := d.Waves[wave-1]; !w.Hold && w.Soak == 0 {
 		return 0
 	}
-	return number/2 + 1
+	return wave
 }
 
 // isRollingBack reports whether the update is an automatic rollback, and not a later change of a Secret, which keeps the revision.

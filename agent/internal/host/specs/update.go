@@ -77,9 +77,9 @@ func (c *stageCheck) Record(plan objects.Plan, s daemonset.Stage, now time.Time)
 		c.number, c.JumpedAt = 0, time.Time{}
 	}
 	switch {
-	case s.Waves == 0 || s.Number < 2*s.Waves-1:
+	case !s.IsLast():
 		c.JumpedAt = time.Time{}
-	case c.Plan != objects.Plan{} && c.number < 2*s.Waves-2:
+	case c.Plan != objects.Plan{} && !daemonset.Stage{Waves: s.Waves, Number: c.number}.IsReleased():
 		c.JumpedAt, c.Before = now, c.number
 	}
 	c.Plan, c.number = plan, s.Number

@@ -11,16 +11,15 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
-	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/window"
 )
 
 // kubectl and Helm judge an update by the counts and the observed generation alone. This file keeps these fields of a published DaemonSet
 // from looking complete while the user's change does not run.
 
 // conditionStalled makes the clients that use kstatus, such as Helm 4, stop waiting.
-const conditionStalled appsv1.DaemonSetConditionType = "Stalled"
+const conditionStalled appsv1.DaemonSetConditionType = reasons.Stalled
 
 // Doubts are the facts that a DaemonSet's counts do not show.
 type Doubts struct {
@@ -64,7 +63,7 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 	}
 	if o := d.Doubts.Outlook; o.Message != "" && s.ObservedGeneration >= shown.Generation {
 		s.Conditions = append(s.Conditions, appsv1.DaemonSetCondition{
-			Type: failure.ConditionAtRisk, Status: corev1.ConditionTrue, Reason: failure.ReasonTroubled, Message: o.Message,
+			Type: failure.ConditionAtRisk, Status: corev1.ConditionTrue, Reason: reasons.PodInTrouble, Message: o.Message,
 			LastTransitionTime: metav1.NewTime(o.Since).Rfc3339Copy(),
 		})
 	}
@@ -87,7 +86,7 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 	}
 	set := func(kind appsv1.DaemonSetConditionType, status corev1.ConditionStatus) {
 		c := appsv1.DaemonSetCondition{
-			Type: kind, Status: status, Reason: revisionmeta.ReasonRolledBack, LastTransitionTime: metav1.NewTime(d.ChangedAt.Truncate(time.Second)),
+			Type: kind, Status: status, Reason: reasons.RolledBack, LastTransitionTime: metav1.NewTime(d.ChangedAt.Truncate(time.Second)),
 			Message: failed + " failed and was rolled back. Apply a corrected version, or accept the restored revision with: " + revisionmeta.AcceptCommand(shown),
 		}
 		all := shown.Status.Conditions
@@ -103,8 +102,8 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 	set(conditionStalled, corev1.ConditionTrue)
 }
 
-func holdsRemoval(c appsv1.DaemonSetCondition) bool { return c.Reason == protect.ReasonRemovalHeld }
+func holdsRemoval(c appsv1.DaemonSetCondition) bool { return c.Reason == reasons.RemovalHeld }
 
 func isFault(blocked appsv1.DaemonSetCondition) bool {
-	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, window.Reason}, blocked.Reason)
+	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, reasons.WindowClosed}, blocked.Reason)
 }

@@ -25,13 +25,8 @@ const (
 	minUploadSpeed = 64 << 10
 )
 
-// Handle adds the routes for other hosts' agents.
-func (x *Exchange) Handle(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+pathReport, x.serveReport)
-	mux.HandleFunc("GET "+pathBlob+"{digest}", x.serveBlob)
-}
-
-func (x *Exchange) serveReport(w http.ResponseWriter, r *http.Request) {
+// ServeReport tells another host where it can get an image.
+func (x *Exchange) ServeReport(w http.ResponseWriter, r *http.Request) {
 	from, err := x.config.Caller(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
@@ -75,7 +70,8 @@ func (x *Exchange) awaitGrant(ctx context.Context, node string, repositories []s
 	return true
 }
 
-func (x *Exchange) serveBlob(w http.ResponseWriter, r *http.Request) {
+// ServeBlob sends a part of an image.
+func (x *Exchange) ServeBlob(w http.ResponseWriter, r *http.Request) {
 	from, err := x.config.Caller(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)

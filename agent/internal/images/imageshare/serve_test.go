@@ -68,7 +68,7 @@ func TestBlobs(t *testing.T) {
 		}
 	}
 	for _, body := range []string{"{", `{"number": 1}`, `{"image": "a", "want": [{"digest": "b", "size": -1}]}`, `{"image": "a", "have": [` + strings.Repeat(`"b",`, maxEntries) + `"c"]}`} {
-		res, err := http.Post(server.URL+pathReport, "application/json", strings.NewReader(body))
+		res, err := http.Post(server.URL+PathReport, "application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,4 +157,10 @@ func TestBusySource(t *testing.T) {
 			first = next
 		}
 	})
+}
+
+// Handle adds the routes for other hosts' agents.
+func (x *Exchange) Handle(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+PathReport, x.ServeReport)
+	mux.HandleFunc("GET "+PathBlob+"{digest}", x.ServeBlob)
 }

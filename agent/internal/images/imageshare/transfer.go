@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	pathReport = cluster.PeerPath + "images/ask"
-	pathBlob   = cluster.PeerPath + "images/blobs/"
+	PathReport = cluster.PeerPath + "images/ask"
+	PathBlob   = cluster.PeerPath + "images/blobs/"
 
 	// responseHeaderTimeout is how long another host may take to start its response.
 	responseHeaderTimeout = 5 * time.Second
@@ -263,7 +263,7 @@ func (x *Exchange) sendReport(ctx context.Context, host string, r *report) (a tr
 	if err != nil {
 		return a, err
 	}
-	response, err := x.callPeer(ctx, host, http.MethodPost, pathReport, body, nil)
+	response, err := x.callPeer(ctx, host, http.MethodPost, PathReport, body, nil)
 	if err != nil {
 		return a, err
 	}
@@ -337,7 +337,7 @@ func (t *transfer) Open(ctx context.Context, host, digest string, offset int64) 
 	if offset > 0 {
 		header.Set("Range", "bytes="+strconv.FormatInt(offset, 10)+"-")
 	}
-	response, err := t.x.callPeer(ctx, host, http.MethodGet, pathBlob+digest, nil, header)
+	response, err := t.x.callPeer(ctx, host, http.MethodGet, PathBlob+digest, nil, header)
 	if errors.Is(err, errBusy) {
 		select {
 		case <-time.After(retryDelay):

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // ConditionImages shows users the digests of a revision's tags. It is not stored.
@@ -91,8 +92,8 @@ func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time)
 	if c.Reason == daemonset.ImagesFallback && status.DesiredNumberScheduled > 0 {
 		status.UpdatedNumberScheduled = 0
 		for n := range status.Conditions {
-			if p := &status.Conditions[n]; p.Type == daemonset.ConditionProgressing && p.Reason == "RolloutComplete" {
-				p.Reason, p.Message = "WaitingForRegistry", waitsForRegistry
+			if p := &status.Conditions[n]; p.Type == daemonset.ConditionProgressing && p.Reason == reasons.RolloutComplete {
+				p.Reason, p.Message = reasons.WaitingForRegistry, waitsForRegistry
 			}
 		}
 	}

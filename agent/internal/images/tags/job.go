@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -66,7 +67,7 @@ func (r tagResolver) storeJobResults(lookups []tagLookup) {
 			images = r.withFailure(images, imageHistory{}, t, q)
 		}
 		if q.err != nil && (!t.failed || q.digest != "") {
-			m.Events.Record(r.d.Reference(), corev1.EventTypeWarning, "ImagesNotResolved", fmt.Sprintf("cannot look up %s, so %s: %v", t.ref, effect, q.err))
+			m.Events.Record(r.d.Reference(), corev1.EventTypeWarning, reasons.ImagesNotResolved, fmt.Sprintf("cannot look up %s, so %s: %v", t.ref, effect, q.err))
 		}
 	}
 	if !reflect.DeepEqual(images, before) {

@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -319,10 +320,10 @@ func (r tagResolver) restartRollout(moved map[string]string, at time.Time) {
 	metav1.SetMetaDataAnnotation(&next.Spec.Template.ObjectMeta, annotationRestartedAt, at.UTC().Format(time.RFC3339Nano))
 	api.Manage(r.d.Object, next, author)
 	if err := r.manager.registry.PutObjects(author, next); err != nil {
-		r.manager.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
+		r.manager.ReportFailure(reasons.ImagesNotResolved, fmt.Errorf("cannot update DaemonSet %s to the registry's images: %w", r.name, err))
 		return
 	}
 	text := "restarted, because the registry now reports that " + revisionImages{digests: moved}.Condition().Message
 	r.manager.Log.Info(text, "daemonset", r.name)
-	r.manager.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.Object), corev1.EventTypeNormal, "ImagesChanged", text)
+	r.manager.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", r.d.Object), corev1.EventTypeNormal, reasons.ImagesChanged, text)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // CheckPinningSupport records whether all reachable hosts support pinned tags. A host without a Report does not count. Once all hosts do,
@@ -126,7 +127,7 @@ func (m *Manager) imageWritesFor(w cluster.Write, ds *appsv1.DaemonSet, revision
 	}
 	images, err := m.imagesWrite(name, generation, next, w.Author)
 	if err != nil {
-		m.ReportFailure("ImagesNotResolved", err)
+		m.ReportFailure(reasons.ImagesNotResolved, err)
 		return nil
 	}
 	return []cluster.Write{images}
@@ -144,6 +145,6 @@ func (m *Manager) WriteImages(name types.NamespacedName, generation uint64, imag
 		err = m.Commit([]cluster.Write{w})
 	}
 	if err != nil {
-		m.ReportFailure("ImagesNotResolved", fmt.Errorf("cannot save the image digests of %s, so hosts may run different images: %w", objects.WorkloadRef(name), err))
+		m.ReportFailure(reasons.ImagesNotResolved, fmt.Errorf("cannot save the image digests of %s, so hosts may run different images: %w", objects.WorkloadRef(name), err))
 	}
 }

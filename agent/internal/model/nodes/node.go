@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Resource is the name of nodes in the API.
@@ -124,9 +125,6 @@ func (s Report) Brief() Report {
 		Reboot: s.Reboot,
 	}
 }
-
-// ReasonStorage is the reason of condition.StorageFailed.
-const ReasonStorage = "CannotWrite"
 
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.
 type Problem struct {
@@ -234,13 +232,13 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 		}
 	}
 	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[condition.StorageFailed.Type].Message == "" {
-		list = append(list, ProblemCondition(condition.StorageFailed.Type, ReasonStorage, s.StorageError, s.StorageSince))
+		list = append(list, ProblemCondition(condition.StorageFailed.Type, reasons.CannotWrite, s.StorageError, s.StorageSince))
 	}
 	if ignored := n.ignoredLabels(); ignored != "" {
 		message := fmt.Sprintf("a host cannot set labels with the prefix %s on itself: run picket label node %s %s, or remove the labels from the "+
 			"host's picketd.yaml",
 			RestrictedPrefix, n.Name, ignored)
-		list = append(list, ProblemCondition(condition.LabelsIgnored.Type, "RestrictedLabel", message, n.Report.Created.Time))
+		list = append(list, ProblemCondition(condition.LabelsIgnored.Type, reasons.RestrictedLabel, message, n.Report.Created.Time))
 	}
 	for _, c := range n.daemonConditions() {
 		list = append(list, c.Value)

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Pressure is a Node condition that reports that a resource of the host is low.
@@ -27,21 +28,21 @@ var PressureNames = [pressureKinds]struct {
 }{
 	memoryPressure: {
 		condition.MemoryPressure.Type, corev1.TaintNodeMemoryPressure,
-		reasonText{"KubeletHasInsufficientMemory", "kubelet has insufficient memory available"},
-		reasonText{"KubeletHasSufficientMemory", "kubelet has sufficient memory available"},
-		"NodeHasInsufficientMemory", "NodeHasSufficientMemory",
+		reasonText{reasons.KubeletHasInsufficientMemory, "kubelet has insufficient memory available"},
+		reasonText{reasons.KubeletHasSufficientMemory, "kubelet has sufficient memory available"},
+		reasons.NodeHasInsufficientMemory, reasons.NodeHasSufficientMemory,
 	},
 	DiskPressure: {
 		condition.DiskPressure.Type, corev1.TaintNodeDiskPressure,
-		reasonText{"KubeletHasDiskPressure", "kubelet has disk pressure"},
-		reasonText{"KubeletHasNoDiskPressure", "kubelet has no disk pressure"},
-		"NodeHasDiskPressure", "NodeHasNoDiskPressure",
+		reasonText{reasons.KubeletHasDiskPressure, "kubelet has disk pressure"},
+		reasonText{reasons.KubeletHasNoDiskPressure, "kubelet has no disk pressure"},
+		reasons.NodeHasDiskPressure, reasons.NodeHasNoDiskPressure,
 	},
 	pidPressure: {
 		condition.PIDPressure.Type, corev1.TaintNodePIDPressure,
-		reasonText{"KubeletHasInsufficientPID", "kubelet has insufficient PID available"},
-		reasonText{"KubeletHasSufficientPID", "kubelet has sufficient PID available"},
-		"NodeHasInsufficientPID", "NodeHasSufficientPID",
+		reasonText{reasons.KubeletHasInsufficientPID, "kubelet has insufficient PID available"},
+		reasonText{reasons.KubeletHasSufficientPID, "kubelet has sufficient PID available"},
+		reasons.NodeHasInsufficientPID, reasons.NodeHasSufficientPID,
 	},
 }
 

@@ -9,6 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // StatusUnit is the unit of a host's status about itself; all other units are DaemonSets.
@@ -147,18 +149,18 @@ func (w Status) Ready() corev1.NodeCondition {
 	switch {
 	case w.Deleted:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"NodeDeleted", "this host was deleted from the fleet and runs no pods"}, w.Since)
+			reasonText{reasons.NodeDeleted, "this host was deleted from the fleet and runs no pods"}, w.Since)
 	case w.GoingDown:
-		return newCondition(corev1.NodeReady, corev1.ConditionFalse, reasonText{"NodeShutdown", "node is shutting down"}, w.Since)
+		return newCondition(corev1.NodeReady, corev1.ConditionFalse, reasonText{reasons.NodeShutdown, "node is shutting down"}, w.Since)
 	case w.Outdated:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"PicketdOutdated", "picketd is too old for the fleet, so this host applies no changes until you upgrade it; running containers " +
+			reasonText{reasons.PicketdOutdated, "picketd is too old for the fleet, so this host applies no changes until you upgrade it; running containers " +
 				"are not affected"}, w.Since)
 	case !w.ContainerdUp:
 		return newCondition(corev1.NodeReady, corev1.ConditionFalse,
-			reasonText{"ContainerdUnreachable", "containerd does not answer; running containers are not affected"}, w.Since)
+			reasonText{reasons.ContainerdUnreachable, "containerd does not answer; running containers are not affected"}, w.Since)
 	}
-	return newCondition(corev1.NodeReady, corev1.ConditionTrue, reasonText{"PicketReady", "picketd and containerd are running"}, w.Since)
+	return newCondition(corev1.NodeReady, corev1.ConditionTrue, reasonText{reasons.PicketReady, "picketd and containerd are running"}, w.Since)
 }
 
 // Unknown is the Health of a host whose status is not known: all conditions are Unknown, for the same reason.

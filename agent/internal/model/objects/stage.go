@@ -85,7 +85,8 @@ func (s Stage) Number(plan Plan) uint { return s.numberBits(plan) &^ bitFailed }
 
 // IsLastSince reports whether the stage is the last one of some waves, and was written for a generation of the DaemonSet or a later one.
 func (s Stage) IsLastSince(generation int64, waves int) bool {
-	return s.Generation >= uint64(generation) && s.Number(Plan(s.Hash[stagePlan:]))+1 >= 2*uint(waves)
+	stage := daemonset.Stage{Waves: uint(waves), Number: s.Number(Plan(s.Hash[stagePlan:]))}
+	return s.Generation >= uint64(generation) && (waves == 0 || stage.IsLast())
 }
 
 // HasFailed reports whether the wave of the stage has failed its check.

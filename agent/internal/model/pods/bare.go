@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // IsBare reports whether a pod belongs to no DaemonSet and no Job.
@@ -59,7 +60,7 @@ func omitLogs(containers []corev1.Container, statuses []corev1.ContainerStatus) 
 			return c.Name == s.Name && c.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError
 		})
 		for _, t := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
-			if fromLog && t != nil && t.Reason != "StartError" {
+			if fromLog && t != nil && t.Reason != reasons.StartError {
 				t.Message = ""
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -20,18 +21,11 @@ const EvictionGrace = 2 * time.Second
 
 // Eviction is why a pod was evicted or terminated here. It is part of the pod's record.
 type Eviction struct {
-	Reason  string        `json:"reason,omitempty"` // "" means ReasonEvicted, from earlier releases
+	Reason  string        `json:"reason,omitempty"` // "" means reasons.Evicted, from earlier releases
 	Message string        `json:"message"`
 	At      time.Time     `json:"at"`
 	Grace   time.Duration `json:"grace,omitempty"` // 0 means EvictionGrace
 }
-
-// Reasons that the kubelet writes into the status of an evicted pod.
-const (
-	ReasonEvicted          = "Evicted"
-	ReasonDeadlineExceeded = "DeadlineExceeded"
-	reasonTerminated       = "TerminationByKubelet"
-)
 
 // StopRequest returns the stop request for the pod's worker, or nil if the pod may run.
 func (h *Pod) StopRequest() *pod.Stop {
@@ -65,12 +59,12 @@ func (h *Pod) APIPod() *corev1.Pod {
 		return p
 	}
 	s := &p.Status
-	s.Phase, s.Reason, s.Message = h.effectivePhase(), cmp.Or(h.Evicted.Reason, ReasonEvicted), h.Evicted.Message
-	if s.Reason == ReasonDeadlineExceeded {
+	s.Phase, s.Reason, s.Message = h.effectivePhase(), cmp.Or(h.Evicted.Reason, reasons.Evicted), h.Evicted.Message
+	if s.Reason == reasons.DeadlineExceeded {
 		return p // the user asked for it, so it is no disruption
 	}
 	s.Conditions = append(s.Conditions, corev1.PodCondition{
-		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reasonTerminated, Message: h.Evicted.Message,
+		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reasons.TerminationByKubelet, Message: h.Evicted.Message,
 		LastTransitionTime: metav1.NewTime(h.Evicted.At), ObservedGeneration: s.ObservedGeneration,
 	})
 	return p

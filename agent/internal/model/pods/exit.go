@@ -20,14 +20,14 @@ func (h *Pod) lastExit() (exit trial.Exit, lost time.Time) {
 		for _, t := range []*corev1.ContainerStateTerminated{c.LastTerminationState.Terminated, c.State.Terminated} {
 			switch {
 			case t == nil || h.Stop != nil:
-			case t.Reason == reasons.Lost:
+			case t.Reason == reasons.Unknown:
 				if t.FinishedAt.After(lost) {
 					lost = t.FinishedAt.Time
 				}
 			case t.ExitCode == 0 && isPlainInit(h.Pod, i):
 			case t.FinishedAt.After(exit.At):
 				exit = trial.Exit{Cause: trial.Cause{Reason: trial.Exited, ExitCode: uint8(t.ExitCode)}, Started: t.StartedAt.Time, At: t.FinishedAt.Time}
-				if t.Reason == "OOMKilled" {
+				if t.Reason == reasons.OOMKilled {
 					exit.Reason = trial.OOMKilled
 				}
 			}

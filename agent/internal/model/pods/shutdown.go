@@ -7,6 +7,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // StopForShutdown stops either the critical or the non-critical pods, within the shorter of their own grace period and grace. It returns
@@ -36,6 +37,6 @@ func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 		return nil // it is already stopping
 	}
 	return s.Evict(h, Eviction{
-		Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", At: now, Grace: pod.Grace(seconds),
+		Reason: reasons.Terminated, Message: "Pod was terminated in response to imminent node shutdown.", At: now, Grace: pod.Grace(seconds),
 	})
 }

@@ -9,9 +9,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // target is one address of a pod that a Service selects. It is immutable and comparable.
@@ -167,7 +167,7 @@ func targetPort(port corev1.ServicePort, spec *corev1.PodSpec) int32 {
 	}
 	for i, containers := range [][]corev1.Container{spec.Containers, spec.InitContainers} {
 		for j := range containers {
-			if i == 1 && ptr.Deref(containers[j].RestartPolicy, "") != corev1.ContainerRestartPolicyAlways {
+			if i == 1 && !podspec.IsSidecar(&containers[j]) {
 				continue
 			}
 			for _, p := range containers[j].Ports {

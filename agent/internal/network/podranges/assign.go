@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -63,7 +64,7 @@ func (m *Manager) assign(now time.Time) {
 	if errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another door's change
 		m.passAfter(passInterval)
 	} else if err != nil {
-		m.ReportFailure("PodRangeNotAssigned", fmt.Errorf("cannot assign pod ranges: %w", err))
+		m.ReportFailure(reasons.PodRangeNotAssigned, fmt.Errorf("cannot assign pod ranges: %w", err))
 	}
 	m.passAfter(retryAfter)
 }

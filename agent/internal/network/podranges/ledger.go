@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -87,7 +88,7 @@ func isIdle(h *hosts.Manager, name string) bool {
 
 func mayUseFormer(h *hosts.Manager, n *nodes.Node) bool {
 	return len(n.Range.Former) > 0 && (!isReachable(h, n.Name) || h.Now().Sub(n.Range.Since) < formerFor ||
-		h.FullNode(n.Name).Report.Problems[condition.PodRangeProblem.Type].Reason == ReasonChanged)
+		h.FullNode(n.Name).Report.Problems[condition.PodRangeProblem.Type].Reason == reasons.PodRangeChanged)
 }
 
 // choose returns the ranges that a host should have: keep, and a free range for each IP family that keep lacks. It returns nil if no

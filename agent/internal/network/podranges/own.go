@@ -15,17 +15,10 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
-// ReasonChanged is the reason of condition.PodRangeProblem while a former range is still in use.
-const ReasonChanged = "PodRangeChanged"
-
 const (
-	reasonExhausted  = "PodRangesExhausted"
-	reasonUnassigned = "PodRangeNotAssigned"
-	reasonOverlap    = "PodRangeOverlap"
-	reasonOutside    = "PodRangeOutsideClusterCIDR"
-
 	checkInterval = 10 * time.Second
 	// waitingCheckInterval replaces checkInterval when a host has just begun to wait for a range.
 	waitingCheckInterval = time.Second
@@ -51,7 +44,7 @@ func (m *Manager) ownRangeChanged(was, now *nodes.PodRange) {
 	}
 	all := append(m.own.lost, lost...)
 	m.own.lost = all[max(len(all)-maxFormer, 0):]
-	m.Warn(ReasonChanged, fmt.Errorf("the pod range of this host changed from %s to %s, because %s", joinPrefixes(was.CIDRs),
+	m.Warn(reasons.PodRangeChanged, fmt.Errorf("the pod range of this host changed from %s to %s, because %s", joinPrefixes(was.CIDRs),
 		joinPrefixes(now.Prefixes()), causeOf(now)))
 }
 
@@ -71,7 +64,7 @@ func (m *Manager) checkOwn(now time.Time) {
 		reason, message = m.checkPlacement(pools)
 	}
 	if inUse := m.checkFormer(); inUse != "" { // doors read this reason, see mayUseFormer
-		if reason = ReasonChanged; message != "" {
+		if reason = reasons.PodRangeChanged; message != "" {
 			inUse += ". Also, " + message
 		}
 		message = inUse
@@ -94,7 +87,7 @@ func (m *Manager) checkAssignment(pools []*clustercidr.ClusterCIDR, now time.Tim
 	if r := m.Node.Range; rival == "" && (r.IsComplete() || len(pools) == 0) {
 		m.own.waitingSince = time.Time{}
 		if r != nil && r.Unreplaced {
-			return reasonExhausted, "the host lost a pod range, because " + causeOf(r) + ", and the fleet has no ClusterCIDR: create one, or set " +
+			return reasons.PodRangesExhausted, "the host lost a pod range, because " + causeOf(r) + ", and the fleet has no ClusterCIDR: create one, or set " +
 				"spec.podCIDR of the Node"
 		}
 		return "", ""
@@ -108,14 +101,14 @@ func (m *Manager) checkAssignment(pools []*clustercidr.ClusterCIDR, now time.Tim
 	const fix = "check that a door is running, reachable and synced with its peers"
 	switch waited := now.Sub(m.own.waitingSince); {
 	case rival == "" && waited > 0 && m.Fleet.CatchUp.Has(cluster.InitialSync) && newLedger(m.hosts).choose(m.Node.Name, own) == nil:
-		return reasonExhausted, "the host lacks a pod range, because the ClusterCIDRs have no free range: create another ClusterCIDR, or remove " +
+		return reasons.PodRangesExhausted, "the host lacks a pod range, because the ClusterCIDRs have no free range: create another ClusterCIDR, or remove " +
 			"hosts that are gone with picket delete node"
 	case waited < doorsNeed:
 		return "", ""
 	case rival != "":
-		return reasonOverlap, fmt.Sprintf("the pod range %s overlaps that of host %s, and no door has resolved this: %s", joinPrefixes(own), rival, fix)
+		return reasons.PodRangeOverlap, fmt.Sprintf("the pod range %s overlaps that of host %s, and no door has resolved this: %s", joinPrefixes(own), rival, fix)
 	}
-	return reasonUnassigned, "no door has assigned a pod range to the host: " + fix
+	return reasons.PodRangeNotAssigned, "no door has assigned a pod range to the host: " + fix
 }
 
 // checkPlacement reports overlaps that have appeared since the ClusterCIDR was created, and a range whose ClusterCIDR was replaced.
@@ -124,16 +117,16 @@ func (m *Manager) checkPlacement(pools []*clustercidr.ClusterCIDR) (reason, mess
 	for _, r := range reservations(m.Env, m.Node) {
 		for _, pool := range pools {
 			if overlapsAny(pool.Prefixes(), r.block) {
-				return reasonOverlap, fmt.Sprintf("ClusterCIDR %s overlaps %s, so pod traffic may take the wrong route: change one of them", pool.Name, r.what)
+				return reasons.PodRangeOverlap, fmt.Sprintf("ClusterCIDR %s overlaps %s, so pod traffic may take the wrong route: change one of them", pool.Name, r.what)
 			}
 		}
 		if overlapsAny(own, r.block) {
-			return reasonOverlap, fmt.Sprintf("the pod range %s overlaps %s: change one of them", joinPrefixes(own), r.what)
+			return reasons.PodRangeOverlap, fmt.Sprintf("the pod range %s overlaps %s: change one of them", joinPrefixes(own), r.what)
 		}
 	}
 	for _, block := range own {
 		if len(pools) > 0 && !m.Node.Range.Manual && poolOf(pools, block) == nil {
-			return reasonOutside, "the host's pod range is from a deleted ClusterCIDR: create that ClusterCIDR again, or get a new range with " +
+			return reasons.PodRangeOutsideClusterCIDR, "the host's pod range is from a deleted ClusterCIDR: create that ClusterCIDR again, or get a new range with " +
 				`picket patch node NAME -p '{"spec":{"podCIDR":null,"podCIDRs":null}}'`
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
@@ -125,7 +126,7 @@ func (m *Manager) reassign(p *pool, c ipam.Conflict) error {
 		return err
 	}
 	m.Log.Warn("a Service got another address after a conflict", "service", c.Loser.Holder, "previous", lost, "address", replacement, "other", c.Winner.Holder)
-	m.Events.Record(events.ReferenceTo("v1", manifest.KindService, s), corev1.EventTypeWarning, "ClusterIPChanged", fmt.Sprintf(
+	m.Events.Record(events.ReferenceTo("v1", manifest.KindService, s), corev1.EventTypeWarning, reasons.ClusterIPChanged, fmt.Sprintf(
 		"The address changed from %s to %s, because Service %s also had it. Restart the pods that use the previous address", lost, replacement, c.Winner.Holder))
 	return nil
 }

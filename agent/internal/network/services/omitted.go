@@ -15,9 +15,9 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // omittedEndpoints returns the reason and message of condition.ServiceEndpointsOmitted, or no message.
@@ -26,7 +26,7 @@ func (m *Manager) omittedEndpoints() (reason, message string) {
 		return "", ""
 	}
 	ranges := m.Node.Range.Prefixes()
-	if len(ranges) > 0 && (m.UsesBridge || m.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == podranges.ReasonChanged) {
+	if len(ranges) > 0 && (m.UsesBridge || m.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == reasons.PodRangeChanged) {
 		return "", "" // PodAddressesOutdated or PodRangeProblem lists the pods
 	}
 	names := m.servicesWithPodsOutside(ranges)
@@ -35,10 +35,10 @@ func (m *Manager) omittedEndpoints() (reason, message string) {
 	}
 	intro := "other hosts cannot reach this host's pods through Service " + objects.ListKeys(names)
 	if len(ranges) == 0 {
-		return "NoPodRange", intro + ", because this host has no pod range: create a ClusterCIDR (see docs/network-daemons.md), set " +
+		return reasons.NoPodRange, intro + ", because this host has no pod range: create a ClusterCIDR (see docs/network-daemons.md), set " +
 			"internalTrafficPolicy: Local in the Service, or use hostNetwork"
 	}
-	return "OutsidePodRange", fmt.Sprintf("%s, because their addresses are outside the host's pod range %s: make the network plugin use the Node's "+
+	return reasons.OutsidePodRange, fmt.Sprintf("%s, because their addresses are outside the host's pod range %s: make the network plugin use the Node's "+
 		"spec.podCIDRs, and replace the pods", intro, ranges)
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -84,13 +85,13 @@ func (m *Manager) check() {
 			all = core.ListCached[*corev1.Service](m.Env, objects.ResourceServices)
 		}
 		m.expectProxy(slices.ContainsFunc(all, manifest.NeedsProxy), now)
-		m.hosts.SetProblem(condition.ServiceConflict, "AddressOrPortTaken", cmp.Or(m.resolveConflicts(all, now), m.checkDeletedRange()))
+		m.hosts.SetProblem(condition.ServiceConflict, reasons.AddressOrPortTaken, cmp.Or(m.resolveConflicts(all, now), m.checkDeletedRange()))
 	}
 	message := ""
 	if !m.proxyDue.IsZero() && now.After(m.proxyDue) && !m.Proxy.Runs() {
 		message = proxyMissing
 	}
-	m.hosts.SetProblem(condition.ServiceProxyMissing, "NoProxyConnected", message)
+	m.hosts.SetProblem(condition.ServiceProxyMissing, reasons.NoProxyConnected, message)
 	reason, omitted := m.omittedEndpoints()
 	m.hosts.SetProblem(condition.ServiceEndpointsOmitted, reason, omitted)
 	if m.nextCheck = now.Add(checkInterval); !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // The state file belongs to one fleet, identified by its name and its authorities. When the authorities change, at least one must remain.
@@ -194,5 +195,5 @@ func (m *Manager) SaveOwner() {
 	if m.oldStatesOf != id {
 		m.nextArchiveCheck = m.Now()
 	}
-	m.hosts.SetProblem(condition.AuthorityReplaced, "AuthorityReplaced", lost)
+	m.hosts.SetProblem(condition.AuthorityReplaced, reasons.AuthorityReplaced, lost)
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // archivedState is an archived state file, see agent.openStateFile.
@@ -61,7 +62,7 @@ func (m *Manager) RecoverArchived() {
 		}
 	}
 	message := nodes.Shorten(strings.Join(lost, "; "))
-	m.hosts.SetProblem(condition.StateSetAside, "StateSetAside", message, finding.Of(message, needs)...)
+	m.hosts.SetProblem(condition.StateSetAside, reasons.StateSetAside, message, finding.Of(message, needs)...)
 }
 
 func (m *Manager) recoveryHint(a *archivedState) string {
@@ -87,7 +88,7 @@ func (m *Manager) readOldStates() []*archivedState {
 	for _, path := range paths {
 		a := &archivedState{path: path, renamed: slices.Contains(renamed, path)}
 		if err := withState(path, func(db *bbolt.DB) error { return m.readOldState(a, db) }); err != nil {
-			m.Warn("StateDamaged", err)
+			m.Warn(reasons.StateDamaged, err)
 			continue
 		}
 		all = append(all, a)
@@ -118,7 +119,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 		return err
 	}
 	if err := errors.Join(store.Encrypt(), store.Scrub()); err != nil { // users may delete a former key
-		m.ReportFailure("NotEncrypted", err)
+		m.ReportFailure(reasons.NotEncrypted, err)
 	}
 	for _, o := range store.All() {
 		if objects.IsRestorable(o) {
@@ -199,12 +200,12 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 	}
 	if err != nil {
 		if a.err == nil {
-			m.Warn("NotTakenAlong", fmt.Errorf("cannot yet import the objects that %s into the fleet; their pods keep running: %w", what, err))
+			m.Warn(reasons.NotTakenAlong, fmt.Errorf("cannot yet import the objects that %s into the fleet; their pods keep running: %w", what, err))
 		}
 		a.err = err
 		return false
 	}
-	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "TakenAlong",
+	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, reasons.TakenAlong,
 		fmt.Sprintf("imported %d objects that %s into the fleet; where the fleet has an object of the same name, the fleet's object is kept", len(writes), what))
 	return true
 }

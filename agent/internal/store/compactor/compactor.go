@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Limits bound what a fleet keeps of deleted objects. docs/reference/limits.md lists them.
@@ -81,11 +82,11 @@ func (m *Manager) compact() {
 	switch {
 	case errors.Is(err, cluster.ErrDeletionListFull):
 		m.fullUntil = m.Now().Add(fullRetryAfter)
-		m.Warn("NotForgotten", fmt.Errorf("%w, so every host keeps the full records of %d deleted objects; see docs/reference/limits.md",
+		m.Warn(reasons.NotForgotten, fmt.Errorf("%w, so every host keeps the full records of %d deleted objects; see docs/reference/limits.md",
 			err, len(tombstones)))
 	case err != nil:
 		m.nextCheck = m.Now().Add(retryAfter)
-		m.ReportFailure("NotForgotten", fmt.Errorf("cannot compact the records of deleted objects: %w", err))
+		m.ReportFailure(reasons.NotForgotten, fmt.Errorf("cannot compact the records of deleted objects: %w", err))
 	case len(stored) > 0:
 		m.Objects.ApplyAll(stored) // it may replace another door's list that the loop has not seen
 		m.Fleet.Send(stored)

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Manager owns the writes that have lost against a concurrent write. Its methods run in the agent's loop.
@@ -109,7 +110,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 		if lost := m.lost[key]; !now.Before(lost.due) {
 			lost.due = now.Add(core.Tick)
 			if err := m.mergeLost(key, lost, now); err != nil && !errors.Is(err, cluster.ErrUnseen) { // the loop is about to read another host's change
-				m.ReportFailure("NotPlaced", fmt.Errorf("cannot merge a conflicting write of %s: %w", key, err))
+				m.ReportFailure(reasons.NotPlaced, fmt.Errorf("cannot merge a conflicting write of %s: %w", key, err))
 			}
 		}
 		if lost, still := m.lost[key]; still {
@@ -119,7 +120,7 @@ func (m *Manager) MergeDue(now time.Time) time.Duration {
 	if m.Overwrites.RemoveResolved(now) {
 		_ = m.Overwrites.Save() // pruneReplaced tries again, and reports the error
 	}
-	m.hosts.SetProblem(condition.WriteOverwritten, "Overwritten", m.Overwrites.Message())
+	m.hosts.SetProblem(condition.WriteOverwritten, reasons.Overwritten, m.Overwrites.Message())
 	return sleep
 }
 
@@ -227,7 +228,7 @@ func (m *Manager) reportOverwritten(key, text string) {
 		about.UID, about.APIVersion = current.GetUID(), current.GetObjectKind().GroupVersionKind().GroupVersion().String()
 	}
 	m.Log.Warn("a write was overwritten by a concurrent write", "object", ref.String(), "report", text)
-	m.Events.Record(about, corev1.EventTypeWarning, "Overwritten", text)
+	m.Events.Record(about, corev1.EventTypeWarning, reasons.Overwritten, text)
 }
 
 // WaitForMergeUntil returns until when a DaemonSet's pods wait for the merge of a lost write of the DaemonSet, or of a ConfigMap or Secret
@@ -260,7 +261,7 @@ func (m *Manager) pruneReplaced() {
 		before = at.Add(-giveUpAlone) // after a restart, a report needs the lost version to detect that it was restored
 	}
 	if err := errors.Join(m.Overwrites.Save(), m.Store.ForgetReplaced(before)); err != nil {
-		m.ReportFailure("NotForgotten", err)
+		m.ReportFailure(reasons.NotForgotten, err)
 	}
 }
 
@@ -280,8 +281,8 @@ func (m *Manager) LoadConflicts() {
 	m.FindLost()
 	var err error
 	if m.Overwrites, err = overwritten.Open(m.Fleet.DB, m.Store, m.reportOverwritten, m.Now()); err != nil {
-		m.Warn("StateDamaged", err)
+		m.Warn(reasons.StateDamaged, err)
 	}
-	m.hosts.SetProblem(condition.WriteOverwritten, "Overwritten", m.Overwrites.Message())
+	m.hosts.SetProblem(condition.WriteOverwritten, reasons.Overwritten, m.Overwrites.Message())
 	m.lastUnreachable, m.nextPrune = m.Now(), m.Now().Add(PruneAfter)
 }

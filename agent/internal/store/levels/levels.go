@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Manager tracks since when all hosts support a higher level. Its methods run in the agent's loop.
@@ -99,7 +100,7 @@ func (m *Manager) checkLevel() {
 		m.saveLevelReached(state.LevelReached{Level: s.Next, Since: now})
 	case now.Sub(m.levelReached.Since) >= fleetlevel.Wait && m.CheckWritable(core.AnyKey) == nil && m.Fleet.CatchUp.Has(cluster.InitialSync):
 		if err := m.UpgradeFormatLevel(s.Next, secrets.LevelAuthor); err != nil {
-			m.ReportFailure("LevelNotRaised", err)
+			m.ReportFailure(reasons.LevelNotRaised, err)
 		}
 	}
 }
@@ -138,7 +139,7 @@ func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 	}
 	m.signer.ResignAfter(0)
 	m.Log.Info("upgrade finished", "level", level, "by", author)
-	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, "FleetLevelRaised",
+	m.Events.Record(m.Node.Reference(), corev1.EventTypeNormal, reasons.FleetLevelRaised,
 		fmt.Sprintf("the upgrade (level %d) was finished by %s: new features are on, and hosts can no longer be downgraded to an earlier release", level, author))
 	return nil
 }
@@ -189,6 +190,6 @@ func (m *Manager) WarnIfUnprotected(source string, written []manifest.Ref) {
 		return
 	}
 	if warning := m.LevelStatus().Unprotected(); warning != "" {
-		m.Warn("SecretUnprotected", fmt.Errorf("%s: wrote %s, but %s", source, objects.ListKeys(secrets), warning))
+		m.Warn(reasons.SecretUnprotected, fmt.Errorf("%s: wrote %s, but %s", source, objects.ListKeys(secrets), warning))
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
@@ -130,7 +131,7 @@ func (m *Manager) Step(ctx context.Context) {
 func (m *Manager) reportFailure(ctx context.Context, err error) {
 	if failure := nodes.MessageOf(err); failure != m.failure && ctx.Err() == nil {
 		m.failure = failure
-		m.Hosts.ReportProblem(ctx, condition.SnapshotFailed, "CannotWrite", failure)
+		m.Hosts.ReportProblem(ctx, condition.SnapshotFailed, reasons.CannotWrite, failure)
 	}
 }
 
@@ -139,7 +140,7 @@ func (m *Manager) publish(f finding.Finding, behind map[string]bool) {
 	if f.Message != "" {
 		m.Log.Warn("data is missing", "details", f.Message)
 	}
-	m.Hosts.SetProblem(condition.DataMissing, "ObjectsMissing", f.Message, f)
+	m.Hosts.SetProblem(condition.DataMissing, reasons.ObjectsMissing, f.Message, f)
 	m.Behind = behind
 	m.Specs.PlanAll()
 }

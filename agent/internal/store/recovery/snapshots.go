@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -76,7 +77,7 @@ func (m *Manager) findLastSnapshot() (s lastSnapshot, entries []entry) {
 			}
 		}
 		if err != nil {
-			m.Warn("SnapshotUnreadable", fmt.Errorf("cannot read %s: %w", path, err))
+			m.Warn(reasons.SnapshotUnreadable, fmt.Errorf("cannot read %s: %w", path, err))
 		}
 		if s.path != "" {
 			break

@@ -150,7 +150,7 @@ func samePlacement(a, b *corev1.PodSpec) bool {
 // needsOtherCanaries reports whether the first wave waits for canaries that are gone and never began the update, and other hosts can take
 // their place. A canary that began stays, because the update may be why it is gone.
 func (m *Manager) needsOtherCanaries(d *specs.Entry, canaries []string) bool {
-	if stage := d.Common.Stage; protect.CanaryCount(d.Object.Annotations) == 0 || !d.Stage.Untried || stage.Number != 1 || stage.Failed {
+	if stage := d.Common.Stage; protect.CanaryCount(d.Object.Annotations) == 0 || !d.Stage.Untried || stage.OpenWave() != 1 || stage.Failed {
 		return false
 	}
 	secretChanged := m.lastSecretChange(d)

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -165,7 +166,7 @@ func (m *Manager) checkConfigs() {
 			continue
 		}
 		if err := m.correctConfigs(d); err != nil && !errors.Is(err, cluster.ErrUnseen) { // otherwise the loop is about to read a change
-			m.ReportFailure("RevisionNotCreated", fmt.Errorf("cannot update DaemonSet %s to the contents of its ConfigMaps: %w", name, err))
+			m.ReportFailure(reasons.RevisionNotCreated, fmt.Errorf("cannot update DaemonSet %s to the contents of its ConfigMaps: %w", name, err))
 			m.nextConfigCheck = m.Now().Add(core.Tick)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -282,7 +283,7 @@ func (m *Manager) checkDefaults() {
 			err = m.commitWithSnapshots(writes)
 		}
 		if err != nil && !errors.Is(err, cluster.ErrUnseen) { // otherwise the loop is about to read a change
-			m.ReportFailure("DefaultsNotCopied", err)
+			m.ReportFailure(reasons.DefaultsNotCopied, err)
 		}
 		if (waits || err != nil) && m.nextDefaultsCheck.IsZero() {
 			m.nextDefaultsCheck = m.Now().Add(recheckDefaultsAfter)

@@ -25,13 +25,13 @@ func (m *Manager) hasPassedWaves(d *specs.Entry) bool {
 		return false
 	}
 	m.progress.RefreshView(nameOf(d.Object), d)
-	return d.Common.Stage.Number+1 >= 2*d.Common.Stage.Waves
+	return d.Common.Stage.Waves == 0 || d.Common.Stage.IsLast()
 }
 
 // isCompleteOnCanaries reports whether only the canaries of a DaemonSet have pods, and these are updated and healthy. Clients then report
 // the update as complete during the soak time, so its revision counts as good if a user replaces it.
 func (m *Manager) isCompleteOnCanaries(d *specs.Entry) (complete bool) {
-	if d == nil || d.Common.Stage.Number != 1 || d.Common.Stage.Failed {
+	if d == nil || d.Common.Stage.OpenWave() != 1 || d.Common.Stage.Failed {
 		return false
 	}
 	for _, s := range m.progress.StatusesOf(d) {

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Manager owns the schedule of re-signing. Its methods run in the agent's loop.
@@ -81,14 +82,14 @@ func (m *Manager) resignObjects(keys []string) bool {
 		return false
 	}
 	if err := m.Commit(stages); err != nil {
-		m.ReportFailure("NotAdopted", fmt.Errorf("cannot re-sign the progress of updates in waves: %w", err))
+		m.ReportFailure(reasons.NotAdopted, fmt.Errorf("cannot re-sign the progress of updates in waves: %w", err))
 	}
 	if len(keys) == 0 {
 		return true
 	}
 	stored, err := m.Store.ResignAll(keys, objects.SameGeneration)
 	if err != nil {
-		m.ReportFailure("NotAdopted", fmt.Errorf("cannot re-sign objects whose signatures are rejected, such as %s: %w", keys[0], err))
+		m.ReportFailure(reasons.NotAdopted, fmt.Errorf("cannot re-sign objects whose signatures are rejected, such as %s: %w", keys[0], err))
 	}
 	m.Objects.ApplyAll(stored)
 	m.Fleet.Send(stored)

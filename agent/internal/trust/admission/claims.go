@@ -115,10 +115,6 @@ func (m *Manager) claimOn(ctx context.Context, door string, c claim) error {
 
 // ServeClaim serves PathClaim to other doors.
 func (m *Manager) ServeClaim(w http.ResponseWriter, r *http.Request) {
-	if caller, err := m.env.Fleet.CallerOf(r); err != nil || !m.env.Fleet.IsDoor(caller) {
-		http.Error(w, "only doors may send this request", http.StatusForbidden)
-		return
-	}
 	var c claim
 	if json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestSize)).Decode(&c) != nil || join.CheckName(c.Name) != nil {
 		http.Error(w, "cannot decode the claim", http.StatusBadRequest)

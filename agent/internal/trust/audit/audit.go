@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -67,7 +68,7 @@ func (h Handler) Handle(ctx context.Context, r slog.Record) error {
 	h.missing++
 	h.total.Inc()
 	if h.missing == 1 {
-		h.warn("AuditLogFailed", fmt.Errorf("cannot write the audit log: %w", err))
+		h.warn(reasons.AuditLogFailed, fmt.Errorf("cannot write the audit log: %w", err))
 	}
 	if h.fallback != nil {
 		return h.fallback.Handle(ctx, r)

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // stopPods deletes the entry's pods on this host, except those of one Job.
@@ -27,7 +28,7 @@ func (r *run) stopPod(h *pods.Pod, why string, now time.Time) {
 		return
 	}
 	if err := r.m.localPods.Pods.Stop(h.Pod.UID, nil, why, now); err != nil {
-		r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
+		r.m.ReportFailure(reasons.FailedDelete, fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
 		r.WakeUpBy(now.Add(core.Tick))
 	}
 }
@@ -54,7 +55,7 @@ func (r *run) retirePods(now time.Time) {
 	set := r.m.localPods.Pods
 	for _, h := range set.ByUID.Of(r.name) {
 		if err := set.Retire(h, now); err != nil {
-			r.m.ReportFailure("FailedDelete", fmt.Errorf("cannot clean up the finished pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
+			r.m.ReportFailure(reasons.FailedDelete, fmt.Errorf("cannot clean up the finished pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
 			r.WakeUpBy(now.Add(core.Tick))
 		}
 	}
@@ -74,7 +75,7 @@ func (r *run) remove(now time.Time) {
 	_ = m.Fleet.SetStatus(r.StatusUnit, nil)
 	if r.stored {
 		if err := m.State.SaveJobRecord(r.StatusUnit, nil); err != nil {
-			m.ReportFailure("NotForgotten", fmt.Errorf("cannot remove this host's record of the deleted %s: %w", objects.WorkloadRef(r.name), err))
+			m.ReportFailure(reasons.NotForgotten, fmt.Errorf("cannot remove this host's record of the deleted %s: %w", objects.WorkloadRef(r.name), err))
 			r.WakeUpBy(now.Add(time.Minute))
 			return
 		}

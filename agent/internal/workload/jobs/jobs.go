@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Manager runs the Jobs. Its methods run in the agent's loop.
@@ -86,7 +87,7 @@ func New(
 		if r.stored, r.mayBeForgotten = true, record == nil; record != nil {
 			r.record = *record
 		} else {
-			m.Warn("StateDamaged", fmt.Errorf("this host's record of %s is unreadable", objects.WorkloadRef(r.name)))
+			m.Warn(reasons.StateDamaged, fmt.Errorf("this host's record of %s is unreadable", objects.WorkloadRef(r.name)))
 		}
 	}
 	return m, nil
@@ -124,11 +125,11 @@ func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) e
 	r.SetObject(ds, daemonset.NextHistory(nil, ds, nil), int64(b.Since), m.Now())
 	r.Job = &specs.Job{Object: object, Scope: b.Scope, Birth: o.Birth}
 	if err := m.tags.ApplyImages(r.name); err != nil {
-		m.Warn("UnreadableObject", err)
+		m.Warn(reasons.UnreadableObject, err)
 	}
 	m.progress.OtherPods.SetDaemonSet(ds, r.Revisions)
 	for _, w := range manifest.Warnings(object) {
-		m.Events.Record(r.Reference(), corev1.EventTypeWarning, "FieldNotHonoured", w.Field+": "+w.Text)
+		m.Events.Record(r.Reference(), corev1.EventTypeWarning, reasons.FieldNotHonoured, w.Field+": "+w.Text)
 	}
 	return m.ApplyFinish(r.name)
 }
@@ -141,7 +142,7 @@ func (m *Manager) ApplyFinish(name types.NamespacedName) (err error) {
 	}
 	if o, ok := m.Store.Get(objects.FinishKey(name, r.Job.Object.UID)); ok {
 		if r.Job.Finish, err = objects.ReadFinish(o); err != nil { // the Job has ended nevertheless
-			r.Job.Finish = &job.Finish{Reason: "UnreadableObject", Message: err.Error(), Time: r.Job.Object.CreationTimestamp}
+			r.Job.Finish = &job.Finish{Reason: reasons.UnreadableObject, Message: err.Error(), Time: r.Job.Object.CreationTimestamp}
 		}
 	}
 	r.ClassesStale = true

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // plan runs the planner for the Job, and executes its decision.
@@ -63,7 +64,7 @@ func (r *run) decide(now time.Time) job.Decision {
 		r.stored, r.createError = true, ""
 		return decision
 	}
-	r.m.ReportFailure("NotRemembered", fmt.Errorf("%s cannot continue on this host, because its record cannot be saved: %w", objects.WorkloadRef(r.name), err))
+	r.m.ReportFailure(reasons.NotRemembered, fmt.Errorf("%s cannot continue on this host, because its record cannot be saved: %w", objects.WorkloadRef(r.name), err))
 	self.CannotSave = true
 	decision = job.Plan(view, self, observed, now).Unsaved(r.record, r.OwnStatus)
 	decision.WakeUp = now.Add(core.Tick)
@@ -204,7 +205,7 @@ func (r *run) conclude(decision job.Decision, now time.Time) {
 	case errors.Is(err, cluster.ErrUnseen):
 		r.WakeUpBy(now.Add(fleet.HeadStart)) // the loop is about to read another door's write
 	case err != nil:
-		m.ReportFailure("JobNotFinished", fmt.Errorf("cannot save the end of %s: %w", objects.WorkloadRef(r.name), err))
+		m.ReportFailure(reasons.JobNotFinished, fmt.Errorf("cannot save the end of %s: %w", objects.WorkloadRef(r.name), err))
 		r.WakeUpBy(now.Add(core.Tick))
 	}
 }

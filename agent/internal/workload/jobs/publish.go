@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -95,7 +96,7 @@ func (m *Manager) Promote(name types.NamespacedName, p api.Promotion, author str
 		why = "the Job has finished"
 	case len(r.Waves) == 0:
 		why = "the Job has no waves"
-	case why == "" && !p.All && r.report().Reason == window.Reason:
+	case why == "" && !p.All && r.report().Reason == reasons.WindowClosed:
 		why = window.ErrUnfinishedWave.Error()
 	}
 	if why != "" {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
@@ -193,10 +194,10 @@ func (m *Manager) failWave(name types.NamespacedName, d *specs.Entry, now time.T
 		return // the loop is about to apply a later version or stage
 	}
 	if err := m.commitFailedCheck(name, d, stage.Write(name)); err != nil {
-		m.ReportFailure("WaveNotFailed", fmt.Errorf("cannot record that DaemonSet %s has failed its check: %w", name, err))
+		m.ReportFailure(reasons.WaveNotFailed, fmt.Errorf("cannot record that DaemonSet %s has failed its check: %w", name, err))
 		return
 	}
 	text := fmt.Sprintf("revision %s has failed in wave %d: %s", specs.CurrentRevision(d.Revisions), d.CheckedWave(), d.Check.Round.Message)
 	m.Log.Warn(text, "daemonset", name)
-	m.Events.Record(d.Reference(), corev1.EventTypeWarning, wavecheck.ReasonFailed, text)
+	m.Events.Record(d.Reference(), corev1.EventTypeWarning, reasons.CheckFailed, text)
 }

@@ -41,10 +41,6 @@ const (
 
 // ServeCause serves PathCause. The response has no log.
 func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
-	if caller, err := m.Fleet.CallerOf(r); err != nil || !m.Fleet.IsDoor(caller) {
-		http.Error(w, "only doors may ask for the cause of a failure", http.StatusForbidden)
-		return
-	}
 	revision, err := strconv.ParseInt(r.PathValue("revision"), 10, 64)
 	if err != nil {
 		http.Error(w, "the revision must be a number", http.StatusBadRequest)

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // excludeHosts lets a DaemonSet's update continue without the given hosts, if this host is a door and has caught up.
@@ -40,10 +41,10 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 		if m.progress.IsUnresponsive(d, node) {
 			state = "unresponsive"
 		}
-		m.Warn("Excluded", fmt.Errorf("%s is %s, so the update of DaemonSet %s continues without it; the host is updated when it returns", node, state, name))
+		m.Warn(reasons.Excluded, fmt.Errorf("%s is %s, so the update of DaemonSet %s continues without it; the host is updated when it returns", node, state, name))
 	}
 	if err := m.Commit(writes); err != nil {
-		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s is waiting, because unreachable hosts cannot be skipped: %w", name, err))
+		m.ReportFailure(reasons.NotExcluded, fmt.Errorf("the update of DaemonSet %s is waiting, because unreachable hosts cannot be skipped: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 	}
 }
@@ -74,10 +75,10 @@ func (m *Manager) liftExclusions(name types.NamespacedName, d *specs.Entry, host
 	for _, node := range hosts {
 		if e, ok := m.progress.ExclusionOf(name, node, d.Common); ok && !e.Lifted() {
 			writes = append(writes, objects.NewExclusion(d.Common, e.Entry(), e.Attempt()+1).Write(name, node))
-			m.Warn("NotExcluded", fmt.Errorf("%s is reachable again or had already received the new version, so the update of DaemonSet %s no longer skips it", node, name))
+			m.Warn(reasons.NotExcluded, fmt.Errorf("%s is reachable again or had already received the new version, so the update of DaemonSet %s no longer skips it", node, name))
 		}
 	}
 	if err := m.Commit(writes); err != nil {
-		m.ReportFailure("NotExcluded", fmt.Errorf("the update of DaemonSet %s is waiting, because hosts that have returned cannot be included again: %w", name, err))
+		m.ReportFailure(reasons.NotExcluded, fmt.Errorf("the update of DaemonSet %s is waiting, because hosts that have returned cannot be included again: %w", name, err))
 	}
 }

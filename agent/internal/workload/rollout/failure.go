@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // This file is the doors' part in storing why an update has failed. evidence.go is the part of the failed host.
@@ -130,7 +131,7 @@ func (m *Manager) storeFailures(name types.NamespacedName, d *specs.Entry, list 
 		return false
 	}
 	if err := m.commitWithFailures(name, d, list); err != nil {
-		m.ReportFailure("CauseNotStored", fmt.Errorf("cannot store why the update of DaemonSet %s has failed: %w", name, err))
+		m.ReportFailure(reasons.CauseNotStored, fmt.Errorf("cannot store why the update of DaemonSet %s has failed: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return false
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -63,7 +64,7 @@ func (m *Manager) BumpRosterEntry(d *specs.Entry, now time.Time) {
 	}
 	m.LastBump = now
 	if err := m.Fleet.BumpEntry(); err != nil {
-		m.ReportFailure("EntryNotRaised", err)
+		m.ReportFailure(reasons.EntryNotRaised, err)
 	} else {
 		m.bumps++
 	}
@@ -95,7 +96,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", specs.CurrentRevision(d.Revisions), whyNot); d.NoRollback != text {
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
-			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RollbackFailed", text)
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RollbackFailed, text)
 		}
 		return
 	}
@@ -108,7 +109,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
 	} else if err != nil {
-		m.ReportFailure("RollbackFailed", fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
+		m.ReportFailure(reasons.RollbackFailed, fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
@@ -117,7 +118,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Explain(name.Name)) // the rollback removes the pod that shows it
 	}
 	m.Log.Warn(text, "daemonset", name)
-	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "RolledBack", text)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RolledBack, text)
 }
 
 // recordRollout records an event when an update becomes stuck or blocked on this host.
@@ -125,12 +126,12 @@ func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
 	reason := ""
 	switch {
 	case now.Stuck && !before.Stuck && d.Memory.Rollout.Watch.Verdict.Halts():
-		reason = "FailedAfterUpdate"
+		reason = reasons.FailedAfterUpdate
 	case now.Stuck && !before.Stuck:
-		reason = "ProgressDeadlineExceeded"
+		reason = reasons.ProgressDeadlineExceeded
 	case now.Code == before.Code && now.Detail == before.Detail:
 	case now.Code == daemonset.CodeFailed, now.Code == daemonset.CodeHalted, now.Code == daemonset.CodeAside:
-		reason = "RolloutBlocked"
+		reason = reasons.RolloutBlocked
 	}
 	if reason == "" {
 		return

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -51,7 +52,7 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 // PlanSafely calls plan for a DaemonSet or a Job, and recovers from a panic, so that the other workloads are still planned.
 func (m *Manager) PlanSafely(name types.NamespacedName, d *specs.Entry, now time.Time, plan func()) {
 	if err := m.Recover(plan); err != nil {
-		m.ReportFailure("Panic", fmt.Errorf("cannot reconcile %s because of an %w", objects.WorkloadRef(name), err))
+		m.ReportFailure(reasons.Panic, fmt.Errorf("cannot reconcile %s because of an %w", objects.WorkloadRef(name), err))
 		d.WakeUpBy(now.Add(time.Minute))
 	}
 }
@@ -83,7 +84,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if d.Object != nil {
 		if err := m.localPods.ClaimStrays(name, d, now); err != nil {
 			m.Log.Error("cannot reconcile a DaemonSet", "daemonset", name, "error", err)
-			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "FailedCreate", err.Error())
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.FailedCreate, err.Error())
 			d.WakeUpBy(now.Add(core.Tick))
 			return
 		}
@@ -150,7 +151,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
 		if begins {
-			m.ReportFailure("NotRemembered", fmt.Errorf("cannot start the update of DaemonSet %s on this host: %w", name, err))
+			m.ReportFailure(reasons.NotRemembered, fmt.Errorf("cannot start the update of DaemonSet %s on this host: %w", name, err))
 			d.StartFailed(err, now)
 			return
 		}
@@ -308,7 +309,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 	if d.Job != nil {
 		workload = slog.Any("job", objects.WorkloadRef(name))
 	}
-	message, failed := action.Message, "FailedCreate" // Kubernetes' own reasons
+	message, failed := action.Message, reasons.FailedCreate // Kubernetes' own reasons
 	var err error
 	switch action.Kind {
 	case daemonset.Create:
@@ -320,7 +321,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 	case daemonset.Discard:
 		m.localPods.Pods.Discard(types.UID(action.UID), action.Message)
 	case daemonset.Delete:
-		failed = "FailedDelete"
+		failed = reasons.FailedDelete
 		m.keepEvidence(ctx, name, d, types.UID(action.UID))
 		if begins {
 			err = m.localPods.Pods.StopForUpdate(types.UID(action.UID), action.Message, now)

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/workload/unchanged"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/runtime"
 )
@@ -90,13 +91,13 @@ func (m *Manager) compare(ctx context.Context, d *specs.Entry, h *pods.Pod) *cor
 func (m *Manager) relabel(d *specs.Entry, h *pods.Pod, next *corev1.Pod, now time.Time) {
 	before := revisionOf(h.Pod)
 	if err := m.localPods.Pods.Relabel(h, unchanged.Relabeled(h.Pod, next)); err != nil {
-		m.ReportFailure("FailedRelabel", fmt.Errorf("cannot relabel pod %s for revision %s: %w", h.Pod.Name, revisionOf(next), err))
+		m.ReportFailure(reasons.FailedRelabel, fmt.Errorf("cannot relabel pod %s for revision %s: %w", h.Pod.Name, revisionOf(next), err))
 		d.WakeUpBy(now.Add(core.Tick))
 		return
 	}
 	message := fmt.Sprintf("The pod of revision %s keeps running as revision %s, which does not change it", before, revisionOf(next))
-	m.Log.Info(message, "reason", "Relabeled", "pod", h.Pod.Namespace+"/"+h.Pod.Name)
-	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, "Relabeled", message)
+	m.Log.Info(message, "reason", reasons.Relabeled, "pod", h.Pod.Namespace+"/"+h.Pod.Name)
+	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, reasons.Relabeled, message)
 }
 
 // followConfig marks a pod as kept when a ConfigMap or Secret of any override has changed. If the pod uses that object, it is replaced.

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // AdvanceStage writes the next stage of an update in waves, if this host is a door. The door where the DaemonSet was written does not wait,
@@ -41,7 +42,7 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 		return
 	}
 	if err := m.WriteStage(name, d, stage, "picketd"); err != nil {
-		m.ReportFailure("WaveNotBegun", fmt.Errorf("cannot advance %s to the next wave: %w", objects.WorkloadRef(name), err))
+		m.ReportFailure(reasons.WaveNotBegun, fmt.Errorf("cannot advance %s to the next wave: %w", objects.WorkloadRef(name), err))
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 }
@@ -79,7 +80,7 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 	text := m.progress.CourseOf(d).Entered(number)
 	ref := objects.WorkloadRef(name)
 	m.Log.Info(text, strings.ToLower(ref.Kind), types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, "by", author)
-	m.Events.Record(d.Reference(), corev1.EventTypeNormal, "Wave", text+", by "+author)
+	m.Events.Record(d.Reference(), corev1.EventTypeNormal, reasons.Wave, text+", by "+author)
 	return nil
 }
 
@@ -153,9 +154,9 @@ func (m *Manager) restoreStage(name types.NamespacedName, d *specs.Entry, stored
 	text := fmt.Sprintf("%s runs an older release of picketd and ended all waves while other hosts were unreachable. The update continues at wave "+
 		"%d. Upgrade picketd on that host", stored.Origin, c.Before/2+1)
 	if err := m.Commit([]cluster.Write{stage.Write(name)}); err != nil {
-		m.ReportFailure("WaveNotRestored", fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
+		m.ReportFailure(reasons.WaveNotRestored, fmt.Errorf("the update of DaemonSet %s is stalled: cannot restore its wave: %w", name, err))
 		return
 	}
 	m.Log.Warn(text, "daemonset", name)
-	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, "WaveRestored", text)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.WaveRestored, text)
 }

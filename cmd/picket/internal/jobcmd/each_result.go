@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // eachResult is the output of picket each.
@@ -70,7 +71,7 @@ func finalState(h job.Host, stopped error) (job.State, string) {
 		return job.Interrupted, joinMessages(fmt.Sprintf("the command had not exited when %s", stopCause(stopped)), h.Message)
 	case h.State == job.Waiting:
 		return job.Missed, joinMessages(fmt.Sprintf("the host had not reported a start when %s", stopCause(stopped)), h.Message)
-	case h.ExitCode != nil && h.Message == fmt.Sprintf("exit code %d", *h.ExitCode):
+	case h.ExitCode != nil && h.Message == h.ExitText():
 		return h.State, ""
 	}
 	return h.State, h.Message
@@ -237,7 +238,7 @@ func (p *eachProgress) show(r *job.Report) {
 	if c.Failed > 0 {
 		line += fmt.Sprintf(", %d failed", c.Failed)
 	}
-	if r.Reason == job.ReasonHostUnreachable {
+	if r.Reason == reasons.HostUnreachable {
 		line += ", waiting for unreachable hosts"
 	}
 	p.replace(line)

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -181,7 +182,7 @@ func (f *rebootFollower) printProgress(r *job.Report) {
 	if obstacle != "" && f.polls == 2 { // most obstacles last only a moment
 		f.printLine(obstacle)
 	}
-	if r.State == job.JobHeld || r.State == job.JobSuspended || r.Reason == job.ReasonOtherReboot || len(r.Waves) > 0 || job.OptionsOf(f.job).HasPod {
+	if r.State == job.JobHeld || r.State == job.JobSuspended || r.Reason == reasons.OtherReboot || len(r.Waves) > 0 || job.OptionsOf(f.job).HasPod {
 		f.progressed = time.Now() // the deadline does not limit these
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -54,7 +54,7 @@ func newRebootPlan(selected, all []corev1.Node, options job.Options, local strin
 	return p
 }
 
-var haltedReasons = []string{daemonset.BlockedByStuckHost, daemonset.BlockedByStuckWave, wavecheck.ReasonFailed}
+var haltedReasons = []string{daemonset.BlockedByStuckHost, daemonset.BlockedByStuckWave, reasons.CheckFailed}
 
 func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 	for i := range all {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -153,7 +154,7 @@ func TestResultOfACompleteReboot(t *testing.T) {
 	complete := func(state job.State, reason string) *job.Report {
 		r := &job.Report{State: job.JobComplete, Reason: job.ReasonCompleted, Finished: &metav1.Time{}, Hosts: []job.Host{{Node: "a", State: state, Reason: reason}}}
 		if state == job.Missed {
-			r.Reason, r.Counts.Missed = job.ReasonHostsMissed, 1
+			r.Reason, r.Counts.Missed = reasons.HostsMissed, 1
 		}
 		return r
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/rest"
@@ -14,6 +15,7 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protocol/route"
 )
 
 // NewLeaveCommand returns `picket leave`.
@@ -54,13 +56,18 @@ func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Wr
 		return err
 	}
 	err := cli.Leave(ctx, client, false, out)
-	if err != nil && !strings.Contains(err.Error(), " has left the fleet") { // it also leaves if pods remain
+	if err != nil && !hasLeft(err) { // it also leaves if pods remain
 		return err
 	}
 	if waitErr := awaitExit(ctx, client, pid); waitErr != nil {
 		return errors.Join(err, waitErr)
 	}
 	return err
+}
+
+// hasLeft reports whether the host has left the fleet despite an error. Agents up to 1.0.0 report that only in the message.
+func hasLeft(err error) bool {
+	return apierrors.HasStatusCause(err, route.CauseLeft) || strings.Contains(err.Error(), " has left the fleet")
 }
 
 // NewAdmitCommand returns `picket admit`.

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -75,7 +76,7 @@ func resumeObject(obj runtime.Object) ([]byte, error) {
 	switch {
 	case !ok:
 		return nil, errors.New("resuming is not supported")
-	case !daemonset.Paused(ds) && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == window.Reason:
+	case !daemonset.Paused(ds) && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == reasons.WindowClosed:
 		return nil, errors.New("is not paused, but waits for its maintenance window; to start now, add --ignore-window")
 	case !daemonset.Paused(ds):
 		return nil, errors.New("is not paused")

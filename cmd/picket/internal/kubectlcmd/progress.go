@@ -20,7 +20,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/failure"
-	"github.com/picketd/picket/internal/spec/window"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // kubectlViewer is kubectl's original StatusViewerFn.
@@ -92,7 +92,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 // is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
 	reason, message := report.BlockedReason(ds)
-	if reason != daemonset.BlockedByWave && reason != window.Reason || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+	if reason != daemonset.BlockedByWave && reason != reasons.WindowClosed || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
 	s := ds.Status

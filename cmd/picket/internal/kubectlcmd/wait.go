@@ -27,6 +27,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -137,7 +138,7 @@ func watchUntil(ctx context.Context, f cmdutil.Factory, j *batchv1.Job, done fun
 
 // warnAboutMissedHosts prints a warning if a Job is complete, but has not run on all its hosts.
 func warnAboutMissedHosts(out io.Writer, j *batchv1.Job) {
-	if _, c := job.StateOf(j); c.Reason == job.ReasonHostsMissed {
+	if _, c := job.StateOf(j); c.Reason == reasons.HostsMissed {
 		fmt.Fprintf(cli.Escaping(out), "Warning: job.batch/%s %s. For details, run: %s\n", j.Name, c.Message, whyJob(j))
 	}
 }
@@ -172,7 +173,7 @@ func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, errOut io.Writer, j
 	defer cancel()
 	j, err := awaitJobResult(ctx, f, j, batchv1.JobComplete, func(j *batchv1.Job) bool {
 		_, c := job.StateOf(j) // the condition may be from before this write, which may have opened the window
-		return manifest.IsJobFinished(j) || c.Reason == window.Reason && window.Of(j.Annotations).At(time.Now()).Closed
+		return manifest.IsJobFinished(j) || c.Reason == reasons.WindowClosed && window.Of(j.Annotations).At(time.Now()).Closed
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const (
@@ -41,7 +42,7 @@ func isManaged(n corev1.Node) bool { return n.Annotations[pki.AnnotationManagedK
 
 func isDown(n corev1.Node) bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && (c.Status == corev1.ConditionUnknown || c.Reason == "NodeShutdown")
+		return c.Type == corev1.NodeReady && (c.Status == corev1.ConditionUnknown || c.Reason == reasons.NodeShutdown)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 func newPKIDoor(streams genericiooptions.IOStreams) *cobra.Command {
@@ -78,7 +80,7 @@ func printDoorKit(out io.Writer, to Destination, door pki.Host, seeds []string, 
 		servers, _ := recordedDoors(to.Dir, now) // without seeds, the other hosts find a door that they know
 		for _, server := range servers {
 			host, _, _ := net.SplitHostPort(server)
-			kit.Seeds = append(kit.Seeds, net.JoinHostPort(host, "9745"))
+			kit.Seeds = append(kit.Seeds, net.JoinHostPort(host, strconv.Itoa(wellknown.GossipPort)))
 		}
 	}
 	_, err = fmt.Fprintln(out, kit.Kit())

@@ -7,11 +7,13 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
 // checkServers checks the values of --server.
@@ -46,7 +48,7 @@ func recordedDoors(dir string, now time.Time) (servers []string, err error) {
 		_, addresses, _ := strings.Cut(r.Command+" ", "--address=") // of pki host, or of token create --door=NAME
 		address := addresses[:max(strings.IndexAny(addresses, ", '"), 0)]
 		if address != "" && !slices.Contains(strings.Fields(r.Command), "--door=false") && (notRenewed == nil || now.Before(r.NotAfter)) && len(servers) < fleetinfo.MaxDoors {
-			servers = append(servers, net.JoinHostPort(address, "9746"))
+			servers = append(servers, net.JoinHostPort(address, strconv.Itoa(wellknown.APIPort)))
 		}
 	}
 	if len(servers) == 0 {

@@ -15,8 +15,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
@@ -155,7 +155,7 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 // printWaves prints the waves of an update in progress.
 func printWaves(why *daemonset.Why, out io.Writer) error {
 	r := why.Rollout
-	restored := r.State == revisionmeta.ReasonRolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
+	restored := r.State == reasons.RolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
 	if len(why.Waves) == 0 || restored || r.State == daemonset.RolloutComplete || r.State == daemonset.RolloutNoHosts {
 		return nil
 	}

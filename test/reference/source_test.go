@@ -5,14 +5,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"go/ast"
+	"go/constant"
 	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -116,16 +119,39 @@ func (s *source) check(p listedPackage) (err error) {
 	return err
 }
 
-// member returns a field or method of a type, such as "k8s.io/api/core/v1", "Event", "Reason".
-func (s *source) member(t *testing.T, path, typeName, name string) types.Object {
-	t.Helper()
-	p, err := s.Import(path)
-	if err != nil || p.Scope().Lookup(typeName) == nil {
-		t.Fatalf("cannot find the type %s in %s: %v", typeName, path, err)
+// text returns the value of a constant string, and "" for other expressions.
+func (s *source) text(e ast.Expr) string {
+	if v := s.info.Types[e].Value; v != nil && v.Kind() == constant.String {
+		return constant.StringVal(v)
 	}
-	field, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(typeName).Type(), true, p, name)
-	if field == nil {
-		t.Fatalf("%s has no field or method %s", typeName, name)
+	return ""
+}
+
+// texts returns the values of all constant strings, sorted.
+func (s *source) texts() []string {
+	set := map[string]bool{}
+	for e := range s.info.Types {
+		set[s.text(e)] = true
 	}
-	return field
+	return slices.Sorted(maps.Keys(set))
+}
+
+// inspect calls visit for every node of the source.
+func (s *source) inspect(visit func(ast.Node)) {
+	for _, file := range s.files {
+		for n := range ast.Preorder(file) {
+			visit(n)
+		}
+	}
+}
+
+// declaredIn returns the exported names of one file of a package.
+func (s *source) declaredIn(path, file string) (list []types.Object) {
+	scope := s.packages[path].Scope()
+	for _, name := range scope.Names() {
+		if o := scope.Lookup(name); o.Exported() && filepath.Base(s.fset.Position(o.Pos()).Filename) == file {
+			list = append(list, o)
+		}
+	}
+	return list
 }

@@ -1,7 +1,6 @@
 package reference
 
 import (
-	"go/constant"
 	"maps"
 	"os"
 	"regexp"
@@ -16,9 +15,9 @@ var ownName = regexp.MustCompile(`^(picket\.io/[\w.-]+|\w+\.picket\.io/)$`) // a
 
 func TestEveryAnnotationHasAnEntry(t *testing.T) {
 	inSource := map[string]bool{}
-	for _, e := range loadSource(t).info.Types {
-		if e.Value != nil && e.Value.Kind() == constant.String && ownName.MatchString(constant.StringVal(e.Value)) {
-			inSource[constant.StringVal(e.Value)] = true
+	for _, text := range loadSource(t).texts() {
+		if ownName.MatchString(text) {
+			inSource[text] = true
 		}
 	}
 	page, err := os.ReadFile("../../" + annotationsPage)

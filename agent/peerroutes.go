@@ -1,0 +1,63 @@
+package agent
+
+import (
+	"net/http"
+
+	"github.com/picketd/picket/agent/internal/filesync/pruner"
+	"github.com/picketd/picket/agent/internal/images/imageshare"
+	"github.com/picketd/picket/agent/internal/store/leases"
+	"github.com/picketd/picket/agent/internal/trust/admission"
+	"github.com/picketd/picket/agent/internal/trust/follow"
+	"github.com/picketd/picket/agent/internal/workload/rollout"
+	"github.com/picketd/picket/cluster"
+)
+
+// callers says which hosts may use a route. Package api has already refused everybody who is not a host of the fleet.
+type callers int
+
+const (
+	doorsOnly callers = iota
+	anyHost
+)
+
+// peerRoute is a request that the agents of other hosts may send.
+type peerRoute struct {
+	pattern string // as for http.ServeMux
+	callers callers
+	serve   http.HandlerFunc
+}
+
+func (a *Agent) peerRoutes() []peerRoute {
+	return []peerRoute{
+		{cluster.PeerPath, anyHost, a.fleet.Replication.ServeHTTP}, // see cluster/replication_routes.go
+		{"POST " + cluster.PathRenew, anyHost, a.certs.serveRenewal},
+		{"POST " + cluster.PathCheckCaller, anyHost, a.joining.ServeCheck},
+		{"POST " + follow.PathKeys, anyHost, a.followDoor().ServeKeys},
+		{"GET " + leases.PathVote, anyHost, a.loop.leases.Access.ServeVote},
+		{"POST " + imageshare.PathReport, anyHost, a.images.ServeReport},
+		{"GET " + imageshare.PathBlob + "{digest}", anyHost, a.images.ServeBlob},
+		{"POST " + admission.PathClaim, doorsOnly, a.loop.admission.ServeClaim},
+		{"GET " + string(rollout.PathCause), doorsOnly, a.loop.rollout.ServeCause},
+		{"POST " + pruner.PathInventory, doorsOnly, a.pruner.ServeInventory},
+	}
+}
+
+// peerHandler serves requests from the agents of other hosts.
+func (a *Agent) peerHandler() http.Handler {
+	mux := http.NewServeMux()
+	for _, route := range a.peerRoutes() {
+		mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) {
+			if route.callers == doorsOnly && !a.isFromDoor(r) {
+				http.Error(w, "only doors may send this request", http.StatusForbidden)
+				return
+			}
+			route.serve(w, r)
+		})
+	}
+	return mux
+}
+
+func (a *Agent) isFromDoor(r *http.Request) bool {
+	caller, err := a.fleet.CallerOf(r)
+	return err == nil && a.fleet.IsDoor(caller)
+}
