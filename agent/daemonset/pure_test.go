@@ -32,14 +32,14 @@ var allowedImports = map[string][]string{
 	"github.com/google/uuid":                               {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
 	"github.com/picketd/picket/internal/protocol/failure":  nil,
 	"github.com/picketd/picket/internal/spec/overrides":    nil,
-	"github.com/picketd/picket/internal/protocol/reasons":   nil,
+	"github.com/picketd/picket/internal/protocol/reasons":  nil,
 	"github.com/picketd/picket/internal/spec/podspec":      nil,
 	"github.com/picketd/picket/internal/spec/protect":      nil,
 	"github.com/picketd/picket/internal/spec/revisionmeta": nil,
 	"github.com/picketd/picket/internal/text/shortlist":    nil,
 	"github.com/picketd/picket/internal/protocol/trial":    nil,
 	"github.com/picketd/picket/internal/spec/wavecheck":    nil,
-	"github.com/picketd/picket/internal/spec/window":       {"State", "Annotation", "Reason"}, // not the parser, which reads time zones
+	"github.com/picketd/picket/internal/spec/window":       {"State", "Annotation"}, // not the parser, which reads time zones
 
 	"k8s.io/api/apps/v1":                                      nil,
 	"k8s.io/api/core/v1":                                      nil,

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,6 +37,7 @@ type cniExec struct {
 	version.PluginDecoder
 
 	path string // of the lock
+	log  *slog.Logger
 	mu   sync.Mutex
 	lock *os.File // nil until acquired
 }
@@ -55,7 +57,9 @@ func (e *cniExec) acquireLock(ctx context.Context) error {
 		return fmt.Errorf("cannot open the network's lock: %w", err)
 	}
 	if selinux.GetEnabled() {
-		_ = selinux.SetFileLabel(e.path, cniLockLabel) // if the policy lacks the type, iptables runs without the lock
+		if err := selinux.SetFileLabel(e.path, cniLockLabel); err != nil {
+			e.log.Warn("cannot label the network's lock; SELinux may log a denial for each call of iptables", "path", e.path, "error", err)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()

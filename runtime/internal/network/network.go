@@ -104,7 +104,7 @@ type Network struct {
 
 // New returns the network of the pods whose namespaces are in a directory.
 func New(cfg Config, namespaces *namespace.Dir) *Network {
-	run := &cniExec{path: filepath.Join(cfg.Dir, "lock")}
+	run := &cniExec{path: filepath.Join(cfg.Dir, "lock"), log: cfg.Log}
 	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run, firewall: &firewall{cfg: cfg, exec: run}}
 	n.links, n.nat = podLinks{namespaces}, &natTable{cfg: cfg, exec: run}
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
