@@ -58,7 +58,7 @@ func (f *fleet) certify(at time.Time) {
 func makeRun(t *testing.T) (s shell, l *lab.Lab, output string) {
 	t.Helper()
 	s = newShell(t)
-	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", s.path("bin/run"), "../run").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", s.path("bin/run"), "../../scripts/run").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	configs, err := filepath.Abs("../../configs")
