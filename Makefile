@@ -36,6 +36,7 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ## Before a commit:
 ##   check                lint, and the quick tests, which need no root
 ##   test                 also larger samples, and the tests that need root, containerd or a browser
+##   test-deps            install what single tests with the tag realhost need
 ##   fmt                  format the Go code
 ##   generate             regenerate code and reference pages
 ##   reference            regenerate only the reference pages
