@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/picketd/picket/agent/internal/filesync/pruner"
+	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/images/imageshare"
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/agent/internal/trust/admission"
@@ -47,7 +48,7 @@ func (a *Agent) peerHandler() http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range a.peerRoutes() {
 		mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) {
-			if route.callers == doorsOnly && !a.isFromDoor(r) {
+			if route.callers == doorsOnly && !isFromDoor(a.fleet, r) {
 				http.Error(w, "only doors may send this request", http.StatusForbidden)
 				return
 			}
@@ -57,7 +58,7 @@ func (a *Agent) peerHandler() http.Handler {
 	return mux
 }
 
-func (a *Agent) isFromDoor(r *http.Request) bool {
-	caller, err := a.fleet.CallerOf(r)
-	return err == nil && a.fleet.IsDoor(caller)
+func isFromDoor(f *fleet.Connection, r *http.Request) bool {
+	caller, err := f.CallerOf(r)
+	return err == nil && f.IsDoor(caller)
 }

@@ -20,8 +20,8 @@ const (
 	pathJoinFailure = PeerPath + "join-failure"
 )
 
-// dispatchRequest is the table of Replication's routes. Every host of the fleet may call each of them. A handler that gets the Signer
-// leaves out what the caller may not read. The agent's other routes are in agent/peerroutes.go.
+// dispatchRequest is the table of Replication's routes. Every host of the fleet may call them, but pathOrphans answers only doors,
+// and pathFetch omits what the caller may not read. The agent's other routes are in agent/peerroutes.go.
 func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]byte, error) {
 	switch path {
 	case pathPush:

@@ -152,7 +152,8 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
 		}
-		if p.Lost = end.Reason == reasons.Unknown; p.Lost {
+		p.Lost = end.Reason == reasons.Unknown
+		if p.Lost {
 			break
 		}
 		p.ExitCode = &end.ExitCode

@@ -84,7 +84,8 @@ func IdentifyContainers(p *corev1.Pod, containers string, imageIDs map[string]st
 			if n&hasShortID != 0 {
 				id = podspec.ShortContainerID
 			}
-			if c.ContainerID = podspec.ContainerIDScheme + id(p, c.Name, int(c.RestartCount)); n&hasOtherImage == 0 {
+			c.ContainerID = podspec.ContainerIDScheme + id(p, c.Name, int(c.RestartCount))
+			if n&hasOtherImage == 0 {
 				c.ImageID = imageIDs[c.Image]
 			}
 		}

@@ -64,7 +64,8 @@ func (m *Manager) checkOwn(now time.Time) {
 		reason, message = m.checkPlacement(pools)
 	}
 	if inUse := m.checkFormer(); inUse != "" { // doors read this reason, see mayUseFormer
-		if reason = reasons.PodRangeChanged; message != "" {
+		reason = reasons.PodRangeChanged
+		if message != "" {
 			inUse += ". Also, " + message
 		}
 		message = inUse
