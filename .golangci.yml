@@ -65,7 +65,7 @@ linters:
           list-mode: lax
           files: ["**/cluster/internal/{boltfile,merkle,overlay,seeds,streak,wire}/*.go", "!$test"]
           deny: *picket
-          allow: [github.com/picketd/picket/cluster/internal/wire$]
+          allow: [github.com/picketd/picket/cluster/internal/wire$, github.com/picketd/picket/internal/sys/file$]
         manifest: # it decodes and validates, and needs no running agent
           list-mode: lax
           files: ["**/agent/{backup,manifest}/*.go", "!$test"]

@@ -28,7 +28,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/manifest"
@@ -39,6 +38,7 @@ import (
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/wavecheck"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -119,7 +119,7 @@ func (b *backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	}
 	o.Running() // also without Follow, the log of an exited container is read only when it is complete
 	path := pod.LogPath(b.podLogs, p, opts.Container, attempt)
-	if pod.IsOfJob(p) && o.TailLines < 0 && o.Since.IsZero() && state.FileExists(path+prunedlog.Suffix) { // the reader expects the whole output
+	if pod.IsOfJob(p) && o.TailLines < 0 && o.Since.IsZero() && file.Exists(path+prunedlog.Suffix) { // the reader expects the whole output
 		if _, err := io.WriteString(w, prunedlog.Notice); err != nil {
 			return err
 		}

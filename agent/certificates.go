@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -49,7 +48,7 @@ type certManager struct {
 
 // certificateReport returns the certificates for this host's Report; it is empty if the host generated its own.
 func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
-	if !state.FileExists(c.hostCert()) {
+	if !file.Exists(c.hostCert()) {
 		return nodes.Certificates{}
 	}
 	report := nodes.Certificates{Authorities: id.Trusted(), By: id.CertifiedBy()}

@@ -20,9 +20,9 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -105,7 +105,7 @@ func (c Config) CheckNetwork() error {
 // CheckGossipKeys returns why the file of gossip keys cannot be used. CheckFiles reports a file that is missing.
 func (c Config) CheckGossipKeys() error {
 	keys := c.Cluster.GossipKeys
-	if keys == "" || !state.FileExists(keys) {
+	if keys == "" || !file.Exists(keys) {
 		return nil
 	}
 	if _, err := pki.ReadGossipKeys(keys); err != nil {

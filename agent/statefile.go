@@ -15,11 +15,11 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 
@@ -97,7 +97,7 @@ func (c Config) ignoredNameError() error {
 func openFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet.Connection, error) {
 	c := cfg.Cluster
 	keys := c.GossipKeys
-	if _, err := os.Stat(keys); keys != "" && errors.Is(err, os.ErrNotExist) && !cfg.inFleet(state.FileExists) {
+	if _, err := os.Stat(keys); keys != "" && errors.Is(err, os.ErrNotExist) && !cfg.inFleet(file.Exists) {
 		keys = "" // CheckFiles refuses a missing file if the host is to join others
 	}
 	return fleet.Open(fleet.Settings{
@@ -122,7 +122,7 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 		paths = slices.Insert(paths, 0, filepath.Join(dir, pki.FileStateKey))
 	}
 	for _, path := range slices.Compact(paths) {
-		if path == "" || path != c.StateKey && !state.FileExists(path) {
+		if path == "" || path != c.StateKey && !file.Exists(path) {
 			continue
 		}
 		keys, err := pki.ReadStateKeys(path)

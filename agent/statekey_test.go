@@ -12,9 +12,9 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -177,7 +177,7 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 						t.Fatal(err)
 					}
 				})
-				if !h.hasLogin() || state.FileExists(h.cfg.generatedStateKey()) != (name == "in its file") {
+				if !h.hasLogin() || file.Exists(h.cfg.generatedStateKey()) != (name == "in its file") {
 					t.Error("without the former key the Secret is gone, or another key was made")
 				}
 			})

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/host/health"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -157,7 +156,7 @@ func (t *trust) syncRenewed() {
 		return time.Time{}
 	}
 	from, to := t.cfg.data().renewedCert(), t.cfg.renewedCopy()
-	if !state.FileExists(from) && !state.FileExists(to) {
+	if !file.Exists(from) && !file.Exists(to) {
 		return
 	}
 	switch end(from).Compare(end(to)) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -116,7 +116,7 @@ func TestKubeconfigOfAHostByItself(t *testing.T) {
 		if _, err := newTrust(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
-		if there := state.FileExists(cfg.data().ownKubeconfig()); there == inFleet {
+		if there := file.Exists(cfg.data().ownKubeconfig()); there == inFleet {
 			t.Errorf("in a fleet: %v, a kubeconfig: %v", inFleet, there)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // The replicated sets, as numbered in messages.
@@ -157,9 +158,9 @@ func (r *Replication) run() {
 			}
 			regular = now.Add(compareEvery*3/4 + rand.N(compareEvery/2) + r.config.Membership.overload.starvation())
 		}
-		next := minTime(r.scheduler.startDue(now, regular), r.scheduler.gossipDue(now, regular))
+		next := instant.Min(r.scheduler.startDue(now, regular), r.scheduler.gossipDue(now, regular))
 		if due, stale := r.scheduler.neighboursDue(); stale {
-			next = minTime(next, due)
+			next = instant.Min(next, due)
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -111,7 +112,7 @@ func (c *contentFetcher) dueContents(now time.Time) (due []*wantedContent, next 
 			due = append(due, w)
 		}
 		if next.IsZero() || w.due.Before(next) {
-			next = maxTime(w.due, now)
+			next = instant.Max(w.due, now)
 		}
 	}
 	c.running = !next.IsZero()

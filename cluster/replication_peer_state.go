@@ -2,14 +2,9 @@ package cluster
 
 import (
 	"time"
-)
 
-func minTime(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
+	"github.com/picketd/picket/internal/protocol/instant"
+)
 
 const (
 	// mismatchDelay is how long to wait before comparing with a host whose gossiped digests differ, because the changes may be in transit.
@@ -55,16 +50,12 @@ type mismatch struct {
 
 func (d *peerState) hasMismatch() bool { return !d.mismatch.checkAt.IsZero() }
 
-func (d *peerState) scheduleAt(at time.Time) {
-	if d.due.IsZero() || at.Before(d.due) {
-		d.due = at
-	}
-}
+func (d *peerState) scheduleAt(at time.Time) { d.due = instant.Sooner(d.due, at) }
 
 // reset forgets failures and schedules a comparison: the host has become a neighbour or has come back.
 func (d *peerState) reset(now time.Time) {
 	d.failures, d.idleRounds = 0, 0
-	d.scheduleAt(maxTime(now, d.last.Add(mismatchDelay)))
+	d.scheduleAt(instant.Max(now, d.last.Add(mismatchDelay)))
 }
 
 // recordMismatch records a host's differing digests. Repeated ones do not delay the comparison.
@@ -73,7 +64,7 @@ func (d *peerState) recordMismatch(digest [rootsLength]byte, now time.Time) {
 		d.mismatch.digest = digest
 		return
 	}
-	d.mismatch = mismatch{digest: digest, checkAt: maxTime(now.Add(mismatchDelay), d.last.Add(d.backoff()))}
+	d.mismatch = mismatch{digest: digest, checkAt: instant.Max(now.Add(mismatchDelay), d.last.Add(d.backoff()))}
 }
 
 // backoff returns the minimum time between two comparisons, except regular ones.
@@ -85,13 +76,6 @@ func (d *peerState) backoff() time.Duration {
 		return min(mismatchDelay<<min(d.idleRounds-maxIdle-1, 8), compareEvery)
 	}
 	return 0
-}
-
-func maxTime(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }
 
 type comparisonResult struct {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -123,9 +124,7 @@ func (t peerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	// The port is not dialled. It separates connections with different certificates of either host: new requests use the newest.
 	r.URL.Scheme, r.URL.Host = "https", net.JoinHostPort(t.node, fmt.Sprintf("%d%012d", identity, theirs))
-	if r.Host == "" {
-		r.Host = t.node
-	}
+	r.Host = cmp.Or(r.Host, t.node)
 	res, err := t.pool.RoundTrip(r)
 	if err != nil {
 		return nil, err

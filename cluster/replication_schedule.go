@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -81,7 +82,7 @@ func (s *scheduler) gossipDue(now, regular time.Time) time.Time {
 	if due {
 		s.broadcastDigests()
 	} else if changed {
-		return minTime(regular, at)
+		return instant.Min(regular, at)
 	}
 	return regular
 }
@@ -93,7 +94,7 @@ func (s *scheduler) allowHint(now time.Time) bool {
 	if s.isUnsettled() || s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+overload.patience() {
 		return false
 	}
-	if now.Sub(maxTime(s.hintedAt, s.changedAt)) < starvedHintPause*overload.starvation() {
+	if now.Sub(instant.Max(s.hintedAt, s.changedAt)) < starvedHintPause*overload.starvation() {
 		return false
 	}
 	s.hintedAt = now
@@ -139,7 +140,7 @@ func (s *scheduler) compareSoon(node string) {
 	}
 	s.mu.Lock()
 	d := s.stateOf(node)
-	d.scheduleAt(maxTime(time.Now(), d.last.Add(d.backoff())))
+	d.scheduleAt(instant.Max(time.Now(), d.last.Add(d.backoff())))
 	s.mu.Unlock()
 	s.wake()
 }
@@ -176,7 +177,7 @@ func (s *scheduler) startDue(now, regular time.Time) time.Time {
 				d.scheduleAt(now)
 			}
 		case d.hasMismatch():
-			regular = minTime(regular, d.mismatch.checkAt)
+			regular = instant.Min(regular, d.mismatch.checkAt)
 		}
 		if !d.due.IsZero() && !d.comparing {
 			due = append(due, node)
@@ -186,7 +187,7 @@ func (s *scheduler) startDue(now, regular time.Time) time.Time {
 	for _, node := range due {
 		d := s.peerStates[node]
 		if now.Before(d.due) {
-			return minTime(regular, d.due)
+			return instant.Min(regular, d.due)
 		}
 		s.startComparison(node, d) // if too many are running, the end of one wakes the loop
 	}

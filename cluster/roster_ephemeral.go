@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // A plain host is ephemeral if its certificate has pki.GroupEphemeral. Doors reap such a host after minutes, and it then counts as having
@@ -104,7 +105,7 @@ func (w hostNotices) deadlineExtension(state RosterState, now time.Time) ([]byte
 	}
 	end := cert.NotAfter
 	if state == RosterDeleted { // the host may have a renewed certificate that it has not used yet
-		end = maxTime(end, now.Add(cert.NotAfter.Sub(cert.NotBefore))).Add(keepDeletion)
+		end = instant.Max(end, now.Add(cert.NotAfter.Sub(cert.NotBefore))).Add(keepDeletion)
 	}
 	return binary.AppendVarint([]byte{extensionDeadline}, int64(deadlineAfter(end))), nil
 }

@@ -212,12 +212,7 @@ func (s *Store) saveObjects(objects []Object, overwrites []Overwrite) error {
 		return nil
 	}
 	leaves := slices.ContainsFunc(objects, func(o Object) bool { return s.hasPlaintextContent(o.Key) })
-	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
-		if leaves {
-			if _, err := tx.CreateBucketIfNotExists(bucketScrub); err != nil {
-				return nil, err
-			}
-		}
+	err := s.updateRecords(leaves, func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
 		bucket := tx.Bucket(bucketObjects)
 		for _, o := range objects {
 			record := o.encodeWith(s.keys)
@@ -275,12 +270,7 @@ func (s *Store) removeObjects(keys []string, lost []replacement, keepReplaced ma
 		return nil
 	}
 	leaves := slices.ContainsFunc(keys, s.hasPlaintextContent)
-	err := s.updateRecords(func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
-		if leaves {
-			if _, err := tx.CreateBucketIfNotExists(bucketScrub); err != nil {
-				return nil, err
-			}
-		}
+	err := s.updateRecords(leaves, func(tx *bbolt.Tx, counted *censusTree) (*censusTree, error) {
 		for _, key := range keys {
 			err := tx.Bucket(bucketObjects).Delete([]byte(key))
 			if err == nil && !keepReplaced[key] {

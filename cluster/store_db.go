@@ -226,11 +226,17 @@ type stateFile struct {
 }
 
 // updateRecords changes records and their census in one transaction. change returns the updated census. The caller holds writing.
-func (f *stateFile) updateRecords(change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
+// With scrub, the change leaves private content in the file's free pages.
+func (f *stateFile) updateRecords(scrub bool, change func(*bbolt.Tx, *censusTree) (*censusTree, error)) error {
 	counted := f.census
 	err := f.db.Update(func(tx *bbolt.Tx) (err error) {
 		if f.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
 			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
+				return err
+			}
+		}
+		if scrub {
+			if _, err := tx.CreateBucketIfNotExists(bucketScrub); err != nil {
 				return err
 			}
 		}

@@ -234,9 +234,7 @@ func applyPropagation(s *oci.Spec, m Mount) (string, error) {
 	case "", "private":
 		return "rprivate", nil
 	case "rslave":
-		if s.Linux.RootfsPropagation == "" {
-			s.Linux.RootfsPropagation = "rslave"
-		}
+		s.Linux.RootfsPropagation = cmp.Or(s.Linux.RootfsPropagation, "rslave")
 		return "rslave", checkPropagation(m, "shared:", "master:")
 	case "rshared":
 		s.Linux.RootfsPropagation = "rshared"

@@ -66,11 +66,7 @@ func isNoOpUpdate(before, after Object) bool {
 
 // fieldManagerFor returns the managedfields.FieldManager of a kind. It needs no subresource: clients cannot write the status.
 func fieldManagerFor(gvk schema.GroupVersionKind) (*managedfields.FieldManager, error) {
-	types, ok := fieldTypes[gvk.GroupVersion()]
-	if !ok {
-		return nil, fmt.Errorf("%s is not served", gvk.GroupVersion())
-	}
-	converter, err := types()
+	converter, err := converterFor(gvk)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the types of %s: %w", gvk.GroupVersion(), err)
 	}

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/managedfields"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
@@ -43,7 +44,7 @@ func (c Clash) Same(a, b manifest.Object) bool {
 }
 
 func changedFields(a, b manifest.Object) ([]fieldpath.Path, error) {
-	converter, err := converterFor(a)
+	converter, err := converterFor(a.GetObjectKind().GroupVersionKind())
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func changedFields(a, b manifest.Object) ([]fieldpath.Path, error) {
 // compared as in server-side apply; a list item counts as one field, unless it is a container. The result is deterministic. It returns an
 // error if the changes cannot be combined.
 func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
-	converter, err := converterFor(winner)
+	converter, err := converterFor(winner.GetObjectKind().GroupVersionKind())
 	if err != nil {
 		return MergeResult{}, err
 	}
@@ -102,8 +103,7 @@ func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 	return p, nil
 }
 
-func converterFor(o manifest.Object) (managedfields.TypeConverter, error) {
-	gvk := o.GetObjectKind().GroupVersionKind()
+func converterFor(gvk schema.GroupVersionKind) (managedfields.TypeConverter, error) {
 	types, ok := fieldTypes[gvk.GroupVersion()]
 	if !ok {
 		return nil, fmt.Errorf("%s is not served", gvk.GroupVersion())

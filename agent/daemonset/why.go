@@ -261,10 +261,7 @@ func (b whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bo
 
 // chosenBy returns the node's labels that the pod's template refers to, and the taints that it tolerates.
 func chosenBy(spec *corev1.PodSpec, node *corev1.Node) string {
-	var keys []string
-	for key := range spec.NodeSelector {
-		keys = append(keys, key)
-	}
+	keys := sortedKeys(spec.NodeSelector)
 	if a := spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
 		for _, term := range a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
 			for _, r := range term.MatchExpressions {

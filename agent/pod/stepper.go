@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
@@ -87,9 +88,7 @@ func (n *stepper) isDue(at time.Time) bool {
 	if !at.After(n.now) {
 		return true
 	}
-	if n.wakeAt.IsZero() || at.Before(n.wakeAt) {
-		n.wakeAt = at
-	}
+	n.wakeAt = instant.Sooner(n.wakeAt, at)
 	return false
 }
 

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
@@ -32,9 +33,7 @@ type killState struct {
 // already terminating, only an earlier deadline has an effect.
 func (m *machine) killContainer(c *container, reason, message string, deadline time.Time) {
 	if c.kill != nil {
-		if deadline.Before(c.kill.deadline) {
-			c.kill.deadline = deadline
-		}
+		c.kill.deadline = instant.Min(c.kill.deadline, deadline)
 		return
 	}
 	c.kill = &killState{reason: reason, deadline: deadline, hook: stepDone}
@@ -57,7 +56,7 @@ func (n *stepper) advanceKill(c *container) {
 		c.needsInspect = true
 		n.sendSIGKILL(c, "container has not exited after SIGKILL")
 	case k.termSent:
-		if n.isDue(maxTime(k.deadline, k.earliestKill)) {
+		if n.isDue(instant.Max(k.deadline, k.earliestKill)) {
 			n.sendSIGKILL(c, "grace period has expired")
 		}
 	case k.retry.failures > 0 && n.isDue(k.deadline):
@@ -66,7 +65,7 @@ func (n *stepper) advanceKill(c *container) {
 	default:
 		k.termSent = true
 		k.earliestKill = n.now.Add(minimumGrace)
-		n.isDue(maxTime(k.deadline, k.earliestKill))
+		n.isDue(instant.Max(k.deadline, k.earliestKill))
 		n.sendSignal(c, stopSignal(c.spec), "pod or container is stopping")
 	}
 }
@@ -116,13 +115,6 @@ func (n *stepper) sendSIGKILL(c *container, reason string) {
 func (n *stepper) sendSignal(c *container, signal, reason string) {
 	c.kill.inFlight = true
 	n.addAction(action{kind: actionSignal, name: c.spec.Name, id: c.id, signal: signal, reason: reason})
-}
-
-func maxTime(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }
 
 // syncTerminating stops all containers in parallel, then removes the pod's host ports, containers, namespaces and volumes.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -28,9 +29,7 @@ func reissue(cert, by *x509.Certificate, key ed25519.PrivateKey, now time.Time) 
 		return nil, err
 	}
 	v := validity{now.Add(-clockSkew), now.Add(lifetimeOf(given) - clockSkew)}
-	if v.NotAfter.After(by.NotAfter) {
-		v.NotAfter = by.NotAfter
-	}
+	v.NotAfter = instant.Min(v.NotAfter, by.NotAfter)
 	return signRenewal(given, by, key, v)
 }
 

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // DefaultValidity is the default lifetime of host and user certificates.
@@ -140,9 +142,7 @@ func (a *Authority) signLeaf(template *x509.Certificate, public crypto.PublicKey
 		validity = DefaultValidity
 	}
 	template.NotBefore, template.NotAfter = now.Add(-clockSkew), now.Add(validity)
-	if template.NotAfter.After(a.cert.NotAfter) {
-		template.NotAfter = a.cert.NotAfter
-	}
+	template.NotAfter = instant.Min(template.NotAfter, a.cert.NotAfter)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.BasicConstraintsValid = true
 	cert, err := signCertificate(template, a.cert, public, a.key)

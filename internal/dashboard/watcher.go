@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -90,9 +91,7 @@ type pacer struct{ next time.Time }
 
 // charge records one run of the operation, which uses d of the budget.
 func (p *pacer) charge(d time.Duration) {
-	if earliest := time.Now().Add(-burstCredit); p.next.Before(earliest) {
-		p.next = earliest
-	}
+	p.next = instant.Max(p.next, time.Now().Add(-burstCredit))
 	p.next = p.next.Add(d)
 }
 

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -129,7 +130,7 @@ func (p *planner) continueTurn() {
 
 // isStepOverdue reports whether the host has waited for the next step of its turn for the progress deadline.
 func (p *planner) isStepOverdue() bool {
-	return p.hasPassed(later(p.Record.Next, p.Scope.Resumed).Add(p.Deadline))
+	return p.hasPassed(instant.Max(p.Record.Next, p.Scope.Resumed).Add(p.Deadline))
 }
 
 // stopPods stops the pods that may still run.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // fleet is the state of all hosts of a Job, as one host knows it.
@@ -216,11 +217,6 @@ func (f *fleet) names(match func(*host) bool) (nodes []string) {
 }
 
 // startTime returns when the active deadline began.
-func (v *View) startTime() time.Time { return later(v.Job.CreationTimestamp.Time, v.Scope.Resumed) }
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
+func (v *View) startTime() time.Time {
+	return instant.Max(v.Job.CreationTimestamp.Time, v.Scope.Resumed)
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -171,7 +172,7 @@ func IgnoreWindowCommand(target string) string {
 func (f *fleet) soakEnd() (end time.Time) {
 	for _, node := range f.names(func(h *host) bool { return h.cause() == causeSoaking }) {
 		at, _ := time.Parse(time.RFC3339, f.statusOf(node).Status.Detail)
-		end = later(end, at)
+		end = instant.Max(end, at)
 	}
 	return end
 }

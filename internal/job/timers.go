@@ -3,6 +3,8 @@ package job
 import (
 	"maps"
 	"time"
+
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 const (
@@ -132,7 +134,7 @@ func (f *fleet) isLost(h *host) bool {
 // saveTimers saves the record if the timers have changed, but not in the first seconds of a Job: most Jobs are over by then.
 func (p *planner) saveTimers() {
 	t := &p.Record.Timers
-	due := later(t.Saved, p.Job.CreationTimestamp.Time).Add(timersSaveInterval)
+	due := instant.Max(t.Saved, p.Job.CreationTimestamp.Time).Add(timersSaveInterval)
 	if t.Unsaved && (p.Save || t.Saved.After(p.now) || p.View.Finish == nil && p.hasPassed(due)) {
 		t.Saved, t.Unsaved, p.Save = p.now, false, true
 	}

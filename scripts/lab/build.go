@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 )
 
@@ -44,7 +45,7 @@ func ModuleRoot() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for ; !fileExists(filepath.Join(dir, "go.mod")); dir = filepath.Dir(dir) {
+	for ; !file.Exists(filepath.Join(dir, "go.mod")); dir = filepath.Dir(dir) {
 		if dir == filepath.Dir(dir) {
 			return "", errors.New("cannot find go.mod: run this in picket's source tree")
 		}
@@ -64,13 +65,8 @@ func (h *Host) binDir() string { return filepath.Join(h.Dir, "bin") }
 
 // binaryPath returns the path of a program that is installed on the host, or else of the lab's default.
 func (h *Host) binaryPath(name string) string {
-	if own := filepath.Join(h.binDir(), name); fileExists(own) {
+	if own := filepath.Join(h.binDir(), name); file.Exists(own) {
 		return own
 	}
 	return filepath.Join(h.lab.options.Binaries, name)
-}
-
-func fileExists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -146,7 +147,7 @@ func powerOff(host string, containerd *runtimetest.Containerd) error {
 
 // removeCgroup removes the cgroups of a pod and its containers from every hierarchy, and kills their processes.
 func removeCgroup(name string) error {
-	if fileExists("/run/systemd/system") { // systemd's driver: runtime.sliceOf
+	if file.Exists("/run/systemd/system") { // systemd's driver: runtime.sliceOf
 		_ = exec.Command("systemctl", "stop", strings.NewReplacer("-", "_", "/", "-").Replace(name)+".slice").Run() // there is none on cgroup v1
 	}
 	return sandbox.RemoveCgroups(sandbox.Cgroups(name)...)

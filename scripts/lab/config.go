@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -122,9 +123,7 @@ func (h *Host) Configure(change func(config map[string]any)) error {
 
 func (h *Host) defaultConfig() map[string]any {
 	profile := h.lab.options.Profile
-	if profile == "" {
-		profile = "lan"
-	}
+	profile = cmp.Or(profile, "lan")
 	var join []string
 	for _, other := range h.lab.Hosts[:min(seedCount, len(h.lab.Hosts))] {
 		join = append(join, other.endpoint(portGossip))

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -43,12 +44,7 @@ func (b *builder) buildDocument(resources []apidiscoveryv2.APIResourceDiscovery)
 			return name, nil
 		},
 	}
-	var models []string
-	for model := range b.kinds {
-		models = append(models, model)
-	}
-	slices.Sort(models)
-	schemas, err := builder3.BuildOpenAPIDefinitionsForResources(config, models...)
+	schemas, err := builder3.BuildOpenAPIDefinitionsForResources(config, slices.Sorted(maps.Keys(b.kinds))...)
 	if err != nil {
 		return nil, err
 	}

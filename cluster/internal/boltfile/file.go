@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const (
@@ -65,7 +67,7 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, arch
 		return nil, archived, err
 	}
 	// bbolt syncs the new file, but not its directory entry.
-	if err := syncDir(filepath.Dir(path)); err != nil {
+	if err := file.SyncDir(filepath.Dir(path)); err != nil {
 		return nil, archived, errors.Join(err, db.Close())
 	}
 	return db, archived, nil
@@ -148,7 +150,7 @@ func moveToArchive(path string) (string, error) {
 	if err := os.Rename(path, name); err != nil {
 		return "", fmt.Errorf("the file is damaged and cannot be archived: %w", err)
 	}
-	return name, syncDir(filepath.Dir(path))
+	return name, file.SyncDir(filepath.Dir(path))
 }
 
 func copyToArchive(path string, f *os.File) (name string, err error) {
@@ -164,14 +166,5 @@ func copyToArchive(path string, f *os.File) (name string, err error) {
 	if err = errors.Join(err, to.Sync(), to.Close()); err != nil {
 		return "", errors.Join(fmt.Errorf("the file is damaged and cannot be copied: %w", err), os.Remove(name))
 	}
-	return name, syncDir(filepath.Dir(path))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
+	return name, file.SyncDir(filepath.Dir(path))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -62,8 +63,8 @@ func newVariants(ds *appsv1.DaemonSet, ignorePlacement bool) *variants {
 	template := ds.Spec.Template.DeepCopy()
 	delete(template.Annotations, overrides.AnnotationFromNode)
 	delete(template.Annotations, daemonset.AnnotationRestartOnPlacement)
-	if spec := &template.Spec; ignorePlacement {
-		spec.NodeSelector, spec.Affinity, spec.Tolerations, spec.NodeName = nil, nil, nil, ""
+	if ignorePlacement {
+		podspec.CopyPlacement(&template.Spec, &corev1.PodSpec{})
 	}
 	return &variants{template: template, set: overrides.Of(&ds.Spec.Template), rendered: map[int]*corev1.PodTemplateSpec{}}
 }

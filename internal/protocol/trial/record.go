@@ -5,6 +5,8 @@ package trial
 import (
 	"fmt"
 	"time"
+
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // RepeatTime is the time within which a second disruption makes a pod unstable.
@@ -113,7 +115,7 @@ func (r Record) Observe(pod Pod, phase Phase, now time.Time) Record {
 	case !pod.Ready && r.Down.IsZero():
 		r.Down = now
 	case pod.Ready && !pod.Changed.After(now):
-		r.Down, r.Seen = time.Time{}, latest(r.Seen, pod.Changed)
+		r.Down, r.Seen = time.Time{}, instant.Max(r.Seen, pod.Changed)
 	}
 	return r
 }
@@ -153,7 +155,7 @@ func (r Record) Forgive() Record {
 
 // clampTo replaces times that a clock wrote before it was set back.
 func (r Record) clampTo(now time.Time) Record {
-	if latest(r.Seen, latest(r.Last, r.Down)).After(now) {
+	if instant.Max(r.Seen, instant.Max(r.Last, r.Down)).After(now) {
 		r.UnstableUntil = time.Time{}
 	}
 	for _, t := range []*time.Time{&r.First, &r.Last, &r.Down, &r.Seen} {
@@ -162,11 +164,4 @@ func (r Record) clampTo(now time.Time) Record {
 		}
 	}
 	return r
-}
-
-func latest(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

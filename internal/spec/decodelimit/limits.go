@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -187,12 +188,7 @@ var (
 
 // isAny ignores case, as encoding/json does.
 func isAny(key []byte, names []string) bool {
-	for _, name := range names {
-		if len(key) >= len(name) && bytes.EqualFold(key, []byte(name)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(names, func(name string) bool { return len(key) >= len(name) && bytes.EqualFold(key, []byte(name)) })
 }
 
 var (

@@ -63,7 +63,7 @@ func commit(temporary *os.File, path string, data []byte, durable bool) error {
 	if !durable {
 		return nil
 	}
-	return syncDir(filepath.Dir(path)) // the new name must survive too
+	return SyncDir(filepath.Dir(path)) // the new name must survive too
 }
 
 // RemoveDurably removes a file, so that it does not return after a power failure.
@@ -71,5 +71,5 @@ func RemoveDurably(path string) error {
 	if err := os.Remove(path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return SyncDir(filepath.Dir(path))
 }

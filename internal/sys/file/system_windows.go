@@ -56,5 +56,5 @@ func openExclusive(path string, security *windows.SecurityAttributes, dispositio
 	return os.NewFile(uintptr(handle), path), nil
 }
 
-// syncDir does nothing: Windows refuses to flush a directory that is open for reading.
-func syncDir(string) error { return nil }
+// SyncDir does nothing: Windows refuses to flush a directory that is open for reading.
+func SyncDir(string) error { return nil }

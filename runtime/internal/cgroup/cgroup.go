@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/internal/sys/chans"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const cgroupRoot = "/sys/fs/cgroup"
@@ -65,7 +66,7 @@ func Detect() Host {
 		c.hugepages = hugepageSizes()
 	}
 	if !c.Unified {
-		c.swap = pathExists(cgroupRoot + "/memory/memory.memsw.limit_in_bytes")
+		c.swap = file.Exists(cgroupRoot + "/memory/memory.memsw.limit_in_bytes")
 		return c
 	}
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // unreadable: no options
@@ -73,7 +74,7 @@ func Detect() Host {
 	// The root cgroup never has this file. picketd's own cgroup has it if the kernel accounts for swap.
 	if own, err := os.ReadFile("/proc/self/cgroup"); err == nil {
 		_, path, _ := strings.Cut(strings.TrimSpace(string(own)), "::")
-		c.swap = pathExists(filepath.Join(cgroupRoot, path, "memory.swap.max"))
+		c.swap = file.Exists(filepath.Join(cgroupRoot, path, "memory.swap.max"))
 	}
 	return c
 }
@@ -82,7 +83,7 @@ func Detect() Host {
 // cannot be enabled for child cgroups, such as cpu while a real-time process is outside the root cgroup.
 func (c Host) canUse(controller string) bool {
 	if !c.Unified {
-		return pathExists(filepath.Join(cgroupRoot, controller))
+		return file.Exists(filepath.Join(cgroupRoot, controller))
 	}
 	if c.Unusable != nil {
 		return false
@@ -135,11 +136,6 @@ func (c Host) Mount(privileged bool) specs.Mount {
 	return specs.Mount{Destination: cgroupRoot, Type: "cgroup", Source: "cgroup", Options: options}
 }
 
-func pathExists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
-
 // The parents of the pods' cgroups. Monitors recognize pods by the word kubepods. A kubelet manages only what is below its own /kubepods.
 const (
 	podsParent   = "/picket/kubepods"
@@ -159,10 +155,10 @@ func (c Host) parentBelow(root, podUID string) string {
 // exists reports whether a pod's cgroup has been created, or has limits.
 func (c Host) exists(root, parent string) bool {
 	if c.Unified {
-		return pathExists(filepath.Join(root, c.podDir(parent))) || c.Systemd && pathExists(filepath.Join(systemdControl, sliceOf(parent)+".d"))
+		return file.Exists(filepath.Join(root, c.podDir(parent))) || c.Systemd && file.Exists(filepath.Join(systemdControl, sliceOf(parent)+".d"))
 	}
 	return slices.ContainsFunc([]string{"cpu", "memory", "devices"}, func(hierarchy string) bool {
-		return pathExists(filepath.Join(root, hierarchy, parent))
+		return file.Exists(filepath.Join(root, hierarchy, parent))
 	})
 }
 
@@ -249,7 +245,7 @@ func (c Host) Uninstall(ctx context.Context) error {
 			pods, _ := filepath.Glob(filepath.Join(cgroupRoot, c.podDir(parent+"/pod*"))) // the pattern is well-formed
 			return len(pods) > 0
 		}
-		if hasPods(podsParent) || hasPods(formerParent) || !pathExists(filepath.Join(cgroupRoot, slice)) {
+		if hasPods(podsParent) || hasPods(formerParent) || !file.Exists(filepath.Join(cgroupRoot, slice)) {
 			return nil
 		}
 		return stopSlice(ctx, slice)

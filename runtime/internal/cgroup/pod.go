@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
@@ -110,7 +111,7 @@ func (c Host) writeFile(f cgroupFile) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("cannot create cgroup: %w", err)
 	}
-	if c.Unified && !pathExists(filepath.Join(dir, f.name)) {
+	if c.Unified && !file.Exists(filepath.Join(dir, f.name)) {
 		if err := enableController(root, f.cgroup, f.controller); err != nil {
 			return err
 		}

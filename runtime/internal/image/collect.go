@@ -16,6 +16,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/runtime/internal/containerd"
 )
 
@@ -250,9 +251,7 @@ func (u *imageUses) updateLastUsed(images map[digest.Digest]*storedImage, now ti
 		if image.inUse {
 			image.lastUsed = now
 		}
-		if at := u.last[d]; at.After(image.lastUsed) {
-			image.lastUsed = at
-		}
+		image.lastUsed = instant.Max(image.lastUsed, u.last[d])
 		seen[d] = image.lastUsed
 		slices.Sort(image.names)
 		list = append(list, *image)

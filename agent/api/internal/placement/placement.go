@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -78,11 +79,7 @@ const maxReasons = 10
 
 // summarize lists the reasons with their numbers of hosts, the most frequent first.
 func summarize(reasons map[string]int) string {
-	var list []string
-	for reason := range reasons {
-		list = append(list, reason)
-	}
-	slices.SortFunc(list, func(a, b string) int { return cmp.Or(reasons[b]-reasons[a], cmp.Compare(a, b)) })
+	list := slices.SortedFunc(maps.Keys(reasons), func(a, b string) int { return cmp.Or(reasons[b]-reasons[a], cmp.Compare(a, b)) })
 	for i, reason := range list {
 		list[i] = fmt.Sprint(reasons[reason], " ", reason)
 	}

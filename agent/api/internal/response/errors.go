@@ -2,6 +2,7 @@
 package response
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -81,9 +82,7 @@ func StatusOf(err error) metav1.Status {
 	}
 	s := status.Status()
 	s.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}
-	if s.Status == "" {
-		s.Status = metav1.StatusFailure
-	}
+	s.Status = cmp.Or(s.Status, metav1.StatusFailure)
 	if s.Code == 0 {
 		s.Code = http.StatusInternalServerError
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -43,9 +44,7 @@ func (m *Manager) HasLeft(name string) bool {
 }
 
 func (m *Manager) refreshMembersBy(t time.Time) {
-	if m.nextMemberRefresh.IsZero() || t.Before(m.nextMemberRefresh) {
-		m.nextMemberRefresh = t
-	}
+	m.nextMemberRefresh = instant.Sooner(m.nextMemberRefresh, t)
 }
 
 // RefreshMembers processes changes of the roster and of which hosts are alive.
@@ -184,12 +183,8 @@ func (m *Manager) OtherDoorSince() (since time.Time) {
 			continue
 		}
 		at := n.DoorSince
-		if member.Since.After(at) {
-			at = member.Since
-		}
-		if since.IsZero() || at.Before(since) {
-			since = at
-		}
+		at = instant.Max(at, member.Since)
+		since = instant.Sooner(since, at)
 	}
 	return since
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // maxJobName is the longest namespace/name of a Job.
@@ -117,9 +118,7 @@ func (s marks) since(host string, turn nodes.RebootTurn, now time.Time) time.Tim
 	if !seen {
 		first = now.Truncate(time.Second).UTC()
 	}
-	if turn.Since.Before(first) {
-		first = turn.Since
-	}
+	first = instant.Min(first, turn.Since)
 	s.firstSeen[key] = first
 	return first
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/window"
@@ -185,11 +186,7 @@ func (d *Entry) StartFailed(err error, now time.Time) {
 }
 
 // WakeUpBy schedules a plan of the DaemonSet at t at the latest.
-func (d *Entry) WakeUpBy(t time.Time) {
-	if d.wakeUp.IsZero() || t.Before(d.wakeUp) {
-		d.wakeUp = t
-	}
-}
+func (d *Entry) WakeUpBy(t time.Time) { d.wakeUp = instant.Sooner(d.wakeUp, t) }
 
 // PlanOf identifies the current revision of a DaemonSet, with its waves, their canaries and their check.
 func (d *Entry) PlanOf() objects.Plan {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // Classes has the class of every other host's status for one DaemonSet, one byte each, by the host's number. The statuses themselves stay
@@ -16,9 +17,7 @@ type Classes struct {
 
 // Set records a host's class, and since when its status holds.
 func (c *Classes) Set(number int, now daemonset.Class, since time.Time) (before daemonset.Class) {
-	if since.After(c.Latest) {
-		c.Latest = since
-	}
+	c.Latest = instant.Max(c.Latest, since)
 	for len(c.ByNumber) <= number {
 		c.ByNumber = append(c.ByNumber, daemonset.ClassNone)
 		c.Count[daemonset.ClassNone]++

@@ -3,6 +3,7 @@ package imageshare
 import (
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -92,9 +93,7 @@ func (r reportedLimits) addReport(host string, limits []rateLimit, now time.Time
 			known.host, known.since = host, now
 		}
 		end := l.endTime(now)
-		if latest := known.since.Add(runtime.MaxImageRateLimit); end.After(latest) {
-			end = latest
-		}
+		end = instant.Min(end, known.since.Add(runtime.MaxImageRateLimit))
 		if end.After(known.end) && end.After(now) {
 			known.end, known.active = end, true
 		}

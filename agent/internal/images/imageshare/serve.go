@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/runtime"
 )
@@ -128,9 +129,7 @@ func (u *upload) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		deadline := time.Now().Add(stallTimeout)
-		if deadline.After(u.deadline) {
-			deadline = u.deadline
-		}
+		deadline = instant.Min(deadline, u.deadline)
 		_ = u.controller.SetWriteDeadline(deadline) // fails with a test's recorder
 		u.x.served.Add(int64(n))
 	}

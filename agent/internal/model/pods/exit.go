@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/podspec"
@@ -21,9 +22,7 @@ func (h *Pod) lastExit() (exit trial.Exit, lost time.Time) {
 			switch {
 			case t == nil || h.Stop != nil:
 			case t.Reason == reasons.Unknown:
-				if t.FinishedAt.After(lost) {
-					lost = t.FinishedAt.Time
-				}
+				lost = instant.Max(lost, t.FinishedAt.Time)
 			case t.ExitCode == 0 && isPlainInit(h.Pod, i):
 			case t.FinishedAt.After(exit.At):
 				exit = trial.Exit{Cause: trial.Cause{Reason: trial.Exited, ExitCode: uint8(t.ExitCode)}, Started: t.StartedAt.Time, At: t.FinishedAt.Time}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
@@ -109,9 +110,7 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 			continue
 		}
 		if seconds := r.Pod.DeletionGracePeriodSeconds; r.Stop != nil && seconds != nil {
-			if latest := now.Add(pod.Grace(*seconds)); r.Stop.Deadline.After(latest) {
-				r.Stop.Deadline = latest
-			}
+			r.Stop.Deadline = instant.Min(r.Stop.Deadline, now.Add(pod.Grace(*seconds)))
 		}
 		records = append(records, r)
 	}

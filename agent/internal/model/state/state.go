@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -314,10 +313,4 @@ type NewerError struct{ What string }
 
 func (e *NewerError) Error() string {
 	return e.What + " was written by a newer picketd; this release uses the parts that it supports and stops no pods"
-}
-
-// FileExists reports whether a path can be accessed.
-func FileExists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

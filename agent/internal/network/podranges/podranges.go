@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // Manager owns the schedule of assignments, and this host's condition. Its methods run in the agent's loop.
@@ -82,9 +83,7 @@ func (m *Manager) MembersChanged() {
 }
 
 func (m *Manager) passAfter(delay time.Duration) {
-	if due := m.Now().Add(delay); m.nextPass.IsZero() || due.Before(m.nextPass) {
-		m.nextPass = due
-	}
+	m.nextPass = instant.Sooner(m.nextPass, m.Now().Add(delay))
 }
 
 // RunDue does the work that is due, and returns how long the loop may sleep.

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // The state file belongs to one fleet, identified by its name and its authorities. When the authorities change, at least one must remain.
@@ -89,7 +90,7 @@ func (o Owner) ArchivePath(path string) string {
 
 // FindArchived returns the path of an archived state that shares an authority with the owner; "" if there is none.
 func (o Owner) FindArchived(path string) string {
-	if alone := path + standaloneSuffix; len(o.Authorities) == 0 && state.FileExists(alone) {
+	if alone := path + standaloneSuffix; len(o.Authorities) == 0 && file.Exists(alone) {
 		return alone
 	}
 	for sum := range slices.Chunk(o.Authorities, sha256.Size) {

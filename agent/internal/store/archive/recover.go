@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -24,6 +23,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // archivedState is an archived state file, see agent.openStateFile.
@@ -81,7 +81,7 @@ func (m *Manager) readOldStates() []*archivedState {
 	paths, _ := filepath.Glob(m.Fleet.DB.Path() + ".of.*")
 	renamed, _ := filepath.Glob(m.Fleet.DB.Path() + RenamedSuffix + "*")
 	paths = slices.DeleteFunc(append(paths, renamed...), func(path string) bool { return strings.Contains(path, ".corrupt-") }) // see cluster.OpenDB
-	if alone := m.Fleet.DB.Path() + standaloneSuffix; state.FileExists(alone) {
+	if alone := m.Fleet.DB.Path() + standaloneSuffix; file.Exists(alone) {
 		paths = append(paths, alone)
 	}
 	var all []*archivedState

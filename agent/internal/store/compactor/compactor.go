@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -52,9 +53,7 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 
 // CheckSoon schedules a check after a deletion.
 func (m *Manager) CheckSoon() {
-	if soon := m.Now().Add(checkAfter); m.nextCheck.IsZero() || soon.Before(m.nextCheck) {
-		m.nextCheck = soon
-	}
+	m.nextCheck = instant.Sooner(m.nextCheck, m.Now().Add(checkAfter))
 }
 
 // CompactTask is the next check of the number of tombstones.

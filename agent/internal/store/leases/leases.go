@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // Clients elect a leader with a Lease: the first client to write its name leads, and the others wait until the Lease expires. So one host,
@@ -78,9 +79,7 @@ func (m *Manager) BeginRound() {
 
 // forgetLeases drops the Leases, because another host may have been the keeper until the given time.
 func (m *Manager) forgetLeases(until time.Time) {
-	if until.After(m.since) {
-		m.since = until
-	}
+	m.since = instant.Max(m.since, until)
 	clear(m.creators)
 	for _, lease := range core.ListCached[*coordinationv1.Lease](m.Env, ResourceLeases) {
 		m.Cache.Delete(ResourceLeases, lease.Namespace, lease.Name)

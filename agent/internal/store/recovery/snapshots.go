@@ -19,7 +19,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -210,7 +209,7 @@ func (m *Manager) dropOldSnapshots() error {
 
 // dropSnapshots deletes the snapshots of a former door, once it has deleted the Secrets in its state.
 func (m *Manager) dropSnapshots() error {
-	if !state.FileExists(m.Dir) || len(m.Store.Spare()) > 0 {
+	if !file.Exists(m.Dir) || len(m.Store.Spare()) > 0 {
 		return nil
 	}
 	m.last, m.unsaved = lastSnapshot{}, true

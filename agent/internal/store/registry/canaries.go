@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/overrides"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -141,10 +142,7 @@ func hasOverride(set *overrides.Set, selector string, patch []byte) bool {
 }
 
 func samePlacement(a, b *corev1.PodSpec) bool {
-	placementOf := func(s *corev1.PodSpec) corev1.PodSpec {
-		return corev1.PodSpec{NodeName: s.NodeName, OS: s.OS, NodeSelector: s.NodeSelector, Affinity: s.Affinity, Tolerations: s.Tolerations}
-	}
-	return apiequality.Semantic.DeepEqual(placementOf(a), placementOf(b))
+	return podspec.SamePlacement(a, b) && apiequality.Semantic.DeepEqual(a.OS, b.OS)
 }
 
 // needsOtherCanaries reports whether the first wave waits for canaries that are gone and never began the update, and other hosts can take

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/restored"
@@ -247,9 +248,7 @@ func (m *Manager) withDefaultsCopied(writes []cluster.Write) ([]cluster.Write, e
 
 // CheckDefaultsSoon schedules DefaultsTask. The delay lets the rest of another door's transaction arrive.
 func (m *Manager) CheckDefaultsSoon() {
-	if soon := m.Now().Add(checkConfigsAfter); m.nextDefaultsCheck.IsZero() || soon.Before(m.nextDefaultsCheck) {
-		m.nextDefaultsCheck = soon
-	}
+	m.nextDefaultsCheck = instant.Sooner(m.nextDefaultsCheck, m.Now().Add(checkConfigsAfter))
 }
 
 // DefaultsTask copies the defaults that are missing after an update, a merge or a restore, replaces canaries that are lost, and drops the

@@ -14,10 +14,10 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // door is a door of the fleet, which may be this host.
@@ -113,7 +113,7 @@ func (m *Manager) readRenewer() (*pki.Renewer, error) {
 // checkFleet returns an error if no host can join through this one. It runs in the loop.
 func (m *Manager) checkFleet() error {
 	s := m.env.Fleet.Settings
-	if !state.FileExists(filepath.Join(s.PKIDir, pki.FileHost)) {
+	if !file.Exists(filepath.Join(s.PKIDir, pki.FileHost)) {
 		return fmt.Errorf("%s is not in a fleet: run picket init on it", s.Node)
 	}
 	if err := m.env.CheckWritable(core.AnyKey); err != nil {

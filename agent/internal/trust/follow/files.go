@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -40,9 +41,7 @@ func checkNotOlder(f *fleet.Connection, delivered time.Time) error {
 }
 
 func saveFollowed(f *fleet.Connection, delivered time.Time) error {
-	if limit := time.Now().Add(maxAhead); delivered.After(limit) {
-		delivered = limit
-	}
+	delivered = instant.Min(delivered, time.Now().Add(maxAhead))
 	if !delivered.After(readFollowed(f)) {
 		return nil
 	}

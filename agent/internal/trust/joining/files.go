@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/trust/follow"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -113,7 +112,7 @@ func (p Paths) checkUnused() error {
 	}
 	var found []string
 	for _, f := range (kit{}).files(p) {
-		if state.FileExists(f.path) {
+		if file.Exists(f.path) {
 			found = append(found, f.path)
 		}
 	}
@@ -162,7 +161,7 @@ func (p Paths) Recover() error {
 	if _, err := os.Lstat(journal); err != nil {
 		return nil //nolint:nilerr // no join was interrupted
 	}
-	if !state.FileExists(p.inPKI(pki.FileHost)) {
+	if !file.Exists(p.inPKI(pki.FileHost)) {
 		for _, f := range (kit{}).files(p) {
 			if err := errors.Join(remove(f.path), remove(file.Temporary(f.path))); err != nil {
 				return fmt.Errorf("cannot undo an incomplete join: %w", err)

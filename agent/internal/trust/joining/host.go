@@ -16,10 +16,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // ErrRestart is returned by Host.Run when the host has new certificates.
@@ -120,7 +120,7 @@ func (h *Host) enter(ctx context.Context, r join.MembershipRequest) (join.Member
 }
 
 // isMember reports whether the host runs with a fleet's certificates, or will after a restart.
-func (h *Host) isMember() bool { return !h.Standalone || state.FileExists(h.inPKI(pki.FileHost)) }
+func (h *Host) isMember() bool { return !h.Standalone || file.Exists(h.inPKI(pki.FileHost)) }
 
 // found makes this host the first host of a fleet.
 func (h *Host) found(f join.Founder) (join.Membership, error) {

@@ -37,7 +37,7 @@ func Next(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision, running *co
 		return nil, err
 	}
 	allowed := ignoresPlacement(before) || ignoresPlacement(after) ||
-		(overrides.Used(before.Annotations) || overrides.Used(after.Annotations)) && samePlacement(&before.Spec, &after.Spec)
+		(overrides.Used(before.Annotations) || overrides.Used(after.Annotations)) && podspec.SamePlacement(&before.Spec, &after.Spec)
 	if !allowed || !sameContents(running, from, to) {
 		return nil, nil
 	}
@@ -68,8 +68,8 @@ func Relabeled(running, next *corev1.Pod) *corev1.Pod {
 	if copied := daemonset.CopiedFor(running, daemonset.OriginOf(next).Copied); copied != "" {
 		p.Annotations[daemonset.AnnotationCopied] = copied
 	}
-	if !samePlacement(&p.Spec, &next.Spec) {
-		copyPlacement(&p.Spec, &next.Spec)
+	if !podspec.SamePlacement(&p.Spec, &next.Spec) {
+		podspec.CopyPlacement(&p.Spec, &next.Spec)
 		p.Generation++
 	}
 	return p
@@ -88,23 +88,12 @@ func ignoresPlacement(template *corev1.PodTemplateSpec) bool {
 	return template.Annotations[daemonset.AnnotationRestartOnPlacement] == "false"
 }
 
-func copyPlacement(to, from *corev1.PodSpec) {
-	to.NodeSelector, to.Affinity, to.Tolerations, to.NodeName = from.NodeSelector, from.Affinity, from.Tolerations, from.NodeName
-}
-
-func samePlacement(a, b *corev1.PodSpec) bool {
-	var x, y corev1.PodSpec
-	copyPlacement(&x, a)
-	copyPlacement(&y, b)
-	return equality.Semantic.DeepEqual(x, y)
-}
-
 // sameSpec compares specs with this release's defaults. It ignores placement, and the fields that users and RuntimeClasses add to a pod.
 func sameSpec(running, next *corev1.Pod) bool {
 	a, b := running.DeepCopy(), next.DeepCopy()
 	for _, p := range []*corev1.Pod{a, b} {
 		manifest.DefaultPod(p)
-		copyPlacement(&p.Spec, &corev1.PodSpec{})
+		podspec.CopyPlacement(&p.Spec, &corev1.PodSpec{})
 		p.Spec.EphemeralContainers, p.Spec.ActiveDeadlineSeconds, p.Spec.Overhead = nil, nil, nil
 	}
 	return equality.Semantic.DeepEqual(a.Spec, b.Spec)

@@ -14,9 +14,7 @@ import (
 func (r *checkReport) addCNINeeds(files []manifest.CheckedFile, t *checkTarget) {
 	var nodes []*corev1.Node
 	if t != nil && t.client != nil {
-		for i := range t.nodes {
-			nodes = append(nodes, &t.nodes[i])
-		}
+		nodes = t.nodes
 	}
 	hasClusterCIDR := slices.ContainsFunc(files, func(f manifest.CheckedFile) bool {
 		return slices.ContainsFunc(f.File.Objects, func(o manifest.Object) bool { return manifest.RefOf(o).Kind == clustercidr.Kind })

@@ -26,7 +26,7 @@ type checkedOverride struct {
 }
 
 // overridesOf groups the hosts that would run a daemon set by their override. The hosts without an override come last.
-func overridesOf(ds *appsv1.DaemonSet, nodes []corev1.Node) []checkedOverride {
+func overridesOf(ds *appsv1.DaemonSet, nodes []*corev1.Node) []checkedOverride {
 	set, _ := overrides.Parse(&ds.Spec.Template) // the daemon set is valid
 	if set.Len() == 0 {
 		return nil
@@ -37,8 +37,8 @@ func overridesOf(ds *appsv1.DaemonSet, nodes []corev1.Node) []checkedOverride {
 			groups[i].Name = set.Name(i)
 		}
 	}
-	for i := range nodes {
-		if n := &nodes[i]; daemonset.Place(ds, n).ShouldRun {
+	for _, n := range nodes {
+		if daemonset.Place(ds, n).ShouldRun {
 			g := &groups[set.Match(n.Labels)]
 			g.Hosts = append(g.Hosts, n.Name)
 		}
@@ -95,7 +95,7 @@ func fieldNeedingUpgrade(obj manifest.Object) string {
 
 // printPods prints the pods that the workloads would run on the host of --host. The report goes to stderr, unless it has no findings.
 func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t *checkTarget) error {
-	i := slices.IndexFunc(t.nodes, func(n corev1.Node) bool { return n.Name == c.host })
+	i := slices.IndexFunc(t.nodes, func(n *corev1.Node) bool { return n.Name == c.host })
 	if i < 0 {
 		return fmt.Errorf("the fleet has no host %q; list the hosts with picket get nodes, or describe the host with --node-labels", c.host)
 	}
@@ -118,11 +118,11 @@ func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t
 			if !ok || len(ds.Spec.Template.Spec.Containers) == 0 { // a Job that only reboots has no pod
 				continue
 			}
-			if here := daemonset.Place(ds, &t.nodes[i]); !here.ShouldRun {
+			if here := daemonset.Place(ds, t.nodes[i]); !here.ShouldRun {
 				fmt.Fprintf(c.streams.ErrOut, "%s would not run on %s: %s\n", manifest.RefOf(obj), c.host, here.Reason)
 				continue
 			}
-			pod, err := podOn(ds, &t.nodes[i])
+			pod, err := podOn(ds, t.nodes[i])
 			if err != nil {
 				return err
 			}

@@ -25,7 +25,7 @@ import (
 
 // checkTarget holds the hosts to which the manifests would be applied: the fleet, or a single host that --node-labels describes.
 type checkTarget struct {
-	nodes  []corev1.Node
+	nodes  []*corev1.Node
 	client kubernetes.Interface // nil: there is no fleet to ask
 	// existing caches which objects exist in the fleet or in the files.
 	existing map[manifest.Ref]bool
@@ -46,7 +46,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 		}
 		maps.Copy(labels, c.nodeLabels)
 		name := cmp.Or(c.host, "a host with these labels")
-		return &checkTarget{nodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
+		return &checkTarget{nodes: []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}}, existing: map[manifest.Ref]bool{}}, nil
 	}
 	client, err := c.factory.KubernetesClientSet()
 	if err != nil {
@@ -61,7 +61,11 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	if err != nil {
 		return nil, err
 	}
-	return &checkTarget{nodes: nodes.Items, client: client, existing: map[manifest.Ref]bool{}}, nil
+	t := &checkTarget{client: client, existing: map[manifest.Ref]bool{}}
+	for i := range nodes.Items {
+		t.nodes = append(t.nodes, &nodes.Items[i])
+	}
+	return t, nil
 }
 
 // checkAgainst adds the placement of each valid workload to the report, and a warning for each referenced object that does not exist.
@@ -110,11 +114,11 @@ func isRefused(errs manifest.Errors, ref manifest.Ref) bool {
 	return slices.ContainsFunc(errs, func(e manifest.Error) bool { return e.Ref == ref })
 }
 
-func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []corev1.Node) placement {
+func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []*corev1.Node) placement {
 	p := placement{Object: ref.String(), isJob: ref.Kind == manifest.KindJob, Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
 	known := map[string]int{}
-	for i := range nodes {
-		name, here := nodes[i].Name, daemonset.Place(ds, &nodes[i])
+	for _, node := range nodes {
+		name, here := node.Name, daemonset.Place(ds, node)
 		if here.ShouldRun {
 			p.Hosts = append(p.Hosts, name)
 			continue
@@ -132,13 +136,9 @@ func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []corev1.Node) pl
 
 // addWaves adds the waves to the DaemonSet's placement, which is the file's last placement, and warns about empty waves.
 func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
-	nodes := make([]*corev1.Node, len(t.nodes))
-	for i := range t.nodes {
-		nodes[i] = &t.nodes[i]
-	}
 	placements := r.Files[file].Placements
 	p := &placements[len(placements)-1]
-	for _, w := range daemonset.HostsByWave(ds, nodes) {
+	for _, w := range daemonset.HostsByWave(ds, t.nodes) {
 		p.Waves = append(p.Waves, checkedWave{Selector: w.Selector, Hosts: w.Hosts, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold})
 		if w.Doubt != "" && t.client != nil { // the single host of --node-labels leaves all other waves empty
 			field := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String()

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -29,11 +28,7 @@ func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manife
 	if err != nil {
 		return err
 	}
-	nodes := make([]*corev1.Node, len(t.nodes))
-	for i := range t.nodes {
-		nodes[i] = &t.nodes[i]
-	}
-	for _, w := range overridecheck.Warnings(before, after, nodes) {
+	for _, w := range overridecheck.Warnings(before, after, t.nodes) {
 		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Field: w.Field, Message: w.Text})
 	}
 	if before == nil {
@@ -51,7 +46,7 @@ func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manife
 	for i := range list.Items {
 		revisions[i] = &list.Items[i]
 	}
-	for _, message := range nocanary.OfUpdate(before, after, revisions, nodes) {
+	for _, message := range nocanary.OfUpdate(before, after, revisions, t.nodes) {
 		r.addFinding(file, finding{Severity: severityWarning, Object: ref.String(), Message: message})
 	}
 	return nil

@@ -9,3 +9,9 @@ func Unchanged(a, b os.FileInfo) bool {
 	}
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && a.Mode() == b.Mode()
 }
+
+// Exists reports whether a path can be accessed.
+func Exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
