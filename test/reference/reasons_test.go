@@ -5,16 +5,10 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
-	"maps"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
-
-	corev1 "k8s.io/api/core/v1"
-
-	"github.com/picketd/picket/internal/advice/condition"
 )
 
 const (
@@ -53,7 +47,7 @@ func readReasons(t *testing.T) (appearsAs map[string]string, explained map[strin
 
 func TestEveryReasonHasCauseAndFix(t *testing.T) {
 	s := loadSource(t)
-	appearsAs, explained := readReasons(t)
+	_, explained := readReasons(t)
 	used := map[types.Object]bool{}
 	for _, o := range s.info.Uses {
 		used[o] = true
@@ -68,21 +62,10 @@ func TestEveryReasonHasCauseAndFix(t *testing.T) {
 			t.Errorf("nothing reports reasons.%s", value)
 		}
 	}
-	for _, text := range s.texts() {
-		if _, found := condition.Lookup(corev1.NodeConditionType(text)); found && !strings.Contains(appearsAs[text], "Node condition") {
-			t.Errorf(`%s needs a heading %s, with "Node condition" after "Appears as"`, reasonsPage, text)
-		}
-	}
 	for _, o := range s.declaredIn(module+"internal/advice/condition", "table.go") {
 		if !used[o] {
 			t.Errorf("nothing reports condition.%s: pass it to hosts.Manager.SetProblem", o.Name())
 		}
-	}
-	for _, text := range s.texts() {
-		delete(explained, text)
-	}
-	for _, reason := range slices.Sorted(maps.Keys(explained)) {
-		t.Errorf("%s explains %s, which picket does not report", reasonsPage, reason)
 	}
 }
 

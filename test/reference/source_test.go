@@ -155,3 +155,17 @@ func (s *source) declaredIn(path, file string) (list []types.Object) {
 	}
 	return list
 }
+
+// member returns a field or method of a type, such as "k8s.io/api/core/v1", "Event", "Reason".
+func (s *source) member(t *testing.T, path, typeName, name string) types.Object {
+	t.Helper()
+	p, err := s.Import(path)
+	if err != nil || p.Scope().Lookup(typeName) == nil {
+		t.Fatalf("cannot find the type %s in %s: %v", typeName, path, err)
+	}
+	field, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(typeName).Type(), true, p, name)
+	if field == nil {
+		t.Fatalf("%s has no field or method %s", typeName, name)
+	}
+	return field
+}
