@@ -48,13 +48,6 @@ func (r redirectRecord) equal(o redirectRecord) bool {
 	return r.Address == o.Address && slices.Equal(r.Rules, o.Rules)
 }
 
-// redirectRule is a rule of iptables.
-type redirectRule struct {
-	Table string `json:"table"`
-	Rule  string `json:"rule"` // the chain, the matches and the target
-	IPv6  bool   `json:"ipv6,omitempty"`
-}
-
 // NewRedirect returns the host's Redirect. It changes nothing.
 func NewRedirect(cfg Config, namespaces *namespace.Dir) *Redirect {
 	return &Redirect{cfg: cfg, reach: reachCheck{pods: podLinks{namespaces}}}
@@ -66,13 +59,14 @@ func (r *Redirect) Ensure(ctx context.Context, from netip.AddrPort, toPort uint1
 	ctx, cancel := context.WithTimeout(ctx, cniTimeout)
 	defer cancel()
 	want := redirectRecord{Address: from.Addr(), Rules: append(r.rules(from, toPort), r.openRules(openPorts)...)}
-	if err := r.replaceRecord(ctx, want); err != nil {
+	isNew, err := r.replaceRecord(ctx, want)
+	if err != nil {
 		return err
 	}
 	if err := netlink.RouteAdd(r.localRoute(want.Address)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("cannot add the local route to %s: %w", want.Address, err)
 	}
-	if err := r.ensureRules(ctx, want); err != nil {
+	if err := r.ensureRules(ctx, want, isNew); err != nil {
 		return err
 	}
 	if err := r.checkNewPods(want.Address); err != nil {
@@ -97,19 +91,14 @@ func (r *Redirect) advice(ports []uint16) string {
 		"accept' at the start of that chain", r.cfg.Bridge, list)
 }
 
-func (r *Redirect) ensureRules(ctx context.Context, want redirectRecord) error {
+// ensureRules adds the missing rules. isNew means that the host has no record of an earlier redirect.
+func (r *Redirect) ensureRules(ctx context.Context, want redirectRecord, isNew bool) error {
 	version := readRulesVersion() // read first, so that the next call detects a flush during this one
 	if want.equal(r.checked) && version == r.version && time.Since(r.lastCheck) < redirectCheckInterval {
 		return nil
 	}
-	for _, rule := range want.Rules {
-		if rule.run(ctx, "--check") == nil {
-			continue
-		}
-		// The rules come first: a published port 443 matches every local address, and ufw may end its chains with a reject.
-		if err := rule.run(ctx, "--insert"); err != nil {
-			return err
-		}
+	if err := insertMissing(ctx, want.Rules, isNew); err != nil {
+		return err
 	}
 	r.checked, r.version, r.lastCheck = want, version, time.Now()
 	r.reach.passed = false
@@ -147,11 +136,11 @@ func (r *Redirect) openRules(ports []uint16) (rules []redirectRule) {
 	return rules
 }
 
-// replaceRecord removes the parts of an earlier redirect that want does not have, and saves want.
-func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) error {
+// replaceRecord removes the parts of an earlier redirect that want does not have, and saves want. isNew reports that there was none.
+func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) (isNew bool, err error) {
 	old, err := r.readRecord()
 	if err != nil || old.equal(want) {
-		return err
+		return false, err
 	}
 	if old.Address == want.Address {
 		err = deleteRules(ctx, slices.DeleteFunc(old.Rules, func(rule redirectRule) bool { return slices.Contains(want.Rules, rule) }))
@@ -159,16 +148,16 @@ func (r *Redirect) replaceRecord(ctx context.Context, want redirectRecord) error
 		err = r.Remove(ctx)
 	}
 	if err != nil {
-		return err
+		return false, err
 	}
 	data, _ := json.Marshal(want) // strings only
 	if err = os.MkdirAll(r.cfg.Dir, 0o700); err == nil {
 		err = file.ReplaceState(r.recordPath(), data, true)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot save the redirect: %w", err)
+		return false, fmt.Errorf("cannot save the redirect: %w", err)
 	}
-	return nil
+	return !old.Address.IsValid(), nil
 }
 
 // Remove removes the address and the rules that Ensure has added, also in an earlier process.
@@ -189,17 +178,6 @@ func (r *Redirect) Remove(ctx context.Context) error {
 	return os.Remove(r.recordPath())
 }
 
-func deleteRules(ctx context.Context, rules []redirectRule) error {
-	for _, rule := range rules {
-		for rule.run(ctx, "--check") == nil {
-			if err := rule.run(ctx, "--delete"); err != nil {
-				return err
-			}
-		}
-	}
-	return ctx.Err() // a cancelled check looks like a missing rule
-}
-
 func (r *Redirect) recordPath() string { return filepath.Join(r.cfg.Dir, "redirect.json") }
 
 // readRecord returns the zero value if there is no redirect.
@@ -215,19 +193,6 @@ func (r *Redirect) readRecord() (record redirectRecord, err error) {
 		return record, fmt.Errorf("cannot read %s: %w; if it is damaged, delete it", r.recordPath(), err)
 	}
 	return record, nil
-}
-
-func (r redirectRule) run(ctx context.Context, command string) error {
-	args := append([]string{"--wait", "--table", r.Table, command}, strings.Fields(r.Rule)...)
-	program := "iptables"
-	if r.IPv6 {
-		program = "ip6tables"
-	}
-	output, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(output)))
-	}
-	return nil
 }
 
 // Check returns an error if the host cannot have a redirect at the address, or if that would take the traffic of somebody else. It
