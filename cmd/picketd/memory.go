@@ -20,6 +20,10 @@ const (
 	minHeadroom = 12 << 20
 )
 
+// startGCPercent gives a starting agent the headroom of a busy fleet, until the first check of its memory. It does not know its fleet yet,
+// and would otherwise collect ten times while its heap grows.
+var startGCPercent = gcPercent(cpuwait.BusyFleet, 0)
+
 // gcPercent returns the value for tuneGC, in steps of baseGCPercent so that it rarely changes.
 func gcPercent(hosts int, live uint64) int {
 	if hosts < cpuwait.BusyFleet {
@@ -48,6 +52,8 @@ func tuneHeapProfile() {
 const (
 	// memoryCheckInterval is how often returnMemory checks the heap.
 	memoryCheckInterval = 10 * time.Second
+	// startCheckInterval is how often it adapts the headroom before the first check, because a large fleet's heap grows quickly.
+	startCheckInterval = time.Second
 	// burstBytes is the allocation between two checks from which the agent counts as busy.
 	burstBytes = 2 << 20
 	// idleGarbageShare bounds the garbage of an idle agent to this fraction of its live heap. A collection costs time in proportion to the
@@ -58,26 +64,40 @@ const (
 // returnMemory returns free memory to the host, because Go keeps it for a long time. That costs a garbage collection, so it is never done
 // while the agent is busy. It also adapts the collector to the number of hosts. It returns when done is closed.
 func returnMemory(done <-chan struct{}, hosts func() int) {
-	tick := time.NewTicker(memoryCheckInterval)
+	tick, starting := time.NewTicker(memoryCheckInterval), time.NewTicker(startCheckInterval)
 	defer tick.Stop()
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	var garbage garbageMeter
-	for percent := baseGCPercent; ; {
-		select {
-		case <-done:
-			return
-		case <-tick.C:
-		}
-		metrics.Read(samples)
-		allocated, live := samples[0].Value.Uint64(), samples[1].Value.Uint64()
-		if wanted := gcPercent(hosts(), live); wanted != percent {
+	defer starting.Stop()
+	percent := startGCPercent
+	adapt := func(hosts int, live uint64) {
+		if wanted := gcPercent(hosts, live); wanted != percent {
 			percent = wanted
 			tuneGC(percent)
 		}
-		if garbage.due(allocated, live) {
-			debug.FreeOSMemory()
+	}
+	var garbage garbageMeter
+	for {
+		select {
+		case <-done:
+			return
+		case <-starting.C:
+			_, live := readHeap()
+			adapt(cpuwait.BusyFleet, live)
+		case <-tick.C:
+			starting.Stop()
+			allocated, live := readHeap()
+			adapt(hosts(), live)
+			if garbage.due(allocated, live) {
+				debug.FreeOSMemory()
+			}
 		}
 	}
+}
+
+// readHeap returns the total of allocated bytes, and the size of the heap after the last collection.
+func readHeap() (allocated, live uint64) {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64(), samples[1].Value.Uint64()
 }
 
 // garbageMeter decides when to return memory. Its fields are the total of allocated bytes at the last check and at the last return.

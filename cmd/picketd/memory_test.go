@@ -2,6 +2,7 @@ package main
 
 import (
 	goruntime "runtime"
+	"runtime/debug"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,4 +74,19 @@ func TestHeadroomOnlyInLargeFleets(t *testing.T) {
 			t.Errorf("%d hosts with a live heap of %d MB: got %d, want %d", c.hosts, c.liveMB, got, c.want)
 		}
 	}
+}
+
+func TestHeadroomOfTheStartEndsInASmallFleet(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer debug.SetGCPercent(debug.SetGCPercent(startGCPercent))
+	simtest.Run(t, func(t *testing.T) {
+		done := make(chan struct{})
+		defer close(done)
+		go returnMemory(done, func() int { return 3 })
+		time.Sleep(memoryCheckInterval + 3*startCheckInterval)
+		synctest.Wait()
+		if got := debug.SetGCPercent(100); got != 50 {
+			t.Errorf("after the start, the heap may grow by %d %%, want 50 %%", got)
+		}
+	})
 }

@@ -41,7 +41,7 @@ func serve(s *configSource, p process) error {
 	}
 	limitProcessors()
 	relaxTimers(timerSlack)
-	tuneGC(baseGCPercent)
+	tuneGC(startGCPercent)
 	l.config.Logger, l.config.Text, l.config.Reread = logs.Logger, first.data, s.reread
 	err = newSupervisor(s, p, logs, notify, first).run(l.config)
 	if errors.Is(err, agent.ErrRestart) {
