@@ -68,6 +68,9 @@ func (r *Recipe) Same(other api.Recipe) bool {
 		!equality.Semantic.DeepEqual(r.conflict, o.conflict) || !equality.Semantic.DeepEqual(r.written, o.written) {
 		return false
 	}
+	if (len(r.report) == 0) != (len(o.report) == 0) { // a host's first Report always changes its Node
+		return false
+	}
 	return bytes.Equal(r.report, o.report) || equality.Semantic.DeepEqual(r.Make(), o.Make())
 }
 
