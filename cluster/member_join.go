@@ -60,6 +60,7 @@ type rejoiner struct {
 	unaware      atomic.Pointer[string]       // a live host that has reported that it does not know this host as alive
 	seedBusy     atomic.Bool                  // a seed has dropped a connection since the last round
 	synced       atomic.Bool                  // the initial sync has ended
+	initialPace  atomic.Pointer[initialPace]  // nil if the last push/pull of the initial sync has failed
 	agreedRoster atomic.Uint64                // the roster's version when another host last had the same notices
 
 	mu       sync.Mutex
@@ -115,7 +116,7 @@ func (j *rejoiner) runRejoinLoop() {
 
 // sleepJittered sleeps between d/2 and d, and longer under overload. It returns false when the Membership closes.
 func (j *rejoiner) sleepJittered(d time.Duration) bool {
-	return j.m.overload.sleep(j.m.ctx, d+j.m.overload.pause())
+	return j.m.overload.sleep(j.m.ctx, d+j.pause())
 }
 
 // rejoinRound runs every few seconds, so it avoids listing all hosts unless something has changed.
@@ -208,7 +209,7 @@ func dialQuota(missing, alive int) int {
 
 // pacedPushPull is pushPull for repairs that are repeated. Under overload it returns false if the last exchange was too recent.
 func (j *rejoiner) pacedPushPull(addr netip.AddrPort) bool {
-	pause := j.m.overload.pause() / 2
+	pause := j.pause() / 2
 	j.mu.Lock()
 	due := time.Since(j.dialedAt) >= pause
 	j.mu.Unlock()
@@ -235,6 +236,7 @@ func (j *rejoiner) pushPull(addr netip.AddrPort) {
 		began := time.Now()
 		_, err := m.list.Join([]string{addr.String()})
 		j.recordJoin(addr, began, err)
+		j.recordPace(time.Since(began), err == nil)
 		j.pushPullDone(addr, err == nil)
 		if failedAfterConnect(err) {
 			j.pingBusySeed(addr)

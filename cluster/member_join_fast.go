@@ -122,6 +122,32 @@ func (j *rejoiner) runInitialSync() {
 	}
 }
 
+// initialPace is a pause that suffices for a while, judged by a push/pull of the initial sync.
+type initialPace struct {
+	pause time.Duration
+	until time.Time
+}
+
+// recordPace records the duration of a push/pull.
+func (j *rejoiner) recordPace(took time.Duration, answered bool) {
+	const pausePerExchange, minPause = 8, time.Second
+	if !answered || j.synced.Load() {
+		j.initialPace.Store(nil)
+		return
+	}
+	j.initialPace.Store(&initialPace{pause: max(pausePerExchange*took, minPause), until: time.Now().Add(settleTime)})
+}
+
+// pause returns the pause that overload calls for before the next push/pull, and before the neighbours change. Signs of overload last for
+// a minute, but a new fleet replicates nothing before its hosts have met. So a quick push/pull of the initial sync shortens the pause.
+func (j *rejoiner) pause() time.Duration {
+	pause := j.m.overload.pause()
+	if p := j.initialPace.Load(); p != nil && time.Now().Before(p.until) {
+		return min(pause, p.pause)
+	}
+	return pause
+}
+
 // isMeetingFleet reports whether this host is in the initial sync of a large fleet. The hosts that it learns of are then either known to
 // the others, or start with it and do push/pulls too.
 func (j *rejoiner) isMeetingFleet() bool { return !j.synced.Load() && j.m.overload.isLargeFleet() }

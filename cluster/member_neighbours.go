@@ -68,7 +68,7 @@ func (s *scheduler) allowNewNeighbours(otherHosts int) bool {
 // isUnsettled reports whether hosts of a large fleet have just joined or failed, and there is overload or the notices of many hosts are
 // still missing. The caller holds mu.
 func (s *scheduler) isUnsettled() bool {
-	wait := s.config.Membership.overload.pause()
+	wait := s.config.Membership.joins.pause()
 	if unlisted := s.size.alive - s.size.listed; unlisted > smallFleet/2 {
 		wait = settleTime
 	}

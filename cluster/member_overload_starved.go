@@ -60,7 +60,7 @@ func (t *gossipThrottle) fanOut() int {
 	switch {
 	case !t.m.overload.isStarved():
 		return t.usual
-	case t.m.joins.isGathering(): // push/pulls carry the same news
+	case t.m.joins.isMeetingFleet() && t.m.plainStarvation() > 0: // push/pulls carry the same news
 		return 0
 	}
 	return 1

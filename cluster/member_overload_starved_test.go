@@ -82,3 +82,16 @@ func TestAStarvedFleetSendsLessAndStillWorks(t *testing.T) {
 		f.within(15*time.Second, "a later failure is found soon", func() bool { return !list[0].m.members.isAlive(list[6].name) })
 	})
 }
+
+// Starvation lasts for a minute after the processors have become free, and exchanges show that they are.
+func TestAStarvedFleetReplicatesSoonIfItsExchangesAreQuick(t *testing.T) {
+	starveAgents(t)
+	withAgents(t, 96, lossless, func(_ *testing.T, f *agents) {
+		seed := f.add("seed", true)
+		for i := range 39 {
+			f.add(fmt.Sprint("plain-", i), false, seed)
+		}
+		seed.mustPut("DaemonSet/default/web", "v1")
+		f.within(11*time.Second, "they meet, and all are alike", func() bool { return f.met() && alike(f.list) })
+	})
+}

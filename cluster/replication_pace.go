@@ -30,7 +30,8 @@ const (
 const (
 	// parentSpeedup divides pace.statuses for the parent in the tree, which gets only the statuses of this host's subtree.
 	parentSpeedup = 4
-	// ringSlowdown multiplies it for neighbours on the ring, which get the same statuses through the tree unless a host has failed.
+	// ringSlowdown multiplies it for neighbours on the ring, which get the same statuses through the tree unless a host has failed. It
+	// also multiplies the pause that overload adds for objects.
 	ringSlowdown = 5
 )
 

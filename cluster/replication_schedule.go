@@ -225,16 +225,18 @@ func (s *scheduler) isFailing(node string) bool {
 func (s *scheduler) paceFor(node string) pace {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.pace
+	p, held := s.pace, time.Duration(0)
 	if p.statuses > 0 {
-		p.push += s.config.Membership.overload.pause() / 16
+		held = s.config.Membership.overload.pause() / 16
 		p.statuses += s.config.Membership.overload.starvation() / 10
 	}
 	if slices.Contains(s.neighbourNames[s.treeNeighbours:], node) {
 		p.statuses *= ringSlowdown
+		held *= ringSlowdown
 	} else if node < s.config.Node {
 		p.statuses /= parentSpeedup
 	}
+	p.push += held
 	return p
 }
 
