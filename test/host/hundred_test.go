@@ -114,6 +114,7 @@ func BenchmarkHundredPods(b *testing.B) {
 	b.ReportMetric(float64(runtimetest.Median(took))/float64(runtimetest.Median(floors)), "start-ratio")
 	b.ReportMetric(busy, "RSS-MB-at-once")
 	b.ReportMetric(runtimetest.StatusKB(b, pid, "VmRSS")/1024, "RSS-MB")
+	b.ReportMetric(runtimetest.StatusKB(b, pid, "RssAnon")/1024, "private-MB") // the rest is mostly the program file
 	b.ReportMetric(100*used.Seconds()/60, "cpu-%")
 }
 
