@@ -89,6 +89,15 @@ func (s *scheduler) setNeighbours(near []string, inTree int) {
 	s.neighbourNames, s.treeNeighbours = near, inTree
 }
 
+// ringNeighbours returns the neighbours that are not neighbours in the tree. The caller holds mu.
+func (s *scheduler) ringNeighbours() []string { return s.neighbourNames[s.treeNeighbours:] }
+
+func (s *scheduler) isOnlyOnRing(node string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.ringNeighbours(), node)
+}
+
 // neighboursDue reports whether the Membership has changed since the neighbours were computed, and when they are computed again.
 func (s *scheduler) neighboursDue() (at time.Time, stale bool) {
 	s.mu.Lock()

@@ -33,14 +33,12 @@ func (r *Replication) compareWith(ctx context.Context, node string) (differed bo
 		return false, 0, err
 	}
 	r.stats.differing.Add(1)
-	f, next := &wire.Reader{Rest: answer}, 0
-	for len(f.Rest) > 0 {
-		set, groups := f.Take(1), f.Take(uint64(merkle.GroupCount*merkle.DigestLength))
-		if f.Failed || int(set[0]) >= setCount || int(set[0]) < next { // each set once
-			return true, gained, errUnexpectedResponse
+	theirs, err := decodeGroups(answer)
+	for set, groups := range theirs {
+		if groups == nil {
+			continue
 		}
-		next = int(set[0]) + 1
-		n, failed := r.compareSet(ctx, node, int(set[0]), groups)
+		n, failed := r.compareSet(ctx, node, set, groups)
 		gained += n
 		err = errors.Join(err, failed) // with a full disk objects fail, but statuses are in memory
 		if ctx.Err() != nil || errors.Is(failed, errUnexpectedResponse) {
@@ -50,9 +48,22 @@ func (r *Replication) compareWith(ctx context.Context, node string) (differed bo
 	return true, gained, err
 }
 
-func (r *Replication) requestGroups(ctx context.Context, node string) ([]byte, error) {
-	digest := r.sets.digest()
-	return r.call(ctx, node, pathCompare, digest[:], int64(setCount*(1+merkle.GroupCount*merkle.DigestLength)))
+func (e *replicationEnv) requestGroups(ctx context.Context, node string) ([]byte, error) {
+	digest := e.sets.digest()
+	return e.call(ctx, node, pathCompare, digest[:], int64(setCount*(1+merkle.GroupCount*merkle.DigestLength)))
+}
+
+// decodeGroups decodes the result of answerCompare. The digests of an equal set are nil.
+func decodeGroups(answer []byte) (groups [setCount][]byte, err error) {
+	f, next := &wire.Reader{Rest: answer}, 0
+	for len(f.Rest) > 0 {
+		set, digests := f.Take(1), f.Take(uint64(merkle.GroupCount*merkle.DigestLength))
+		if f.Failed || int(set[0]) >= setCount || int(set[0]) < next { // each set once
+			return groups, errUnexpectedResponse
+		}
+		groups[set[0]], next = digests, int(set[0])+1
+	}
+	return groups, nil
 }
 
 // answerCompare returns the group digests of the sets that differ, and nothing if all are equal.

@@ -23,6 +23,8 @@ const (
 	// maxForwarded is how many changes are pushed to neighbours at once. If there are more, for example after this host's start, the
 	// neighbours may have most of them: comparisons send only what they lack.
 	maxForwarded = 512
+	// minQueried is the number of waiting elements from which a neighbour on the ring is first asked what it has.
+	minQueried = 16
 	// maxMessage bounds every message from or to another host.
 	maxMessage = MaxBody + maxPush + maxInline
 )
@@ -120,11 +122,31 @@ func (p *pusher) drainOutbox(node string, o *outbox) {
 		default:
 		}
 		p.mu.Unlock()
-		if err := p.pushBatch(node, batch); err != nil && p.ctx.Err() == nil {
+		if err := p.pushBatch(node, p.withoutDelivered(node, batch)); err != nil && p.ctx.Err() == nil {
 			p.scheduler.recordFailedCall(node, "cannot push changes to a peer", err)
 		}
 		p.pauseAfterPush(node, o)
 	}
+}
+
+// withoutDelivered removes the statuses that a neighbour on the ring has received through the tree while they waited here. Asking costs as
+// much as sending a few statuses. If the neighbour does not answer, the push reports that.
+func (p *pusher) withoutDelivered(node string, batch []element) []element {
+	if len(batch) < minQueried || !p.scheduler.isOnlyOnRing(node) {
+		return batch
+	}
+	answer, err := p.requestGroups(p.ctx, node)
+	theirs, invalid := decodeGroups(answer)
+	if err != nil || invalid != nil {
+		return batch
+	}
+	var differing []int
+	if groups := theirs[setStatuses]; groups != nil {
+		p.sets[setStatuses].withTree(func(t *merkle.Tree) { differing = merkle.Differing(t.EncodeGroups(), groups) })
+	}
+	return slices.DeleteFunc(batch, func(e element) bool {
+		return e.set == setStatuses && !slices.Contains(differing, int(merkle.BucketOf(e.key)/merkle.GroupSize))
+	})
 }
 
 func (p *pusher) pauseAfterPush(node string, o *outbox) {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -74,6 +75,36 @@ func TestNothingToPushLeavesNoOutbox(t *testing.T) {
 		p := f.addMany(1)[0].r.pusher
 		if p.enqueue("gone", setStatuses, nil, false); p.endPauses() {
 			t.Error("an empty outbox is kept")
+		}
+	})
+}
+
+// The ring only stands in for a broken tree, so its late pushes omit what the neighbour has, and nothing else.
+func TestTheRingDoesNotRepeatTheTree(t *testing.T) {
+	withAgents(t, 1, lossless, func(t *testing.T, f *agents) {
+		const units = 50
+		list := f.addMany(2)
+		f.within(settles, "they meet", f.met)
+		var batch []element
+		for i := range units {
+			unit := fmt.Sprint("default/web-", i)
+			list[0].say(unit, "one")
+			status, _ := list[0].statuses.Get("host-00", unit)
+			batch = append(batch, element{setStatuses, status.id().key()})
+		}
+		f.within(settles, "all are alike", func() bool { return alike(f.list) })
+		r := list[0].r
+		r.scheduler.mu.Lock()
+		r.scheduler.treeNeighbours = 0
+		r.scheduler.mu.Unlock()
+		if left := r.pusher.withoutDelivered("host-01", slices.Clone(batch)); len(left) > 0 {
+			t.Errorf("%d statuses that the neighbour has are sent again", len(left))
+		}
+		if _, _, err := list[0].statuses.Say("default/web-7", []byte("two")); err != nil { // without a push
+			t.Fatal(err)
+		}
+		if left := r.pusher.withoutDelivered("host-01", slices.Clone(batch)); !slices.Contains(left, batch[7]) || len(left) > units/5 {
+			t.Errorf("after a change of %v, these statuses are sent: %v", batch[7], left)
 		}
 	})
 }

@@ -230,7 +230,7 @@ func (s *scheduler) paceFor(node string) pace {
 		held = s.config.Membership.overload.pause() / 16
 		p.statuses += s.config.Membership.overload.starvation() / 10
 	}
-	if slices.Contains(s.neighbourNames[s.treeNeighbours:], node) {
+	if slices.Contains(s.ringNeighbours(), node) {
 		p.statuses *= ringSlowdown
 		held *= ringSlowdown
 	} else if node < s.config.Node {
