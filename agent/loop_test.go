@@ -372,6 +372,25 @@ func TestPlansAreMeasured(t *testing.T) {
 	})
 }
 
+// Each late plan wakes an idle host, and a host may have a hundred DaemonSets.
+func TestAnAvailableDaemonSetIsNotPlannedAgain(t *testing.T) {
+	withHost(t, func(t *testing.T, h *testHost) {
+		h.apply(webOf("busybox:1", ""))
+		h.after(time.Second)
+		if status := h.daemonSet("web").Status; status.NumberAvailable != 1 {
+			t.Fatalf("the pod is not available: %+v", status)
+		}
+		plans := 0
+		if err := h.do(func() error { h.loop.rollout.ObservePlan = func(time.Duration) { plans++ }; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		h.after(time.Minute)
+		if err := h.do(func() error { return nil }); err != nil || plans > 0 {
+			t.Errorf("%d plans in an idle minute: %v", plans, err)
+		}
+	})
+}
+
 // A path that is new here must not bring back what the fleet has left behind, whatever
 // others have changed in the object meanwhile; the content that was applied last does nothing, and changes nothing back.
 func TestNewPathWithOldContent(t *testing.T) {

@@ -107,7 +107,7 @@ func (r tagResolver) dueTags(now time.Time) []tagState {
 	state, tags := &r.d.Resolving, r.tagStates()
 	var pause time.Duration
 	switch {
-	case len(tags) == 0:
+	case len(tags) == 0, r.areTriedHere(tags):
 		state.Done = true
 		return nil
 	case slices.ContainsFunc(tags, tagState.isNew):
@@ -130,6 +130,14 @@ func (r tagResolver) dueTags(now time.Time) []tagState {
 		return nil
 	}
 	return tags
+}
+
+// areTriedHere reports whether all tags have final digests that work on this host. That saves the plan at the end of the pause, which
+// would find the same in the statuses of all hosts.
+func (r tagResolver) areTriedHere(tags []tagState) bool {
+	own := r.d.OwnStatus
+	runsAll := r.d.Job == nil && !r.d.HasOverrides() && own.Revision == r.d.Resolving.Revision && own.Available
+	return runsAll && !slices.ContainsFunc(tags, func(t tagState) bool { return !t.isFinal() })
 }
 
 // mustWait reports whether until is in the future, and then schedules a plan for that time.
