@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -31,7 +32,7 @@ func (h *simHost) known(j *simJob, other *simHost) daemonset.JobStatus {
 func (s *simulation) checkStart(h *simHost, j *simJob) {
 	stored, name := h.jobs[j.index], h.node.Name
 	v := stored.version
-	switch start := later(j.object.CreationTimestamp.Time, v.scope.Resumed); {
+	switch start := instant.Max(j.object.CreationTimestamp.Time, v.scope.Resumed); {
 	case !j.scope.Has(name):
 		s.fail("%s starts although it is not in the scope", name)
 	case stored.finish != nil, j.on[h.index].late:
