@@ -99,7 +99,7 @@ linters:
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
           deny: *picket
-          allow: [*sys, &cluster github.com/picketd/picket/cluster$, *runtime]
+          allow: [*sys, &cluster github.com/picketd/picket/cluster$, *runtime, github.com/picketd/picket/internal/protocol/instant$]
         agent: # with its managers
           list-mode: lax
           files: ["**/agent/*.go", "**/agent/internal/**.go", "!$test"]
