@@ -24,9 +24,6 @@ func (p *planner) beginAttempt() {
 // followAttempt begins another attempt for another revision, after a pause, and if the clock was set back.
 func (p *planner) followAttempt() {
 	m, version, paused := &p.Memory, p.view.Common.Version(), Paused(p.view.DaemonSet)
-	if m.Revision == "" && m.For.Tag == version.Tag && !m.Since.IsZero() {
-		m.Revision = p.view.Revision // an earlier release has saved the attempt
-	}
 	switch {
 	case m.Since.IsZero():
 		return

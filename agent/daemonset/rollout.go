@@ -29,6 +29,7 @@ const (
 
 // applyRule decides what this host saves and acknowledges, whether it raises its roster entry, and whether its turn has come.
 func (p *planner) applyRule() {
+	p.completeEarlierMemory()
 	p.followRestart()
 	p.recordEvidence()
 	p.followAttempt()
