@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fails when an exported Go name of a release (test/upgrade/releases.txt) is gone or means something else. Test helpers (packages *test,
-# scripts/, test/) promise nothing.
+# Fails when an exported Go name of a release (test/upgrade/releases.txt) is gone or means something else. That includes the fields and
+# methods of the internal types to which an exported name leads. Test helpers (packages *test, scripts/, test/) promise nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -23,6 +23,23 @@ regroup() {
 	done
 }
 
+# promised EXPOSED prints those of apidiff's changes that break a promise. The file EXPOSED lists the internal types that count.
+helpers='/scripts/|/test/|test$'
+promised() {
+	awk -v helpers="$helpers" '
+		FILENAME != "-" {exposed[$0]; next}
+		/^- \.\/agent\/fleetlevel\.Known: value changed/ {next} # the newest known level is meant to rise
+		{
+			name = $2 == "package" ? $3 : $2
+			sub(/^[^\/]*/, "", name)
+			gsub(/[(*):,]|\[[^]]*\]?/, "", name)
+			split(name, part, ".") # the package, the type and the member
+		}
+		part[1] !~ helpers && (part[1] !~ /\/internal(\/|$)/ || ("." part[1] "." part[2]) in exposed)
+	' "$1" -
+}
+
+go build -o "$work/" ./scripts/exposed
 scripts/tool apidiff -m -w "$work/now" .
 failed=0
 mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' test/upgrade/releases.txt)
@@ -34,9 +51,8 @@ for release in "${releases[@]}"; do
 		(cd "$work/$release" && regroup && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
 		mv "$api.$$" "$api"
 	fi
-	changes=$(scripts/tool apidiff -m -incompatible "$api" "$work/now" 2> >(grep -v "^Ignoring internal" >&2))
-	# The newest known level is meant to rise.
-	broken=$(grep -vE '^- package [^ ]*/scripts/|^- \./(scripts/|test/|[^.]*test\.|agent/fleetlevel\.Known: value changed)' <<<"$changes" || true)
+	"$work/exposed" "$helpers" <"$api" >"$work/types"
+	broken=$(scripts/tool apidiff -m -incompatible -allow-internal "$api" "$work/now" | promised "$work/types")
 	if [ -n "$broken" ]; then
 		printf 'Programs written against %s no longer compile:\n%s\n' "$release" "$broken" >&2
 		failed=1

@@ -125,6 +125,18 @@ func Summarize(at time.Time, results []Result, err error) Round {
 	return r
 }
 
+// withoutOldResults returns a failed round for which the hosts that are not updated could not be checked.
+func (r Round) withoutOldResults(err error) Round {
+	r.Outcome, r.Message = Unknown, fmt.Sprintf("%s, but has no result on the hosts that are not updated: %v", r.Message, err)
+	return r
+}
+
+// withOutage returns a failed round in which hosts that are not updated have also failed.
+func (r Round) withOutage(also []Result) Round {
+	r.Outcome, r.Message = Outage, r.Message+", but also on hosts that are not updated ("+named(also)+"), so the update may not be the cause"
+	return r
+}
+
 func filter(results []Result, outcome Outcome) (matching []Result) {
 	for _, r := range results {
 		if r.Outcome == outcome {

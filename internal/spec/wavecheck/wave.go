@@ -166,9 +166,9 @@ func (w Wave) summarize(now time.Time, results []Result, old oldPods) Round {
 	r.Hosts = results
 	switch also := old.outageAt(now); {
 	case r.Outcome == Failed && old.err != nil:
-		r.Outcome, r.Message = Unknown, fmt.Sprintf("%s, but has no result on the hosts that are not updated: %v", r.Message, old.err)
+		return r.withoutOldResults(old.err)
 	case r.Outcome == Failed && len(also) > 0:
-		r.Outcome, r.Message = Outage, r.Message+", but also on hosts that are not updated ("+named(also)+"), so the update may not be the cause"
+		return r.withOutage(also)
 	case len(failing) > 0:
 		r.Message += "; too few hosts fail to halt the wave: " + named(failing)
 	}
@@ -260,7 +260,7 @@ func (w Wave) askOld(now time.Time, updated []Answer, ask func([]Question) ([]An
 	return old
 }
 
-// outageAt returns the old pods that fail within one round of a time, if they are enough for an outage. One among several is not enough.
+// outageAt returns the old pods that fail within one round of a time, if they are enough for an outage.
 func (o oldPods) outageAt(t time.Time) (failed []Result) {
 	for _, a := range o.answers {
 		i, _ := slices.BinarySearchFunc(a.Failures, t.Add(-o.step), time.Time.Compare)
@@ -268,8 +268,13 @@ func (o oldPods) outageAt(t time.Time) (failed []Result) {
 			failed = append(failed, a.Result)
 		}
 	}
-	if len(failed) < min(len(o.answers), 2) || len(failed)*failureShare < len(o.answers) {
+	if !isOutage(len(failed), len(o.answers)) {
 		return nil
 	}
 	return failed
+}
+
+// isOutage reports whether enough of the old pods fail. One among several is not enough.
+func isOutage(failed, old int) bool {
+	return failed > 0 && failed >= min(old, 2) && failed*failureShare >= old
 }
