@@ -44,11 +44,11 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			that is down or unreachable syncs with its peers when it returns, before it serves requests. A host whose disk is full also
 			rejects the certificates. You cannot undo a revocation: issue a new certificate with picket pki user instead.
 
-			The fleet has no list of users, so the command looks up the name or the serial number in the CA directory. It waits a few
-			seconds for all hosts to confirm, and lists the hosts that did not.
+			The fleet has no list of users, so the command looks up the name or the serial number in the CA directory, and warns
+			if it finds neither. It waits a few seconds for all hosts to confirm, and lists the hosts that did not.
 
-			The exit code is 0 if all hosts confirmed, and 1 if nothing was revoked. It is 2 if the revocation is in effect, but the CA
-			directory has no such certificate, some hosts did not confirm, or no host could save it.
+			The exit code is 0 if all hosts confirmed, and 1 if nothing was revoked. It is 2 if the revocation is in effect, but some hosts
+			did not confirm it, or no host could save it.
 
 			To revoke the certificate of a host, use picket delete node.`),
 		Example: templates.Examples(`
@@ -82,10 +82,11 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			if err != nil {
 				return err
 			}
-			if err := printRevoked(status, streams); err != nil || file != "" {
-				return err
+			err = printRevoked(status, streams)
+			if file == "" {
+				warnUnlessIssued(*target, dir, cli.FetchFleetInfo(cmd.Context(), f).Name, streams.ErrOut)
 			}
-			return checkIssued(*target, dir, cli.FetchFleetInfo(cmd.Context(), f).Name, streams.ErrOut)
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&serial, "serial", "", "The serial number of the certificate to revoke, in hexadecimal, as openssl x509 -serial prints it.")
@@ -98,9 +99,9 @@ func newPKIRevoke(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 // DefaultDir is the CA directory that picket init creates in the user's home directory.
 const DefaultDir = "picket-fleet"
 
-// checkIssued warns if the CA directory has no certificate that a revocation covers, and returns an error if it has one with a similar
-// name. The revocation stays, because a copy of the directory may have issued one.
-func checkIssued(r pki.Revocation, dir, fleet string, warnings io.Writer) error {
+// warnUnlessIssued warns if the CA directory has no certificate that a revocation covers. That is no error, because a copy of the directory
+// may have issued one. A similar name may belong to another user, so the warning does not suggest revoking it.
+func warnUnlessIssued(r pki.Revocation, dir, fleet string, warnings io.Writer) {
 	home, _ := os.UserHomeDir() // without one, only the working directory is tried
 	for _, candidate := range []string{DefaultDir, filepath.Join(home, DefaultDir)} {
 		if dir == "" && isDirOf(candidate, fleet) {
@@ -111,7 +112,7 @@ func checkIssued(r pki.Revocation, dir, fleet string, warnings io.Writer) error 
 	if dir == "" || err != nil || len(records) == 0 {
 		fmt.Fprintf(warnings, "Warning: cannot check that a certificate for %s exists, so a typing error would revoke nothing. To check, add --dir with the CA directory\n",
 			cmp.Or(r.User, r.Serial))
-		return nil
+		return
 	}
 	var names []string
 	for _, record := range records {
@@ -119,16 +120,15 @@ func checkIssued(r pki.Revocation, dir, fleet string, warnings io.Writer) error 
 			continue
 		}
 		if record.Name == r.User || record.Serial == r.Serial {
-			return nil
+			return
 		}
 		names = append(names, record.Name)
 	}
 	unknown := dir + " has issued no certificate for " + cmp.Or(r.User, r.Serial)
-	if meant, ok := typo.Nearest(r.User, names, 3); ok {
-		return cli.IncompleteError("%s, so probably nobody has lost access. Did you mean: picket pki revoke %s", unknown, meant)
+	if similar, ok := typo.Nearest(r.User, names, 3); ok {
+		unknown += " (the most similar name is " + similar + ")"
 	}
 	fmt.Fprintf(warnings, "Warning: %s. Unless a copy of that directory has, nobody has lost access. List the users with: picket pki users --dir=%s\n", unknown, dir)
-	return nil
 }
 
 // isDirOf reports whether dir has the CA of a fleet. fleet is "" if an earlier release does not report its name.
