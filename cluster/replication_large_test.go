@@ -174,6 +174,8 @@ func TestARestartedHostPassesLittleOn(t *testing.T) {
 			list[0].say(fmt.Sprintf("default/d-%d", i), "running")
 		}
 		f.within(settles, "all are alike", func() bool { return alike(list) })
+		// Redundant pushes are still on their way. A push that reaches the restarted host is new to it, so the host must forward it.
+		time.Sleep(time.Minute)
 		back := list[3]
 		back.stop()
 		back.start(list[0])
