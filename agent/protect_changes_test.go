@@ -73,6 +73,42 @@ func TestANewDaemonSetIgnoresTheWindowOnlyOnce(t *testing.T) {
 	})
 }
 
+// Clients stop waiting when a DaemonSet is stalled, so it must not be stalled while its rollback is still to come.
+func TestAFailedUpdateIsStalledAfterItsLastStep(t *testing.T) {
+	for name, c := range map[string]struct {
+		isNew             bool
+		annotations, want string
+	}{
+		"a first revision": {true, "", "HostStuck"},
+		"a halt":           {false, "picket.io/on-failure: Halt", "HostStuck"},
+		"a rollback":       {false, "", "RolledBack"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+				if !c.isNew {
+					f.install(webOf("busybox:1", ""))
+				}
+				f.door.apply(defaultsOf(protectOn) + webUpdating("busybox:2", "1", c.annotations))
+				canary, isStalled := f.named("host-03"), func() bool { return report.IsStalled(f.door.daemonSet("web")) }
+				f.within(time.Minute, "the DaemonSet is stalled", func() bool {
+					if running := canary.running(); len(running) > 0 && canary.runs("busybox:2") {
+						canary.fake.Exit(running[0].ID, 2)
+					}
+					return isStalled()
+				})
+				problems := f.door.fleetStatus().Problems
+				isFinal := slices.ContainsFunc(problems, func(p report.Problem) bool { return p.Final })
+				if got := report.ConditionOf(f.door.daemonSet("web"), "Stalled").Reason; got != c.want || !isFinal {
+					t.Errorf("the reason is %s, want %s and a final problem: %+v", got, c.want, problems)
+				}
+				if f.door.apply(webUpdating("busybox:3", "1", c.annotations)); isStalled() {
+					t.Error("the correction is stalled before it has run")
+				}
+			})
+		})
+	}
+}
+
 func TestAReplacedDaemonSetIsNotNew(t *testing.T) {
 	withFleetToProtect(t, func(_ *testing.T, f *protectedFleet) {
 		f.install(webOf("busybox:1", ""))

@@ -54,9 +54,7 @@ func progressDeadline(ds *appsv1.DaemonSet) time.Duration {
 	return protect.ProgressDeadline(ds.Annotations)
 }
 
-func rollsBack(ds *appsv1.DaemonSet) bool {
-	return strings.EqualFold(protect.Get(ds.Annotations, AnnotationOnFailure), "Rollback")
-}
+func rollsBack(ds *appsv1.DaemonSet) bool { return protect.RollsBack(ds.Annotations) }
 
 // CountsUnreachable reports whether unreachable hosts are never excluded from an update of the DaemonSet.
 func CountsUnreachable(ds *appsv1.DaemonSet) bool {

@@ -321,7 +321,7 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 		return halted + ", and old pods fail too. Check the services that the pods depend on"
 	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
-	case rollsBack(ds):
+	case rollsBack(ds) && !protect.PlacementOf(ds.Annotations).New:
 		return halted + ". Apply a working version; meanwhile, picket rolls back if it can"
 	}
 	return halted + ". Apply a working version"

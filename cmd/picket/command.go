@@ -89,7 +89,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.AddFastList(root, f, streams.Out)
 	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
 	kubectlcmd.AddApplyWait(root, f, streams, checkcmd.AddManifestCheck(root, streams))
-	kubectlcmd.AddJobWait(root, f, streams)
+	kubectlcmd.AddWaitFailures(root, f, streams)
 	cli.ExplainVersion(root)
 }
 

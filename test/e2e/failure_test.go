@@ -101,3 +101,30 @@ func TestRealCauseOfAFailure(t *testing.T) {
 	f.Must(door.Restart(t.Context()))
 	f.matches(f.Run(door, "", "why", "ds/web"), `Cause: revision \d+ failed on host-03: ErrImagePull: .*praser`)
 }
+
+// Each command would wait for an hour or for ever, and the test gives it a minute.
+func TestRealFailedFirstRevisionEndsEveryWait(t *testing.T) {
+	t.Parallel()
+	f := newRealFleet(t, 2, 0, lab.Options{})
+	door, typo := f.Hosts[0], strings.Replace(fleetWeb, "while true", "whle true", 1)
+	for name, text := range map[string]string{"crash": typo, "image": strings.Replace(fleetWeb, "busybox", "busybx", 1)} {
+		text = strings.Replace(text, "{name: web}", `{name: web, annotations: {picket.io/progress-deadline: "3"}}`, 1)
+		_, err := f.Try(door, strings.ReplaceAll(text, "web", name), "apply", "--wait", "-f", "-")
+		f.matches(fmt.Sprint(err), `(?s)exit status 1: .*exceeded its progress deadline`)
+		f.Run(door, "", "delete", "ds", name)
+	}
+
+	f.Run(door, "", "protect")
+	f.Run(door, typo, "apply", "-f", "-")
+	for _, command := range []string{
+		"wait ds/web --for=condition=Available", "wait ds/web --for=jsonpath={.status.numberReady}=2", "rollout status ds/web", "apply --wait -f -",
+	} {
+		_, err := f.Try(door, typo, strings.Fields(command+" --timeout=1h")...)
+		f.matches(fmt.Sprint(err), `(?s)exit status 1: .*halted: .*Apply a working version \(`)
+	}
+	f.Run(door, "", "wait", "ds/web", "--for=condition=Stalled")
+	f.Run(door, "", "wait", "ds/web", "--for=jsonpath={.status.currentNumberScheduled}=1")
+
+	f.Run(door, fleetWeb, "apply", "-f", "-")
+	f.Run(door, "", "wait", "ds/web", "--for=jsonpath={.status.numberAvailable}=1", "--timeout=1h")
+}

@@ -20,6 +20,9 @@ func (s *Status) addFailure(ds *appsv1.DaemonSet) {
 	i := slices.IndexFunc(s.Problems, func(p Problem) bool {
 		return p.DaemonSet == of && (p.Reason == failure.RolledBack || p.Reason == daemonset.RolloutBlocked)
 	})
+	if i >= 0 {
+		s.Problems[i].Final = IsStalled(ds)
+	}
 	switch {
 	case failed.Reason == failure.Retrying:
 		s.add(Problem{DaemonSet: of, Reason: failure.Retrying, Message: failed.Message, Since: timeOrNil(failed.LastTransitionTime), Command: whyCommand(ds)})

@@ -129,6 +129,8 @@ type Problem struct {
 	Command string `json:"command,omitempty"`
 	// SoakSeconds is the sum of the soak times that a progressing rollout has not completed, up to a wave that needs a promotion.
 	SoakSeconds int64 `json:"soakSeconds,omitempty"`
+	// Final is true if an update has failed and needs a user, so that a program should stop waiting for it.
+	Final bool `json:"final,omitempty"`
 
 	// Consequence is true if another problem has the cause and the fix of this problem. Output for people omits such a problem.
 	Consequence bool `json:"-"`

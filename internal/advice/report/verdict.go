@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // RolloutError returns why waiting for a rollout is pointless, with the stored cause: the update was rolled back, has halted, or is a
@@ -40,6 +41,16 @@ func verdictError(ds *appsv1.DaemonSet) error {
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	}
 	return nil
+}
+
+// IsHalted reports whether a failure has halted the update to the current generation. A rollback may follow, unless it IsStalled.
+func IsHalted(ds *appsv1.DaemonSet) bool {
+	return ds.Status.ObservedGeneration >= ds.Generation && statusof.IsHalted(ds.Status)
+}
+
+// IsStalled reports whether an update has failed, and picket takes no further step. Agents up to 1.1.0 do not report that for a halt.
+func IsStalled(ds *appsv1.DaemonSet) bool {
+	return ConditionOf(ds, reasons.Stalled).Status == corev1.ConditionTrue
 }
 
 func isRolledBack(ds *appsv1.DaemonSet) bool {

@@ -56,6 +56,11 @@ func Get(annotations map[string]string, key string) string {
 	return field(annotations[AnnotationCopy], Name(key))
 }
 
+// RollsBack reports whether a failed update of the DaemonSet is rolled back automatically.
+func RollsBack(annotations map[string]string) bool {
+	return strings.EqualFold(Get(annotations, OnFailure), "Rollback")
+}
+
 func optsOut(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[Annotation], "false")
 }

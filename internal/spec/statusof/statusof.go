@@ -7,6 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Node returns a condition of a Node.
@@ -44,4 +46,10 @@ func first[T any](list []T, matches func(T) bool) (found T) {
 		return list[i]
 	}
 	return found
+}
+
+// IsHalted reports whether a DaemonSet's update has halted because a new pod or the check of a wave has failed.
+func IsHalted(status appsv1.DaemonSetStatus) bool {
+	reason := DaemonSet(status, reasons.RolloutBlocked).Reason
+	return reason == reasons.HostStuck || reason == reasons.CheckFailed
 }

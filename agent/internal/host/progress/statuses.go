@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // StatusesChanged applies the statuses that have arrived from other hosts; if there are many, only a batch.
@@ -101,7 +103,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
-	doubts.Outlook = outlook
+	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !m.mayRollBack(d)
 	if !recheck.IsZero() {
 		d.WakeUpBy(recheck)
 	}
@@ -109,6 +111,15 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		d.Object.Status, d.Doubts = status, doubts
 		m.specs.PublishDaemonSet(d)
 	}
+}
+
+// mayRollBack reports whether a door would roll back if the current revision failed now.
+func (m *Manager) mayRollBack(d *specs.Entry) bool {
+	if !protect.RollsBack(d.Object.Annotations) {
+		return false
+	}
+	back, _, _ := daemonset.Rollback(d.Object, d.Revisions, m.StatusesOf(d))
+	return back != nil
 }
 
 // appendNotable appends this host's status, and the statuses of troubled and pending hosts.

@@ -2,7 +2,6 @@ package specs
 
 import (
 	"cmp"
-	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -14,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // This file decides for how long users see a stored failure.
@@ -75,7 +75,7 @@ func (d *Entry) Failure() *failure.Failure {
 		return nil
 	case revisionmeta.HasFailed(d.Object):
 		f.State = failure.RolledBack
-	case (f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision || !d.IsRetry()) && d.isHalted():
+	case (f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision || !d.IsRetry()) && statusof.IsHalted(d.Object.Status):
 		f.State = failure.Halted
 	case d.IsRetry() && !d.HasRetryPassed():
 		f.State = failure.Retrying
@@ -83,10 +83,6 @@ func (d *Entry) Failure() *failure.Failure {
 		return nil
 	}
 	return &f
-}
-
-func (d *Entry) isHalted() bool {
-	return d.hasReason(daemonset.ConditionBlocked, daemonset.BlockedByStuckHost, reasons.CheckFailed)
 }
 
 // IsRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
@@ -102,14 +98,8 @@ func (d *Entry) IsRetry() bool {
 // HasRetryPassed reports whether the first wave of a retry has ended, or the whole update. A door then removes the failure.
 func (d *Entry) HasRetryPassed() bool {
 	observed := d.Object.Status.ObservedGeneration >= d.Object.Generation // otherwise the status and the stage may be of the rollback
-	passed := d.Common.Stage.HasEnded(1) || d.hasReason(daemonset.ConditionProgressing, reasons.RolloutComplete)
+	passed := d.Common.Stage.HasEnded(1) || statusof.DaemonSet(d.Object.Status, daemonset.ConditionProgressing).Reason == reasons.RolloutComplete
 	return observed && passed && d.IsRetry()
-}
-
-func (d *Entry) hasReason(kind appsv1.DaemonSetConditionType, anyOf ...string) bool {
-	return slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool {
-		return c.Type == kind && slices.Contains(anyOf, c.Reason)
-	})
 }
 
 // describeFailed returns why a revision has failed; "" if it has not, or has recovered.

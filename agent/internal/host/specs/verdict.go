@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // kubectl and Helm judge an update by the counts and the observed generation alone. This file keeps these fields of a published DaemonSet
@@ -29,6 +30,8 @@ type Doubts struct {
 	ConfigUnobserved bool
 	// Outlook is set while a new pod is in trouble, but has not failed yet.
 	Outlook failure.Outlook
+	// StaysHalted is set if the update has halted, and no rollback follows.
+	StaysHalted bool
 }
 
 // DoubtsOf returns the Doubts about the notable statuses.
@@ -67,14 +70,14 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 			LastTransitionTime: metav1.NewTime(o.Since).Rfc3339Copy(),
 		})
 	}
-	if i := slices.IndexFunc(s.Conditions, holdsRemoval); i >= 0 && !failed {
-		stalled := s.Conditions[i]
-		stalled.Type = conditionStalled
-		s.Conditions = append(s.Conditions, stalled)
-	}
-	if failed {
+	blocked := statusof.DaemonSet(*s, daemonset.ConditionBlocked)
+	switch {
+	case failed:
 		s.UpdatedNumberScheduled = 0
 		d.addFailure(shown)
+	case blocked.Reason == reasons.RemovalHeld, d.Doubts.StaysHalted && s.ObservedGeneration >= shown.Generation:
+		blocked.Type = conditionStalled
+		s.Conditions = append(s.Conditions, blocked)
 	}
 }
 
@@ -101,8 +104,6 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 	set(daemonset.ConditionBlocked, corev1.ConditionTrue)
 	set(conditionStalled, corev1.ConditionTrue)
 }
-
-func holdsRemoval(c appsv1.DaemonSetCondition) bool { return c.Reason == reasons.RemovalHeld }
 
 func isFault(blocked appsv1.DaemonSetCondition) bool {
 	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, reasons.WindowClosed}, blocked.Reason)

@@ -1,6 +1,7 @@
 package kubectlcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -36,7 +37,7 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 		if err != nil || mapping.GroupVersionKind.Kind != "DaemonSet" {
 			return viewer, err
 		}
-		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut)}
+		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), first: firstRollout{factory: f}}
 		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return cli.FetchDiagnosedWhy(context.Background(), f, name)
@@ -51,6 +52,7 @@ type progressViewer struct {
 	polymorphichelpers.StatusViewer
 	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: the progress of hosts is not printed
 	out      io.Writer
+	first    firstRollout
 
 	changed chan struct{} // signals that the DaemonSet has changed
 	final   chan struct{} // closed to request the last refresh
@@ -68,7 +70,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		err = report.RolloutError(&ds)
+		err = cmp.Or(report.RolloutError(&ds), v.first.checkDeadline(&ds))
 		if held := heldMessage(&ds); held != "" && err == nil {
 			v.heldMessage, text, done = held, held, true
 		}

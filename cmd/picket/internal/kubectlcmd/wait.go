@@ -37,8 +37,9 @@ var jobResults = map[string]batchv1.JobConditionType{
 	"condition=failed": batchv1.JobFailed, "condition=failed=true": batchv1.JobFailed,
 }
 
-// AddJobWait makes wait fail as soon as a Job has finished with the other result. kubectl would wait until its timeout.
-func AddJobWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams) {
+// AddWaitFailures makes wait fail as soon as a Job has finished with the other result, or a new DaemonSet has failed. kubectl would wait
+// until its timeout.
+func AddWaitFailures(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams) {
 	cmd := cli.MustFind(root, "wait")
 	cmd.ResetFlags() // kubectl's own flags are bound to options that this package cannot read
 	flags := cmdwait.NewWaitFlags(f, streams)
@@ -52,6 +53,9 @@ func AddJobWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptions
 		for i, condition := range o.ForCondition {
 			if result, ok := jobResults[strings.ToLower(condition)]; ok && o.Timeout > 0 {
 				o.ConditionFn[i] = withJobResult(f, result, o.ConditionFn[i])
+			}
+			if awaitsPods.MatchString(condition) && o.Timeout > 0 {
+				o.ConditionFn[i] = unlessNeverRuns(f, o.ConditionFn[i])
 			}
 		}
 		cmdutil.CheckErr(o.RunWaitContext(cmd.Context()))

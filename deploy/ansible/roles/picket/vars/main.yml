@@ -153,8 +153,9 @@ picket_is_healthy: >-
 picket_is_decided: >-
   {%- set reasons = picket_open_problems | map(attribute='reason') | list -%}
   {%- set attempts = picket_status.attempts | default(0) -%}
+  {%- set has_failed = 'RolledBack' in reasons or picket_open_problems | selectattr('final', 'defined') | list | length > 0 -%}
   {{ picket_is_healthy | bool or picket_status is skipped or 'ManifestsOutdated' in reasons and attempts > 3
-     or 'RolledBack' in reasons and (attempts > 10 or picket_soak | default(0) | int > 0) }}
+     or has_failed and (attempts > 10 or picket_soak | default(0) | int > 0) }}
 picket_soak_seconds: "{{ ([0] + picket_open_problems | map(attribute='soakSeconds', default=0) | list) | max }}"
 picket_round_seconds: "{{ [32, picket_soak | int // 40] | max }}"
 
