@@ -38,7 +38,9 @@ func TestRealCosign(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
-	runCosign("cosign generate-key-pair")
+	generate, err := recipes.Command(page, "Require a cosign signature", "generate-key-pair")
+	f.Must(err)
+	runCosign(generate)
 	f.Must(f.Serve(repository+":none", nil))
 	for _, tag := range []string{":1", ":2"} {
 		runCosign(strings.Replace(sign, "IMAGE@DIGEST", repository+"@"+f.pushVersion(repository+tag, ""), 1))

@@ -65,7 +65,7 @@ func rebuiltDoor(r *reader) {
 		r.exits(2, "picket backup fleet.backup --without-secrets")
 		r.run(r.printed("pki door"))
 		r.exits(1, "picket status")
-		r.until("! picket status", "missing DaemonSet/default/web")
+		r.until("! "+r.printed("picket status"), "missing DaemonSet/default/web")
 		r.contains(r.exits(2, "picket backup fleet.backup --without-secrets"), "Kept fleet.backup", "picket recover")
 		r.run("cmp fleet.backup good")
 		r.contains(r.exits(1, r.printedIn(recovery, heading, "picket recover")), "nothing was changed")
@@ -94,7 +94,7 @@ func replaceDoor(r *reader, makeDoor func()) {
 		r.shell = r.on(r.door)
 		makeDoor()
 		r.run(r.printedIn(recovery, "The only door is lost", "delete node"))
-		r.until("! picket status", "no reachable host has Secret/default/unused")
+		r.until("! "+r.printedIn(recovery, "The only door is lost", "picket status"), "no reachable host has Secret/default/unused")
 		r.run(r.printedIn(recovery, "Recover missing data", "--accept-loss") + " --yes")
 	})
 }
@@ -153,7 +153,9 @@ func lostDoorAndAuthority(r *reader) {
 		r.must(clone.Configure(func(c map[string]any) { c["node.name"] = "host-08" }))
 		r.on(clone).exits(1, reset)
 		r.on(clone).run(reset + " --yes")
-		r.on(clone).run(r.printedIn(hostsDoc, "Reset a host", "picket init") + " --cluster=wrong --dir=wrong && " + reset + " --yes")
+		create, root := r.printedIn(hostsDoc, "Reset a host", "picket init"), r.on(clone).with("HOME="+r.t.TempDir())
+		root.run(create + " --cluster=wrong && " + reset + " --yes")
+		root.run(r.printedIn(hostsDoc, "Reset a host", "mv ") + " && " + create + " --cluster=right && " + reset + " --yes")
 		r.contains(r.on(clone).run("picket get all,secrets -A && picket join "+token), "No resources", "host-08 has joined the fleet prod")
 	})
 }

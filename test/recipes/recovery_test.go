@@ -89,7 +89,7 @@ func allHostsLost(r *reader) {
 	r.run("rm -r picket-fleet hosts")
 	r.run(r.printed("pki init"))
 	r.run(r.printed("pki user"))
-	r.env = append(r.env, "PICKET_KUBECONFIG=ana.kubeconfig")
+	r.env = append(r.env, strings.TrimPrefix(r.printed("export "), "export "))
 	reinstallAll(r, func(h *lab.Host) {
 		saved := strings.Fields(r.run("grep " + h.Name + " fleet.hosts"))
 		example := r.printed("--door=" + saved[2])

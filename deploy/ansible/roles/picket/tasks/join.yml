@@ -4,6 +4,7 @@
     argv: [picket, join, "-"]
     stdin: "{{ picket_join_token }}"
   environment: "{{ picket_environment }}"
+  vars: {ansible_pipelining: true} # otherwise a temporary file on the host has the token
   register: picket_joined
   no_log: true
   changed_when: true
