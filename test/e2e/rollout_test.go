@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
@@ -300,11 +301,6 @@ func TestRealUpdateThroughCrashes(t *testing.T) {
 		{"containerd", func(h *lab.Host) error { return h.RestartContainerd(context.Background()) }, f.Hosts},
 		{"agent restart", func(h *lab.Host) error { return h.Restart(context.Background()) }, f.Hosts},
 		{"host", func(h *lab.Host) error { return errors.Join(h.Crash(), h.Start(context.Background())) }, f.Hosts[1:]},
-		{"cut", func(h *lab.Host) error {
-			err := f.Isolate(h)
-			f.Until("the others miss it", func() bool { return !f.ready(f.Hosts[1:2], 3) })
-			return errors.Join(err, f.Heal())
-		}, f.Hosts},
 	} {
 		t.Run(crash.name, func(t *testing.T) {
 			w := f.watch(crash.alive)
@@ -322,6 +318,31 @@ func TestRealUpdateThroughCrashes(t *testing.T) {
 				t.Errorf("%d were down at once", w.most)
 			}
 		})
+	}
+	t.Run("cut", func(t *testing.T) { (&realFleet{f.For(t)}).updateThroughCut(dir) })
+}
+
+// updateThroughCut isolates a host as an update begins. The guarantee covers that host, unless the host has received the update and the
+// other hosts, which have not learned that, continue without it. See "Limits of the guarantee" in docs/concepts/rolling-updates.md.
+func (f *realFleet) updateThroughCut(dir string) {
+	isolated, others := f.Hosts[0], f.Hosts[1:]
+	exclusions := func() int { return strings.Count(others[0].Log()+others[1].Log(), reasons.Excluded) }
+	before, all, connected := exclusions(), f.watch(f.Hosts), f.watch(others)
+	f.Run(others[0], answeringSet(dir, "cut", ""), "apply", "-f", "-")
+	f.Must(f.Isolate(isolated))
+	f.Until("the others miss it", func() bool { return !f.ready(others[:1], 3) })
+	received := f.Run(isolated, "", "get", "ds/web", "-o", "jsonpath={.spec.template.metadata.annotations.version}") == "cut"
+	f.Must(f.Heal())
+	f.rolledOut(others[1])
+	all.end()
+	connected.end()
+	covered := all
+	if received && exclusions() > before {
+		f.T.Logf("%s was excluded although it had the update, so only the other hosts count", isolated.Name)
+		covered = connected
+	}
+	if covered.most > 1 {
+		f.T.Errorf("%d were down at once", covered.most)
 	}
 }
 
