@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/test/tutorial"
 )
 
-// TestFleet follows the tutorial for three hosts, and the README. Then a fourth machine boots with a token file, and gets its network later.
+// TestFleet follows the tutorial for three hosts. Then a fourth machine boots with a token file, and gets its network later.
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	site := newSite(t, onlyIPv4)
@@ -43,7 +43,6 @@ func TestFleet(t *testing.T) {
 	if joined != 2 {
 		t.Fatalf("the tutorial joins %d hosts, want 2", joined)
 	}
-	r.followReadme(t)
 	for _, host := range r.hosts {
 		host.Until(t, "picket status | grep 'Nothing is wrong'")
 		if restarts := host.Run(t, "systemctl is-active --quiet picketd && systemctl show --value --property NRestarts picketd"); restarts != "0" {

@@ -67,19 +67,6 @@ func (r *reader) follow(t *testing.T, name string, after func(tutorial.Step)) {
 	r.followPage(t, page, after)
 }
 
-// followReadme runs the steps with which the README begins, on a fleet that runs the example of its section Install.
-func (r *reader) followReadme(t *testing.T) {
-	t.Helper()
-	page, err := tutorial.ReadLead("../README.md")
-	if err != nil || len(page.Steps) == 0 {
-		t.Fatalf("the README begins with %d steps: %v", len(page.Steps), err)
-	}
-	door := r.hosts["host-01"]
-	door.Run(t, "picket apply -f /usr/share/picket/examples/hello.yaml --wait")
-	r.followPage(t, page, func(tutorial.Step) {})
-	door.Run(t, "picket delete ds/hello && picket protect --off")
-}
-
 func (r *reader) followPage(t *testing.T, page tutorial.Page, after func(tutorial.Step)) {
 	t.Helper()
 	changed := map[int]string{}

@@ -6,6 +6,7 @@
 package tutorial
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"regexp"
@@ -48,14 +49,21 @@ func Read(path string) (Page, error) {
 	return parse(path, string(text))
 }
 
-// ReadLead is Read for the text before a page's first section.
-func ReadLead(path string) (Page, error) {
+// ReadSection is Read for one section of a page.
+func ReadSection(path, heading string) (Page, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return Page{}, err
 	}
-	lead, _, _ := strings.Cut(string(text), "\n## ")
-	page, err := parse(path, lead)
+	_, rest, found := strings.Cut(string(text), "\n## "+heading+"\n")
+	if !found {
+		return Page{}, fmt.Errorf("%s has no section %q", path, heading)
+	}
+	section, _, _ := strings.Cut(rest, "\n## ")
+	before := text[:len(text)-len(rest)]
+	lines := bytes.Count(before, []byte("\n"))
+	filler := strings.Repeat(".", len(before)-lines) + strings.Repeat("\n", lines) // keeps the positions of the steps
+	page, err := parse(path, filler+section)
 	page.text = string(text)
 	return page, err
 }
