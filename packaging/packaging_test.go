@@ -14,9 +14,6 @@ import (
 	"github.com/picketd/picket/test/recipes"
 )
 
-// before is the release that hosts are upgraded from. It had no package.
-const before = "827c5cd"
-
 const manifest = `apiVersion: v1
 kind: Secret
 metadata: {name: web}
@@ -47,7 +44,7 @@ const (
 	agentPid = "systemctl show --value --property MainPID picketd"
 )
 
-// byHand is how the README of that release installs it.
+// byHand is how the README of the first release, which had no package, installs it.
 const byHand = `
 	install -m 755 /files/before/bin/* /usr/local/bin/
 	install -D -m 600 /files/before/configs/picketd.yaml /etc/picket/picketd.yaml
@@ -180,9 +177,10 @@ func documented(t *testing.T, first string) string {
 	return block
 }
 
-// releaseBefore puts that release's programs, configuration and units into a directory.
+// releaseBefore puts the first release's programs, configuration and units into a directory.
 func releaseBefore(t *testing.T, dir string) {
 	t.Helper()
+	before := labtest.Releases(t)[0].Name
 	labtest.Extract(t, before, dir)
 	labtest.Exec(t, "cp", "-r", labtest.Release(t, before), filepath.Join(dir, "bin"))
 }

@@ -7,22 +7,24 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// The packages of these releases have the version 0.0.0. apt upgrades them with the command of the manual, and no container restarts.
+// apt upgrades the package of a release with the command of the manual, and no container restarts.
 func TestEarlierPackagesUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, release := range longtest.Size([]string{"4239f6f"}, []string{"f29c854", "4239f6f"}) {
-		t.Run(release, func(t *testing.T) {
+	packaged := labtest.Releases(t)[1:] // the first release had no package
+	for _, release := range labtest.SampleOf(packaged) {
+		t.Run(release.Name, func(t *testing.T) {
 			files := webFiles(t)
-			labtest.Exec(t, "cp", labtest.ReleasePackage(t, release), filepath.Join(files, "earlier.deb"))
+			labtest.Exec(t, "cp", labtest.ReleasePackage(t, release.Name), filepath.Join(files, "earlier.deb"))
 			host := labtest.BootContainer(t, files, labtest.Disk{})
 
 			const version = "dpkg-query --show --showformat='${Version}' picket"
 			host.Run(t, "apt-get install --yes /files/earlier.deb")
-			if earlier := host.Run(t, version); !strings.HasPrefix(earlier, "0.0.0") {
+			unnumbered := !fleetlevel.Level8.EnabledAt(release.Level)
+			if earlier := host.Run(t, version); strings.HasPrefix(earlier, "0.0.0") != unnumbered {
 				t.Fatalf("the earlier package has the version %s", earlier)
 			}
 			host.Until(t, "picket get nodes")

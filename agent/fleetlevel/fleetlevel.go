@@ -30,7 +30,7 @@ const (
 	Level7 Features = 7
 	// Level8 has the additions of 1.0.0, such as snapshots of ConfigMaps, late failures, wave checks and windows.
 	Level8 Features = 8
-	// Level9 has the additions of the release after 1.0.0.
+	// Level9 has the additions of 1.1.0, such as protection and the causes of failures.
 	Level9 Features = 9
 )
 

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/prometheus/common/expfmt"
@@ -35,42 +34,36 @@ type behavior struct {
 	accepted  map[string]bool // by manifest
 }
 
-// A host without a registry is upgraded while an update is held. Exit codes, metric series and accepted manifests stay.
-func TestBehaviorStays(t *testing.T) {
-	this := thisSource(t)
-	t.Parallel()
-	for _, old := range releases(t) {
-		t.Run(old.name, func(t *testing.T) {
-			old := old.built(t)
-			t.Parallel()
-			f := newFleet(t, old)
-			f.raiseToOwnLevel()
-			door := f.Hosts[0]
-			f.write(door, "healthy.yaml", configMap("healthy", 0))
-			f.apply(door, others+daemon{name: "idle", spec: "hostNetwork: true"}.String()+withoutLookup(heldDaemon("held", 0, 0)))
-			for _, name := range []string{"idle", "held"} {
-				f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
-			}
-			_, err := f.Try(door, ownCA, "apply", "-f", "-")
-			storedCA := err == nil
-			if storedCA {
-				trusting := daemon{name: "trusting", spec: "hostNetwork: true"}.String()
-				f.apply(door, withoutLookup(strings.Replace(trusting, "configMap: {name: trusting}", "configMap: {name: kube-root-ca.crt}", 1)))
-				f.Run(door, "", "rollout", "status", "daemonset/trusting", "--timeout=60s")
-			}
-			f.Must(f.Registry.Refuse())
-			f.hold(old, 1)
-			before := f.observe(door)
-
-			for _, h := range f.Hosts {
-				f.install(h, this)
-			}
-			f.hold(old, 2)
-			f.Eventually("the behavior has changed", func() error { return f.observe(door).lacks(before) })
-			if storedCA {
-				f.expectOwnCA(door)
-			}
-		})
+// recordBehavior holds an update, and observes a host of the old release without its registry. check expects the upgraded fleet without its
+// registry, where exit codes, metric series and accepted manifests must have stayed. It then removes the DaemonSets, and starts the registry.
+func (f *fleet) recordBehavior(old build) (check func()) {
+	f.T.Helper()
+	door, names := f.Hosts[0], []string{"idle", "held"}
+	f.write(door, "healthy.yaml", configMap("healthy", 0))
+	f.apply(door, configMap("held", 0)) // see upgradeDuringAHold
+	f.apply(door, daemon{name: "idle", spec: "hostNetwork: true"}.String()+withoutLookup(heldDaemon("held", 0, 0)))
+	_, err := f.Try(door, ownCA, "apply", "-f", "-")
+	storedCA := err == nil
+	if storedCA {
+		trusting := daemon{name: "trusting", spec: "hostNetwork: true"}.String()
+		f.apply(door, withoutLookup(strings.Replace(trusting, "configMap: {name: trusting}", "configMap: {name: kube-root-ca.crt}", 1)))
+		names = append(names, "trusting")
+	}
+	for _, name := range names {
+		f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
+	}
+	f.Must(f.Registry.Refuse())
+	f.hold(old, 1)
+	before := f.observe(door)
+	f.Must(f.Registry.Reopen())
+	return func() {
+		f.hold(old, 2)
+		f.Eventually("the behavior has changed", func() error { return f.observe(door).lacks(before) })
+		if storedCA {
+			f.expectOwnCA(door)
+		}
+		f.Must(f.Registry.Reopen())
+		f.remove(door, names...)
 	}
 }
 

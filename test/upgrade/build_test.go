@@ -3,10 +3,8 @@
 package upgrade
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/picketd/picket/agent/fleetlevel"
@@ -24,27 +22,16 @@ type build struct {
 func (b build) has(features fleetlevel.Features) bool { return features.EnabledAt(b.level) }
 
 // releases returns those of releases.txt, without their programs.
-func releases(t *testing.T) []build {
+func releases(t testing.TB) (builds []build) {
 	t.Helper()
-	text, err := os.ReadFile("releases.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var builds []build
-	for line := range strings.Lines(string(text)) {
-		if fields := strings.Fields(line); len(fields) > 0 && fields[0] != "#" {
-			var b build
-			if _, err := fmt.Sscanf(line, "%s level %d:", &b.name, &b.level); err != nil {
-				t.Fatalf("releases.txt: %q does not begin with NAME level NUMBER: %v", line, err)
-			}
-			builds = append(builds, b)
-		}
-	}
-	if len(builds) == 0 {
-		t.Fatal("releases.txt names no release")
+	for _, r := range labtest.Releases(t) {
+		builds = append(builds, build{name: r.Name, level: r.Level})
 	}
 	return builds
 }
+
+// isLastWithoutSnapshots reports whether the build is the last release that has no snapshots of ConfigMaps.
+func (b build) isLastWithoutSnapshots() bool { return b.level == uint(fleetlevel.Level7) }
 
 // built returns a release with its programs, which it builds only once.
 func (b build) built(t *testing.T) build {

@@ -4,6 +4,7 @@ package upgrade
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,12 +15,11 @@ import (
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// beforeSnapshots is the last release that has no snapshots of ConfigMaps.
-const beforeSnapshots = "4239f6f"
-
-// BenchmarkSharedConfigMap compares the door of this source with that of beforeSnapshots, while they take turns to accept edits of a
-// ConfigMap of 220 KiB that 30 DaemonSets use. Run it with -benchtime 100x.
+// BenchmarkSharedConfigMap compares the door of this source with that of the last release without snapshots, while they take turns to
+// accept edits of a ConfigMap of 220 KiB that 30 DaemonSets use. Run it with -benchtime 100x.
 func BenchmarkSharedConfigMap(b *testing.B) {
+	all := releases(b)
+	beforeSnapshots := all[slices.IndexFunc(all, build.isLastWithoutSnapshots)].name
 	for name, spec := range map[string]string{"pods": "hostNetwork: true", "none": "nodeName: elsewhere"} {
 		b.Run(name, func(b *testing.B) {
 			this := scratch(b, "this")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,6 +71,24 @@ func (f *fleet) logf(format string, args ...any) {
 func (f *fleet) apply(h *lab.Host, manifest string) {
 	f.T.Helper()
 	f.Run(h, manifest, "apply", "-f", "-")
+}
+
+// remove deletes DaemonSets, and waits until their containers have stopped.
+func (f *fleet) remove(door *lab.Host, names ...string) {
+	f.T.Helper()
+	f.Run(door, "", append([]string{"delete", "daemonsets"}, names...)...)
+	f.Eventually("the containers do not stop", func() error {
+		running := map[string]string{}
+		for _, h := range f.Hosts {
+			if err := processesOn(f.T.Context(), h, running); err != nil { // a container may be removed while it is read
+				return err
+			}
+		}
+		if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(fmt.Sprint(running), " of "+name+"-") }) {
+			return fmt.Errorf("still running: %v", running)
+		}
+		return nil
+	})
 }
 
 // write puts a file into a host's manifests directory.

@@ -56,6 +56,9 @@ func upgradeDuringAHold(t *testing.T, old, this build) {
 	f.raiseToOwnLevel()
 	door, names := f.Hosts[0], []string{"idle", "template", "config"}
 	f.apply(door, others)
+	if old.isLastWithoutSnapshots() {
+		f.deployTwoRevisions()
+	}
 	all := append([]string{"soaking", "restored"}, names...)
 	for _, name := range all {
 		f.apply(door, configMap(name, 0)) // 4239f6f holds the first rollout if the ConfigMap comes after a pod
@@ -87,9 +90,14 @@ func upgradeDuringAHold(t *testing.T, old, this build) {
 	f.checkSoakContinues(soakEnd)
 
 	maps.DeleteFunc(before, func(container, process string) bool {
-		return strings.HasPrefix(container, "host-03 ") || strings.Contains(process, " of soaking-") || strings.Contains(process, " of restored-")
+		isChanged := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(process, " of "+name+"-") })
+		return strings.HasPrefix(container, "host-03 ") || !isChanged
 	})
 	f.checkBadConfigIsContained(names, before)
+	if old.isLastWithoutSnapshots() {
+		f.remove(door, all...)
+		f.checkUndoLacksContents()
+	}
 }
 
 // awaitShown waits until fields of a DaemonSet match a pattern on the first host, and returns the match.
@@ -117,6 +125,9 @@ func (f *fleet) checkSoakContinues(before string) {
 	now := f.awaitShown("soaking", "{.status.conditions}", `ends at \S+ `)
 	if moved := parse(now).Sub(parse(before)).Abs(); moved > 15*time.Second {
 		f.T.Errorf("before the upgrade the wave %s, and now it %s", before, now)
+	}
+	if why := f.Run(f.Hosts[2], "", "why", "daemonset/soaking", "-o", "json"); strings.Contains(why, `"disruptions"`) {
+		f.T.Errorf("the upgrade counts as a disruption of the canary: %s", why)
 	}
 }
 

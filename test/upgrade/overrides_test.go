@@ -48,17 +48,5 @@ func (f *fleet) checkOverrides(to build) {
 	f.checkJobsAreRejected()
 	f.Run(one, "", "rollout", "status", "daemonset/stored", "--timeout=60s")
 	f.unchanged(before)
-	f.Run(two, "", "delete", "daemonset/stored")
-	f.Eventually("the containers do not stop", func() error {
-		running := map[string]string{}
-		for _, h := range f.Hosts {
-			if err := processesOn(f.T.Context(), h, running); err != nil { // a container may be removed while it is read
-				return err
-			}
-		}
-		if strings.Contains(fmt.Sprint(running), " of stored-") {
-			return fmt.Errorf("still running: %v", running)
-		}
-		return nil
-	})
+	f.remove(two, "stored")
 }

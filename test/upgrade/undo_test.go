@@ -6,32 +6,25 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"testing"
-
-	"github.com/picketd/picket/agent/fleetlevel"
 )
 
-// A release without snapshots has not stored the contents of its revisions. An undo to such a revision must say so.
-func TestUndoToARevisionFromBeforeTheUpgrade(t *testing.T) {
-	const unknown = "contents of ConfigMap undone cannot be restored"
-	all, this := releases(t), thisSource(t)
-	old := all[slices.IndexFunc(all, func(b build) bool { return b.has(fleetlevel.Level7) && !b.has(fleetlevel.Level8) })].built(t)
-	t.Parallel()
-	f := newFleet(t, old)
-	f.raiseToOwnLevel()
+// deployTwoRevisions prepares checkUndoLacksContents.
+func (f *fleet) deployTwoRevisions() {
+	f.T.Helper()
 	door := f.Hosts[0]
-	f.apply(door, others)
 	for step := range 2 {
 		f.apply(door, configMap("undone", step))
 		f.apply(door, daemon{name: "undone", annotations: `picket.io/restart-on-config: "true"`, spec: "hostNetwork: true", step: step, value: step}.String())
 		f.Run(door, "", "rollout", "status", "daemonset/undone", "--timeout=60s")
 	}
-	for _, h := range f.Hosts {
-		f.install(h, this)
-	}
-	f.Run(door, "", "finish-upgrade")
-	f.sameEverywhere()
+}
 
+// checkUndoLacksContents expects a fleet that was upgraded from a release without snapshots, which has not stored the contents of its
+// revisions. An undo to such a revision must say so.
+func (f *fleet) checkUndoLacksContents() {
+	const unknown = "contents of ConfigMap undone cannot be restored"
+	t, door := f.T, f.Hosts[0]
+	t.Helper()
 	out, err := door.Picket(t.Context(), "rollout", "undo", "daemonset/undone").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), unknown) {
 		t.Fatalf("the undo prints %q: %v", out, err)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,26 +17,35 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. Hosts are upgraded one by
-// one, one goes back and forth, and at every step all works and no container restarts because of it.
+// A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. It keeps its data and its
+// behavior, and no container restarts. With a sample of the releases, the fleet also works while it is mixed.
 func TestUpgrade(t *testing.T) {
 	all := releases(t)
 	this := thisSource(t)
 	t.Parallel()
 	for i, old := range all {
 		t.Run(old.name, func(t *testing.T) {
+			mixed := slices.Contains(labtest.SampleOf(all), old)
 			old := old.built(t)
 			t.Parallel()
 			f := newFleet(t, old)
 			f.raiseToOwnLevel()
 			f.furnish()
 			f.deployClient(this)
+			checkBehavior := f.recordBehavior(old)
 			if old.level == uint(fleetlevel.Level6) {
 				f.checkOverrides(this)
 			}
-			f.upgrade(old, this)
+			if mixed {
+				f.upgrade(old, this)
+			}
+			f.Must(f.Registry.Refuse())
+			f.upgradeHosts(this, f.Hosts...)
+			checkBehavior()
+			f.checkClient()
 			f.raise(old, this)
 			if i == len(all)-1 {
 				next := nextRelease(t, this)
@@ -55,6 +65,24 @@ func (f *fleet) raiseToOwnLevel() {
 	}
 }
 
+// upgradeHosts installs a build on hosts, which changes no object and no container. It returns the processes of the containers.
+func (f *fleet) upgradeHosts(to build, hosts ...*lab.Host) map[string]string {
+	f.T.Helper()
+	before, revisions := f.processes(), f.revisions(hosts[0])
+	for _, h := range hosts {
+		f.logf("%s gets %s", h.Name, to.name)
+		f.install(h, to)
+	}
+	f.apply(f.Hosts[0], added) // which always gets the newer release first
+	f.sameEverywhere()
+	f.unchanged(before)
+	if now := f.revisions(hosts[0]); now != revisions {
+		f.T.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
+	}
+	return before
+}
+
+// upgrade upgrades the hosts one by one, and one of them goes back and forth. At every step, all works.
 func (f *fleet) upgrade(from, to build) {
 	f.T.Helper()
 	one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
@@ -70,15 +98,7 @@ func (f *fleet) upgrade(from, to build) {
 		{two, to, [2]*lab.Host{three, one}},
 		{three, to, [2]*lab.Host{one, three}},
 	} {
-		f.logf("%s gets %s", step.host.Name, step.to.name)
-		before, revisions := f.processes(), f.revisions(step.host)
-		f.install(step.host, step.to)
-		f.apply(one, added) // which has the newer release from the first step on
-		f.sameEverywhere()
-		f.unchanged(before)
-		if now := f.revisions(step.host); now != revisions {
-			f.T.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
-		}
+		before := f.upgradeHosts(step.to, step.host)
 		f.allIsWell()
 		f.changesInPlace(step.doors)
 		f.hostDown(step.doors)
