@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -28,6 +29,7 @@ spec:
 
 // Real hosts: an update is followed through its waves, a user lets it go on, and a host is lost.
 func TestRealDashboard(t *testing.T) {
+	fleetlimit.Hold(t)
 	l, err := lab.New("", 4, lab.Options{})
 	if err != nil {
 		t.Fatal(err)

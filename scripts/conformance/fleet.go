@@ -16,6 +16,7 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -44,6 +45,11 @@ type fleet struct {
 
 // runInLab runs specs in a new lab, records their results, and keeps the hosts' logs.
 func runInLab(ctx context.Context, o options, name string, images map[string]v1.Image, specs []*spec) (err error) {
+	slot, err := fleetlimit.Acquire()
+	if err != nil {
+		return err
+	}
+	defer slot.Close()
 	l, err := lab.New("", hostCount, lab.Options{
 		Binaries: o.binaries,
 		Config:   func(_ int, config map[string]any) { config["runtime.forwarding"] = "All" }, // for the routes to runtime.podCIDR

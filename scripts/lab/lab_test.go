@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -45,6 +46,7 @@ type fixture struct {
 
 func newLab(t *testing.T, n int) fixture {
 	t.Helper()
+	fleetlimit.Hold(t)
 	l, err := New("", n, Options{Binaries: binaries, Log: t.Output()})
 	if err != nil {
 		t.Fatal(err)

@@ -11,13 +11,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 )
 
-// fleetsAtOnce limits the rows that run at the same time. They mostly wait, so this does not depend on the number of processors.
-const fleetsAtOnce = 16
-
 var (
-	places = make(chan struct{}, fleetsAtOnce)
 	// summary has the result of each row, by the name of its test.
 	summary   = map[string]string{}
 	summaryMu sync.Mutex
@@ -59,10 +57,9 @@ func runTable[R row](t *testing.T, table []R) {
 }
 
 func runRow(t *testing.T, r row) {
-	places <- struct{}{}
+	fleetlimit.Hold(t)
 	measured := ""
-	t.Cleanup(func() { // the last one, after the fleet is gone
-		<-places
+	t.Cleanup(func() { // after the fleet is gone
 		result := "ok   "
 		if t.Failed() {
 			result = "FAIL "

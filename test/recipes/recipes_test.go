@@ -70,16 +70,10 @@ func TestEverySectionHasATest(t *testing.T) {
 	}
 }
 
-// fleetsAtOnce is higher than the number of processors of a small machine, because the tests mostly wait.
-const fleetsAtOnce = 4
-
 func TestRealRecipes(t *testing.T) {
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, fleetsAtOnce)
 	for i, recipe := range slices.Concat(quickStartRecipes, recipes) {
-		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-slots }()
 			run := recipe.run
 			if i < len(quickStartRecipes) {
 				run = recipe.runOnQuickStart

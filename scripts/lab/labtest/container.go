@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -39,6 +40,7 @@ func BootContainer(t *testing.T, files string, d Disk) Container {
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil {
 		t.Fatal("systemd-nspawn is missing: apt-get install systemd-container")
 	}
+	fleetlimit.Hold(t)
 	notified, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -32,6 +33,7 @@ func NewFleet(t testing.TB, n int, options lab.Options) *Fleet {
 	if options.Binaries == "" {
 		options.Binaries = Programs(t)
 	}
+	fleetlimit.Hold(t)
 	l, err := lab.New("", n, options)
 	must(t, err)
 	t.Cleanup(func() {

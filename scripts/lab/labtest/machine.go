@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -34,6 +35,7 @@ type Machine struct {
 func OnController(t *testing.T) bool {
 	t.Helper()
 	if !runtimetest.InMachine() {
+		fleetlimit.Hold(t)
 		t.Cleanup(removeCgroups)
 	}
 	if !runtimetest.Machine(t) {
