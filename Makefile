@@ -34,6 +34,7 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ##   clean                remove what these targets have made
 ##
 ## Before a commit:
+##   quick                lint and test only the changed packages; BASE=COMMIT compares with that commit
 ##   check                lint, and the quick tests, which need no root
 ##   test                 also larger samples, and the tests that need root, containerd or a browser
 ##   test-deps            install what single tests with the tag realhost need
@@ -49,7 +50,7 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ##   conformance-sample   some of Kubernetes' end-to-end specs
 ##   package-test         the packages and the tutorials, on hosts with systemd
 ##   ansible-test         the playbooks, on three machines with systemd
-##   upgrade-test         every release beside this source
+##   upgrade-test         the data of every release, and mixed fleets with the oldest and the newest
 ##
 ## On request:
 ##   soak                 all tests and the long campaigns (hours)
@@ -71,9 +72,8 @@ help:
 
 .PHONY: help check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
 
-# grpcnotrace leaves out gRPC's debugging pages, which nobody serves: 300 KB.
 build:
-	@set -o pipefail; go build -v -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
+	@set -o pipefail; go build -v -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
 
 deps:
 	@scripts/install-deps.sh
@@ -105,6 +105,10 @@ fleet-down stop:
 # To cache a result, go test would examine every file that a simulation has opened, which takes a minute.
 # GOGC speeds up the linker; the tests keep the default.
 UNCACHED = GOGC=400 $(GOTEST) -exec 'env -u GOGC' -count 1
+
+.PHONY: quick
+quick:
+	@scripts/quick $(BASE)
 
 check: lint
 	$(UNCACHED) $(PACKAGES)
@@ -165,10 +169,10 @@ conformance conformance-sample: deps build
 	@go build -ldflags '-s -w' -o .scratch/bin/ ./scripts/conformance ./scripts/kubectl
 	suite=$$(scripts/conformance/suite/build) && .scratch/bin/conformance -suite "$$suite" -kubectl .scratch/bin/kubectl $(CONFORMANCEFLAGS)
 
-# upgrade-test runs every release beside this source (docs/upgrades.md). It needs the repository's whole history. Its fleets
-# mostly wait, so four run at a time. No test measures memory, so all programs collect garbage less often.
+# upgrade-test upgrades a fleet of every release (docs/upgrades.md). The oldest and the newest release also work beside this source; with
+# PICKET_SOAK=1 all do. It needs the repository's whole history. No test measures memory, so all programs collect garbage less often.
 upgrade-test: deps
-	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel 4 -timeout 30m -v ./test/upgrade
+	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout 40m -v ./test/upgrade
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
@@ -190,11 +194,17 @@ ansible-newest-test:
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 # Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
 CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
+RACE_BUILD = -race -gcflags='crypto/internal/fips140/...=-race=false'
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
 	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-		$(UNCACHED) -race -gcflags='crypto/internal/fips140/...=-race=false' -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
+		$(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
+
+# race-build only compiles what race needs.
+.PHONY: race-build
+race-build:
+	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(CONCURRENT) >/dev/null
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.
@@ -227,8 +237,8 @@ package-lint:
 # cross checks that picket compiles for macOS and Windows. It does not optimize, because the programs are thrown away.
 CROSSFLAGS ?= -gcflags=all='-N -l -dwarf=false'
 cross:
-	GOGC=400 GOOS=darwin GOARCH=arm64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
-	GOGC=400 GOOS=windows GOARCH=amd64 go build -tags grpcnotrace $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
+	GOGC=400 GOOS=darwin GOARCH=arm64 go build $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
+	GOGC=400 GOOS=windows GOARCH=amd64 go build $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
 
 # The module of the conformance suite gets only the fast linters: the others would analyze most of Kubernetes.
 lint:
@@ -283,6 +293,7 @@ compare-docker: test-deps build
 soak: test-deps
 	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...
 	$(MAKE) race PACKAGES=./... RACEFLAGS='-short=false -timeout 2h'
+	PICKET_SOAK=1 $(MAKE) upgrade-test package-test
 
 clean:
 	rm -rf bin dist .scratch
