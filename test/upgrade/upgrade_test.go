@@ -146,6 +146,9 @@ func (f *fleet) raise(old, now build) {
 	f.unchanged(before)
 	f.changesInPlace([2]*lab.Host{one, three})
 	f.updates(one, three)
+	if old.level == now.level {
+		return // without a new format, the old release is not outdated
+	}
 
 	before = f.processes()
 	logged := len(three.Log())
