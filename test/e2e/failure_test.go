@@ -107,9 +107,12 @@ func TestRealFailedFirstRevisionEndsEveryWait(t *testing.T) {
 	t.Parallel()
 	f := newRealFleet(t, 2, 0, lab.Options{})
 	door, typo := f.Hosts[0], strings.Replace(fleetWeb, "while true", "whle true", 1)
+	hasty := strings.NewReplacer("{name: web}", `{name: web, annotations: {picket.io/progress-deadline: "2"}}`)
+	slow := strings.Replace(fleetWeb, "containers:", "initContainers: [{name: a, image: busybox, command: [sleep, '3']}]\n      containers:", 1) +
+		"        readinessProbe: {exec: {command: ['true']}, initialDelaySeconds: 2, periodSeconds: 1}\n"
+	f.Run(door, strings.ReplaceAll(hasty.Replace(slow), "web", "slow"), "apply", "--wait", "-f", "-") // it has not failed
 	for name, text := range map[string]string{"crash": typo, "image": strings.Replace(fleetWeb, "busybox", "busybx", 1)} {
-		text = strings.Replace(text, "{name: web}", `{name: web, annotations: {picket.io/progress-deadline: "3"}}`, 1)
-		_, err := f.Try(door, strings.ReplaceAll(text, "web", name), "apply", "--wait", "-f", "-")
+		_, err := f.Try(door, strings.ReplaceAll(hasty.Replace(text), "web", name), "apply", "--wait", "-f", "-")
 		f.matches(fmt.Sprint(err), `(?s)exit status 1: .*exceeded its progress deadline`)
 		f.Run(door, "", "delete", "ds", name)
 	}

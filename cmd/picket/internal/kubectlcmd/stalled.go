@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -57,11 +58,17 @@ func (r *firstRollout) checkDeadline(ds *appsv1.DaemonSet) error {
 		return nil
 	}
 	why, err := cli.FetchWhy(context.Background(), r.factory, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
-	if err != nil || !slices.ContainsFunc(why.Hosts, report.IsPodFailing) {
+	if err != nil || !slices.ContainsFunc(why.Hosts, hasPodError) {
 		return nil // the next change repeats the request
 	}
 	return fmt.Errorf("daemon set %q exceeded its progress deadline of %s: %s. Apply a working version", ds.Name, deadline,
 		report.ConditionOf(ds, daemonset.ConditionAvailable).Message)
+}
+
+// hasPodError is false for a pod that may only be slow, for example because of a large image.
+func hasPodError(h daemonset.WhyHost) bool {
+	starting := []string{daemonset.CodeContainerCreating.String(), daemonset.CodePodInitializing.String(), reasons.NotReady, reasons.ReadinessProbe}
+	return report.IsPodFailing(h) && !slices.Contains(starting, h.Reason)
 }
 
 // awaitsPods matches the values of wait's --for that wait for the pods of a DaemonSet.
