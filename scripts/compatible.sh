@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# An API file depends on the versions of Go and apidiff, and on where the packages of internal are.
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool && ls -d internal/*/*/; } | sha256sum | cut -c 1-16)
+# An API file depends on the versions of Go, apidiff and scripts/exposed, and on where the packages of internal are.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool && cat scripts/exposed/main.go && ls -d internal/*/*/; } | sha256sum | cut -c 1-16)
 mkdir -p "$cache"
 
 # regroup moves the packages of a release's internal into the folders in which they are now. Some of their types occur in exported
@@ -39,7 +39,6 @@ promised() {
 	' "$1" -
 }
 
-go build -o "$work/" ./scripts/exposed
 scripts/tool apidiff -m -w "$work/now" .
 failed=0
 mapfile -t releases < <(awk 'NF && $1 !~ /^#/ {print $1}' test/upgrade/releases.txt)
@@ -48,11 +47,11 @@ for release in "${releases[@]}"; do
 	if [ ! -e "$api" ]; then
 		mkdir "$work/$release"
 		git archive "$release" | tar -x -C "$work/$release"
-		(cd "$work/$release" && regroup && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
+		go build -o "$work/" ./scripts/exposed
+		(cd "$work/$release" && regroup && "$work/exposed" "$helpers" >"$api.exposed" && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
 		mv "$api.$$" "$api"
 	fi
-	"$work/exposed" "$helpers" <"$api" >"$work/types"
-	broken=$(scripts/tool apidiff -m -incompatible -allow-internal "$api" "$work/now" | promised "$work/types")
+	broken=$(scripts/tool apidiff -m -incompatible -allow-internal "$api" "$work/now" | promised "$api.exposed")
 	if [ -n "$broken" ]; then
 		printf 'Programs written against %s no longer compile:\n%s\n' "$release" "$broken" >&2
 		failed=1

@@ -1,15 +1,13 @@
 // Command exposed lists the types of internal packages that other modules can use, because an exported name leads to them. Their exported
-// fields and methods must stay compatible. It reads the output of apidiff -m -w, and prints names as apidiff does.
+// fields and methods must stay compatible. It reads the module in the working directory, and prints names as apidiff does.
 //
-//	exposed HELPERS <API
+//	exposed HELPERS
 //
 // HELPERS is a regular expression for the packages that promise nothing.
 package main
 
 import (
-	"bufio"
 	"fmt"
-	"go/token"
 	"go/types"
 	"log"
 	"os"
@@ -17,32 +15,36 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/tools/go/gcexportdata"
+	"golang.org/x/tools/go/packages"
 )
 
 func main() {
 	if len(os.Args) != 2 {
-		log.Fatal("usage: exposed HELPERS <API")
+		log.Fatal("usage: exposed HELPERS")
 	}
-	helpers, in := regexp.MustCompile(os.Args[1]), bufio.NewReader(os.Stdin)
-	module, err := in.ReadString('\n')
+	helpers := regexp.MustCompile(os.Args[1])
+	loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule}, "./...")
 	if err != nil {
-		log.Fatalf("cannot read the module's path: %v", err)
+		log.Fatalf("cannot load the module: %v", err)
 	}
-	packages, err := gcexportdata.ReadBundle(in, token.NewFileSet(), map[string]*types.Package{})
-	if err != nil {
-		log.Fatalf("cannot read the API: %v", err)
+	if len(loaded) == 0 || packages.PrintErrors(loaded) > 0 {
+		log.Fatal("the working directory has no module that compiles")
 	}
-	packages = slices.DeleteFunc(packages, func(p *types.Package) bool { return helpers.MatchString(p.Path()) })
-	for _, name := range exposedBy(strings.TrimSpace(module), packages) {
+	var promised []*types.Package
+	for _, p := range loaded {
+		if !helpers.MatchString(p.PkgPath) {
+			promised = append(promised, p.Types)
+		}
+	}
+	for _, name := range exposedBy(loaded[0].Module.Path, promised) {
 		fmt.Println(name)
 	}
 }
 
 // exposedBy returns the sorted names of the module's internal types to which its public packages lead.
-func exposedBy(module string, packages []*types.Package) []string {
+func exposedBy(module string, all []*types.Package) []string {
 	w := walker{module: module, seen: map[*types.Named]bool{}}
-	for _, p := range packages {
+	for _, p := range all {
 		if isInternal(p) {
 			continue
 		}
