@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 	"sync"
 	"testing"
 	"time"
@@ -45,7 +45,7 @@ func Hold(t testing.TB) {
 
 // Acquire waits for a slot, which is free again when the file is closed or the process exits. The timeouts of the other tests end the wait.
 func Acquire() (*os.File, error) {
-	slot, err := acquire(filepath.Join(os.TempDir(), fmt.Sprint("picket-slots-", os.Getuid())), fleetsPerProcessor*runtime.NumCPU())
+	slot, err := acquire(filepath.Join(os.TempDir(), fmt.Sprint("picket-slots-", os.Getuid())), fleetsPerProcessor*goruntime.NumCPU())
 	if err != nil {
 		return nil, fmt.Errorf("cannot get a slot for a fleet: %w", err)
 	}
