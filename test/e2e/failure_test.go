@@ -111,9 +111,16 @@ func TestRealFailedFirstRevisionEndsEveryWait(t *testing.T) {
 	slow := strings.Replace(fleetWeb, "containers:", "initContainers: [{name: a, image: busybox, command: [sleep, '3']}]\n      containers:", 1) +
 		"        readinessProbe: {exec: {command: ['true']}, initialDelaySeconds: 2, periodSeconds: 1}\n"
 	f.Run(door, strings.ReplaceAll(hasty.Replace(slow), "web", "slow"), "apply", "--wait", "-f", "-") // it has not failed
-	for name, text := range map[string]string{"crash": typo, "image": strings.Replace(fleetWeb, "busybox", "busybx", 1)} {
+	for name, text := range map[string]string{
+		"crash": typo, "image": strings.Replace(fleetWeb, "busybox", "busybx", 1), "secret": fleetWeb + "        envFrom: [{secretRef: {name: none}}]\n",
+	} {
 		_, err := f.Try(door, strings.ReplaceAll(hasty.Replace(text), "web", name), "apply", "--wait", "-f", "-")
 		f.matches(fmt.Sprint(err), `(?s)exit status 1: .*exceeded its progress deadline`)
+		if name == "secret" { // this error does not change the status again
+			for _, command := range []string{"rollout status ds/secret", "wait ds/secret --for=condition=Available --timeout=1h"} {
+				f.matches(fmt.Sprint(f.Try(door, "", strings.Fields(command)...)), `(?s)exit status 1: .*progress deadline.*none`)
+			}
+		}
 		f.Run(door, "", "delete", "ds", name)
 	}
 

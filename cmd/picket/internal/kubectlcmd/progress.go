@@ -1,7 +1,6 @@
 package kubectlcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -37,7 +36,7 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 		if err != nil || mapping.GroupVersionKind.Kind != "DaemonSet" {
 			return viewer, err
 		}
-		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), first: firstRollout{factory: f}}
+		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), factory: f}
 		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 				return cli.FetchDiagnosedWhy(context.Background(), f, name)
@@ -52,7 +51,9 @@ type progressViewer struct {
 	polymorphichelpers.StatusViewer
 	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: the progress of hosts is not printed
 	out      io.Writer
-	first    firstRollout
+	factory  cmdutil.Factory
+
+	stopDeadline func() // see exitOnFailedStart; nil if no deadline runs
 
 	changed chan struct{} // signals that the DaemonSet has changed
 	final   chan struct{} // closed to request the last refresh
@@ -70,7 +71,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		err = cmp.Or(report.RolloutError(&ds), v.first.checkDeadline(&ds))
+		err = report.RolloutError(&ds)
 		if held := heldMessage(&ds); held != "" && err == nil {
 			v.heldMessage, text, done = held, held, true
 		}
@@ -81,6 +82,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 		fmt.Fprintf(v.out, "Warning: daemon set %q: %s\n", ds.Name, outlook)
 	}
 	v.lastObserved = ds
+	v.limitFirstStart(&ds, done || err != nil)
 	if v.fetchWhy != nil {
 		v.triggerRefresh(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, done || err != nil)
 	}
@@ -89,6 +91,17 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	}
 	v.lastText = text
 	return cli.EscapeControls(text), done, err
+}
+
+// limitFirstStart runs the progress deadline in this program while it waits for a revision that the hosts never fail.
+func (v *progressViewer) limitFirstStart(ds *appsv1.DaemonSet, ended bool) {
+	switch waits := !ended && startsWithoutTrial(ds); {
+	case waits && v.stopDeadline == nil:
+		v.stopDeadline = exitOnFailedStart(v.factory, ds)
+	case !waits && v.stopDeadline != nil:
+		v.stopDeadline()
+		v.stopDeadline = nil
+	}
 }
 
 // heldMessage returns a message if the rollout waits for a promotion or its window, and "" otherwise. A wave that runs a fallback image

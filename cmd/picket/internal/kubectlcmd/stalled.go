@@ -1,7 +1,6 @@
 package kubectlcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -25,6 +24,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/sys/chans"
 )
 
 // This file ends the waits for a DaemonSet whose update has failed.
@@ -43,26 +43,35 @@ func awaitRollback(ctx context.Context, f cmdutil.Factory, halted *appsv1.Daemon
 	return ds
 }
 
-// firstRollout limits the wait for the first revision of a DaemonSet without protection. That is no update, so the hosts never fail it.
-type firstRollout struct {
-	factory cmdutil.Factory
-	since   time.Time // when the command began to wait
+// startsWithoutTrial reports whether a DaemonSet has its first revision, which all hosts start at once. That is no update, so the hosts
+// never fail it.
+func startsWithoutTrial(ds *appsv1.DaemonSet) bool {
+	return ds.Generation == 1 && !protect.PlacementOf(ds.Annotations).New
 }
 
-// checkDeadline returns an error if the command has waited for the progress deadline, no pod is available, and a pod has an error. It is
-// called when the DaemonSet changes, which happens whenever such a pod is retried.
-func (r *firstRollout) checkDeadline(ds *appsv1.DaemonSet) error {
-	r.since = cmp.Or(r.since, time.Now())
-	deadline, hasNoVerdict := protect.ProgressDeadline(ds.Annotations), ds.Generation == 1 && !protect.IsOn(ds.Annotations)
-	if !hasNoVerdict || ds.Status.NumberAvailable > 0 || time.Since(r.since) < deadline {
-		return nil
+// startCheckInterval is how often awaitFailedStart asks for the pods. A lasting error does not change the DaemonSet, so a watch is not enough.
+const startCheckInterval = 5 * time.Second
+
+// awaitFailedStart waits for the progress deadline of a DaemonSet that startsWithoutTrial. It then returns an error as soon as no pod is
+// available and a pod of that revision has an error. It returns nil when ctx is done.
+func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) error {
+	deadline := protect.ProgressDeadline(ds.Annotations)
+	fails := func(h daemonset.WhyHost) bool { return h.Current && h.Revision == 1 && hasPodError(h) }
+	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
+		why, err := cli.FetchDiagnosedWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+		if err == nil && why.Rollout.Available == 0 && slices.ContainsFunc(why.Hosts, fails) {
+			return fmt.Errorf("daemon set %q exceeded its progress deadline: no pod is available after %s. Apply a working version%s",
+				ds.Name, deadline, rolloutDetails(why))
+		}
 	}
-	why, err := cli.FetchWhy(context.Background(), r.factory, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
-	if err != nil || !slices.ContainsFunc(why.Hosts, hasPodError) {
-		return nil // the next change repeats the request
-	}
-	return fmt.Errorf("daemon set %q exceeded its progress deadline of %s: %s. Apply a working version", ds.Name, deadline,
-		report.ConditionOf(ds, daemonset.ConditionAvailable).Message)
+	return nil
+}
+
+// exitOnFailedStart ends the program with the error of awaitFailedStart, because kubectl's rollout status cannot be cancelled.
+func exitOnFailedStart(f cmdutil.Factory, ds *appsv1.DaemonSet) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { cmdutil.CheckErr(awaitFailedStart(ctx, f, ds)) }()
+	return cancel
 }
 
 // hasPodError is false for a pod that may only be slow, for example because of a large image.
@@ -83,9 +92,9 @@ func unlessNeverRuns(f cmdutil.Factory, condition cmdwait.ConditionFunc) cmdwait
 		waiting, cancel := context.WithCancel(ctx)
 		defer cancel()
 		failed := make(chan error, 1)
-		go func() { // if the watch fails, so does the condition's own watch
-			if ds, err := watchDaemonSet(waiting, f, types.NamespacedName{Namespace: info.Namespace, Name: info.Name}, hasFailedAsNew); err == nil {
-				failed <- report.RolloutError(ds)
+		go func() {
+			if err := awaitFirstFailure(waiting, f, types.NamespacedName{Namespace: info.Namespace, Name: info.Name}); err != nil {
+				failed <- err
 				cancel()
 			}
 		}()
@@ -100,6 +109,18 @@ func unlessNeverRuns(f cmdutil.Factory, condition cmdwait.ConditionFunc) cmdwait
 		}
 		return object, false, <-failed
 	}
+}
+
+// awaitFirstFailure returns why a DaemonSet without a good revision has failed. It returns nil when ctx is done.
+func awaitFirstFailure(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) error {
+	ds, err := watchDaemonSet(ctx, f, name, func(ds *appsv1.DaemonSet) bool { return startsWithoutTrial(ds) || hasFailedAsNew(ds) })
+	switch {
+	case err != nil:
+		return nil // the caller's own watch reports it
+	case startsWithoutTrial(ds):
+		return awaitFailedStart(ctx, f, ds)
+	}
+	return report.RolloutError(ds)
 }
 
 func hasFailedAsNew(ds *appsv1.DaemonSet) bool {
