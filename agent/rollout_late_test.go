@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -241,6 +242,7 @@ func TestLateFailureOfOldPodsTooOnlyHalts(t *testing.T) {
 		f.faults["busybox:1"], f.faults["busybox:2"] = lateFault{after: 30 * time.Second}, crashEvery14s
 		f.until(time.Minute, "the halt", f.isStuck)
 		f.during(3*time.Minute, "no rollback in the outage", f.wants("busybox:2"))
+		f.during(time.Minute, "clients keep waiting", func() bool { return !report.IsStalled(f.door.daemonSet("web")) })
 		clear(f.faults)
 		f.during(3*time.Minute, "no rollback after the outage", f.wants("busybox:2"))
 		f.promoteOnDoor()

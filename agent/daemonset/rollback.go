@@ -262,7 +262,11 @@ func onlyConfigFailed(statuses []Status, revision string) bool {
 // isOutage reports whether stuck hosts have seen old pods fail too, and no stuck host blames the revision.
 func isOutage(ds *appsv1.DaemonSet, statuses []Status) bool {
 	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.Verdict == verdictOutage }) &&
-		!anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.allowsRollback() })
+		!isRevisionBlamed(ds, statuses)
+}
+
+func isRevisionBlamed(ds *appsv1.DaemonSet, statuses []Status) bool {
+	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.allowsRollback() })
 }
 
 // RolledBackFrom returns the revision that failed, if an automatic rollback made the current revision current; otherwise "". history is

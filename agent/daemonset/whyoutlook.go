@@ -21,7 +21,11 @@ const slowStart = 30 * time.Second
 // statuses must include all hosts whose pod is not available, is not updated or is soaking. The result may change at recheck, unless that
 // is zero, even if no status does.
 func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, stage Stage, now time.Time) (o failure.Outlook, recheck time.Time) {
-	if stage.Waves == 0 && !rollsBack(ds) || Paused(ds) || stage.Failed || anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }) {
+	if anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }) {
+		return failure.Outlook{Undecided: !stage.Failed && !isRevisionBlamed(ds, statuses)}, recheck
+	}
+	isGuarded := stage.Waves > 0 || rollsBack(ds)
+	if !isGuarded || Paused(ds) || stage.Failed {
 		return o, recheck
 	}
 	var first *Status

@@ -44,6 +44,8 @@ const (
 type Outlook struct {
 	Since   time.Time // when the trouble began
 	Message string
+	// Undecided is set, without a Message, if the update has halted but no host blames the revision, as during an outage of a backend.
+	Undecided bool
 }
 
 // Failure is one failed attempt to roll out a revision.

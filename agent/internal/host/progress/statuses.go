@@ -103,7 +103,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
-	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !m.mayRollBack(d)
+	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided && !m.mayRollBack(d)
 	if !recheck.IsZero() {
 		d.WakeUpBy(recheck)
 	}

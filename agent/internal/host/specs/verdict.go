@@ -30,7 +30,7 @@ type Doubts struct {
 	ConfigUnobserved bool
 	// Outlook is set while a new pod is in trouble, but has not failed yet.
 	Outlook failure.Outlook
-	// StaysHalted is set if the update has halted, and no rollback follows.
+	// StaysHalted is set if the revision has failed, and no rollback follows.
 	StaysHalted bool
 }
 
