@@ -34,9 +34,15 @@ type behavior struct {
 	accepted  map[string]bool // by manifest
 }
 
-// recordBehavior holds an update, and observes a host of the old release without its registry. check expects the upgraded fleet without its
-// registry, where exit codes, metric series and accepted manifests must have stayed. It then removes the DaemonSets, and starts the registry.
-func (f *fleet) recordBehavior(old build) (check func()) {
+// recording is the behavior of a release, with the objects that were created to observe it.
+type recording struct {
+	behavior
+	daemonSets []string
+	storedCA   bool
+}
+
+// recordBehavior holds an update, and observes the first host while it has no registry.
+func (f *fleet) recordBehavior(old build) recording {
 	f.T.Helper()
 	door, names := f.Hosts[0], []string{"idle", "held"}
 	f.write(door, "healthy.yaml", configMap("healthy", 0))
@@ -56,14 +62,15 @@ func (f *fleet) recordBehavior(old build) (check func()) {
 	f.hold(old, 1)
 	before := f.observe(door)
 	f.Must(f.Registry.Reopen())
-	return func() {
-		f.hold(old, 2)
-		f.Eventually("the behavior has changed", func() error { return f.observe(door).lacks(before) })
-		if storedCA {
-			f.expectOwnCA(door)
-		}
-		f.Must(f.Registry.Reopen())
-		f.remove(door, names...)
+	return recording{before, names, storedCA}
+}
+
+// checkBehavior expects that the first host was upgraded without its registry. Exit codes, metric series and accepted manifests stay.
+func (f *fleet) checkBehavior(before recording) {
+	f.T.Helper()
+	f.Eventually("the behavior has changed", func() error { return f.observe(f.Hosts[0]).lacks(before.behavior) })
+	if before.storedCA {
+		f.expectOwnCA(f.Hosts[0])
 	}
 }
 

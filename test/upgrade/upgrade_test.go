@@ -35,16 +35,23 @@ func TestUpgrade(t *testing.T) {
 			f.raiseToOwnLevel()
 			f.furnish()
 			f.deployClient(this)
-			checkBehavior := f.recordBehavior(old)
+			recorded := f.recordBehavior(old)
 			if old.level == uint(fleetlevel.Level6) {
 				f.checkOverrides(this)
 			}
 			if mixed {
+				f.Must(f.Registry.Refuse())
+				f.upgradeHosts(this, f.Hosts[0])
+				f.checkBehavior(recorded)
+				f.Must(f.Registry.Reopen())
 				f.upgrade(old, this)
 			}
 			f.Must(f.Registry.Refuse())
 			f.upgradeHosts(this, f.Hosts...)
-			checkBehavior()
+			f.hold(old, 2)
+			f.checkBehavior(recorded)
+			f.Must(f.Registry.Reopen())
+			f.remove(f.Hosts[0], recorded.daemonSets...)
 			f.checkClient()
 			f.raise(old, this)
 			if i == len(all)-1 {
