@@ -214,13 +214,14 @@ packages:
 	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
-# runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
+# runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages. The timeout includes the first build
+# of earlier packages, and the wait for other suites' fleets.
 package-test: ARCHS = $(shell go env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
-	$(GOTEST) -tags packages -count 1 -timeout 20m -v ./packaging $(PACKAGEFLAGS)
+	$(GOTEST) -tags packages -count 1 -timeout 40m -v ./packaging $(PACKAGEFLAGS)
 
 # vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
 # VM_ARCH=arm64 runs the first steps with that package.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
@@ -33,6 +34,7 @@ func TestRealNewFleet(t *testing.T) {
 	})
 	t.Run("make run", func(t *testing.T) {
 		t.Parallel()
+		fleetlimit.Hold(t)
 		s, l, output := makeRun(t)
 		s.run(fmt.Sprintf("picket pki user ana --role=admin --server=%s:9746 --dir=%s/pki --out=ana.kubeconfig", l.Hosts[1].Address, l.Dir))
 		s.checkNewFleet(output, l.Hosts, nil)
