@@ -1,7 +1,6 @@
 package daemonset
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
@@ -33,130 +32,102 @@ type cutoff struct {
 
 // isRestoring reports whether this host has given up the pod of the current revision. It stays in its turn meanwhile, so that no door
 // excludes it and chooses another canary.
-func (p *planner) isRestoring() bool { return !p.Memory.Cutoff.Restored.IsZero() }
+func (c cutoff) isRestoring() bool { return !c.Restored.IsZero() }
 
 // followCutoff maintains Memory.Cutoff.
-func (p *planner) followCutoff() {
-	c, update := &p.Memory.Cutoff, p.view.Revision+p.view.Config
-	isCanary := p.isCanary()
+func (a *attempt) followCutoff(previous func() string) {
+	c, update := &a.m.Cutoff, a.updateID()
+	isCanary := a.placement.ShouldRun && a.isCanary() && a.isProtected()
 	if c.For != update || !isCanary {
-		p.endRestoring()
+		a.endRestoring()
 		*c = cutoff{}
 	}
 	if !isCanary || c.Failed {
 		return
 	}
-	isProven := func(pod Pod) bool { return p.isCurrent(pod) && p.view.Contact.Sub(pod.Created) > p.watchTime() }
-	if !p.isRestoring() && (Paused(p.view.DaemonSet) || slices.ContainsFunc(p.pods, isProven)) { // a wave with Hold may last for days
+	isProven := func(pod Pod) bool { return a.isCurrent(pod) && a.view.Contact.Sub(pod.Created) > a.watchTime() }
+	if !a.m.Cutoff.isRestoring() && (a.isPaused() || slices.ContainsFunc(a.pods, isProven)) { // a wave with Hold may last for days
 		*c = cutoff{}
 		return
 	}
-	hasOthers, hasContact := p.hasHostsOutsideWave(), p.hasContact()
-	hasNewPod := slices.ContainsFunc(p.pods, func(pod Pod) bool { return p.isCurrent(pod) && !pod.Kept })
+	hasOthers, hasContact := a.peers().hasLaterWaves, a.hasContact()
+	hasNewPod := slices.ContainsFunc(a.pods, a.view.isNew)
 	switch {
-	case p.isRestoring():
-		p.judgeRestoration(hasNewPod, hasOthers, hasContact)
+	case a.m.Cutoff.isRestoring():
+		a.judgeRestoration(hasNewPod, hasOthers, hasContact)
 	case hasContact:
 		c.For, c.Since = update, time.Time{}
 	case !hasOthers:
 		c.Since = time.Time{}
-	case c.For == "" || !hasNewPod || p.Memory.Watch.OnlyConfig || p.view.RolledBackFrom != "": // no earlier pod could help
+	case c.For == "" || !hasNewPod || !a.hasBetterPod():
 	default:
-		if c.Since.IsZero() || c.Since.After(p.now) {
-			c.Since = p.now
+		if c.Since.IsZero() || c.Since.After(a.now) {
+			c.Since = a.now
 		}
-		if p.hasPassed(c.Since.Add(p.maxSilence() - quietTime)) {
-			p.beginRestoring()
+		if a.hasPassed(c.Since.Add(a.maxSilence() - quietTime)) {
+			a.beginRestoring(previous())
 		}
 	}
 	if hasOthers {
-		p.wakeAt(p.now.Add(quietTime / 2)) // a change of the contact causes no plan
+		a.wakeAt(a.now.Add(quietTime / 2)) // a change of the contact causes no plan
 	}
 }
 
-// isCanary reports whether this host is in the first wave of a protected update, and that wave has not ended.
-func (p *planner) isCanary() bool {
-	return p.view.Common.Stage.OpenWave() == 1 && p.Placement.ShouldRun && p.ownWave() == 1 && p.isProtected()
-}
-
-func (p *planner) hasHostsOutsideWave() bool {
-	for _, w := range p.view.Others {
-		if w.Wave != 1 && !w.Reaped {
-			return true
-		}
-	}
-	return false
-}
+// hasBetterPod reports whether the previous pod could help.
+func (a *attempt) hasBetterPod() bool { return !a.m.Watch.OnlyConfig && !a.isRollback() }
 
 // maxSilence is how long a canary keeps its new pod without contact.
-func (p *planner) maxSilence() time.Duration {
-	return max(progressDeadline(p.view.DaemonSet), 2*quietTime)
+func (a *attempt) maxSilence() time.Duration {
+	return max(progressDeadline(a.view.DaemonSet), 2*quietTime)
 }
 
 // hasContact does not rely on failed hosts: in a large fleet, an isolated host needs hours to find that all others have failed.
-func (p *planner) hasContact() bool {
-	last, since := p.view.Contact, p.Memory.Cutoff.Since
-	return p.now.Sub(last) < quietTime || !since.IsZero() && last.After(since)
+func (a *attempt) hasContact() bool {
+	last, since := a.view.Contact, a.m.Cutoff.Since
+	return a.now.Sub(last) < quietTime || !since.IsZero() && last.After(since)
 }
 
 // awaitsContactAfter reports whether a canary has had no contact since the end of its soak time. It has not passed then: the status could
 // arrive when the contact returns, just before the report that the pod was the cause.
-func (p *planner) awaitsContactAfter(end time.Time) bool {
-	if p.Memory.Cutoff.For == "" || !p.view.Contact.Before(end) || !p.hasHostsOutsideWave() {
+func (a *attempt) awaitsContactAfter(end time.Time) bool {
+	if a.m.Cutoff.For == "" || !a.view.Contact.Before(end) || !a.peers().hasLaterWaves {
 		return false
 	}
-	if p.hasContact() {
-		p.wakeAt(p.now.Add(time.Second))
+	if a.hasContact() {
+		a.wakeAt(a.now.Add(time.Second))
 	}
 	return true
 }
 
-func (p *planner) beginRestoring() {
-	m := p.Memory.afterTurn()
-	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, p.earlierRevisionHere(), ""
-	m.Cutoff = cutoff{For: m.Cutoff.For, Since: m.Cutoff.Since, Restored: p.now, Count: m.Cutoff.Count + 1}
-	p.Memory = m
+func (a *attempt) beginRestoring(previous string) {
+	a.onTurnOver()
+	m := a.m
+	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, previous, ""
+	m.Cutoff = cutoff{For: m.Cutoff.For, Since: m.Cutoff.Since, Restored: a.now, Count: m.Cutoff.Count + 1}
 	if m.Cutoff.Count >= maxCutoffs {
-		p.Memory.Cutoff.Failed, p.Memory.StuckAt = true, p.now
+		a.m.Cutoff.Failed, a.m.StuckAt = true, a.now
 	}
 }
 
 // judgeRestoration decides whether the revision has failed, or the host takes its turn again.
-func (p *planner) judgeRestoration(hasNewPod, hasOthers, hasContact bool) {
-	c := &p.Memory.Cutoff
-	if hasNewPod || c.Restored.After(p.now) {
-		c.Restored = p.now
+func (a *attempt) judgeRestoration(hasNewPod, hasOthers, hasContact bool) {
+	c := &a.m.Cutoff
+	if hasNewPod || c.Restored.After(a.now) {
+		c.Restored = a.now
 	}
 	switch {
-	case hasContact && p.now.Sub(c.Restored) <= contactReturns:
-		c.Failed, p.Memory.StuckAt = true, p.now
+	case hasContact && a.now.Sub(c.Restored) <= contactReturns:
+		c.Failed, a.m.StuckAt = true, a.now
 	case hasContact || !hasOthers:
-		p.endRestoring()
+		a.endRestoring()
 	}
 }
 
 // endRestoring leaves the end of the turn to settleTurn, unless the host had no pod to restore. The host may have reported under this view
 // that it is done, so it raises its entry before it starts again (clause w).
-func (p *planner) endRestoring() {
-	if m := &p.Memory; p.isRestoring() {
+func (a *attempt) endRestoring() {
+	if m := a.m; a.m.Cutoff.isRestoring() {
 		m.Cutoff.Restored, m.StuckAt, m.Updating = time.Time{}, time.Time{}, m.Last != ""
-		m.Cutoff.Since, m.Away = time.Time{}, p.view.Digest
-	}
-}
-
-// restorePrevious deletes the pods of the current revision, and then creates a pod of the previous revision if that places this host.
-func (p *planner) restorePrevious() {
-	for _, pod := range p.pods {
-		if p.isCurrent(pod) && !pod.Terminating {
-			p.deletePod(pod, ReasonUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
-				p.maxSilence(), pod.Name))
-		}
-	}
-	switch {
-	case len(p.Actions) > 0:
-	case len(p.pods) > 0:
-		p.deleteFinished()
-	case p.Memory.Last != "":
-		p.createPod("restores the previous pod, because this host has lost contact with the other hosts")
+		m.Cutoff.Since, m.Away = time.Time{}, a.view.Digest
 	}
 }

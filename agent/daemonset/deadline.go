@@ -14,62 +14,61 @@ import (
 // no probe runs.
 const restartGrace = time.Minute
 
-// beginAttempt starts the progress deadline for the current revision.
-func (p *planner) beginAttempt() {
-	m := &p.Memory
-	m.Since, m.For, m.Revision, m.Config = p.now, p.view.Common.Version(), p.view.Revision, p.view.Config
+// hasDeadline reports whether the progress deadline runs. It does until the new pod has been ready for probationTime.
+func (a *attempt) hasDeadline() bool { return !a.m.Since.IsZero() }
+
+// beginDeadline starts the progress deadline for the current revision.
+func (a *attempt) beginDeadline() {
+	m := a.m
+	m.Since, m.For, m.Revision, m.Config = a.now, a.view.Common.Version(), a.view.Revision, a.view.Config
 	m.Stuck, m.StuckAt, m.HadPod = false, time.Time{}, false
 }
 
-// followAttempt begins another attempt for another revision, after a pause, and if the clock was set back.
-func (p *planner) followAttempt() {
-	m, version, paused := &p.Memory, p.view.Common.Version(), Paused(p.view.DaemonSet)
+// followVersion begins another attempt for another revision, after a pause, and if the clock was set back.
+func (a *attempt) followVersion() {
+	m, version, paused := a.m, a.view.Common.Version(), a.isPaused()
 	switch {
-	case m.Since.IsZero():
+	case !a.hasDeadline():
 		return
-	case m.For != version && (m.Broken && p.mayRunElsewhere() || m.Paused || !p.isSameAttempt()), m.Since.After(p.now):
-		p.beginAttempt()
+	case m.For != version && a.needsNewDeadline(), a.isFuture(m.Since):
+		a.beginDeadline()
 		m.Anew = false
-	case m.For != version && m.Stuck && !p.hasMissedLimit():
+	case m.For != version && m.Stuck && !a.hasMissedLimit():
 		m.Stuck, m.StuckAt = false, time.Time{} // the version has raised the limit
 	}
 	m.For, m.Paused = version, paused
 }
 
-// mayRunElsewhere reports whether other hosts may report for a new version that the revision is available. A pod that was broken before then
-// halts no update, so its host must wait for these reports.
-func (p *planner) mayRunElsewhere() bool {
-	for _, w := range p.view.Others {
-		if s := &w.Status; !w.Failed && (!w.Told || s.Revision == p.view.Revision && s.Available && !s.Kept) {
-			return true
-		}
+// needsNewDeadline reports whether a new version of the DaemonSet begins the deadline again.
+func (a *attempt) needsNewDeadline() bool {
+	if a.m.Broken && a.peers().mayRunElsewhere {
+		return true // the pod halts no update that works elsewhere, so its host waits for the reports about this version
 	}
-	return false
+	return a.m.Paused || a.m.Revision != a.view.Revision || !a.hasSameContents()
 }
 
-// isSameAttempt reports whether the attempt is one of the current revision and contents. If only the contents of an override for other hosts
-// have changed, the pod or its watch shows that.
-func (p *planner) isSameAttempt() bool {
-	sameContents := p.view.Config == "" || p.view.Config == p.Memory.Config || slices.ContainsFunc(p.pods, p.isCurrent) || p.watchesCurrent()
-	return p.Memory.Revision == p.view.Revision && sameContents
+// hasSameContents reports whether the attempt has the current contents. If only the contents of an override for other hosts have changed,
+// the pod or its watch shows that.
+func (a *attempt) hasSameContents() bool {
+	return a.isCurrent(Pod{Revision: a.m.Revision, Config: a.m.Config}) || a.hasCurrentPod() || a.watchesCurrent()
 }
 
 // followRestart gives the pod the whole progress deadline after a reboot, and restartGrace after a restart of the agent alone.
-func (p *planner) followRestart() {
-	m, live := &p.Memory, p.livePods()
+func (a *attempt) followRestart() {
+	m, live := a.m, a.livePods()
 	hasStarted := func(pod Pod) bool { return pod.Phase != corev1.PodPending || pod.Restarts > 0 }
 	var from time.Time
 	switch {
 	case m.Restarted && !slices.ContainsFunc(live, hasStarted):
-		from = p.now
+		from = a.now
 		m.Watch.Restart(from)
 	case m.Restarted:
-		deadline := progressDeadline(p.view.DaemonSet)
-		from = p.now.Add(min(deadline, restartGrace) - deadline)
+		deadline := progressDeadline(a.view.DaemonSet)
+		from = a.now.Add(min(deadline, restartGrace) - deadline)
 	}
 	m.Restarted = false
 	for _, pod := range live {
-		if pod.Lost.After(p.now) {
+		if pod.Lost.After(a.now) {
 			continue // the clock was set back
 		}
 		from = latestOf(from, pod.Lost)
@@ -92,55 +91,63 @@ func (p *planner) followRestart() {
 }
 
 // checkDeadline records that the new pod has missed its limit. The deadline does not run while the update is paused.
-func (p *planner) checkDeadline() {
-	m := &p.Memory
-	if m.Since.IsZero() {
+func (a *attempt) checkDeadline() {
+	m := a.m
+	if !a.hasDeadline() {
 		return
 	}
-	p.fixDeadline()
-	if Paused(p.view.DaemonSet) || !p.hasMissedLimit() {
+	a.fixDeadline()
+	if a.isPaused() || !a.hasMissedLimit() {
 		return
 	}
-	if _, alone := p.soleAvailablePod(); !m.Stuck && !alone {
-		m.Stuck, m.StuckAt = true, p.now
+	if _, alone := a.soleAvailablePod(); !m.Stuck && !alone {
+		m.Stuck, m.StuckAt = true, a.now
 	}
 }
 
-// hasMissedLimit reports whether the progress deadline has passed, or the pod was disrupted too often before it was available. If the pod was
-// broken before the update, the other hosts need the time of the deadline to show that the revision works.
-func (p *planner) hasMissedLimit() bool {
-	m := p.Memory
-	return p.hasExpired(p.deadlineStart()) || m.Watch.Until.IsZero() && !m.Broken && p.exceedsMaxRestarts() && !p.isExcused()
+// hasMissedLimit reports whether the progress deadline has passed, or the pod was disrupted too often before it was available.
+func (a *attempt) hasMissedLimit() bool {
+	switch {
+	case a.hasExpired(a.deadlineStart()):
+		return true
+	case !a.awaitsFirstStart():
+		return false // the watch judges the pod
+	case a.m.Broken:
+		return false // the other hosts need the time of the deadline to show that the revision works
+	}
+	return a.exceedsMaxRestarts() && !a.isExcused()
 }
 
 // fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.
-func (p *planner) fixDeadline() {
-	m := &p.Memory
-	for _, pod := range p.pods {
-		troubled := pod.Terminating || pod.isFinished() || pod.Exit.At.After(pod.Created) || p.now.Sub(pod.Created) > 2*probationTime
-		if !m.HadPod && p.isCurrent(pod) && troubled && !pod.Created.After(p.now) {
+func (a *attempt) fixDeadline() {
+	m := a.m
+	for _, pod := range a.pods {
+		if !m.HadPod && a.isCurrent(pod) && a.startsBadly(pod) {
 			m.Since, m.HadPod = latestOf(m.Since, pod.Created), true
 		}
 	}
 }
 
+// startsBadly reports whether a new pod has ended, has crashed or is slow.
+func (a *attempt) startsBadly(pod Pod) bool {
+	if a.isFuture(pod.Created) {
+		return false
+	}
+	return !pod.isLive() || pod.Exit.At.After(pod.Created) || a.now.Sub(pod.Created) > 2*probationTime
+}
+
 // deadlineStart returns when the new pod's deadline starts. It excludes the old pod's grace period and a ready pod's minReadySeconds.
-func (p *planner) deadlineStart() time.Time {
-	began := p.Memory.Since
-	for _, pod := range p.pods {
+func (a *attempt) deadlineStart() time.Time {
+	began := a.m.Since
+	for _, pod := range a.pods {
 		switch {
-		case !p.isCurrent(pod):
+		case !a.isCurrent(pod):
 			began = latestOf(began, pod.EndsBy)
 		case pod.Ready:
-			began = latestOf(began, p.availableAt(pod))
-		case !p.Memory.HadPod:
+			began = latestOf(began, a.availableAt(pod))
+		case !a.m.HadPod:
 			began = latestOf(began, pod.Created)
 		}
 	}
 	return began
-}
-
-// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
-func (p *planner) hasExpired(since time.Time) bool {
-	return p.hasPassed(since.Add(progressDeadline(p.view.DaemonSet)))
 }

@@ -2,5 +2,16 @@
 // host sends to the others, and derives the DaemonSet's status and the Pods of other hosts from these statuses. It is pure: no clock,
 // randomness, I/O or goroutines (a test walks the syntax tree). Time is an argument, and a decision is data with a reason.
 //
-// docs/design/rollouts.md explains the rule of rolling updates: its clauses, their proof, and the tests of each.
+// docs/design/rollouts.md explains the rule of rolling updates: its clauses, their proof, and the tests of each. The main files are:
+//
+//	Subject                      Files
+//	One call of Plan             plan, situation, rollout, prepare, status
+//	Placement                    place, placewaves, evict, tolerations
+//	The rule of turns            turn, stage, common, known, unresponsive
+//	What withholds a turn        wavegate, window, halt, budget
+//	The attempt and its verdict  attempt, available, deadline, trial, watch, verdict, outage, cutoff, peersummary
+//	History and rollback         revision, rollback, mayreturn, uncreatable
+//	Pods                         pod, blueprint, origin, images
+//	Statuses                     codec, codes, class, sum, waits
+//	Explanations                 why, explain, waveprogress
 package daemonset

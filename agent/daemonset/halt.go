@@ -5,7 +5,7 @@ package daemonset
 
 // recordHalt maintains Memory.Halted. It is saved, because a host that has rebooted plans before it has the statuses of its peers.
 func (p *planner) recordHalt() {
-	m, update := &p.Memory, p.view.Revision+p.view.Config
+	m, update := &p.Memory, p.updateID()
 	known := m.Halted == update
 	m.Halted = ""
 	if p.view.Common.Level < watchLevel || !p.isUntouchedByUpdates() {
@@ -34,5 +34,5 @@ func (p *planner) isUntouchedByUpdates() bool {
 		}
 	}
 	m := p.Memory
-	return p.Placement.ShouldRun && p.view.RolledBackFrom == "" && !m.Updating && m.Since.IsZero() && !m.Watch.Verdict.Halts() && !p.watchesCurrent()
+	return p.placement.ShouldRun && p.view.RolledBackFrom == "" && !m.Updating && !p.attempt.hasDeadline() && !m.Watch.Verdict.Halts() && !p.attempt.watchesCurrent()
 }

@@ -11,32 +11,43 @@ type outage struct {
 	Ended  time.Time `json:",omitzero"`
 }
 
+// oldPods returns the state of the pods that the update has not reached, and schedules a wake-up for its next change.
+func (a *attempt) oldPods() oldPodsState {
+	a.wakeAt(a.peers().recheck)
+	return a.peers().oldPodsState()
+}
+
+// resetOutage forgets the outage of the previous attempt. worked is whether the pod that is replaced was available and stable.
+func (a *attempt) resetOutage(worked bool) {
+	a.m.Outage = outage{Unrelated: a.oldPods() == oldPodsFail && (worked || a.m.Outage.Unrelated)}
+}
+
 // followOutage maintains Memory.Outage. The old pods may recover before the new pod has failed, so the host remembers that they failed.
-func (p *planner) followOutage() {
-	m, o := &p.Memory, &p.Memory.Outage
-	if m.Since.IsZero() && !p.watchesCurrent() || p.view.Common.Level < watchLevel {
+func (a *attempt) followOutage() {
+	m, o := a.m, &a.m.Outage
+	if !a.hasDeadline() && !a.watchesCurrent() || a.view.Common.Level < watchLevel {
 		*o = outage{}
 		return
 	}
-	if _, works := p.soleAvailablePod(); works && !o.Shared || p.awaitsStatuses() {
+	if _, works := a.soleAvailablePod(); works && !o.Shared || a.awaitsStatuses() {
 		return
 	}
-	switch failing, _ := p.oldPodsFail(); {
-	case failing:
+	switch {
+	case a.oldPods() == oldPodsFail:
 		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated}
-	case o.Shared && (o.Ended.IsZero() || o.Ended.After(p.now)):
-		o.Ended = p.now
-		p.wakeAt(p.now.Add(outageRecovery))
-	case !o.Shared || p.hasPassed(o.Ended.Add(outageRecovery)):
+	case o.Shared && (o.Ended.IsZero() || o.Ended.After(a.now)):
+		o.Ended = a.now
+		a.wakeAt(a.now.Add(outageRecovery))
+	case !o.Shared || a.hasPassed(o.Ended.Add(outageRecovery)):
 		*o = outage{}
 	}
-	if o.Shared && m.Watch.Until.IsZero() {
+	if o.Shared && !m.Watch.wasAvailable() {
 		m.Watch.Record = m.Watch.Record.Forgive()
 	}
 }
 
 // isStuckInOutage reports whether the attempt has missed its limit while old pods fail too.
-func (p *planner) isStuckInOutage() bool { return p.Memory.Stuck && p.Memory.Outage.Shared }
+func (a *attempt) isStuckInOutage() bool { return a.m.Stuck && a.m.Outage.Shared }
 
 // afterTurn returns what still applies when the new pod has been available.
 func (o outage) afterTurn() outage { return outage{Shared: o.Shared, Ended: o.Ended} }

@@ -14,10 +14,6 @@ import (
 // protectionLevel is fleetlevel.Level9. Below it, a door of an earlier release may have stored the annotation.
 const protectionLevel = 9
 
-func (p *planner) isProtected() bool {
-	return p.view.Common.Level >= protectionLevel && protect.IsOn(p.view.DaemonSet.Annotations)
-}
-
 // placesInWaves reports whether the current revision has to pass the waves before its placement applies. The rollback of a new
 // DaemonSet does not lead to a good revision.
 func (p *planner) placesInWaves() bool {
@@ -95,7 +91,7 @@ func (p *planner) retainPlacement() *appsv1.DaemonSet {
 }
 
 func (p *planner) anyOther(match func(*Status) bool) bool {
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		if !w.Reaped && match(&w.Status) {
 			return true
 		}
@@ -105,7 +101,7 @@ func (p *planner) anyOther(match func(*Status) bool) bool {
 
 // isNewlyPlaced reports whether this host has never had an available pod, and no good revision would give it one.
 func (p *planner) isNewlyPlaced() bool {
-	if len(p.pods) > 0 || p.Memory.Last != "" || p.Memory.Updating || !p.Placement.ShouldRun || p.retained != "" || !p.placesInWaves() {
+	if len(p.pods) > 0 || p.Memory.Last != "" || p.Memory.Updating || !p.placement.ShouldRun || p.retained != "" || !p.placesInWaves() {
 		return false
 	}
 	placement := protect.PlacementOf(p.view.DaemonSet.Annotations)
@@ -123,15 +119,14 @@ func (p *planner) awaitFirstPod() {
 		p.firstPod = p.waveReason()
 	case p.Memory.Halted != "":
 		p.firstPod = cause{code: CodeFirstPod, detail: "the update has halted"}
-	case updating && Paused(p.view.DaemonSet):
+	case updating && p.isPaused():
 		p.firstPod = cause{code: CodeFirstPod, detail: "the update is paused"}
 	case updating && p.view.Window.Closed:
 		p.firstPod = cause{code: CodeFirstPod, detail: "the window is closed"}
 	default:
 		return
 	}
-	p.Memory = p.Memory.afterTurn()
-	p.Memory.Watch = watch{}
+	p.attempt.onWithheld()
 }
 
 // awaitsFirstPod reports whether the update has yet to give a newly placed host its pod.

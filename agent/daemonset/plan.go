@@ -15,32 +15,42 @@ import (
 // and it does not change its arguments. The caller saves the persistent parts of the Decision, executes the actions, and calls Plan again
 // after a change or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
-	p := planner{view: v, self: self, now: now, pods: oldestFirst(o.Pods), warm: o.Warm, deleted: map[string]bool{}}
+	p := planner{others: v.Others, peers: v.Peers, warm: o.Warm, deleted: map[string]bool{}}
+	v.Others, v.Peers = nil, nil
+	p.situation = situation{view: v, self: self, now: now, pods: oldestFirst(o.Pods)}
+	p.attempt = attempt{situation: &p.situation, m: &p.Memory, peers: p.summarizePeers}
+	p.decide(o)
+	p.Placement, p.WakeUp = p.placement, p.wakeUp
+	return p.Decision
+}
+
+func (p *planner) decide(o Observed) {
+	v := &p.view
 	if v.DaemonSet == nil {
-		p.Placement = notPlaced(cause{code: CodeDeleted})
+		p.placement = notPlaced(cause{code: CodeDeleted})
 		p.deleteAll(ReasonDelete)
 		p.discardWarm(false)
 		p.discardImages(false)
 		p.Status = p.buildStatus()
-		return p.Decision
+		return
 	}
-	p.Failures = o.Failures.validAt(v.Generation, now)
+	p.Failures = o.Failures.validAt(v.Generation, p.now)
 	p.Memory, p.Said, p.startup, p.lostDisk = o.Memory, o.Said, o.Found, o.LostDisk
 	eventReason := p.evaluatePlacement(p.retainPlacement(), o.Evictions)
 	if v.Revision != "" {
 		p.applyRule()
 	}
 	switch {
-	case !p.Placement.ShouldContinue:
+	case !p.placement.ShouldContinue:
 		p.deleteAll(eventReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
-	case p.isRestoring():
+	case p.Memory.Cutoff.isRestoring():
 		p.restorePrevious()
 	case p.firstPod.code != CodeNone:
 		p.blocked = p.firstPod
-	case p.Placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():
-	case p.Placement.ShouldRun && len(p.pods) == 0:
+	case p.placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():
+	case p.placement.ShouldRun && len(p.pods) == 0:
 		p.createPod(p.createMessage(o.Pods))
 	default:
 		p.managePods()
@@ -50,17 +60,17 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	p.advanceStage()
 	p.AckUnused = p.ruling.Pending && p.isAckUnused()
 	p.Awaited = p.rule.awaitedPeers(p.ruling.Pending, p.isIdle())
-	return p.Decision
 }
 
 // planner is the state of one call of Plan.
 type planner struct {
 	Decision
-	view View
-	self Self
-	now  time.Time
-	pods []Pod // oldest first, without those that have ended
-	warm []Warm
+	situation
+	attempt attempt
+	others  map[string]PeerStatus
+	peers   map[string]Peer // may be nil, see View
+	summary *peerSummary    // see summarizePeers
+	warm    []Warm
 
 	startup    StartupState
 	lostDisk   bool
@@ -71,16 +81,15 @@ type planner struct {
 	heldByWave bool            // see isHeldByWave
 	deleted    map[string]bool // uids that Actions delete
 	blocked    cause           // why an older revision's pod is not replaced
-	retained   string          // the revision whose placement applies until the last wave, see retainPlacement
 	firstPod   cause           // see awaitFirstPod
 }
-
-// isCurrent reports whether a pod is of the current revision.
-func (p *planner) isCurrent(pod Pod) bool { return p.view.isCurrent(pod) }
 
 func (v *View) isCurrent(pod Pod) bool {
 	return pod.Revision == v.Revision && (v.Config == "" || pod.Config == v.Config)
 }
+
+// isNew reports whether a pod was created from the current revision.
+func (v *View) isNew(pod Pod) bool { return !pod.Kept && v.isCurrent(pod) }
 
 // isKept reports whether a pod is of the current revision because it was relabeled.
 func (v *View) isKept(pod Pod) bool { return pod.Kept && v.isCurrent(pod) }
@@ -99,15 +108,15 @@ func byAge(a, b Pod) int {
 // evaluatePlacement sets Placement and Evictions. It returns the event reason for pods that must be deleted.
 func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Eviction) string {
 	node, spec := p.self.Node, &ds.Spec.Template.Spec
-	p.Placement = Place(ds, node)
+	p.placement = Place(ds, node)
 	if p.retained != "" && len(p.livePods()) > 0 {
-		p.Placement = Placement{ShouldRun: true, ShouldContinue: true} // even on a cordoned host: no wave begins for a host that is not placed
+		p.placement = Placement{ShouldRun: true, ShouldContinue: true} // even on a cordoned host: no wave begins for a host that is not placed
 	}
 	tolerations := Tolerations(spec)
-	timed := runEvictionTimers(p.Placement.ShouldContinue, node.Spec.Taints, tolerations, before, p.now)
+	timed := runEvictionTimers(p.placement.ShouldContinue, node.Spec.Taints, tolerations, before, p.now)
 	p.Evictions = timed.timers
-	if p.Placement.ShouldContinue && timed.reason.code != CodeNone {
-		p.Placement = notPlaced(timed.reason)
+	if p.placement.ShouldContinue && timed.reason.code != CodeNone {
+		p.placement = notPlaced(timed.reason)
 		return ReasonEviction
 	}
 	p.wakeAt(timed.next)
@@ -126,7 +135,7 @@ func (p *planner) managePods() {
 	} else {
 		p.pruneTo(live, 1)
 	}
-	if len(p.Actions) > 0 || !p.Placement.ShouldRun {
+	if len(p.Actions) > 0 || !p.placement.ShouldRun {
 		return // a pod that may stay but would not be created here is not updated
 	}
 	switch {
@@ -182,9 +191,9 @@ func (p *planner) prunePair(live []Pod) {
 	case !oldPod.Ready:
 		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready, so pod %s of revision %s replaces it",
 			oldPod.Name, oldPod.Revision, newPod.Name, newPod.Revision))
-	case !p.isAvailable(newPod):
+	case !p.attempt.isAvailable(newPod):
 		p.blocked = surgeCause(newPod)
-	case Paused(p.view.DaemonSet):
+	case p.isPaused():
 		p.blocked = cause{code: CodePaused}
 	default:
 		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
@@ -215,15 +224,15 @@ func (p *planner) replacePod(old Pod, surging bool) {
 		p.blocked = cause{code: CodePreparing}
 		return
 	}
-	next, onlyConfig := "revision "+p.view.Revision, old.Revision == p.view.Revision
-	if onlyConfig {
+	next := "revision " + p.view.Revision
+	if old.Revision == p.view.Revision {
 		next += " with its new ConfigMaps and Secrets"
 	}
 	why := fmt.Sprintf("pod %s of revision %s is not available, so %s replaces it immediately", old.Name, old.Revision, next)
 	if back := p.revisionToCreate(); back != p.view.Revision {
 		why = fmt.Sprintf("pod %s of revision %s is not available, so revision %s replaces it until this host's wave begins", old.Name, old.Revision, back)
 	}
-	available := p.isAvailable(old)
+	available := p.attempt.isAvailable(old)
 	if available {
 		if p.blocked = p.blockingCause(); p.blocked.code != CodeNone {
 			return
@@ -232,15 +241,7 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	} else if p.awaitsRecovery(old) {
 		return
 	}
-	p.watchSuccessor(old)
-	fresh := p.Memory.Since.IsZero()
-	ran := available || fresh && p.Memory.Updating // in the host's turn, a pod that has just become ready does not count as available yet
-	p.Memory.Anew = p.Memory.Anew || !ran && p.awaitsWave() && old.Revision == p.revisionToCreate()
-	p.Memory.Broken = !ran && (fresh || p.Memory.Broken)
-	p.Memory.OnlyConfig = onlyConfig && (ran || p.Memory.OnlyConfig)
-	othersFail, _ := p.oldPodsFail()
-	p.Memory.Proven, p.Memory.Outage = "", outage{Unrelated: othersFail && (available && !old.Unstable || p.Memory.Outage.Unrelated)}
-	p.beginAttempt()
+	p.attempt.onReplace(old, available, p.awaitsWave() && old.Revision == p.revisionToCreate())
 	if surging && p.revisionToCreate() == p.view.Revision { // of two pods of older revisions, prunePair would delete the new one
 		p.createPod(why)
 	} else {
@@ -251,7 +252,7 @@ func (p *planner) replacePod(old Pod, surging bool) {
 // canSurge reports whether a surge may start one more pod. There is never a third pod on the host, nor a second one of the current
 // revision, counting those that are still terminating.
 func (p *planner) canSurge() bool {
-	return len(p.pods) < 2 && !slices.ContainsFunc(p.pods, p.isCurrent)
+	return len(p.pods) < 2 && !p.hasCurrentPod()
 }
 
 // createMessage returns why a pod is created where none runs. ended may hold several pods after consecutive updates.
@@ -267,16 +268,10 @@ func (p *planner) createMessage(ended []Pod) string {
 }
 
 func (p *planner) createPod(message string) {
-	// Other hosts also wait for a host where no pod ran, but only until a deadline. With OnDelete there is no deadline, so that a user who
-	// deletes pods one by one is not overruled.
 	revision := p.revisionToCreate()
-	isTrial := p.isNewlyPlaced() && !p.view.Common.Stage.IsLast()
-	if (p.ruling.Pending || isTrial) && p.Memory.Since.IsZero() && !isOnDelete(p.view.DaemonSet) && revision == p.view.Revision {
-		p.beginAttempt()
-		p.Memory.Broken = !isTrial
-	}
 	if revision == p.view.Revision {
-		p.watchCreated()
+		isFirstPod := p.isNewlyPlaced() && !p.view.Common.Stage.IsLast()
+		p.attempt.onCreate(p.ruling.Pending || isFirstPod, isFirstPod)
 	}
 	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
 		unversioned := "Secrets"
@@ -296,7 +291,7 @@ func (p *planner) deletePod(pod Pod, reason, message string) {
 func (p *planner) deleteAll(reason string) {
 	for _, pod := range p.pods {
 		if !pod.Terminating {
-			p.deletePod(pod, reason, fmt.Sprintf("pod %s must not run on this host: %s", pod.Name, p.Placement.Reason))
+			p.deletePod(pod, reason, fmt.Sprintf("pod %s must not run on this host: %s", pod.Name, p.placement.Reason))
 		}
 	}
 }
@@ -304,49 +299,19 @@ func (p *planner) deleteAll(reason string) {
 // isTerminating reports whether the pod is terminating, or is deleted by this decision.
 func (p *planner) isTerminating(pod Pod) bool { return pod.Terminating || p.deleted[pod.UID] }
 
-// isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it schedules a wake-up.
-func (p *planner) isAvailable(pod Pod) bool { return pod.Ready && p.hasPassed(p.availableAt(pod)) }
-
-// availableAt returns when a ready pod counts as available: after minReadySeconds and, in an update, after a short time at least, so
-// that a container that fails at once is noticed before the next host stops its pod. minReadySeconds applies only to pods of the
-// current revision. Kubernetes applies it to older pods too: after an apply that raises it, none of them is available and all are
-// replaced at once.
-func (p *planner) availableAt(pod Pod) time.Time {
-	after := time.Duration(0)
-	if p.isCurrent(pod) {
-		after = toDuration(int64(p.view.DaemonSet.Spec.MinReadySeconds))
+// restorePrevious deletes the pods of the current revision, and then creates a pod of the previous revision if that places this host.
+func (p *planner) restorePrevious() {
+	for _, pod := range p.pods {
+		if p.isCurrent(pod) && !pod.Terminating {
+			p.deletePod(pod, ReasonUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
+				p.attempt.maxSilence(), pod.Name))
+		}
 	}
-	// A pod that replaces an unavailable pod needs no turn, but is just as untested.
-	w := p.Memory.Watch
-	untested := p.Memory.Updating || !p.Memory.Since.IsZero() && w.Revision == pod.Revision && w.Until.IsZero() && p.isCurrent(pod)
 	switch {
-	case untested && pod.Restarts > 0:
-		after = max(after, probationTime) // it has failed once
-	case untested:
-		after = max(after, settleTime(pod))
-	case pod.Unstable && p.isCurrent(pod) && p.Memory.Watch.Revision == pod.Revision && !p.Memory.Watch.Ignored:
-		after = max(after, probationTime) // no host takes its turn between two crashes
+	case len(p.Actions) > 0:
+	case len(p.pods) > 0:
+		p.deleteFinished()
+	case p.Memory.Last != "":
+		p.createPod("restores the previous pod, because this host has lost contact with the other hosts")
 	}
-	since := pod.ReadySince
-	if since.After(p.now) {
-		since = p.now // the clock was set back
-	}
-	return since.Add(after)
 }
-
-// settleTime returns the minimum time that a pod must be ready in an update. A host that starts pods slowly also detects failures slowly.
-func settleTime(pod Pod) time.Duration {
-	return min(max(minSettleTime, settleFactor*pod.ReadySince.Sub(pod.Created)), maxSettleTime)
-}
-
-// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
-func (p *planner) hasPassed(t time.Time) bool {
-	if p.now.Before(t) {
-		p.wakeAt(t)
-		return false
-	}
-	return true
-}
-
-// wakeAt requests another call of Plan by t. The zero time has no effect.
-func (p *planner) wakeAt(t time.Time) { p.WakeUp = earliest(p.WakeUp, t) }

@@ -12,9 +12,9 @@ import (
 func (p *planner) prepareNextPod() {
 	ds := p.view.DaemonSet
 	live := p.livePods()
-	next := p.own.Old && p.Placement.ShouldRun && p.retained == "" && !isOnDelete(ds) && len(live) == 1 && !live[0].Undecided
+	next := p.own.Old && p.placement.ShouldRun && p.retained == "" && !isOnDelete(ds) && len(live) == 1 && !live[0].Undecided
 	// The old pod is terminating, and the version may have changed since: prepare the next pod while waiting for the exit.
-	ends := !p.Memory.Since.IsZero() && p.Placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(live) == 0 && p.revisionToCreate() == p.view.Revision
+	ends := p.attempt.hasDeadline() && p.placement.ShouldRun && !usesSurge(ds) && len(p.pods) > 0 && len(live) == 0 && p.revisionToCreate() == p.view.Revision
 	p.turnIsNear = p.turnIsNear || ends
 	p.discardWarm(next && !p.awaitsWindow() || ends || p.Memory.Updating)
 	ahead := ends || next && !p.Memory.Updating && !Paused(ds)

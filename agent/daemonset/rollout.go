@@ -11,16 +11,10 @@ import (
 // This file builds the inputs of the rule in turn.go, and acts on its result.
 
 const (
-	// In an update, a pod has to be ready for settleFactor times its startup time, within these bounds, before the next host's turn.
-	minSettleTime = 100 * time.Millisecond
-	settleFactor  = 3
-	maxSettleTime = 2 * time.Second
 	// minPreparingHosts is the minimum number of hosts that prepare their next pod. Preparing takes longer than a turn.
 	minPreparingHosts = 4
 	// maxDirectRecipients limits the hosts that get the status directly. Each needs a connection, and all hosts may be next.
 	maxDirectRecipients = 64
-	// probationTime is how long a new pod has to be ready before Plan forgets its host's turn.
-	probationTime = 10 * time.Second
 	// abstainAfter is how long the next pod must have an error before its host abstains: containerd may only be restarting.
 	abstainAfter = 5 * time.Second
 	// rollbackDelay is how long the other doors wait for the stuck host, which may be a plain host, to write the rollback.
@@ -29,17 +23,9 @@ const (
 
 // applyRule decides what this host saves and acknowledges, whether it raises its roster entry, and whether its turn has come.
 func (p *planner) applyRule() {
-	p.completeEarlierMemory()
-	p.followRestart()
-	p.recordEvidence()
-	p.followAttempt()
-	p.followCutoff()
-	p.settleTurn()
+	p.attempt.onPlan(p.earlierRevisionHere)
 	p.endGatedTurn()
-	p.followOutage()
-	p.checkDeadline()
-	p.recordProof()
-	p.updateWatch()
+	p.attempt.onObserved()
 	t := p.newTurn()
 	p.rule = t
 	p.beginMissedAttempt()
@@ -66,64 +52,28 @@ func (p *planner) applyRule() {
 	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable() || p.hasFailedCheck())
 }
 
-// settleTurn ends the host's turn when one available pod is left or no pod is wanted. A crash within probationTime belongs to the turn.
-func (p *planner) settleTurn() {
-	m := &p.Memory
-	switch pod, alone := p.soleAvailablePod(); {
-	case p.isRestoring():
-	case !p.Placement.ShouldRun && len(p.pods) == 0:
-		*m = m.afterTurn()
-	case m.Broken && !m.Updating && slices.ContainsFunc(p.livePods(), p.view.isKept):
-		*m = m.afterTurn() // no update broke the pod, and this revision does not change it
-	case m.Since.IsZero() && !m.Updating || !alone:
-	default:
-		m.Updating, m.Stuck, m.StuckAt = false, false, time.Time{}
-		if p.hasPassed(pod.ReadySince.Add(probationTime)) {
-			*m = m.afterTurn()
-		}
-	}
-}
-
-// beginMissedAttempt starts the deadline of a pod that a host created before it knew of the update, as a host does that has just joined.
-// Otherwise that pod could use up maxUnavailable, and the update would neither continue nor fail.
+// beginMissedAttempt reports a pod of a pending update that has no attempt.
 func (p *planner) beginMissedAttempt() {
-	m, live := &p.Memory, p.livePods()
-	if !m.Since.IsZero() || m.Watch.Revision != "" || len(live) != 1 || isOnDelete(p.view.DaemonSet) || p.isRestoring() {
+	live := p.livePods()
+	if len(live) != 1 || isOnDelete(p.view.DaemonSet) || p.attempt.phase() != phaseIdle {
 		return
 	}
-	switch pod := live[0]; {
-	case !p.isCurrent(pod) || pod.Kept || !p.rule.hasOldPods(SelfState{}):
-	case !p.isAvailable(pod) && !p.runsElsewhere():
-		p.beginAttempt()
-		m.Broken = true
-		p.watchCreated()
-		p.checkDeadline()
-	case p.now.Sub(pod.Created) < probationTime: // it can still fail late
-		p.beginWatch(false, false)
-		p.updateWatch()
+	if p.view.isNew(live[0]) && p.rule.hasOldPods(SelfState{}) {
+		p.attempt.onFound(live[0])
 	}
-}
-
-// soleAvailablePod returns the host's only live pod, if it is available. With maxSurge, the next host does not wait for a terminating pod.
-func (p *planner) soleAvailablePod() (pod Pod, ok bool) {
-	live := p.livePods()
-	if len(live) != 1 || !p.isAvailable(live[0]) {
-		return Pod{}, false
-	}
-	return live[0], true
 }
 
 // ownState returns this host's own state for the rule.
 func (p *planner) ownState() SelfState {
 	now := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
-	own := SelfState{Placed: p.Placement.ShouldRun, Old: p.firstPod.code != CodeNone, Unsure: p.startup == now, LostDisk: p.lostDisk}
+	own := SelfState{Placed: p.placement.ShouldRun, Old: p.firstPod.code != CodeNone, Unsure: p.startup == now, LostDisk: p.lostDisk}
 	live := p.livePods()
 	for _, pod := range live {
 		own.Old = own.Old || !p.isCurrent(pod)
 	}
 	ds := p.view.DaemonSet
-	own.Stuck = !Paused(ds) && (p.Memory.Stuck && !(p.Memory.Broken && p.runsElsewhere()) || p.haltsUpdate() || p.Memory.Cutoff.Failed)
-	turn := own.Placed && len(live) == 1 && own.Old && p.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
+	own.Stuck = p.attempt.isStuck()
+	turn := own.Placed && len(live) == 1 && own.Old && p.attempt.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
 	if turn && !p.Memory.Updating && !live[0].Undecided && !p.awaitsWindow() {
 		own.Aside = p.prepareFailure().code != CodeNone
 		own.Wants = !own.Aside && !Paused(ds) && p.isPrepared()
@@ -134,27 +84,7 @@ func (p *planner) ownState() SelfState {
 	return own
 }
 
-// runsElsewhere reports whether the current version is available on another host. If so, and this host's pod was broken before, the host is
-// the cause of the failure and not the update. A relabeled pod does not show that.
-func (p *planner) runsElsewhere() bool {
-	for _, w := range p.view.Others {
-		if s := w.Status; w.Told && !w.Failed && !isBehind(p.view.DaemonSet, &s) && s.Updated && s.Available && !s.Kept {
-			return true
-		}
-	}
-	return false
-}
-
-// livePods returns the pods that are neither finished nor terminating. It ignores deletions by this decision.
-func (p *planner) livePods() []Pod {
-	var live []Pod
-	for _, pod := range p.pods {
-		if !pod.Terminating && !pod.isFinished() {
-			live = append(live, pod)
-		}
-	}
-	return live
-}
+func (pod Pod) isLive() bool { return !pod.Terminating && !pod.isFinished() }
 
 func (pod Pod) isFinished() bool {
 	return pod.Phase == corev1.PodFailed || pod.Phase == corev1.PodSucceeded
@@ -164,7 +94,7 @@ func (pod Pod) isFinished() bool {
 func (p *planner) newTurn() Turn {
 	ds := p.view.DaemonSet
 	t := Turn{
-		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.view.Peers, Before: orderByName,
+		Self: p.self.Node.Name, View: p.view.Common, Digest: p.view.Digest, Peers: p.peers, Before: orderByName,
 		AcksJoins: CountsUnreachable(ds), protected: p.isProtected(),
 		Budget: func(placed int) int {
 			maxUnavailable, maxSurge := updateBudget(ds, placed)
@@ -175,8 +105,8 @@ func (p *planner) newTurn() Turn {
 		t.Overdue = p.isOverdue
 	}
 	if t.Peers == nil {
-		t.Peers = make(map[string]Peer, len(p.view.Others))
-		for node, w := range p.view.Others {
+		t.Peers = make(map[string]Peer, len(p.others))
+		for node, w := range p.others {
 			t.Peers[node] = w.Peer(p.view.Revision)
 		}
 	}
@@ -237,7 +167,7 @@ func (p *planner) blockingCause() cause {
 		return p.waveReason()
 	case p.own.Aside, p.awaitsWindow() && p.prepareFailure().code != CodeNone:
 		return p.prepareFailure()
-	case Paused(p.view.DaemonSet):
+	case p.isPaused():
 		return cause{code: CodePaused}
 	case !p.own.Wants:
 		return cause{code: CodePreparing}
@@ -280,7 +210,7 @@ const (
 // waitCause returns a cause that lists other hosts. localDetail is the first host's own reason.
 func (p *planner) waitCause(code Code, nodes ...string) cause {
 	why := cause{code: code, detail: waitDetail(nodes)}
-	if s := p.view.Others[nodes[0]].Status; code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
+	if s := p.others[nodes[0]].Status; code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
 		why.localDetail = shortenText(s.Explain(p.view.DaemonSet.Name), maxReason)
 	}
 	return why
@@ -296,11 +226,11 @@ func waitDetail(nodes []string) string {
 
 // hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.
 func (p *planner) hasStuckHost() bool {
-	if p.own.Stuck && p.Memory.Watch.Verdict.allowsRollback() && !p.isStuckInOutage() {
+	if p.own.Stuck && p.attempt.blamesRevision() {
 		return true
 	}
-	for _, node := range sortedKeys(p.view.Others) {
-		s := p.view.Others[node].Status
+	for _, node := range sortedKeys(p.others) {
+		s := p.others[node].Status
 		// After the last turn, hosts no longer acknowledge changes of the roster.
 		current := s.View == p.view.Digest || s.failedLate() && p.rule.Peers[node].Version == p.view.Common.Version()
 		if !s.Stuck || !current || !s.allowsRollback() {
@@ -317,5 +247,5 @@ func (p *planner) hasStuckHost() bool {
 
 // hasFailedCheck reports whether a door has to roll back because the open wave has failed its check.
 func (p *planner) hasFailedCheck() bool {
-	return p.view.Common.Stage.Failed && p.ruling.Pending && !Paused(p.view.DaemonSet)
+	return p.view.Common.Stage.Failed && p.ruling.Pending && !p.isPaused()
 }

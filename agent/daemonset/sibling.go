@@ -21,16 +21,16 @@ type TimedPlacement struct {
 
 // PlaceAt is Place with the timers of NoExecute taints. timers are the Evictions of the previous result.
 func PlaceAt(ds *appsv1.DaemonSet, node *corev1.Node, timers map[string]Eviction, now time.Time) TimedPlacement {
-	p := planner{view: View{DaemonSet: ds}, self: Self{node}, now: now}
+	p := planner{situation: situation{view: View{DaemonSet: ds}, self: Self{node}, now: now}}
 	reason := p.evaluatePlacement(ds, timers)
-	return TimedPlacement{p.Placement, reason == ReasonEviction, p.Evictions, p.WakeUp}
+	return TimedPlacement{p.placement, reason == ReasonEviction, p.Evictions, p.wakeUp}
 }
 
 // StatusOf returns a status that has only the placement and the fields that describe a pod. pod may be nil.
 func StatusOf(placement Placement, pod *Pod) Status {
 	s, why, name := Status{Placed: placement.ShouldRun, HasPod: pod != nil}, placement.cause, ""
 	if pod != nil {
-		p := planner{view: View{Revision: pod.Revision}}
+		p := planner{situation: situation{view: View{Revision: pod.Revision}}}
 		p.setPodFields(&s, *pod)
 		s.Ready, why, name = pod.Ready && !pod.Terminating, cause{}, pod.Name
 		if !s.Ready && !pod.isFinished() && pod.Reason != "" {

@@ -13,7 +13,7 @@ import (
 func (p *planner) buildStatus() Status {
 	s := Status{
 		Node: p.self.Node.Name, View: p.ruling.Acknowledge, Tag: p.view.Common.Version().Tag, Generation: p.view.Generation,
-		Placed: p.Placement.ShouldRun, HasPod: len(p.pods) > 0, Aside: p.own.Aside || p.ruling.Abstain, Stuck: p.own.Stuck,
+		Placed: p.placement.ShouldRun, HasPod: len(p.pods) > 0, Aside: p.own.Aside || p.ruling.Abstain, Stuck: p.own.Stuck,
 	}
 	pod, ok := p.reportedPod()
 	if ok {
@@ -23,10 +23,10 @@ func (p *planner) buildStatus() Status {
 		s.Since = latestOf(p.Memory.Since, p.Memory.StuckAt)
 	}
 	s.OnlyConfig = p.Memory.OnlyConfig || ok && !s.Updated && pod.Revision == p.view.Revision
-	p.setVerdictFields(&s)
+	p.attempt.setVerdictFields(&s)
 	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
 	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
-	s.Trial = p.trialReport(&s)
+	s.Trial = p.attempt.trialReport(&s, p.heldByWave)
 	why := p.statusCause(s, pod)
 	s.Code, s.Detail = why.code, shortenText(why.detail, maxDetail)
 	s.Reason = messageArgs{cause: why, status: s, pod: pod.Name}.formatMessage()
@@ -47,8 +47,8 @@ func (p *planner) setPodFields(s *Status, pod Pod) {
 		s.Since = p.stoppedAt(pod)
 	case pod.Ready && p.view.DaemonSet != nil:
 		s.Ready, s.Since = true, pod.ReadySince
-		if p.isAvailable(pod) {
-			s.Available, s.Since = true, p.availableAt(pod)
+		if p.attempt.isAvailable(pod) {
+			s.Available, s.Since = true, p.attempt.availableAt(pod)
 		}
 	case pod.UnreadySince.After(pod.Created):
 		s.Since = pod.UnreadySince
@@ -100,7 +100,7 @@ func (p *planner) isUpdating() bool {
 		case old:
 			oldStays = true
 		case !p.isTerminating(pod):
-			newStays, replaced = true, replaced || p.isAvailable(pod)
+			newStays, replaced = true, replaced || p.attempt.isAvailable(pod)
 		}
 	}
 	return oldLeaves && !replaced || oldStays && newStays
@@ -110,10 +110,10 @@ func (p *planner) isUpdating() bool {
 func (p *planner) statusCause(s Status, pod Pod) cause {
 	switch {
 	case !s.Placed:
-		return p.Placement.cause
-	case p.isRestoring():
+		return p.placement.cause
+	case p.Memory.Cutoff.isRestoring():
 		return cause{code: CodeCutOff}
-	case !s.HasPod && p.haltsUpdate():
+	case !s.HasPod && p.attempt.haltsUpdate():
 		return cause{code: CodeFailedLate}
 	case !s.HasPod && p.blocked.code != CodeNone:
 		return p.blocked
@@ -128,7 +128,7 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	case s.failedLate():
 		return cause{code: CodeFailedLate}
 	case !s.Available:
-		return cause{code: CodeMinReady, detail: formatTime(p.availableAt(pod)), localDetail: strconv.Itoa(int(p.view.DaemonSet.Spec.MinReadySeconds))}
+		return cause{code: CodeMinReady, detail: formatTime(p.attempt.availableAt(pod)), localDetail: strconv.Itoa(int(p.view.DaemonSet.Spec.MinReadySeconds))}
 	case !s.Updated && p.heldByWave:
 		return p.waveReason()
 	case !s.Updated && p.own.Aside:
@@ -138,7 +138,7 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	case !s.Updated:
 		return p.blocked
 	case p.isSoaking(pod):
-		return cause{code: CodeSoaking, detail: formatTime(p.soakEnd(pod))}
+		return cause{code: CodeSoaking, detail: formatTime(p.attempt.soakEnd(pod))}
 	}
 	return cause{}
 }

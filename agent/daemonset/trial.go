@@ -15,14 +15,14 @@ import (
 const reportLevel = 9
 
 // recordEvidence adds the latest events of the watched pod to its record.
-func (p *planner) recordEvidence() {
-	w := &p.Memory.Watch
-	if w.Revision == "" {
+func (a *attempt) recordEvidence() {
+	w := &a.m.Watch
+	if !w.exists() {
 		return
 	}
 	var seen trial.Pod
-	for _, pod := range p.pods { // the newest is the last
-		replaced := !p.Memory.Since.IsZero() && w.Revision == p.view.Revision && !p.isCurrent(pod)
+	for _, pod := range a.pods { // the newest is the last
+		replaced := a.hasDeadline() && w.Revision == a.view.Revision && !a.isCurrent(pod)
 		if pod.Revision != w.Revision || replaced || pod.Terminating {
 			continue
 		}
@@ -30,146 +30,143 @@ func (p *planner) recordEvidence() {
 		if pod.Ready {
 			seen.Changed = pod.ReadySince
 		}
-		if !w.Started.IsZero() && pod.Created.After(w.Started) && !pod.Created.After(p.now) {
-			w.Restart(p.now) // a new pod
+		if w.hasStarted() && pod.Created.After(w.Started) && !pod.Created.After(a.now) {
+			w.Restart(a.now) // a new pod
 		}
 	}
-	w.Record = w.Record.Observe(seen, w.phase(), p.now)
+	w.Record = w.Record.Observe(seen, a.phase().ofRecord(), a.now)
 }
 
-func (w *watch) phase() trial.Phase {
-	switch {
-	case w.Until.IsZero():
-		return trial.Starting
-	case w.Started.IsZero():
+// ofRecord returns the phase as a record distinguishes it.
+func (p phase) ofRecord() trial.Phase {
+	switch p {
+	case phaseSoaking, phaseWatched:
+		return trial.Running
+	case phaseResuming:
 		return trial.Resuming
+	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring:
 	}
-	return trial.Running
+	return trial.Starting
 }
 
 // recordProof records that the revision is available on this host, and that the watched pod has completed its soak time.
-func (p *planner) recordProof() {
-	pod, alone := p.soleAvailablePod()
-	if !alone || p.isRestoring() {
+func (a *attempt) recordProof() {
+	pod, alone := a.soleAvailablePod()
+	if !alone || a.m.Cutoff.isRestoring() {
 		return
 	}
-	p.Memory.Proven = pod.Revision
-	w, soak := &p.Memory.Watch, p.ownWaveSpec().Soak
-	if p.watchesCurrent() && w.Record.Soaked < soak && p.hasPassed(p.soakEnd(pod)) && !p.awaitsContactAfter(p.soakEnd(pod)) {
+	a.m.Proven = pod.Revision
+	w, soak := &a.m.Watch, a.ownWaveSpec().Soak
+	if a.watchesCurrent() && w.Record.Soaked < soak && a.hasSoaked(pod) {
 		w.Record.Soaked = soak
 	}
 }
 
-// ownWaveSpec returns this host's wave; zero if there are no waves.
-func (p *planner) ownWaveSpec() Wave {
-	if len(p.view.Waves) == 0 {
-		return Wave{}
-	}
-	return p.view.Waves[p.ownWave()-1]
+func (a *attempt) hasSoaked(pod Pod) bool {
+	end := a.soakEnd(pod)
+	return a.hasPassed(end) && !a.awaitsContactAfter(end)
 }
 
 // hasPassedTrial reports whether the watched pod has had one whole soak time without a disruption. With Hold, a user decides.
-func (p *planner) hasPassedTrial() bool {
-	w, wave := p.Memory.Watch, p.ownWaveSpec()
-	if current, _ := p.view.Common.Stage.currentWave(); wave.Hold && current <= p.ownWave() {
+func (a *attempt) hasPassedTrial() bool {
+	w, wave := a.m.Watch, a.ownWaveSpec()
+	if current, _ := a.view.Common.Stage.currentWave(); wave.Hold && current <= a.ownWave() {
 		return false
 	}
-	return !w.Until.IsZero() && w.Record.Soaked >= wave.Soak
+	return w.wasAvailable() && w.Record.Soaked >= wave.Soak
 }
 
 // countedDisruptions returns the number of the disruptions to which the limit applies.
-func (p *planner) countedDisruptions() int {
-	record := p.Memory.Watch.Record
-	if _, set := MaxRestarts(p.view.DaemonSet); set {
+func (a *attempt) countedDisruptions() int {
+	record := a.m.Watch.Record
+	if _, set := MaxRestarts(a.view.DaemonSet); set {
 		return record.Early + record.Late
 	}
 	return record.Late
 }
 
 // exceedsMaxRestarts reports whether the pod of the current revision was disrupted too often before it has passed.
-func (p *planner) exceedsMaxRestarts() bool {
-	limit, set := MaxRestarts(p.view.DaemonSet)
-	applies := set || !p.ownWaveSpec().Hold
-	return applies && p.countedDisruptions() > limit && p.watchesCurrent() && !p.hasPassedTrial()
+func (a *attempt) exceedsMaxRestarts() bool {
+	limit, set := MaxRestarts(a.view.DaemonSet)
+	applies := set || !a.ownWaveSpec().Hold
+	return applies && a.countedDisruptions() > limit && a.isUnproven()
 }
 
+// isUnproven reports whether the watched pod has the current revision, and has not passed yet.
+func (a *attempt) isUnproven() bool { return a.watchesCurrent() && !a.hasPassedTrial() }
+
 // hasFailedTrial reports whether the record shows that the watched pod is failing, whatever its state is now.
-func (p *planner) hasFailedTrial() bool {
-	return !p.hasPassed(p.Memory.Watch.Record.UnstableUntil) || p.exceedsMaxRestarts()
+func (a *attempt) hasFailedTrial() bool {
+	return !a.hasPassed(a.m.Watch.Record.UnstableUntil) || a.exceedsMaxRestarts()
 }
 
 // isExcused reports whether the failures of the watched pod say nothing about the revision, because the pod before it was unstable too. If
 // the update has a canary or a rollback, that requires another host that can show whether the revision works.
-func (p *planner) isExcused() bool {
+func (a *attempt) isExcused() bool {
 	switch {
-	case !p.Memory.Watch.Ignored:
+	case !a.m.Watch.Ignored:
 		return false
-	case len(p.view.Waves) == 0 && !rollsBack(p.view.DaemonSet), !p.watchesCurrent():
+	case len(a.view.Waves) == 0 && !rollsBack(a.view.DaemonSet), !a.watchesCurrent():
 		return true
 	}
-	return p.anyWitness(func(*Status) bool { return true }) || p.awaitsStatuses()
-}
-
-// anyWitness reports whether a host matches that tries the revision, and whose pod was stable before. A wave that delays the next wave
-// needs a witness of its own.
-func (p *planner) anyWitness(match func(*Status) bool) bool {
-	wave, anyWave := p.ownWave(), !p.ownWaveSpec().isGate() && p.ownWave() != 1
-	for node, peer := range p.view.Others {
-		s := &peer.Status
-		tries := p.view.Common.isCounted(node) && s.Placed && !s.Kept && !s.cannotUpdate() && (anyWave || peer.Wave == wave)
-		wasStable := !s.Trial.WasUnstable && (!s.Unstable || s.Verdict >= verdictFailing)
-		if tries && wasStable && match(s) {
-			return true
-		}
-	}
-	return false
+	return a.peers().hasWitness || a.awaitsStatuses()
 }
 
 // needsNoSoak reports whether this host has passed, or is excused and a witness has passed.
-func (p *planner) needsNoSoak() bool {
-	passed := func(s *Status) bool {
-		return !isBehind(p.view.DaemonSet, s) && s.Updated && s.Available && s.Code == CodeNone
-	}
-	return p.watchesCurrent() && (p.hasPassedTrial() || p.Memory.Watch.Ignored && p.anyWitness(passed))
+func (a *attempt) needsNoSoak() bool {
+	return a.watchesCurrent() && (a.hasPassedTrial() || a.isVouchedFor())
+}
+
+// isVouchedFor reports whether a witness has passed for this host, whose pod was unstable before.
+func (a *attempt) isVouchedFor() bool {
+	return a.m.Watch.Ignored && a.peers().witnessPassed
 }
 
 // trialReport returns the evidence for this host's status s.
-func (p *planner) trialReport(s *Status) (r trial.Report) {
-	if p.view.Common.Level < reportLevel || p.view.DaemonSet == nil || !s.Placed {
+func (a *attempt) trialReport(s *Status, heldByWave bool) (r trial.Report) {
+	if a.view.Common.Level < reportLevel || a.view.DaemonSet == nil || !s.Placed {
 		return r
 	}
-	m, hasCurrent := p.Memory, slices.ContainsFunc(p.pods, p.isCurrent)
-	proven := m.Proven == p.view.Revision && (s.Updated || !s.HasPod)
+	m, hasCurrent := a.m, a.hasCurrentPod()
+	proven := m.Proven == a.view.Revision && (s.Updated || !s.HasPod)
 	r.Proven = proven && !s.Available
-	r.WasDown = hasCurrent && !proven && (m.Broken || s.Kept && !m.Updating)
-	if p.watchesCurrent() {
+	r.WasDown = hasCurrent && !proven && a.inheritsFault(s)
+	if a.watchesCurrent() {
 		r.WasUnstable = m.Watch.Ignored
-		r.Disruptions, r.Cause = uint8(min(p.countedDisruptions(), math.MaxUint8)), m.Watch.Record.Cause
+		r.Disruptions, r.Cause = uint8(min(a.countedDisruptions(), math.MaxUint8)), m.Watch.Record.Cause
 		r.Since = m.Watch.Record.First
 	}
-	if began := p.waitingSince(hasCurrent); !began.IsZero() {
+	if began := a.waitingSince(hasCurrent, heldByWave); !began.IsZero() {
 		r.Since = earliest(r.Since, began)
-		isHostsFault := r.WasDown && p.runsElsewhere()
-		if !s.Stuck && m.Watch.Verdict < verdictFailing && !Paused(p.view.DaemonSet) && !isHostsFault {
-			r.FailsAt = began.Add(progressDeadline(p.view.DaemonSet))
+		isHostsFault := r.WasDown && a.peers().runsElsewhere
+		if a.canStillFail() && !isHostsFault {
+			r.FailsAt = began.Add(progressDeadline(a.view.DaemonSet))
 		}
 	}
 	return r
 }
 
+// inheritsFault reports whether a pod that is down was down before the update, or was only relabeled by it.
+func (a *attempt) inheritsFault(s *Status) bool { return a.m.Broken || s.Kept && !a.m.Updating }
+
+// canStillFail reports whether the attempt has not failed yet, and no pause suspends its deadline.
+func (a *attempt) canStillFail() bool {
+	return !a.isStuck() && !a.m.Watch.Verdict.isFailure() && !a.isPaused()
+}
+
 // waitingSince returns the start of the progress deadline that runs for a pod of the current revision that is not ready, or cannot be created.
-func (p *planner) waitingSince(hasCurrent bool) (began time.Time) {
-	m := p.Memory
+func (a *attempt) waitingSince(hasCurrent, heldByWave bool) (began time.Time) {
+	m := a.m
 	switch {
-	case !hasCurrent && p.heldByWave:
+	case !hasCurrent && heldByWave:
 		return began // it only pulls the images
 	case !hasCurrent:
 		return m.Unable
-	case slices.ContainsFunc(p.pods, func(pod Pod) bool { return pod.Ready && p.isCurrent(pod) }):
+	case slices.ContainsFunc(a.pods, func(pod Pod) bool { return pod.Ready && a.isCurrent(pod) }):
 		return began
-	case !m.Since.IsZero():
-		return p.deadlineStart()
-	case p.watchesCurrent() && !p.isExcused():
+	case a.hasDeadline():
+		return a.deadlineStart()
+	case a.watchesCurrent() && !a.isExcused():
 		return m.Watch.Record.Down
 	}
 	return began
@@ -182,3 +179,16 @@ func (s *Status) staysBroken() bool {
 
 // hasProof reports whether the current revision has ever been available on the host, as far as the status shows.
 func (s *Status) hasProof() bool { return s.Updated && s.Available || s.Trial.Proven }
+
+// soakEnd returns when an available pod has had a whole soak time without a disruption. A container can restart too quickly for its pod
+// to become unready.
+func (a *attempt) soakEnd(pod Pod) time.Time {
+	if len(a.view.Waves) == 0 {
+		return time.Time{}
+	}
+	began := a.availableAt(pod)
+	if pod.LastRestart.After(began) && !pod.LastRestart.After(a.now) {
+		began = pod.LastRestart
+	}
+	return began.Add(a.ownWaveSpec().Soak + a.m.Isolation.totalAt(a.now))
+}

@@ -12,7 +12,7 @@ import (
 // recordUnable maintains Memory.Unable and Memory.OthersUnable. They ignore views and versions, so that neither a host that joins nor a
 // write that keeps the revision restarts the deadline.
 func (p *planner) recordUnable() {
-	m, ds, update := &p.Memory, p.view.DaemonSet, p.view.Revision+p.view.Config
+	m, ds, update := &p.Memory, p.view.DaemonSet, p.updateID()
 	if m.UnableFor != update || Paused(ds) || !rollsBack(ds) || latestOf(m.Unable, m.OthersUnable).After(p.now) {
 		m.Unable, m.OthersUnable = time.Time{}, time.Time{}
 	}
@@ -42,7 +42,7 @@ func (p *planner) othersUnableSince() (since time.Time) {
 	if !p.onlyObserves() {
 		return since
 	}
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		switch s := &w.Status; {
 		case !s.isUnable() || w.Failed || w.Reaped:
 		case !p.Memory.OthersUnable.IsZero():
@@ -58,8 +58,8 @@ func (p *planner) othersUnableSince() (since time.Time) {
 // fault of its own. That may be true of all doors.
 func (p *planner) onlyObserves() bool {
 	kept := slices.ContainsFunc(p.livePods(), p.view.isKept)
-	waits := p.heldByWave && !slices.ContainsFunc(p.pods, p.isCurrent)
-	return !p.Memory.Updating && (kept || waits || !p.Placement.ShouldRun || p.hasHostFault())
+	waits := p.heldByWave && !p.hasCurrentPod()
+	return !p.Memory.Updating && (kept || waits || !p.placement.ShouldRun || p.hasHostFault())
 }
 
 func (p *planner) hasHostFault() bool { return isHostFault(p.prepareFailure().detail) }
@@ -81,7 +81,7 @@ func (p *planner) isUncreatable() bool {
 	}
 	limit, tried := progressDeadline(p.view.DaemonSet), !observes
 	hosts, unreachable := 1, 0
-	for node, w := range p.view.Others {
+	for node, w := range p.others {
 		hosts += int(oneIf(!w.Reaped))
 		switch s := w.Status; {
 		case w.Reaped:

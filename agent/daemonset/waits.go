@@ -102,7 +102,7 @@ func (p *planner) isAckUnused() bool {
 // isStopped reports whether the DaemonSet itself prevents all turns.
 func (p *planner) isStopped() bool {
 	closed := p.view.Window.Closed && len(p.view.Window.Undone) == 0
-	return closed || Paused(p.view.DaemonSet) || isOnDelete(p.view.DaemonSet) && p.view.Common.Stage.Waves == 0
+	return closed || p.isPaused() || isOnDelete(p.view.DaemonSet) && p.view.Common.Stage.Waves == 0
 }
 
 // isIdle reports whether no host may start, and the stage cannot end.

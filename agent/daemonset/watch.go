@@ -1,7 +1,6 @@
 package daemonset
 
 import (
-	"slices"
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
@@ -41,9 +40,26 @@ type watch struct {
 	Record trial.Record `json:",omitzero"`
 }
 
+func (w *watch) exists() bool { return w.Revision != "" }
+
+func (w *watch) covers(pod Pod) bool { return w.Revision == pod.Revision }
+
+// wasAvailable reports whether the pod has ever been available. hasStarted is false again while it resumes.
+func (w *watch) wasAvailable() bool { return !w.Until.IsZero() }
+
+func (w *watch) hasStarted() bool { return !w.Started.IsZero() }
+
+// resumedInTime reports whether the pod last began to start before the end of the watch.
+func (w *watch) resumedInTime() bool { return w.Since.Before(w.Until) }
+
+// doubtsTemplate reports whether the pod has a new template, and has failed or has never worked.
+func (w *watch) doubtsTemplate() bool {
+	return !w.OnlyConfig && (w.Verdict.isFailure() || !w.wasAvailable())
+}
+
 // Restart makes the watch wait for the pod to start again, after a reboot or with a new pod. The record stays.
 func (w *watch) Restart(now time.Time) {
-	if w.Revision != "" {
+	if w.exists() {
 		w.Since, w.Started = now, time.Time{}
 	}
 }
@@ -56,111 +72,109 @@ func (w *watch) setVerdict(v verdict, now time.Time) {
 
 func (w *watch) extendTo(t time.Time) { w.Until = latestOf(w.Until, t) }
 
-func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+func (a *attempt) watchesUpdates() bool {
+	return a.view.Common.Level >= watchLevel && !isOnDelete(a.view.DaemonSet)
+}
 
 // beginWatch watches the pod of the current revision, unless a rollback restores it.
-func (p *planner) beginWatch(ignored, onlyConfig bool) {
-	p.Memory.Watch = watch{}
-	if p.view.Common.Level >= watchLevel && !isOnDelete(p.view.DaemonSet) && (p.view.RolledBackFrom == "" || onlyConfig) {
-		p.Memory.Watch = watch{Revision: p.view.Revision, Config: p.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: p.now}
-		p.Memory.Watch.Record.Seen = p.now
+func (a *attempt) beginWatch(ignored, onlyConfig bool) {
+	a.m.Watch = watch{}
+	if a.watchesUpdates() && (!a.isRollback() || onlyConfig) {
+		a.m.Watch = watch{Revision: a.view.Revision, Config: a.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: a.now}
+		a.m.Watch.Record.Seen = a.now
 	}
 }
 
 // watchSuccessor watches the pod that replaces old.
-func (p *planner) watchSuccessor(old Pod) {
-	w := p.Memory.Watch
-	watched := w.Revision == old.Revision && !w.Ignored
-	templateFailed := watched && !w.OnlyConfig && (w.Verdict >= verdictFailing || w.Until.IsZero())
-	p.beginWatch(old.Unstable && !watched, old.Revision == p.view.Revision && !templateFailed)
+func (a *attempt) watchSuccessor(old Pod) {
+	w := a.m.Watch
+	watched := w.covers(old) && !w.Ignored
+	templateFailed := watched && w.doubtsTemplate()
+	a.beginWatch(old.Unstable && !watched, old.Revision == a.view.Revision && !templateFailed)
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.
-func (p *planner) watchCreated() {
-	if w := p.Memory.Watch; !p.Memory.Since.IsZero() && (w.Revision != p.view.Revision || w.Config != p.view.Config) {
-		p.beginWatch(w.Ignored, p.Memory.OnlyConfig && w.Revision == p.view.Revision)
+func (a *attempt) watchCreated() {
+	if w := a.m.Watch; a.hasDeadline() && (w.Revision != a.view.Revision || w.Config != a.view.Config) {
+		a.beginWatch(w.Ignored, a.m.OnlyConfig && w.Revision == a.view.Revision)
 	}
 }
 
 // followPod keeps the watch on the host's only live pod, or ends it.
-func (p *planner) followPod(pod Pod) {
-	w, stage := &p.Memory.Watch, p.view.Common.Stage
+func (a *attempt) followPod(pod Pod) {
+	w := &a.m.Watch
 	switch {
-	case p.view.RolledBackFrom != "" && p.isCurrent(pod) && !w.OnlyConfig:
+	case a.isRollback() && a.isCurrent(pod) && !w.OnlyConfig:
 		*w = watch{} // the failed update has not reached this pod
-	case w.Revision == pod.Revision:
+	case w.covers(pod):
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
-	case p.isCurrent(pod) && !pod.Kept && !stage.IsReleased() && !stage.isAhead(p.ownWave()):
-		p.beginWatch(pod.Unstable, false) // the pod is from before the fleet level was raised, or the memory was lost
+	case a.view.isNew(pod) && a.leadsOtherWaves():
+		a.beginWatch(pod.Unstable, false) // the pod is from before the fleet level was raised, or the memory was lost
 	default:
 		*w = watch{}
 	}
 }
 
 // updateWatch sets the verdict about the watched pod, and ends the watch when it is over.
-func (p *planner) updateWatch() {
-	w, live := &p.Memory.Watch, p.livePods()
+func (a *attempt) updateWatch() {
+	w, live := &a.m.Watch, a.livePods()
 	var pod Pod
 	switch {
-	case !p.Placement.ShouldContinue || !p.Placement.ShouldRun && len(live) == 0 || isOnDelete(p.view.DaemonSet):
+	case a.isLeaving() || isOnDelete(a.view.DaemonSet):
 		*w = watch{}
-	case p.Memory.Updating || len(live) > 1:
+	case a.m.Updating || len(live) > 1:
 		return // the deadline of the turn applies
 	case len(live) == 1:
 		pod = live[0]
-		p.followPod(pod)
-	case !w.Started.IsZero():
-		w.Restart(p.now)
+		a.followPod(pod)
+	case w.hasStarted():
+		w.Restart(a.now)
 	}
-	if w.Revision == "" {
+	if !w.exists() {
 		return
 	}
-	if latestOf(w.Since, w.Started, w.Changed, w.OutageEnded).After(p.now) { // the clock was set back
-		w.Restart(p.now)
-		w.Changed, w.OutageEnded, w.Until = p.now, time.Time{}, p.now.Add(p.watchTime())
+	if a.isFuture(w.Since, w.Started, w.Changed, w.OutageEnded) {
+		w.Restart(a.now)
+		w.Changed, w.OutageEnded, w.Until = a.now, time.Time{}, a.now.Add(a.watchTime())
 	}
-	p.recordStart(pod)
-	if w.Until.IsZero() {
+	a.recordStart(pod)
+	if !w.wasAvailable() {
 		return // the deadline of the attempt applies
 	}
-	if w.Verdict.Halts() || !p.isExcused() {
-		p.judgePod(pod)
+	if w.Verdict.Halts() || !a.isExcused() {
+		a.judgePod(pod)
 	} else {
-		w.setVerdict(verdictNone, p.now)
+		w.setVerdict(verdictNone, a.now)
 	}
-	if w.Verdict >= verdictFailing && p.watchesCurrent() {
-		p.judgeUpdate(pod)
+	if w.Verdict.isFailure() && a.watchesCurrent() {
+		a.judgeUpdate(pod)
 	}
-	if p.isWatchOver(pod) {
+	if a.isWatchOver(pod) {
 		*w = watch{}
 	}
 }
 
-func (p *planner) watchTime() time.Duration {
-	return protect.WatchTime(p.view.DaemonSet.Annotations)
-}
-
 // watchesCurrent reports whether the watched pod is of the current revision.
-func (p *planner) watchesCurrent() bool {
-	w := p.Memory.Watch
-	if live := p.livePods(); len(live) > 0 {
+func (a *attempt) watchesCurrent() bool {
+	w := a.m.Watch
+	if live := a.livePods(); len(live) > 0 {
 		w.Config = live[0].Config
 	}
-	return w.Revision != "" && p.isCurrent(Pod{Revision: w.Revision, Config: w.Config})
+	return w.exists() && a.isCurrent(Pod{Revision: w.Revision, Config: w.Config})
 }
 
 // recordStart sets watch.Started. After a reboot, a pod may crash until the services that it needs have started.
-func (p *planner) recordStart(pod Pod) {
-	switch w := &p.Memory.Watch; {
-	case !w.Started.IsZero() || !p.isAvailable(pod):
-	case w.Until.IsZero():
-		w.Started, w.Until = p.now, p.now.Add(p.watchTime())
-		w.Record.Seen = p.now
-	case p.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
-		w.Started = p.now
-		if w.Since.Before(w.Until) {
-			w.extendTo(p.now.Add(minWatchTime)) // a failure may need that much uptime
+func (a *attempt) recordStart(pod Pod) {
+	switch w := &a.m.Watch; {
+	case w.hasStarted() || !a.isAvailable(pod):
+	case !w.wasAvailable():
+		w.Started, w.Until = a.now, a.now.Add(a.watchTime())
+		w.Record.Seen = a.now
+	case a.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
+		w.Started = a.now
+		if w.resumedInTime() {
+			w.extendTo(a.now.Add(minWatchTime)) // a failure may need that much uptime
 		}
 	}
 }
@@ -173,68 +187,79 @@ func (pod Pod) lastDisruption() time.Time {
 	return latestOf(pod.unavailableSince(), pod.LastRestart)
 }
 
+// isSteady reports whether the pod is ready and stable.
+func (pod Pod) isSteady() bool { return pod.Ready && !pod.Unstable }
+
 // judgePod decides whether the pod has failed or recovered. pod is zero if the host has no live pod.
-func (p *planner) judgePod(pod Pod) {
-	w, last := &p.Memory.Watch, pod.lastDisruption()
-	switch {
-	case w.Verdict >= verdictFailing:
-		if !w.Started.IsZero() && pod.Ready && !pod.Unstable && !p.hasFailedTrial() && p.hasPassed(last.Add(recoveryTime)) {
-			w.setVerdict(verdictNone, p.now)
-			w.Started = p.now
-			w.extendTo(last.Add(repeatTime))
+func (a *attempt) judgePod(pod Pod) {
+	switch w := &a.m.Watch; {
+	case w.Verdict.isFailure():
+		if a.phase() != phaseResuming && a.hasRecovered(pod) {
+			w.setVerdict(verdictNone, a.now)
+			w.Started = a.now
+			w.extendTo(pod.lastDisruption().Add(repeatTime))
 		}
-	case p.hasFailedTrial(), !w.Record.Down.IsZero() && p.hasExpired(w.Record.Down):
-		w.setVerdict(verdictFailing, p.now)
-	case w.Started.IsZero():
-		if end := w.Since.Add(progressDeadline(p.view.DaemonSet)); p.hasPassed(end) && (!pod.Ready || pod.Unstable && last.After(end)) {
-			w.setVerdict(verdictFailing, p.now)
+	case a.hasFailedTrial(), a.staysDown():
+		w.setVerdict(verdictFailing, a.now)
+	case a.phase() == phaseResuming:
+		if a.failsToResume(pod) {
+			w.setVerdict(verdictFailing, a.now)
 		}
-	case pod.Ready && (!last.After(w.Started) || !pod.Unstable && p.hasPassed(last.Add(repeatTime))):
-		w.setVerdict(verdictNone, p.now)
+	case pod.Ready && a.isUndisturbed(pod):
+		w.setVerdict(verdictNone, a.now)
 	case pod.Unstable:
-		w.setVerdict(verdictFailing, p.now)
+		w.setVerdict(verdictFailing, a.now)
 	case w.Verdict == verdictNone:
-		w.setVerdict(verdictDisrupted, p.now)
-		w.extendTo(p.now.Add(repeatTime))
+		w.setVerdict(verdictDisrupted, a.now)
+		w.extendTo(a.now.Add(repeatTime))
 	}
+}
+
+func (a *attempt) hasRecovered(pod Pod) bool {
+	return pod.isSteady() && !a.hasFailedTrial() && a.hasPassed(pod.lastDisruption().Add(recoveryTime))
+}
+
+// staysDown reports whether the pod has not been ready for the progress deadline.
+func (a *attempt) staysDown() bool {
+	down := a.m.Watch.Record.Down
+	return !down.IsZero() && a.hasExpired(down)
+}
+
+// failsToResume reports whether the pod is still down or crashing at the end of the progress deadline.
+func (a *attempt) failsToResume(pod Pod) bool {
+	end := a.m.Watch.Since.Add(progressDeadline(a.view.DaemonSet))
+	return a.hasPassed(end) && !pod.isSteady() && pod.failsAfter(end)
+}
+
+// failsAfter reports whether the pod is not ready, or was disrupted after t.
+func (pod Pod) failsAfter(t time.Time) bool { return !pod.Ready || pod.lastDisruption().After(t) }
+
+// isUndisturbed reports whether the pod has had no disruption since its start, or none for repeatTime.
+func (a *attempt) isUndisturbed(pod Pod) bool {
+	last := pod.lastDisruption()
+	return !last.After(a.m.Watch.Started) || !pod.Unstable && a.hasPassed(last.Add(repeatTime))
 }
 
 // isWatchOver reports whether the watch time has passed, the update has ended, and no failure is still to be judged.
-func (p *planner) isWatchOver(pod Pod) bool {
-	switch w := p.Memory.Watch; {
-	case w.Verdict.Halts() || !p.hasPassed(w.Until):
+func (a *attempt) isWatchOver(pod Pod) bool {
+	switch w := a.m.Watch; {
+	case w.Verdict.Halts() || !a.hasPassed(w.Until):
 		return false
 	case w.Verdict == verdictFailing:
-		if !p.hasPassed(w.Changed.Add(p.watchTime())) {
+		if !a.hasPassed(w.Changed.Add(a.watchTime())) {
 			return false // more hosts may fail
 		}
-	case !w.Ignored && (!pod.Ready || w.Started.IsZero()) && (w.Verdict == verdictDisrupted || w.Since.Before(w.Until)):
-		return false
+	case w.Ignored, pod.Ready && a.phase() != phaseResuming:
+	case w.Verdict == verdictDisrupted, w.resumedInTime():
+		return false // the pod went down within the watch, and has neither recovered nor failed
 	}
-	return !p.watchesCurrent() || !p.updateContinues()
+	return !a.watchesCurrent() || !a.updateContinues()
 }
 
 // updateContinues reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.
-func (p *planner) updateContinues() bool {
-	if stage := p.view.Common.Stage; stage.Number > 0 && !stage.IsReleased() {
+func (a *attempt) updateContinues() bool {
+	if stage := a.view.Common.Stage; stage.Number > 0 && !stage.IsReleased() {
 		return true
 	}
-	for node, w := range p.view.Others {
-		if s := &w.Status; p.view.Common.isCounted(node) && (s.Updating || s.isOld() && !s.cannotUpdate()) {
-			return true
-		}
-	}
-	return p.awaitsStatuses()
-}
-
-// awaitsStatuses reports whether a reachable peer has no status here, as after a restart of the agent. If so, it schedules a wake-up,
-// because the status of a host that is done causes no plan.
-func (p *planner) awaitsStatuses() bool {
-	for node, w := range p.view.Others {
-		if !w.Told && !w.Failed && p.view.Common.isCounted(node) {
-			p.wakeAt(p.now.Add(probationTime))
-			return true
-		}
-	}
-	return false
+	return a.peers().updating || a.awaitsStatuses()
 }

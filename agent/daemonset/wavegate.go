@@ -7,23 +7,13 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"k8s.io/apimachinery/pkg/labels"
 )
 
 // This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
 
 // isWaveClosed reports whether this host's wave is not open.
 func (p *planner) isWaveClosed() bool {
-	return p.Placement.ShouldRun && !p.view.Common.Stage.isOpen(p.ownWave())
-}
-
-// ownWave returns the number of this host's wave; 0 if there are no waves.
-func (p *planner) ownWave() uint {
-	if p.retained != "" {
-		return uint(len(p.view.Waves))
-	}
-	return WaveOf(p.view.Waves, labels.Set(p.self.Node.Labels))
+	return p.placement.ShouldRun && !p.view.Common.Stage.isOpen(p.ownWave())
 }
 
 // isHeldByWave reports whether this host abstains under the current view because its wave is not open. A host that is already in its turn,
@@ -32,37 +22,24 @@ func (p *planner) isHeldByWave() bool {
 	if p.Memory.Updating || !p.isWaveClosed() {
 		return false
 	}
-	pod, alone := p.soleAvailablePod()
+	pod, alone := p.attempt.soleAvailablePod()
 	return !alone || !p.isCurrent(pod) || p.isSoaking(pod)
 }
 
 // isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
 func (p *planner) isSoaking(pod Pod) bool {
-	end := p.soakEnd(pod)
-	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.IsLast() || p.needsNoSoak() {
+	end := p.attempt.soakEnd(pod)
+	if p.view.Common.Stage.Waves == 0 || p.view.Common.Stage.IsLast() || p.attempt.needsNoSoak() {
 		return false
 	}
 	if !p.now.Before(end) {
-		return p.awaitsContactAfter(end)
+		return p.attempt.awaitsContactAfter(end)
 	}
 	if !p.rule.needsSoak() {
 		return false
 	}
 	p.wakeAt(end)
 	return true
-}
-
-// soakEnd returns when an available pod has had a whole soak time without a disruption. A container can restart too quickly for its pod
-// to become unready.
-func (p *planner) soakEnd(pod Pod) time.Time {
-	if len(p.view.Waves) == 0 {
-		return time.Time{}
-	}
-	began := p.availableAt(pod)
-	if pod.LastRestart.After(began) && !pod.LastRestart.After(p.now) {
-		began = pod.LastRestart
-	}
-	return began.Add(p.ownWaveSpec().Soak + p.Memory.Isolation.totalAt(p.now))
 }
 
 // Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the
@@ -86,13 +63,13 @@ func (i Isolation) totalAt(now time.Time) time.Duration {
 // recordSoakState records the revision of the host's available pod and its time in isolation, for waves and windows.
 func (p *planner) recordSoakState() {
 	m, stage := &p.Memory, p.view.Common.Stage
-	windowed, removed := hasWindow(p.view.DaemonSet), !p.Placement.ShouldContinue && p.isProtected()
-	if stage.Waves == 0 && !windowed || windowed && !p.Placement.ShouldRun || removed {
+	windowed, removed := hasWindow(p.view.DaemonSet), !p.placement.ShouldContinue && p.isProtected()
+	if stage.Waves == 0 && !windowed || windowed && !p.placement.ShouldRun || removed {
 		m.Last, m.Isolation = "", Isolation{}
 		return
 	}
-	pod, alone := p.soleAvailablePod()
-	if alone && !pod.Kept && !p.isRestoring() { // with other labels, the host could get a part of that revision that no host has tried
+	pod, alone := p.attempt.soleAvailablePod()
+	if alone && !pod.Kept && !p.Memory.Cutoff.isRestoring() { // with other labels, the host could get a part of that revision that no host has tried
 		m.Last = pod.Revision
 	}
 	switch i := &m.Isolation; {
@@ -110,7 +87,7 @@ func (p *planner) recordSoakState() {
 // isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
 // whatever happens to its pod.
 func (p *planner) isGated() bool {
-	return p.Placement.ShouldRun && (p.retained != "" || p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves())
+	return p.placement.ShouldRun && (p.retained != "" || p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves())
 }
 
 // needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
@@ -127,7 +104,7 @@ func (p *planner) needsNoWaves() bool {
 		}
 		found = found || pod.Revision == failed
 	}
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		old := w.Peer(p.view.Revision).Old
 		if old && w.Status.Revision != failed {
 			return false
@@ -139,14 +116,14 @@ func (p *planner) needsNoWaves() bool {
 
 // awaitsWave reports whether an update is in progress and the host's wave has not begun.
 func (p *planner) awaitsWave() bool {
-	return p.isGated() || p.ruling.Pending && p.Placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave())
+	return p.isGated() || p.ruling.Pending && p.placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave())
 }
 
 // revisionToCreate returns the revision for a new pod. If the host's wave is next, an old pod that did not recover is replaced by the new
 // revision: see replacePod.
 func (p *planner) revisionToCreate() string {
 	switch held := p.windowRevision(); {
-	case p.isRestoring():
+	case p.Memory.Cutoff.isRestoring():
 		return p.Memory.Last
 	case p.isGated():
 		return p.gatedRevision()
@@ -180,7 +157,7 @@ func (p *planner) gatedRevision() string {
 
 // steadyRevision returns the current revision if the statuses of other hosts show that the template is not being updated; otherwise "".
 func (p *planner) steadyRevision() (revision string) {
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		switch s := w.Status; {
 		case !s.HasPod || w.Reaped:
 		case s.Revision != p.view.Revision:
@@ -196,7 +173,7 @@ func (p *planner) steadyRevision() (revision string) {
 // mostCommonRevision returns the earlier revision that is available on most other hosts of this and later waves, or "".
 func (p *planner) mostCommonRevision(wave uint) (most string) {
 	count := map[string]int{}
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		if w.Status.Available && w.Wave >= wave && !w.Reaped {
 			count[w.Status.Revision]++
 		}
@@ -228,17 +205,17 @@ func (p *planner) awaitsRecovery(old Pod) bool {
 // wave can repair it then, and no wave begins while a host is in its turn.
 func (p *planner) endGatedTurn() {
 	live := p.livePods()
-	if p.Memory.Since.IsZero() || !p.isGated() || len(live) != 1 {
+	if !p.attempt.hasDeadline() || !p.isGated() || len(live) != 1 {
 		return
 	}
-	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.hasExpired(p.deadlineStart()) {
-		p.Memory = p.Memory.afterTurn()
+	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.hasExpired(p.attempt.deadlineStart()) {
+		p.attempt.onTurnOver()
 	}
 }
 
 // isOverdue implements Turn.Overdue.
 func (p *planner) isOverdue(node string) bool {
-	s := p.view.Others[node].Status
+	s := p.others[node].Status
 	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBroken()
 }
 
@@ -290,11 +267,11 @@ func (s *Status) reportedWave() uint {
 // advanceStage sets Decision.Stage if the current stage is complete, and Decision.Untried.
 func (p *planner) advanceStage() {
 	s := p.view.Common.Stage
-	if s.Waves == 0 || p.view.TooOld != "" || Paused(p.view.DaemonSet) {
+	if s.Waves == 0 || p.view.TooOld != "" || p.isPaused() {
 		return
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
-	p.rule.fewFail = s.Number > 1 && !p.isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
+	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
 	isCutOff := !p.Memory.Cutoff.Since.IsZero() // a door must not end its own trial then
 	if isCutOff || p.Stage == 2*s.Waves-1 && p.placementAwaitsWindow() {

@@ -19,7 +19,7 @@ func (p *planner) awaitsWindow() bool {
 
 // isReplacing reports whether the host has begun to replace its pod, which the window does not interrupt.
 func (p *planner) isReplacing() bool {
-	return p.Memory.Updating || !p.Memory.Since.IsZero() && p.Memory.Watch.Revision == p.view.Revision
+	return p.Memory.Updating || p.attempt.hasDeadline() && p.Memory.Watch.Revision == p.view.Revision
 }
 
 // windowRevision returns the earlier revision from which a missing pod is created while the window is closed; "" if there is none. That is
@@ -30,7 +30,7 @@ func (p *planner) windowRevision() string {
 		return ""
 	}
 	if !slices.Contains(p.view.Earlier, revision) {
-		for _, w := range p.view.Others {
+		for _, w := range p.others {
 			if s := w.Status; s.Available && s.Revision == p.view.Revision && !s.Kept && !w.Reaped {
 				return ""
 			}
@@ -48,12 +48,12 @@ func (p *planner) awaitsFleetRevision() bool {
 	if !p.view.Window.Closed || p.Memory.Last != "" || p.Memory.Updating || len(p.view.Earlier) == 0 {
 		return false
 	}
-	for _, w := range p.view.Others {
+	for _, w := range p.others {
 		if w.Status.Available {
 			return false
 		}
 	}
-	if !p.awaitsStatuses() {
+	if !p.attempt.awaitsStatuses() {
 		return false
 	}
 	p.wakeAt(p.now.Add(time.Second))

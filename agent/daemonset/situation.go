@@ -1,0 +1,103 @@
+package daemonset
+
+import (
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/picketd/picket/internal/spec/protect"
+)
+
+// situation is what one call of Plan knows about the DaemonSet and this host, and the timer for the next call. It has nothing about other
+// hosts.
+type situation struct {
+	view      View // without Others and Peers
+	self      Self
+	now       time.Time
+	pods      []Pod // oldest first, without those that have ended
+	placement Placement
+	retained  string // the revision whose placement applies until the last wave, see retainPlacement
+	wakeUp    time.Time
+}
+
+// isCurrent reports whether a pod is of the current revision.
+func (s *situation) isCurrent(pod Pod) bool { return s.view.isCurrent(pod) }
+
+func (s *situation) hasCurrentPod() bool { return slices.ContainsFunc(s.pods, s.isCurrent) }
+
+// livePods returns the pods that are neither finished nor terminating. It ignores deletions by this decision.
+func (s *situation) livePods() []Pod {
+	var live []Pod
+	for _, pod := range s.pods {
+		if pod.isLive() {
+			live = append(live, pod)
+		}
+	}
+	return live
+}
+
+// isLeaving reports whether the host must remove its pod, or has none and gets none.
+func (s *situation) isLeaving() bool {
+	return !s.placement.ShouldContinue || !s.placement.ShouldRun && len(s.livePods()) == 0
+}
+
+// updateID identifies the current revision with its contents.
+func (s *situation) updateID() string { return s.view.Revision + s.view.Config }
+
+func (s *situation) isRollback() bool { return s.view.RolledBackFrom != "" }
+
+func (s *situation) isPaused() bool { return Paused(s.view.DaemonSet) }
+
+func (s *situation) isProtected() bool {
+	return s.view.Common.Level >= protectionLevel && protect.IsOn(s.view.DaemonSet.Annotations)
+}
+
+// ownWave returns the number of this host's wave; 0 if there are no waves.
+func (s *situation) ownWave() uint {
+	if s.retained != "" {
+		return uint(len(s.view.Waves))
+	}
+	return WaveOf(s.view.Waves, labels.Set(s.self.Node.Labels))
+}
+
+// ownWaveSpec returns this host's wave; zero if there are no waves.
+func (s *situation) ownWaveSpec() Wave {
+	if len(s.view.Waves) == 0 {
+		return Wave{}
+	}
+	return s.view.Waves[s.ownWave()-1]
+}
+
+// isCanary reports whether this host is in the first wave, and that wave is open.
+func (s *situation) isCanary() bool { return s.view.Common.Stage.OpenWave() == 1 && s.ownWave() == 1 }
+
+// leadsOtherWaves reports whether this host's wave has begun, and the last wave still waits.
+func (s *situation) leadsOtherWaves() bool {
+	stage := s.view.Common.Stage
+	return !stage.IsReleased() && !stage.isAhead(s.ownWave())
+}
+
+func (s *situation) watchTime() time.Duration { return protect.WatchTime(s.view.DaemonSet.Annotations) }
+
+// isFuture reports whether a saved time is ahead of the clock, which was then set back.
+func (s *situation) isFuture(times ...time.Time) bool { return latestOf(times...).After(s.now) }
+
+// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
+func (s *situation) hasPassed(t time.Time) bool {
+	if s.now.Before(t) {
+		s.wakeAt(t)
+		return false
+	}
+	return true
+}
+
+// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
+func (s *situation) hasExpired(since time.Time) bool {
+	return s.hasPassed(since.Add(progressDeadline(s.view.DaemonSet)))
+}
+
+// wakeAt requests another call of Plan by t. The zero time has no effect.
+func (s *situation) wakeAt(t time.Time) { s.wakeUp = earliest(s.wakeUp, t) }
+
+func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
