@@ -258,7 +258,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
 			overrideWarnings(o.cache, before, after), canaryWarnings(o.cache, before, change))
 		if isNoOpUpdate(before, after) {
-			response.Warn(w, append(change.droppedWarnings(c, before, before), warnings...))
+			response.Warn(w, slices.Concat(change.droppedWarnings(c, before, before), warnings, o.retrySkipped(c, before)))
 			return c.writeObject(w, http.StatusOK, before)
 		}
 		returns := watchReturns(o.cache, after)

@@ -25,12 +25,15 @@ const (
 	phaseWatched                // it has passed, and can still fail late
 	phaseResuming               // it starts again after a reboot or a deletion; exits do not count
 	phaseRestoring              // a canary without contact has returned to its previous pod
+	phaseRestored               // a rollback has created the pod; it is watched, but fails no revision
 )
 
 func (a *attempt) phase() phase {
 	switch w := &a.m.Watch; {
 	case a.m.Cutoff.isRestoring():
 		return phaseRestoring
+	case !w.exists() && a.watchesRestored():
+		return phaseRestored
 	case !a.hasDeadline() && !w.exists():
 		return phaseIdle
 	case !w.wasAvailable() && !a.hasCurrentPod():
@@ -62,6 +65,7 @@ func (a *attempt) onObserved() {
 	a.checkDeadline()
 	a.recordProof()
 	a.updateWatch()
+	a.followHealth()
 }
 
 // onReplace begins an attempt, because the host replaces its pod. isEarly: the host's wave is next, but the pod has not recovered.
@@ -72,7 +76,8 @@ func (a *attempt) onReplace(old Pod, available, isEarly bool) {
 	m.Anew = m.Anew || !ran && isEarly
 	m.Broken = !ran && (isFirst || m.Broken)
 	m.OnlyConfig = old.Revision == a.view.Revision && (ran || m.OnlyConfig)
-	m.Proven = ""
+	m.Proven, m.Health.Cleared = "", ""
+	m.Health.Restored, m.Health.RestoredFailed = time.Time{}, false
 	a.resetOutage(available && !old.Unstable)
 	a.beginDeadline()
 }
@@ -80,12 +85,18 @@ func (a *attempt) onReplace(old Pod, available, isEarly bool) {
 // onCreate is the creation of a pod of the current revision. If other hosts wait for the pod, that begins an attempt. With OnDelete it does
 // not, so that a user who deletes pods one by one is not overruled. isFirstPod: the update has placed the DaemonSet on this host.
 func (a *attempt) onCreate(isAwaited, isFirstPod bool) {
+	if h := &a.m.Health; a.restoresPod() && h.Restored.IsZero() {
+		h.Restored = a.now
+	}
 	if isAwaited && !a.hasDeadline() && !isOnDelete(a.view.DaemonSet) {
 		a.beginDeadline()
 		a.m.Broken = !isFirstPod
 	}
 	a.watchCreated()
 }
+
+// restoresPod reports whether a rollback replaces this host's pod, and its result is checked.
+func (a *attempt) restoresPod() bool { return a.isRollback() && a.hasDeadline() && a.checksVerdict() }
 
 // onFound begins the attempt for a pod that the host created before it knew of the update, as a host does that has just joined. Otherwise
 // that pod could use up maxUnavailable, and the update would neither continue nor fail.

@@ -65,7 +65,8 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	marks 0-1, override 0-1,
 //	and of a Job: 14,
 //	and of the containers: tag 1, length 1, bytes,
-//	and of a trial: 5-13
+//	and of a trial: 5-13,
+//	and of the health: 2
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
 	if len(b) > maxStatus && s.Containers != "" {
@@ -94,7 +95,7 @@ func (s *Status) appendTo(b []byte) []byte {
 	if b = s.Job.appendTo(b); s.HasPod && s.Containers != "" {
 		b = appendText(append(b, containersTag), s.Containers)
 	}
-	return appendTrial(b, s.Trial)
+	return appendHealth(appendTrial(b, s.Trial), s.Trial.Health)
 }
 
 // containersTag precedes Status.Containers.
@@ -209,6 +210,7 @@ func (r *reader) readStatus() Status {
 		s.Containers = r.readText()
 	}
 	s.Trial = r.readTrial()
+	s.Trial.Health = r.readHealth()
 	return s
 }
 

@@ -17,8 +17,25 @@ const (
 	trialHasFailsAt
 )
 
+// healthTag precedes the byte of Status.Trial.Health.
+const healthTag = 0xf4
+
+func appendHealth(b []byte, h trial.Health) []byte {
+	if h == 0 {
+		return b
+	}
+	return append(b, healthTag, byte(h))
+}
+
+func (r *reader) readHealth() trial.Health {
+	if !r.skipTag(healthTag) {
+		return 0
+	}
+	return trial.Health(r.readBytes(1)[0])
+}
+
 func appendTrial(b []byte, t trial.Report) []byte {
-	if t == (trial.Report{}) {
+	if t.Health = 0; t == (trial.Report{}) {
 		return b
 	}
 	flags := bitIf(t.Proven, trialProven) | bitIf(t.WasDown, trialWasDown) | bitIf(t.WasUnstable, trialWasUnstable) |

@@ -118,6 +118,11 @@ func (a *attempt) hasMissedLimit() bool {
 	return a.exceedsMaxRestarts() && !a.isExcused()
 }
 
+// hasGivenUpOn reports whether the host no longer waits for a pod of an earlier revision.
+func (a *attempt) hasGivenUpOn(old Pod) bool {
+	return a.hasExpired(a.deadlineStart()) || a.checksVerdict() && a.isFailing(old)
+}
+
 // fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.
 func (a *attempt) fixDeadline() {
 	m := a.m

@@ -10,6 +10,7 @@
 //	The rule of turns            turn, stage, common, known, unresponsive
 //	What withholds a turn        wavegate, window, halt, budget
 //	The attempt and its verdict  attempt, available, deadline, trial, watch, verdict, outage, cutoff, peersummary
+//	Checking the verdict         health, trouble, routine, bothfail
 //	History and rollback         revision, rollback, mayreturn, uncreatable
 //	Pods                         pod, blueprint, origin, images
 //	Statuses                     codec, codes, class, sum, waits

@@ -1,6 +1,11 @@
 package daemonset
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/picketd/picket/internal/spec/protect"
+)
 
 // outage is what a host with a new pod knows about failures of the pods that the update has not reached.
 type outage struct {
@@ -9,6 +14,9 @@ type outage struct {
 	// Shared: they have failed together with the new pod, until Ended. A failure then halts the update, but starts no rollback.
 	Shared bool      `json:",omitempty"`
 	Ended  time.Time `json:",omitzero"`
+	// Began is when they began to fail. Expired: they have postponed the rollback for a progress deadline. The new pod may be what breaks them.
+	Began   time.Time `json:",omitzero"`
+	Expired bool      `json:",omitempty"`
 }
 
 // oldPods returns the state of the pods that the update has not reached, and schedules a wake-up for its next change.
@@ -29,12 +37,16 @@ func (a *attempt) followOutage() {
 		*o = outage{}
 		return
 	}
+	if o.Expired = o.Expired && a.hasFailed(); o.Expired {
+		return
+	}
 	if _, works := a.soleAvailablePod(); works && !o.Shared || a.awaitsStatuses() {
 		return
 	}
 	switch {
 	case a.oldPods() == oldPodsFail:
-		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated}
+		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated, Began: o.Began}
+		a.limitOutage()
 	case o.Shared && (o.Ended.IsZero() || o.Ended.After(a.now)):
 		o.Ended = a.now
 		a.wakeAt(a.now.Add(outageRecovery))
@@ -42,12 +54,34 @@ func (a *attempt) followOutage() {
 		*o = outage{}
 	}
 	if o.Shared && !m.Watch.wasAvailable() {
-		m.Watch.Record = m.Watch.Record.Forgive()
+		m.Watch.forgive()
 	}
 }
+
+// limitOutage ends the wait for failing old pods after a progress deadline, at a time when they and the new pod are down. After a return, a
+// rollback is already known not to help.
+func (a *attempt) limitOutage() {
+	o := &a.m.Outage
+	if !a.checksVerdict() || !rollsBack(a.view.DaemonSet) || protect.HasReturned(a.view.DaemonSet.Annotations) {
+		return
+	}
+	if o.Began.IsZero() || a.isFuture(o.Began) {
+		o.Began = a.now
+	}
+	allAreDown := a.peers().oldPodIsDown && !slices.ContainsFunc(a.pods, func(pod Pod) bool { return pod.Ready && a.isCurrent(pod) })
+	if a.hasExpired(o.Began) && allAreDown && a.hasFailed() {
+		*o = outage{Expired: true}
+	}
+}
+
+// hasFailed reports whether the pod has missed its limit or halts the update, whatever the cause.
+func (a *attempt) hasFailed() bool { return a.m.Stuck || a.m.Watch.Verdict.Halts() }
 
 // isStuckInOutage reports whether the attempt has missed its limit while old pods fail too.
 func (a *attempt) isStuckInOutage() bool { return a.m.Stuck && a.m.Outage.Shared }
 
 // afterTurn returns what still applies when the new pod has been available.
-func (o outage) afterTurn() outage { return outage{Shared: o.Shared, Ended: o.Ended} }
+func (o outage) afterTurn() outage {
+	o.Unrelated = false
+	return o
+}

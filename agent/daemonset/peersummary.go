@@ -1,6 +1,10 @@
 package daemonset
 
-import "time"
+import (
+	"time"
+
+	"github.com/picketd/picket/internal/protocol/trial"
+)
 
 // peerSummary is all that an attempt knows about the other hosts.
 type peerSummary struct {
@@ -16,11 +20,13 @@ type peerSummary struct {
 	hasLaterWaves bool
 	// newPods have the current revision, and the update has not reached oldPods.
 	newPods, oldPods podCount
+	// oldPodIsDown: one of the failing oldPods is not ready now. hasAvailablePod: a reachable host has an available pod that is not failing.
+	oldPodIsDown, hasAvailablePod bool
 	// recheck is when the counts of oldPods change without a new status; zero if they do not.
 	recheck time.Time
 }
 
-// podCount counts pods, and those among them that have failed or, short of that, were disrupted.
+// podCount counts pods, and those among them that have failed or were disrupted. A new pod counts as disrupted from the second time.
 type podCount struct{ all, failing, disrupted int }
 
 // isShare reports whether n pods are one in failureShare.
@@ -77,6 +83,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {
+			sum.hasAvailablePod = sum.hasAvailablePod || s.Available && !s.isFailing()
 			sum.addProof(v, &peer)
 			sum.addOldPod(v, s, p.now)
 		}
@@ -100,6 +107,7 @@ func (s *peerSummary) addNewPod(v *View, status *Status) {
 	if v.hasReached(status) && !status.Kept {
 		s.newPods.all++
 		s.newPods.failing += int(oneIf(status.Verdict.isFailure()))
+		s.newPods.disrupted += int(oneIf(status.Verdict != verdictNone && status.Trial.Disruptions > 1))
 	}
 }
 
@@ -115,8 +123,10 @@ func (s *peerSummary) addOldPod(v *View, status *Status, now time.Time) {
 	}
 	s.oldPods.all++
 	switch {
-	case status.Unstable || !status.Ready && hasPassed(status.Since.Add(probationTime)):
+	case status.crashes() || !status.Ready && hasPassed(status.Since.Add(probationTime)):
 		s.oldPods.failing++
+		s.oldPodIsDown = s.oldPodIsDown || !status.Ready
+	case status.Trial.Health.Has(trial.Routine):
 	case !status.Ready || !hasPassed(status.LastRestart.Add(minWatchTime)):
 		s.oldPods.disrupted++
 	}
@@ -151,5 +161,8 @@ func (s *Status) triesRevision() bool { return s.Placed && !s.Kept && !s.cannotU
 
 // wasUnstable reports whether the host's pod is or was unstable for another reason than an update.
 func (s *Status) wasUnstable() bool {
-	return s.Trial.WasUnstable || s.Unstable && !s.Verdict.isFailure()
+	return s.Trial.WasUnstable || s.crashes() && !s.Verdict.isFailure()
 }
+
+// crashes reports whether the host's pod is unstable, other than by its routine.
+func (s *Status) crashes() bool { return s.Unstable && !s.Trial.Health.Has(trial.Routine) }

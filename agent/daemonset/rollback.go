@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -115,8 +116,8 @@ type health struct{ all, disrupted, unstable, failing, halting int32 }
 
 func (h health) isMajority(n int32) bool { return 2*n > h.all }
 
-// healthOf also reads statuses of earlier versions. It ignores failures of relabeled pods, and those after a change of only ConfigMaps or
-// Secrets.
+// healthOf also reads statuses of earlier versions. It ignores failures of relabeled pods, those after a change of only ConfigMaps or
+// Secrets, and those after the watch.
 func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 	revision := RevisionHash(r)
 	for i := range statuses {
@@ -126,8 +127,9 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 		}
 		h.all++
 		if !s.OnlyConfig && !s.Kept {
-			h.disrupted += oneIf(s.isUnstable() || s.Verdict >= verdictDisrupted)
-			h.unstable += oneIf(s.isUnstable() || s.Verdict >= verdictFailing)
+			crashes := s.isUnstable() && s.crashes() && !s.Trial.Health.Has(trial.Cleared)
+			h.disrupted += oneIf(crashes || s.Verdict >= verdictDisrupted)
+			h.unstable += oneIf(crashes || s.Verdict >= verdictFailing)
 			h.failing += oneIf(s.Verdict >= verdictFailing)
 			h.halting += oneIf(s.Verdict.Halts())
 		}
@@ -149,22 +151,19 @@ func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlie
 	return nil, false
 }
 
-// Fallback returns the revision for a gated host if no other host shows which to run: the newest revision that was available on all hosts,
-// else the newest earlier revision that is neither failed nor unproven, else the newest earlier revision, else "".
+// Fallback returns the revision for a gated host if no other host shows which to run: the current revision if it was available on all hosts,
+// else the last good revision, else the previous revision, else "".
 func Fallback(history []*appsv1.ControllerRevision) string {
-	var available, notFailed, earlier string
-	for i, r := range history {
-		switch hash := RevisionHash(r); {
-		case outcomeOf(r) == revisionmeta.OutcomeAvailable, outcomeOf(r) == revisionmeta.OutcomeProvisional:
-			available = hash
-		case i == len(history)-1:
-		case outcomeOf(r) == revisionmeta.OutcomeFailed, revisionmeta.IsUnproven(r):
-			earlier = hash
-		default:
-			notFailed = hash
-		}
+	last := len(history) - 1
+	switch good := revisionmeta.LastGood(history); {
+	case last >= 0 && slices.Contains([]string{revisionmeta.OutcomeAvailable, revisionmeta.OutcomeProvisional}, outcomeOf(history[last])):
+		return RevisionHash(history[last])
+	case good != nil:
+		return RevisionHash(good)
+	case last > 0:
+		return RevisionHash(history[last-1])
 	}
-	return cmp.Or(available, notFailed, earlier)
+	return ""
 }
 
 func setAnnotation(annotations *map[string]string, key, value string) {
@@ -183,10 +182,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	if last < 1 {
 		return nil, "", "there is no earlier revision"
 	}
-	current, earlier := history[last], slices.DeleteFunc(slices.Clone(history[:last]), func(r *appsv1.ControllerRevision) bool {
-		pods := healthOf(r, statuses) // they may have failed or recovered after the revision was replaced
-		return outcomeOf(r) == revisionmeta.OutcomeFailed && !stillWorks(r, history[last], statuses) || pods.isMajority(pods.failing)
-	})
+	current, to := history[last], revisionmeta.LastGood(withLateOutcomes(history, statuses))
 	from = RevisionHash(current)
 	switch {
 	case outcomeOf(current) == revisionmeta.OutcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == revisionmeta.OutcomeAvailable:
@@ -195,18 +191,14 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, from, fmt.Sprintf("revision %d ran on all hosts before its ConfigMaps or Secrets changed", current.Revision)
 	case isOutage(ds, statuses):
 		return nil, from, "pods that are not updated have failed too, so the update may not be the cause"
-	case len(earlier) == 0:
+	case to == nil:
 		return nil, from, "all earlier revisions have also failed"
 	case RolledBackFrom(ds, history) != "":
 		return nil, from, fmt.Sprintf("revision %d is itself the result of an automatic rollback", current.Revision)
+	case protect.HasReturned(ds.Annotations) && !stillWorks(to, current, statuses):
+		return nil, from, "an earlier rollback did not help, and no old pods show that another would"
 	}
-	to := earlier[len(earlier)-1]
-	for _, r := range earlier {
-		if outcomeOf(r) == revisionmeta.OutcomeAvailable || stillWorks(r, current, statuses) {
-			to = r // later ones are newer
-		}
-	}
-	if to != history[last-1] && reliesOnPrevious(ds, statuses) {
+	if to.Name != history[last-1].Name && reliesOnPrevious(ds, statuses) {
 		return nil, from, fmt.Sprintf("a return to revision %d would also undo revision %d on hosts whose pods are available and unchanged",
 			to.Revision, history[last-1].Revision)
 	}
@@ -220,6 +212,20 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	return back, from, ""
 }
 
+// withLateOutcomes corrects the outcomes of earlier revisions whose pods have failed in their watch, or have recovered, since the outcome was
+// recorded.
+func withLateOutcomes(history []*appsv1.ControllerRevision, statuses []Status) []*appsv1.ControllerRevision {
+	last := len(history) - 1
+	for i := range last {
+		if pods := healthOf(history[i], statuses); pods.isMajority(pods.failing) {
+			history = withOutcome(history, i, revisionmeta.OutcomeFailed)
+		} else if stillWorks(history[i], history[last], statuses) {
+			history = withOutcome(history, i, revisionmeta.OutcomeAvailable)
+		}
+	}
+	return history
+}
+
 // stillWorks reports whether all pods that the failed revision has not replaced have an earlier revision, and most of them work. That
 // outweighs its outcome, which an outage may have spoiled.
 func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
@@ -229,7 +235,7 @@ func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
 		case !s.Placed || !s.HasPod || s.Revision == RevisionHash(failed):
 		case s.Revision != RevisionHash(r):
 			return false
-		case s.Available && !s.Unstable && s.Verdict < verdictFailing:
+		case s.Available && !s.crashes() && s.Verdict < verdictFailing:
 			working++
 		default:
 			others++

@@ -27,6 +27,7 @@ func (p *planner) buildStatus() Status {
 	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
 	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
 	s.Trial = p.attempt.trialReport(&s, p.heldByWave)
+	s.Trial.Health = p.attempt.healthReport(&s, pod)
 	why := p.statusCause(s, pod)
 	s.Code, s.Detail = why.code, shortenText(why.detail, maxDetail)
 	s.Reason = messageArgs{cause: why, status: s, pod: pod.Name}.formatMessage()

@@ -91,6 +91,7 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 		withTransitionTime(ds, statuses, rest, blockedCondition(ds, sum, statuses, rest.Course, at)),
 	}
 	sum.Conditions = append(sum.Conditions, unstableCondition(ds, statuses, rest)...)
+	sum.Conditions = append(sum.Conditions, bothFailCondition(ds, sum.DesiredNumberScheduled, statuses, rest)...)
 	return sum, at
 }
 

@@ -26,15 +26,20 @@ func (a *attempt) recordEvidence() {
 		if pod.Revision != w.Revision || replaced || pod.Terminating {
 			continue
 		}
-		seen = trial.Pod{Ready: pod.Ready, Changed: pod.UnreadySince, Exit: pod.Exit}
+		seen = trial.Pod{Ready: pod.Ready, Changed: pod.UnreadySince, Exit: a.withoutRoutine(pod).Exit}
 		if pod.Ready {
 			seen.Changed = pod.ReadySince
 		}
-		if w.hasStarted() && pod.Created.After(w.Started) && !pod.Created.After(a.now) {
+		if a.habitsOf(pod).Cycle > 0 {
+			seen.Changed = time.Time{} // each cycle ends with a loss of readiness
+		}
+		if a.isAfterStart(pod.Created) {
 			w.Restart(a.now) // a new pod
 		}
 	}
-	w.Record = w.Record.Observe(seen, a.phase().ofRecord(), a.now)
+	before := w.Record
+	w.Record = before.Observe(seen, a.phase().ofRecord(), a.now)
+	a.recordTrouble(before, seen.Exit)
 }
 
 // ofRecord returns the phase as a record distinguishes it.
@@ -44,7 +49,7 @@ func (p phase) ofRecord() trial.Phase {
 		return trial.Running
 	case phaseResuming:
 		return trial.Resuming
-	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring:
+	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring, phaseRestored:
 	}
 	return trial.Starting
 }
@@ -186,6 +191,7 @@ func (a *attempt) soakEnd(pod Pod) time.Time {
 	if len(a.view.Waves) == 0 {
 		return time.Time{}
 	}
+	pod = a.withoutRoutine(pod)
 	began := a.availableAt(pod)
 	if pod.LastRestart.After(began) && !pod.LastRestart.After(a.now) {
 		began = pod.LastRestart

@@ -107,6 +107,8 @@ type Memory struct {
 	UnableFor            string    `json:",omitempty"`
 	// Watch is the state of the new pod after the turn.
 	Watch watch `json:",omitzero"`
+	// Health is the state of the pod outside the trial of a revision.
+	Health podHealth `json:",omitzero"`
 	// Cutoff is the state of a canary's contact with the other hosts.
 	Cutoff cutoff `json:",omitzero"`
 	// Halted is the revision and View.Config of an update that another host has halted before it reached this host.
@@ -119,6 +121,7 @@ type Memory struct {
 func (m Memory) afterTurn() Memory {
 	return Memory{
 		Away: m.Away, Last: m.Last, Isolation: m.Isolation, Watch: m.Watch, Halted: m.Halted, Proven: m.Proven, Outage: m.Outage.afterTurn(), Cutoff: m.Cutoff,
+		Health: m.Health,
 	}
 }
 

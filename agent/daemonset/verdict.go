@@ -55,12 +55,15 @@ func (a *attempt) judgeUpdate(pod Pod) {
 		return
 	}
 	switch old := a.oldPods(); {
+	case a.m.Outage.Expired:
+		w.setVerdict(verdictFailed, a.now)
 	case old == oldPodsFail:
 		w.setVerdict(verdictOutage, a.now)
-		w.OutageEnded, w.Record = time.Time{}, w.Record.Forgive()
+		w.OutageEnded = time.Time{}
+		w.forgive()
 	case w.Verdict == verdictOutage, w.Verdict == verdictHalted && a.m.Outage.Shared:
 		w.setVerdict(verdictOutage, a.now)
-		w.Record = w.Record.Forgive()
+		w.forgive()
 		if w.OutageEnded.IsZero() {
 			w.OutageEnded = a.now
 		}

@@ -38,6 +38,8 @@ type watch struct {
 	OutageEnded time.Time `json:",omitzero"`
 	// Record is the evidence from which the verdict follows.
 	Record trial.Record `json:",omitzero"`
+	// Trouble is recorded only for protected DaemonSets.
+	Trouble trouble `json:",omitzero"`
 }
 
 func (w *watch) exists() bool { return w.Revision != "" }
@@ -70,6 +72,9 @@ func (w *watch) setVerdict(v verdict, now time.Time) {
 	}
 }
 
+// forgive drops the disruptions, because they had a cause elsewhere.
+func (w *watch) forgive() { w.Record, w.Trouble = w.Record.Forgive(), trouble{} }
+
 func (w *watch) extendTo(t time.Time) { w.Until = latestOf(w.Until, t) }
 
 func (a *attempt) watchesUpdates() bool {
@@ -90,7 +95,9 @@ func (a *attempt) watchSuccessor(old Pod) {
 	w := a.m.Watch
 	watched := w.covers(old) && !w.Ignored
 	templateFailed := watched && w.doubtsTemplate()
-	a.beginWatch(old.Unstable && !watched, old.Revision == a.view.Revision && !templateFailed)
+	habits, wasUnstable := a.habitsOf(old), old.Unstable && !a.isRoutine(old)
+	a.beginWatch(wasUnstable && !watched, old.Revision == a.view.Revision && !templateFailed)
+	a.m.Health.Habits = habits
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.
@@ -142,6 +149,7 @@ func (a *attempt) updateWatch() {
 	if !w.wasAvailable() {
 		return // the deadline of the attempt applies
 	}
+	pod = a.withoutRoutine(pod)
 	if w.Verdict.Halts() || !a.isExcused() {
 		a.judgePod(pod)
 	} else {
@@ -171,6 +179,9 @@ func (a *attempt) recordStart(pod Pod) {
 	case !w.wasAvailable():
 		w.Started, w.Until = a.now, a.now.Add(a.watchTime())
 		w.Record.Seen = a.now
+		if a.checksVerdict() {
+			a.m.Health.Startup = min(pod.ReadySince.Sub(pod.Created), a.watchTime()/4)
+		}
 	case a.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
 		w.Started = a.now
 		if w.resumedInTime() {
@@ -194,20 +205,20 @@ func (pod Pod) isSteady() bool { return pod.Ready && !pod.Unstable }
 func (a *attempt) judgePod(pod Pod) {
 	switch w := &a.m.Watch; {
 	case w.Verdict.isFailure():
-		if a.phase() != phaseResuming && a.hasRecovered(pod) {
+		if a.phase() != phaseResuming && a.hasRecovered(pod) && !a.isKilledRepeatedly() {
 			w.setVerdict(verdictNone, a.now)
-			w.Started = a.now
+			w.Started, w.Trouble = a.now, trouble{}
 			w.extendTo(pod.lastDisruption().Add(repeatTime))
 		}
-	case a.hasFailedTrial(), a.staysDown():
+	case a.hasFailedTrial() && !a.isBlip(), a.isKilledRepeatedly(), a.staysDown():
 		w.setVerdict(verdictFailing, a.now)
 	case a.phase() == phaseResuming:
 		if a.failsToResume(pod) {
 			w.setVerdict(verdictFailing, a.now)
 		}
-	case pod.Ready && a.isUndisturbed(pod):
+	case pod.Ready && a.isUndisturbed(pod) && !w.awaitsSecondKill():
 		w.setVerdict(verdictNone, a.now)
-	case pod.Unstable:
+	case pod.Unstable && !a.isBlip():
 		w.setVerdict(verdictFailing, a.now)
 	case w.Verdict == verdictNone:
 		w.setVerdict(verdictDisrupted, a.now)
@@ -253,13 +264,13 @@ func (a *attempt) isWatchOver(pod Pod) bool {
 	case w.Verdict == verdictDisrupted, w.resumedInTime():
 		return false // the pod went down within the watch, and has neither recovered nor failed
 	}
-	return !a.watchesCurrent() || !a.updateContinues()
+	return !a.watchesCurrent() || !a.isIncomplete() && !a.awaitsStatuses()
 }
 
-// updateContinues reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.
-func (a *attempt) updateContinues() bool {
+// isIncomplete reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.
+func (a *attempt) isIncomplete() bool {
 	if stage := a.view.Common.Stage; stage.Number > 0 && !stage.IsReleased() {
 		return true
 	}
-	return a.peers().updating || a.awaitsStatuses()
+	return a.peers().updating
 }

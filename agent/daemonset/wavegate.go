@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
@@ -87,7 +89,23 @@ func (p *planner) recordSoakState() {
 // isGated reports whether another wave has to end before this host's wave begins. Until then the host does not get the new revision,
 // whatever happens to its pod.
 func (p *planner) isGated() bool {
-	return p.placement.ShouldRun && (p.retained != "" || p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves())
+	return p.placement.ShouldRun && (p.retained != "" || p.view.Common.Stage.isGated(p.ownWave()) && !p.needsNoWaves() && !p.skipsWave())
+}
+
+// skipsWave reports whether a host whose pod is down gets the revision now, because the canaries have passed and nobody holds the update.
+func (p *planner) skipsWave() bool {
+	stage := p.view.Common.Stage
+	if !p.attempt.needsUpdate() || !stage.HasEnded(1) || p.isWithheld() {
+		return false
+	}
+	next, _ := stage.currentWave()
+	own := p.ownWave()
+	return next <= own && !slices.ContainsFunc(p.view.Waves[next-1:own-1], func(w Wave) bool { return w.Hold })
+}
+
+// isWithheld reports whether the update is halted or paused. awaitsRecovery and revisionToCreate follow the window.
+func (p *planner) isWithheld() bool {
+	return p.view.Common.Stage.Failed || p.Memory.Halted != "" || p.isPaused()
 }
 
 // needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
@@ -116,7 +134,7 @@ func (p *planner) needsNoWaves() bool {
 
 // awaitsWave reports whether an update is in progress and the host's wave has not begun.
 func (p *planner) awaitsWave() bool {
-	return p.isGated() || p.ruling.Pending && p.placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave())
+	return p.isGated() || p.ruling.Pending && p.placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave()) && !p.skipsWave()
 }
 
 // revisionToCreate returns the revision for a new pod. If the host's wave is next, an old pod that did not recover is replaced by the new
@@ -197,18 +215,19 @@ func (p *planner) awaitsRecovery(old Pod) bool {
 	if !p.awaitsWave() || starting && old.Revision != p.revisionToCreate() {
 		return false
 	}
-	neverWorked := starting && p.Memory.Watch.Revision == old.Revision // each eviction would begin its deadline again
+	// Each eviction would begin the deadline of such a pod again. A restored pod has no watch that would show that it is new.
+	neverWorked := starting && (p.Memory.Watch.covers(old) || p.checksVerdict())
 	return p.isGated() || !neverWorked && !p.hasExpired(old.unavailableSince())
 }
 
-// endGatedTurn ends the turn of a gated host that has returned to an earlier revision, if that pod misses the deadline too. Only the host's
+// endGatedTurn ends the turn of a gated host that has returned to an earlier revision, if that pod has failed too. Only the host's
 // wave can repair it then, and no wave begins while a host is in its turn.
 func (p *planner) endGatedTurn() {
 	live := p.livePods()
 	if !p.attempt.hasDeadline() || !p.isGated() || len(live) != 1 {
 		return
 	}
-	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.hasExpired(p.attempt.deadlineStart()) {
+	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.attempt.hasGivenUpOn(old) {
 		p.attempt.onTurnOver()
 	}
 }
@@ -216,8 +235,11 @@ func (p *planner) endGatedTurn() {
 // isOverdue implements Turn.Overdue.
 func (p *planner) isOverdue(node string) bool {
 	s := p.others[node].Status
-	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBroken()
+	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBroken() || s.failedBefore() && p.summarizePeers().hasAvailablePod
 }
+
+// failedBefore reports whether the update cannot be why the host has no available pod.
+func (s *Status) failedBefore() bool { return s.Trial.Health.Has(trial.FailedBefore) }
 
 // isLeftBroken reports whether an earlier update has left the host with a failed pod, which may be ready from time to time.
 func (s *Status) isLeftBroken() bool { return s.Verdict >= verdictFailing && !s.Updated }

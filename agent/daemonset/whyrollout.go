@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -58,20 +59,23 @@ func (b whyBuilder) describeRollout() WhyRollout {
 		return b.describeFailure(r)
 	}
 	r.Message += b.rolledBack()
-	return r
+	return b.describeDelay(r)
 }
 
 // describeFailure describes an update that was rolled back. r describes the rollout of the restored revision.
 func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
-	failed := "the update"
-	if number := b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed]); number > 0 {
+	failed, number := "the update", b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed])
+	if number > 0 {
 		failed = fmt.Sprintf("revision %d", number)
 	}
 	if r.State == RolloutComplete {
 		r.Message = fmt.Sprintf("%d of %d pods run the restored revision %d", r.Updated, r.Desired, r.Revision)
 	}
 	r.State, r.Message = reasons.RolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
-	switch {
+	switch both := statusof.DaemonSet(b.ds.Status, failure.ConditionBothFail); {
+	case both.Message != "" && number > 0:
+		r.Message += "; " + both.Message
+		r.Command = fmt.Sprintf("%s --to-revision=%d  # tries the change again; or apply a corrected version", rolloutCommand(b.ds, "undo"), number)
 	case r.Command != "":
 	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):
 		r.Command = "picket apply -f FILE  # the corrected ConfigMap or Secret, and the DaemonSet if it has changed too"
@@ -225,10 +229,10 @@ func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 		}
 		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
 	}
-	switch to := revisionmeta.UndoTarget(b.ds, b.history); {
+	switch to := revisionmeta.UndoTarget(b.ds, withLateOutcomes(b.history, b.statuses)); {
 	case to == nil:
 		return "", ""
-	case to != b.history[len(b.history)-2]:
+	case to.Name != b.history[len(b.history)-2].Name:
 		return "", fmt.Sprintf("%s --to-revision=%d", rolloutCommand(b.ds, "undo"), to.Revision)
 	}
 	return "", rolloutCommand(b.ds, "undo")

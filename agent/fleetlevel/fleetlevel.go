@@ -18,7 +18,7 @@ import (
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
-const Known = 9
+const Known = 10
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
@@ -32,6 +32,8 @@ const (
 	Level8 Features = 8
 	// Level9 has the additions of 1.1.0, such as protection and the causes of failures.
 	Level9 Features = 9
+	// Level10 has the additions after 1.1.0, such as the return from a rollback that has not helped.
+	Level10 Features = 10
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.

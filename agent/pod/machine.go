@@ -27,7 +27,8 @@ type machine struct {
 	kubeletBackoff bool // containers are restarted with Kubernetes' back-off
 	disconnected   bool // containerd is unavailable
 
-	slow []slowAction // the first has been slow for longest
+	livenessKill string       // the last attempt that has failed its liveness probe
+	slow         []slowAction // the first has been slow for longest
 
 	sandbox      step // namespaces and network
 	ports        step // host ports, of a pod that was set up without them

@@ -56,6 +56,7 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 		}
 	case livenessProbe:
 		if p.thresholdReached {
+			m.livenessKill = c.id
 			m.killUnhealthy(c, c.spec.LivenessProbe, "liveness", now)
 		}
 	case readinessProbe:

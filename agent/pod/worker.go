@@ -30,6 +30,7 @@ type Worker struct {
 	events         []event
 	objectsChanged bool
 	status         corev1.PodStatus
+	livenessKill   string // see machine
 
 	wakeCh chan struct{} // wakes the worker's goroutine
 	done   chan struct{}
@@ -141,6 +142,14 @@ func (w *Worker) Status() corev1.PodStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return *w.status.DeepCopy()
+}
+
+// FailedLiveness reports whether a container ID of the pod's status is the last one that this worker has killed for its liveness probe. As in
+// Kubernetes, the status does not show that.
+func (w *Worker) FailedLiveness(containerID string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.livenessKill != "" && containerID == statusID(w.livenessKill)
 }
 
 // Abandon stops the worker and leaves the pod running, for an agent that shuts down. Wait for Done afterwards.
@@ -261,7 +270,7 @@ func (p *publisher) publishPod(m *machine, now time.Time) {
 	status := m.status(w.cfg.Host(), now)
 	w.mu.Lock()
 	changed := !equality.Semantic.DeepEqual(w.status, status)
-	w.status = status
+	w.status, w.livenessKill = status, m.livenessKill
 	w.mu.Unlock()
 	if (changed || !p.published) && w.cfg.OnStatus != nil {
 		p.published = true

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -54,7 +55,7 @@ func isRolledBack(stored cluster.Object, object manifest.Object) bool {
 
 // retries returns the DaemonSets whose unchanged manifests are applied again, because a file corrects an object that they use: those of
 // the file after a rollback or an undo, and those of other files while they report a failure. On the next door the same file changes
-// nothing, so the update is not repeated.
+// nothing, so the update is not repeated. If a rollback has not helped, a file that only repeats the change is enough.
 func (m *Manager) retries(author string, wanted []manifest.Object, changes []replacement) (retries []replacement) {
 	isChanged := func(ref manifest.Ref) bool { return isReplaced(changes, ref) }
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](m.Env, objects.Resources[manifest.KindDaemonSet]) {
@@ -63,10 +64,14 @@ func (m *Manager) retries(author string, wanted []manifest.Object, changes []rep
 		}
 		stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
 		last := lastManifest(ds)
-		if last == nil || stored.Deleted || !slices.ContainsFunc(slices.Concat(manifest.ConfigRefs(last), manifest.NeededAccounts(last), manifest.NeededClasses(last)), isChanged) {
+		if last == nil || stored.Deleted {
 			continue
 		}
 		inFile := slices.ContainsFunc(wanted, func(o manifest.Object) bool { return manifest.WrittenHash(o) == manifest.WrittenHash(last) })
+		isRepeated := failure.BothFail(ds.Status) != "" && (inFile || hasSkipped(ds, wanted))
+		if !isRepeated && !slices.ContainsFunc(slices.Concat(manifest.ConfigRefs(last), manifest.NeededAccounts(last), manifest.NeededClasses(last)), isChanged) {
+			continue
+		}
 		if !inFile && (!revisionmeta.HasFailed(ds) || objects.HistoryOf(stored).ByHand(last) || hasOtherApplier(ds)) {
 			continue
 		}
@@ -76,6 +81,14 @@ func (m *Manager) retries(author string, wanted []manifest.Object, changes []rep
 		}
 	}
 	return retries
+}
+
+// hasSkipped reports whether a file has a ConfigMap or Secret whose content a rollback of the DaemonSet has skipped.
+func hasSkipped(ds *appsv1.DaemonSet, file []manifest.Object) bool {
+	return slices.ContainsFunc(file, func(o manifest.Object) bool {
+		ref := manifest.RefOf(o)
+		return objects.ConfigKinds[ref.Kind] && ref.Namespace == ds.Namespace && revisionmeta.Skips(ds, revisionmeta.EntryOf(ref.Kind, ref.Name))
+	})
 }
 
 func isReplaced(changes []replacement, ref manifest.Ref) bool {

@@ -12,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
@@ -22,7 +23,17 @@ const (
 	ConditionFailed appsv1.DaemonSetConditionType = reasons.UpdateFailed
 	// ConditionAtRisk reports when a new pod that is in trouble fails the update, and what happens then.
 	ConditionAtRisk appsv1.DaemonSetConditionType = reasons.UpdateAtRisk
+	// ConditionBothFail reports that pods still fail after a rollback.
+	ConditionBothFail appsv1.DaemonSetConditionType = reasons.BothVersionsFail
 )
+
+// BothFail returns the reason of ConditionBothFail; "" if the status lacks that condition.
+func BothFail(s appsv1.DaemonSetStatus) string {
+	return statusof.DaemonSet(s, ConditionBothFail).Reason
+}
+
+// ReturnMessage explains a revision that a door has made current again after its rollback.
+const ReturnMessage = "picket has returned to it, because most pods failed after its rollback"
 
 // These are the states of a failure that has been neither corrected nor accepted.
 const (

@@ -52,6 +52,19 @@ type Exit struct {
 	Cause
 	// Started is when the container had started, or the evicted pod was created.
 	Started, At time.Time
+	// ByProbe is set if a failed liveness probe has ended the container, whatever its exit code.
+	ByProbe bool
+}
+
+// IsKill reports whether the container was killed for its memory or liveness.
+func (e Exit) IsKill() bool { return e.ByProbe || e.Reason == OOMKilled }
+
+// CleanRun returns how long a container ran that has ended by itself with code 0; otherwise zero.
+func (e Exit) CleanRun() time.Duration {
+	if e.Cause != (Cause{Reason: Exited}) || e.ByProbe {
+		return 0
+	}
+	return e.At.Sub(e.Started)
 }
 
 // Pod is the state of the attempt's pod. It is zero while there is no pod, or the pod is being deleted.

@@ -18,4 +18,6 @@ type Report struct {
 	Since time.Time
 	// FailsAt is when the progress deadline ends, unless a pod is available by then; zero if no deadline runs.
 	FailsAt time.Time
+	// Health describes the pod also outside an attempt.
+	Health Health
 }

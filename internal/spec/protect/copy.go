@@ -17,6 +17,7 @@ const (
 	fieldNew      = "new"
 	fieldChanged  = "placement"
 	fieldRemoves  = "removes"
+	fieldReturned = "returned"
 )
 
 // These are the values of Copy.Lost.
@@ -36,6 +37,8 @@ type Copy struct {
 	Adopted uint64
 	// Lost is set if the fleet's ConfigMap no longer supplies the Values, although no user has turned protection off.
 	Lost string
+	// Returned is set once a door has returned to a change that was rolled back, until a user changes the revision. It needs fleet level 10.
+	Returned bool
 	Placement
 }
 
@@ -53,6 +56,11 @@ type Placement struct {
 func PlacementOf(annotations map[string]string) Placement {
 	text := annotations[AnnotationCopy]
 	return Placement{New: field(text, fieldNew) != "", Changed: field(text, fieldChanged) != "", Removes: field(text, fieldRemoves)}
+}
+
+// HasReturned returns Copy.Returned.
+func HasReturned(annotations map[string]string) bool {
+	return field(annotations[AnnotationCopy], fieldReturned) != ""
 }
 
 // field returns the value of one line of AnnotationCopy. It does not allocate, because each plan reads several settings.
@@ -83,7 +91,7 @@ func CopyOf(annotations map[string]string) (c Copy) {
 		c.Canaries = strings.Split(names, ",")
 	}
 	c.Adopted, _ = strconv.ParseUint(field(text, fieldAdopted), 10, 64) // 0 if there is no such line
-	c.Lost, c.Placement = field(text, fieldLost), PlacementOf(annotations)
+	c.Lost, c.Returned, c.Placement = field(text, fieldLost), HasReturned(annotations), PlacementOf(annotations)
 	return c
 }
 
@@ -110,6 +118,9 @@ func (c Copy) String() string {
 		add(fieldChanged, "changed")
 	}
 	add(fieldRemoves, c.Removes)
+	if c.Returned {
+		add(fieldReturned, "true")
+	}
 	return strings.Join(lines, "\n")
 }
 

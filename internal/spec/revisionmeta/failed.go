@@ -1,6 +1,8 @@
 package revisionmeta
 
 import (
+	"slices"
+
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -61,13 +63,39 @@ func MarkAvailable(r *appsv1.ControllerRevision) {
 	metav1.SetMetaDataAnnotation(&r.ObjectMeta, AnnotationOutcome, OutcomeAvailable)
 }
 
-// UndoTarget returns the revision to recommend for an undo: the newest earlier revision that was available on all hosts, else the newest
-// that has not failed, if possible not an unproven one, else nil. history is sorted, and ends with the current revision.
-func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (to *appsv1.ControllerRevision) {
+// LastGood returns the newest earlier revision that was available on all hosts, else the newest that has not failed, if possible not an
+// unproven one, else nil. history is sorted, and ends with the current revision.
+func LastGood(history []*appsv1.ControllerRevision) (good *appsv1.ControllerRevision) {
+	best := 1
 	for _, r := range history[:max(0, len(history)-1)] {
-		if !IsFailedRevision(ds, r) && (to == nil || WasAvailable(r) || !WasAvailable(to) && (!IsUnproven(r) || IsUnproven(to))) {
-			to = r
+		if rank := rankOf(r); rank >= best {
+			good, best = r, rank
 		}
 	}
-	return to
+	return good
+}
+
+func rankOf(r *appsv1.ControllerRevision) int {
+	switch r.Annotations[AnnotationOutcome] {
+	case OutcomeFailed:
+		return 0
+	case outcomeUnproven:
+		return 1
+	case OutcomeAvailable:
+		return 3
+	}
+	return 2
+}
+
+// UndoTarget is LastGood without the revision whose rollback the DaemonSet reports, even if that has no outcome.
+func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) *appsv1.ControllerRevision {
+	return LastGood(slices.DeleteFunc(slices.Clone(history), func(r *appsv1.ControllerRevision) bool {
+		return r != history[len(history)-1] && IsFailedRevision(ds, r)
+	}))
+}
+
+// Skips reports whether a rollback or an undo may have restored other contents than an entry of Contents has.
+func Skips(ds *appsv1.DaemonSet, entry string) bool {
+	_, listed := ParseContents(ds.Annotations[AnnotationSkipped])[entry]
+	return listed
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -106,6 +107,9 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided && !m.mayRollBack(d)
 	if !recheck.IsZero() {
 		d.WakeUpBy(recheck)
+	}
+	if failure.BothFail(status) != d.BothFail() {
+		d.MarkDirty() // a door measures how long most pods fail
 	}
 	if doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
 		d.Object.Status, d.Doubts = status, doubts

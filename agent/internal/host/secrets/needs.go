@@ -23,7 +23,6 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -94,10 +93,10 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 	return found
 }
 
-// keysToRestore returns the snapshots of a protected DaemonSet's last good revision that this host has. A canary that loses contact with the
+// keysToRestore returns the snapshots of a DaemonSet's last good revision that this host has. A canary that loses contact with the
 // doors could not fetch them again.
 func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []string {
-	if d.Object == nil || !protect.IsOn(d.Object.Annotations) || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+	if d.Object == nil || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
 		return nil
 	}
 	good := revisionmeta.UndoTarget(d.Object, d.Revisions)

@@ -58,6 +58,7 @@ type Entry struct {
 	LoadedVersion  daemonset.Version // the version when the agent started
 	ReturnedSince  time.Time         // since when excluded hosts are back; zero if there are none
 	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not
+	MostFailSince  time.Time         // since when most pods fail after a rollback; zero if they do not
 	NoRollback     string            // the last reported reason against a rollback
 	PlanPace       core.Pace         // see PlanSoon
 

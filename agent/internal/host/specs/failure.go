@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -59,7 +60,9 @@ func (m *Manager) publishFailure(d *Entry, shown *appsv1.DaemonSet) {
 		return
 	}
 	message := f.String()
-	if f.State == failure.Retrying {
+	if d.isReturn() {
+		message += "; " + failure.ReturnMessage
+	} else if f.State == failure.Retrying {
 		message += ". It was applied again, and no canary has passed yet"
 	}
 	shown.Status.Conditions = append(shown.Status.Conditions, appsv1.DaemonSetCondition{
@@ -83,6 +86,14 @@ func (d *Entry) Failure() *failure.Failure {
 		return nil
 	}
 	return &f
+}
+
+// BothFail returns the reason of failure.ConditionBothFail; "" if the DaemonSet lacks that condition.
+func (d *Entry) BothFail() string { return failure.BothFail(d.Object.Status) }
+
+// isReturn reports whether a door has made the current revision current again after its rollback.
+func (d *Entry) isReturn() bool {
+	return protect.HasReturned(d.Object.Annotations) && daemonset.RolledBackFrom(d.Object, d.Revisions) == ""
 }
 
 // IsRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.

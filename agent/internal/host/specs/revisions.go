@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -45,6 +46,9 @@ func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision
 			causes = append(causes, m.LastRestart(d))
 		}
 		causes = append(causes, d.describeFailed(r))
+		if i == len(newest)-1 && d.isReturn() {
+			causes = append(causes, failure.ReturnMessage)
+		}
 		shown := *r
 		shown.Annotations = maps.Clone(r.Annotations)
 		if text := strings.Join(slices.DeleteFunc(causes, func(c string) bool { return c == "" }), "; "); text != "" {

@@ -11,7 +11,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -44,8 +43,8 @@ func (m *Manager) PinnedImages() ([]string, error) {
 			continue
 		}
 		revisions := slices.Clip(d.Revisions[max(len(d.Revisions)-2, 0):])
-		if good := revisionmeta.UndoTarget(d.Object, d.Revisions); good != nil && protect.IsOn(d.Object.Annotations) {
-			revisions = append(revisions, good) // a canary without contact restores it
+		if good := revisionmeta.UndoTarget(d.Object, d.Revisions); good != nil {
+			revisions = append(revisions, good) // a rollback restores it
 		}
 		for _, r := range revisions {
 			template, err := daemonset.Template(r)

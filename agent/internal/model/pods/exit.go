@@ -26,6 +26,7 @@ func (h *Pod) lastExit() (exit trial.Exit, lost time.Time) {
 			case t.ExitCode == 0 && isPlainInit(h.Pod, i):
 			case t.FinishedAt.After(exit.At):
 				exit = trial.Exit{Cause: trial.Cause{Reason: trial.Exited, ExitCode: uint8(t.ExitCode)}, Started: t.StartedAt.Time, At: t.FinishedAt.Time}
+				exit.ByProbe = h.Worker != nil && h.Worker.FailedLiveness(t.ContainerID)
 				if t.Reason == reasons.OOMKilled {
 					exit.Reason = trial.OOMKilled
 				}

@@ -12,10 +12,12 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -77,18 +79,22 @@ func (m *Manager) cachedNode(name string) *corev1.Node {
 // broken pod: otherwise each correction would risk another host.
 func (m *Manager) rankHosts(d *specs.Entry, previous []string) []string {
 	healthy, stays := map[string]bool{}, false
+	var atLowRisk map[string]bool
 	if d != nil {
-		for _, s := range m.progress.StatusesOf(d) {
+		statuses := m.progress.StatusesOf(d)
+		for _, s := range statuses {
 			healthy[s.Node] = s.Available && !s.Unstable
 		}
-		stays = m.keepsDefaults(d)
+		stays, atLowRisk = m.keepsDefaults(d), m.hostsAtLowRisk(d, statuses)
 	}
 	penalties := map[string]int{}
 	names := slices.Clone(m.hosts.MemberNames())
 	for _, name := range names {
 		n, wasCanary := m.hosts.Nodes[name], slices.Contains(previous, name)
 		isReachable := name == m.Node.Name || m.hosts.Members[name].Alive
-		for _, merit := range []bool{isReachable, wasCanary && stays, healthy[name], n != nil && !n.Ephemeral, n != nil && !n.Door, wasCanary} {
+		for _, merit := range []bool{
+			isReachable, atLowRisk[name], wasCanary && stays, healthy[name], n != nil && !n.Ephemeral, n != nil && !n.Door, wasCanary,
+		} {
 			penalties[name] *= 2
 			if !merit {
 				penalties[name]++
@@ -97,6 +103,32 @@ func (m *Manager) rankHosts(d *specs.Entry, previous []string) []string {
 	}
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(penalties[a]-penalties[b], cmp.Compare(a, b)) })
 	return names
+}
+
+// hostsAtLowRisk returns the hosts of a protected DaemonSet that are better canaries than a healthy host: those whose pod is failing, if at
+// most one other pod works, and otherwise the host on which the last revision has failed.
+func (m *Manager) hostsAtLowRisk(d *specs.Entry, statuses []daemonset.Status) map[string]bool {
+	if !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) || !protect.IsOn(d.Object.Annotations) {
+		return nil
+	}
+	down, working := map[string]bool{}, 0
+	for _, s := range statuses {
+		switch {
+		case s.Silent != "" || !s.HasPod:
+		case s.Ready && !s.Trial.Health.Has(trial.Failing):
+			working++
+		default:
+			down[s.Node] = true
+		}
+	}
+	needsDownHost := working <= 1 && len(down) > 0
+	switch f := d.Failure(); {
+	case f != nil && (down[f.Host] || !needsDownHost):
+		return map[string]bool{f.Host: true}
+	case needsDownHost:
+		return down
+	}
+	return nil
 }
 
 // groupsToTry returns the groups of hosts for which the update is another change than for the rest. Each needs a canary of its own.

@@ -22,7 +22,6 @@ import (
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
-	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -156,10 +155,11 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.Contro
 	}
 	switch {
 	case !protect.IsOn(ds.Annotations):
-		next.Placement = protect.Placement{}
-	case c.author == restored.ByRollback && c.undo:
+		next.Placement, next.Returned = protect.Placement{}, false
+	case c.isRollback():
 		next.Placement = protect.Placement{New: next.New}
 	default:
+		next.Returned = c.returns || next.Returned && u == nil
 		m.markPlacement(&next.Placement, ds, was, current, u != nil)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)

@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -85,7 +86,17 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 	}
 	m.progress.RefreshView(name, d)
 	judged := daemonset.JudgeInWaves(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
+	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) && isRestored(d.Object, stored) && !revisionmeta.WasAvailable(judged[len(judged)-1]) {
+		judged = stored // the failed update or an outage may have broken its pods
+	}
 	return daemonset.DeferOutcome(stored, next(judged), m.Fleet.Level())
+}
+
+// isRestored reports whether a rollback, or an undo of an update that had not succeeded, has made the current revision current.
+func isRestored(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) bool {
+	last := len(history) - 1
+	isUndo := last > 0 && revisionmeta.WasAvailable(history[last]) && !revisionmeta.WasAvailable(history[last-1])
+	return isUndo || daemonset.RolledBackFrom(ds, history) != ""
 }
 
 // withdrawCurrent returns a history as it was before the current revision, which has only a part of a change. So neither an undo nor a

@@ -167,6 +167,7 @@ type change struct {
 	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
 
 	newCanaries bool // see needsOtherCanaries
+	returns     bool // see ReturnToFailed
 }
 
 // PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -91,7 +92,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
-	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, statuses)
+	back, from, whyNot := daemonset.Rollback(d.Object, m.historyForRollback(d), statuses)
 	if back == nil {
 		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", specs.CurrentRevision(d.Revisions), whyNot); d.NoRollback != text {
 			d.NoRollback = text
@@ -119,6 +120,19 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	}
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RolledBack, text)
+}
+
+// historyForRollback returns the revisions from which all doors choose the same target. Doors below level 10 do not avoid an unproven one.
+func (m *Manager) historyForRollback(d *specs.Entry) []*appsv1.ControllerRevision {
+	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
+		return d.Revisions
+	}
+	history := slices.Clone(d.Revisions)
+	for i, r := range history {
+		history[i] = r.DeepCopy()
+		revisionmeta.SetUnproven(history[i], false)
+	}
+	return history
 }
 
 // recordRollout records an event when an update becomes stuck or blocked on this host.

@@ -194,6 +194,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if m.recordFailure(ctx, name, d, decision.Rollback) && decision.Rollback {
 		m.rollBack(name, d)
 	}
+	m.reviewRollback(name, d, now)
 }
 
 // mustFlush reports whether a status must not be held back: this host is shutting down, or proxies send traffic to a pod that is not ready.

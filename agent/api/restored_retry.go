@@ -1,0 +1,50 @@
+package api
+
+import (
+	"fmt"
+
+	appsv1 "k8s.io/api/apps/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+)
+
+// retrySkipped gives a ConfigMap or Secret that is applied again to the DaemonSets whose rollback has skipped its content, and has not
+// helped. applied is any object.
+func (o *objectWriter) retrySkipped(c *call, applied Object) (warnings []string) {
+	kind := c.resource.Kind
+	if c.dryRun || kind != manifest.KindConfigMap && kind != manifest.KindSecret {
+		return nil
+	}
+	for _, ds := range o.cache.List(appsv1.Resource("daemonsets"), applied.GetNamespace(), nil, nil) {
+		retried, err := o.retryEntry(c, ds, revisionmeta.EntryOf(kind, applied.GetName()))
+		for attempt := 1; apierrors.IsConflict(err) && attempt < writeAttempts; attempt++ {
+			retried, err = o.retryEntry(c, ds, revisionmeta.EntryOf(kind, applied.GetName()))
+		}
+		if err != nil {
+			warnings = append(warnings, fmt.Sprintf("DaemonSet %s keeps the earlier content: %v", ds.GetName(), err))
+		} else if retried {
+			warnings = append(warnings, fmt.Sprintf("DaemonSet %s gets this content again, because its rollback has not helped", ds.GetName()))
+		}
+	}
+	return warnings
+}
+
+func (o *objectWriter) retryEntry(c *call, ds Object, entry string) (retried bool, err error) {
+	resource := appsv1.Resource("daemonsets")
+	current, _ := o.cache.Get(resource, ds.GetNamespace(), ds.GetName())
+	before, exists := current.(*appsv1.DaemonSet)
+	if !exists || failure.BothFail(before.Status) == "" || !revisionmeta.Skips(before, entry) {
+		return false, nil
+	}
+	after := before.DeepCopy()
+	delete(after.Annotations, revisionmeta.AnnotationFailed)
+	delete(after.Annotations, revisionmeta.AnnotationSkipped)
+	_, err = o.backend.Write(c.Context(), Write{
+		Resource: resource, Namespace: after.Namespace, Name: after.Name, Object: after,
+		ResourceVersion: before.ResourceVersion, UID: before.UID, Author: c.user.realUser().name,
+	})
+	return err == nil, err
+}

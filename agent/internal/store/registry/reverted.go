@@ -1,0 +1,44 @@
+package registry
+
+import (
+	"slices"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+)
+
+// This file handles a rollback that has not helped.
+
+// ReturnToFailed stores the revision that a rollback has replaced, with its contents. Doors that do this concurrently write equal objects.
+func (m *Manager) ReturnToFailed(d *specs.Entry) error {
+	failed, err := specs.RevisionNamed(d.Revisions, d.Object.Annotations[revisionmeta.AnnotationFailed])
+	if err != nil {
+		return err
+	}
+	template, err := daemonset.Template(failed)
+	if err != nil {
+		return err
+	}
+	ds := d.Object.DeepCopy()
+	ds.Spec.Template = *template
+	delete(ds.Annotations, revisionmeta.AnnotationFailed)
+	delete(ds.Annotations, daemonset.AnnotationRolledBack)
+	api.Manage(d.Object, ds, restored.ByRollback)
+	w, err := m.prepare(change{author: restored.ByRollback, object: ds, undo: true, returns: true})
+	if err != nil {
+		return err
+	}
+	return m.commitWithSnapshots([]cluster.Write{w})
+}
+
+// isVerdictInDoubt reports whether the restored revision fails too, or has done so in its watch.
+func (m *Manager) isVerdictInDoubt(d *specs.Entry) bool {
+	return d.BothFail() != "" || slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Trial.Health.Has(trial.RestoredFailed) })
+}
+
+func (c change) isRollback() bool { return c.author == restored.ByRollback && c.undo && !c.returns }

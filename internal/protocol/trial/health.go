@@ -1,0 +1,24 @@
+package trial
+
+// Health is a set of facts about a host's pod of any revision, from fleet level 10. The bits are sent. A pod without trouble has none, except
+// RestoredFailed and Routine.
+type Health uint8
+
+// Only protected DaemonSets report the facts after Cleared.
+const (
+	// Cleared means that the pod's revision has outlasted its watch on this host, so the trouble says nothing against it.
+	Cleared Health = 1 << iota
+	// Failing means that the pod is unstable, or has not been ready for longer than a start takes.
+	Failing
+	// FailedBefore means that the host's pod was failing before the current revision had reached any host, and has not recovered.
+	FailedBefore
+	// Restored means that a rollback has created the pod, and its watch has not ended.
+	Restored
+	// RestoredFailed means that the pod was failing at some time of that watch.
+	RestoredFailed
+	// Routine means that the daemon exits with code 0 regularly, and no update is the cause.
+	Routine
+)
+
+// Has reports whether the set has all of the facts.
+func (h Health) Has(facts Health) bool { return h&facts == facts }
