@@ -29,6 +29,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/store/leases"
+	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
@@ -63,16 +64,29 @@ func (b *backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 	if ds, ok := w.Object.(*appsv1.DaemonSet); ok && !w.DryRun {
 		b.loop.tags.Digests.PrefetchLocal(ctx, ds)
 	}
-	var written api.Object
 	seen, _ := b.loop.Cache.Get(w.Resource, w.Namespace, w.Name)
-	if err := b.loop.Do(ctx, func() (err error) {
+	written, err := b.writeInLoop(ctx, w, seen, nil)
+	if _, ok := w.Object.(*appsv1.DaemonSet); ok && apierrors.IsInvalid(err) { // the change has failed before
+		if moved := b.loop.tags.FindMoved(ctx, types.NamespacedName{Namespace: w.Namespace, Name: w.Name}); len(moved) > 0 {
+			return b.writeInLoop(ctx, w, seen, moved)
+		}
+	}
+	return written, err
+}
+
+// writeInLoop executes a write. seen is the object when the write arrived.
+func (b *backend) writeInLoop(ctx context.Context, w api.Write, seen api.Object, moved registry.MovedTags) (api.Object, error) {
+	var written api.Object
+	if err := b.loop.Do(ctx, func() error {
 		b.loop.Refresh() // first, so that a version that the client has not seen is a conflict
 		current, _ := b.loop.Cache.Get(w.Resource, w.Namespace, w.Name)
 		if core.OnlyStatusDiffers(seen, current) && w.ResourceVersion == seen.GetResourceVersion() {
 			w.ResourceVersion = current.GetResourceVersion() // a busy host changes the status while each attempt waits for the loop
 		}
-		written, err = b.loop.routeWrite(w)
-		return err
+		return b.loop.registry.WithMovedTags(moved, func() (err error) {
+			written, err = b.loop.routeWrite(w)
+			return err
+		})
 	}); err != nil {
 		return nil, err
 	}

@@ -9,13 +9,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -32,6 +35,7 @@ type Consumer struct {
 	// manifest.Directory use these fields.
 	applied     map[string]*appliedFile
 	lastMessage string
+	rechecked   map[[sha256.Size]byte]time.Time // by the hash of a refused file, see findMovedTags
 
 	dropping  sync.Mutex // guards announced and the changes of State.Dropped
 	announced bool       // see announceDropped
@@ -39,7 +43,9 @@ type Consumer struct {
 
 // NewConsumer returns a Consumer that has not seen a file yet.
 func NewConsumer(m *Manager) *Consumer {
-	return &Consumer{manager: m, errors: map[string]manifest.Errors{}, applied: map[string]*appliedFile{}}
+	return &Consumer{
+		manager: m, errors: map[string]manifest.Errors{}, applied: map[string]*appliedFile{}, rechecked: map[[sha256.Size]byte]time.Time{},
+	}
 }
 
 // Applied returns the hash of the content that was last applied here from a path.
@@ -77,18 +83,15 @@ func (f *Consumer) Keep(paths []string) {
 // the file is applied again, which changes nothing.
 func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 	before, _ := f.manager.State.Applied(c.Path)
-	var older state.Contents
 	for _, object := range c.File.Objects {
 		if ds, ok := object.(*appsv1.DaemonSet); ok {
 			f.manager.tags.Digests.PrefetchLocal(ctx, ds)
 		}
 	}
-	err := f.manager.Do(ctx, func() error {
-		return f.manager.RetryOnConflict(func() (err error) {
-			older, err = f.manager.WriteFile(c.Path, before, c.File.Objects)
-			return err
-		})
-	})
+	older, err := f.write(ctx, c, before, nil)
+	if moved := f.findMovedTags(ctx, c, apierrors.IsInvalid(err)); len(moved) > 0 {
+		older, err = f.write(ctx, c, before, moved)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,6 +111,22 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 		return err
 	}
 	return f.manager.State.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
+}
+
+// write calls WriteFile in the loop.
+func (f *Consumer) write(ctx context.Context, c manifest.FileChange, before state.AppliedFile, moved registry.MovedTags) (state.Contents, error) {
+	var older state.Contents
+	m := f.manager
+	write := func() (err error) {
+		older, err = m.WriteFile(c.Path, before, c.File.Objects)
+		return err
+	}
+	if err := m.Do(ctx, func() error {
+		return m.registry.WithMovedTags(moved, func() error { return m.RetryOnConflict(write) })
+	}); err != nil {
+		return nil, err
+	}
+	return older, nil
 }
 
 // Report stores the errors of a file, or of the directory itself, and publishes them to all hosts.

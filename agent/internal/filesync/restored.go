@@ -13,7 +13,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -55,7 +54,8 @@ func isRolledBack(stored cluster.Object, object manifest.Object) bool {
 
 // retries returns the DaemonSets whose unchanged manifests are applied again, because a file corrects an object that they use: those of
 // the file after a rollback or an undo, and those of other files while they report a failure. On the next door the same file changes
-// nothing, so the update is not repeated. If a rollback has not helped, a file that only repeats the change is enough.
+// nothing, so the update is not repeated. For a DaemonSet of the file, a tag that has moved is a correction too. If a rollback has
+// not helped, a file that only repeats the change is enough.
 func (m *Manager) retries(author string, wanted []manifest.Object, changes []replacement) (retries []replacement) {
 	isChanged := func(ref manifest.Ref) bool { return isReplaced(changes, ref) }
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](m.Env, objects.Resources[manifest.KindDaemonSet]) {
@@ -67,9 +67,13 @@ func (m *Manager) retries(author string, wanted []manifest.Object, changes []rep
 		if last == nil || stored.Deleted {
 			continue
 		}
-		inFile := slices.ContainsFunc(wanted, func(o manifest.Object) bool { return manifest.WrittenHash(o) == manifest.WrittenHash(last) })
-		isRepeated := failure.BothFail(ds.Status) != "" && (inFile || hasSkipped(ds, wanted))
-		if !isRepeated && !slices.ContainsFunc(slices.Concat(manifest.ConfigRefs(last), manifest.NeededAccounts(last), manifest.NeededClasses(last)), isChanged) {
+		inFile := slices.ContainsFunc(wanted, func(o manifest.Object) bool {
+			return manifest.RefOf(o) == manifest.RefOf(last) && manifest.WrittenHash(o) == manifest.WrittenHash(last)
+		})
+		used := slices.Concat(manifest.ConfigRefs(last), manifest.NeededAccounts(last), manifest.NeededClasses(last))
+		hasNewImage := inFile && m.registry.NewDigests(ds, ds.Annotations[revisionmeta.AnnotationFailed]) != nil
+		isRepeated := (inFile || hasSkipped(ds, wanted)) && m.registry.IsVerdictInDoubt(ds)
+		if !hasNewImage && !isRepeated && !slices.ContainsFunc(used, isChanged) {
 			continue
 		}
 		if !inFile && (!revisionmeta.HasFailed(ds) || objects.HistoryOf(stored).ByHand(last) || hasOtherApplier(ds)) {

@@ -113,6 +113,9 @@ func (m *Manager) imageWritesFor(w cluster.Write, ds *appsv1.DaemonSet, revision
 	h := NewImageHistory(m, m.Digests.Get(name), m.specs.Entries[name])
 	if current := specs.CurrentRevision(h.revisions); current != "" && current != revision {
 		h.images = h.images.ReplacedBy(revision, h.unusableDigests())
+		if digests := m.registry.NewDigests(ds, revision); digests != nil {
+			h.images = h.images.With(revision, digests)
+		}
 	}
 	next := h.images
 	if digests, unresolved := m.Digests.knownAtOnce(h, revision, &ds.Spec.Template); unresolved {

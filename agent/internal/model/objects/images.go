@@ -28,6 +28,8 @@ type RevisionImages struct {
 	Digests map[string]string `json:"digests"`
 	// Failures has the references whose lookup has failed. Their digest is a fallback, or DigestUnknown.
 	Failures map[string]LookupFailure `json:"failures,omitempty"`
+	// Unusable has the digests that DigestPending has replaced, by reference. Earlier releases drop it.
+	Unusable map[string]string `json:"unusable,omitempty"`
 	// Host is where the image was imported; only in Imports.
 	Host string `json:"host,omitempty"`
 }

@@ -56,16 +56,32 @@ func (i Images) ReplacedBy(revision string, unusable []string) Images {
 	list := slices.Clone(i.Revisions)
 	for n := range list {
 		r := &list[n]
-		r.Digests, r.Failures = maps.Clone(r.Digests), maps.Clone(r.Failures)
+		r.Digests, r.Failures, r.Unusable = maps.Clone(r.Digests), maps.Clone(r.Failures), maps.Clone(r.Unusable)
 		maps.DeleteFunc(r.Failures, func(_ string, f LookupFailure) bool { return r.Revision == revision && f.Fallback })
 		for ref, digest := range r.Digests {
 			if slices.Contains(unusable, digest) {
-				r.Digests[ref] = DigestPending
-				delete(r.Failures, ref)
+				r.markUnusable(ref)
 			}
 		}
 	}
 	return Images{Revisions: list}
+}
+
+func (r *RevisionImages) markUnusable(ref string) {
+	if r.Unusable == nil {
+		r.Unusable = map[string]string{}
+	}
+	r.Unusable[ref], r.Digests[ref] = r.Digests[ref], DigestPending
+	delete(r.Failures, ref)
+}
+
+// Tried returns the digest that a revision last had for a reference, even if it was unusable; "" if it is unknown.
+func (i Images) Tried(revision, ref string) string {
+	r := i.find(revision)
+	if r.Digests[ref] == DigestPending {
+		return r.Unusable[ref]
+	}
+	return r.Digests[ref]
 }
 
 // IsLast reports whether no other revision was resolved after this one. That is false after an undo.

@@ -34,6 +34,7 @@ type Manager struct {
 	digests           configs.Digests
 	replaced          map[manifest.Ref]time.Time         // see noteDeletion
 	updateEnds        map[types.NamespacedName]updateEnd // see isWatchOver
+	moved             MovedTags                          // see WithMovedTags
 }
 
 // New returns a Manager.

@@ -40,7 +40,7 @@ func (m *Manager) protectSuccession(ds *appsv1.DaemonSet, stored, history []*app
 	if err != nil {
 		return nil // the revision is new
 	}
-	if c.bound == nil && !m.isVerdictInDoubt(d) {
+	if c.bound == nil && m.NewDigests(ds, now) == nil && !m.IsVerdictInDoubt(ds) {
 		if err := m.checkNotRepeated(d, ds, former, c); err != nil {
 			return err
 		}

@@ -3,6 +3,8 @@ package registry
 import (
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
+
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -36,8 +38,12 @@ func (m *Manager) ReturnToFailed(d *specs.Entry) error {
 	return m.commitWithSnapshots([]cluster.Write{w})
 }
 
-// isVerdictInDoubt reports whether the restored revision fails too, or has done so in its watch.
-func (m *Manager) isVerdictInDoubt(d *specs.Entry) bool {
+// IsVerdictInDoubt reports whether the restored revision fails too, or has done so in its watch.
+func (m *Manager) IsVerdictInDoubt(ds *appsv1.DaemonSet) bool {
+	d := m.entryOf(ds)
+	if d == nil || !revisionmeta.HasFailed(d.Object) {
+		return false
+	}
 	return d.BothFail() != "" || slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Trial.Health.Has(trial.RestoredFailed) })
 }
 

@@ -1,0 +1,160 @@
+package agent
+
+import (
+	"crypto/sha256"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/internal/filesync"
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/runtime/runtimetest"
+)
+
+// withProtectedTags runs a test in a protected fleet that has a registry, and runs busybox:1 from the file web.yaml.
+func withProtectedTags(t *testing.T, test func(t *testing.T, f *protectedFleet, registry *runtimetest.Tags)) {
+	t.Helper()
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		registry := &runtimetest.Tags{}
+		for _, h := range f.hosts {
+			h.fake.UseTags(registry)
+		}
+		f.door.file("web.yaml", webOf("busybox:1", ""))
+		f.allRun(runtimetest.Digest("busybox:1", ""))
+		f.door.apply(defaultsOf(protectOn))
+		test(t, f, registry)
+	})
+}
+
+func (f *protectedFleet) replaceWeb(text string, dryRun ...string) error {
+	ds := f.door.objects(text)[0].(*appsv1.DaemonSet)
+	_, err := f.client(f.hosts[1], pki.Admin).AppsV1().DaemonSets("default").Update(f.t.Context(), ds, metav1.UpdateOptions{DryRun: dryRun})
+	return err
+}
+
+func (f *protectedFleet) expectRefused(text, when string) {
+	f.t.Helper()
+	if err := f.replaceWeb(text); !apierrors.IsInvalid(err) {
+		f.t.Fatalf("%s, the failed change gets %v", when, err)
+	}
+}
+
+func (f *protectedFleet) hasFailed() bool { return revisionmeta.HasFailed(f.door.daemonSet("web")) }
+
+// expectFailure makes a change whose containers do not start on the canary, until the update is rolled back.
+func (f *protectedFleet) expectFailure(change func()) {
+	f.t.Helper()
+	f.named("host-03").fake.SetFail("start", errors.New("broken"))
+	change()
+	f.door.after(time.Minute)
+	f.within(3*time.Minute, "the change is rolled back", f.hasFailed)
+	f.named("host-03").fake.SetFail("start", nil)
+	f.door.after(time.Minute)
+}
+
+func (f *protectedFleet) expectDigestInWaves(digest string) {
+	f.t.Helper()
+	f.door.after(time.Minute)
+	for _, h := range f.hosts {
+		if runs := h.runsDigest(digest); runs != (h == f.named("host-03")) {
+			f.t.Fatalf("not exactly the canary runs the new digest: %s", f.door.why().Rollout.Message)
+		}
+	}
+	f.door.after(2 * time.Minute)
+	f.allRun(digest)
+}
+
+func TestAFailedTagIsAcceptedWithAnotherDigest(t *testing.T) {
+	for _, tag := range []string{"busybox:2", latest} {
+		withProtectedTags(t, func(t *testing.T, f *protectedFleet, registry *runtimetest.Tags) {
+			text := webOf(tag, "")
+			f.failOnCanary(text)
+			f.expectRefused(text, "with the same digest")
+			registry.Move(tag, "still broken")
+			f.expectFailure(func() { f.must(f.replaceWeb(text)) })
+			f.expectRefused(text, "after the second digest has failed")
+
+			fixed := registry.Move(tag, "fixed")
+			registry.SetSlow(time.Hour)
+			result := make(chan error, 1)
+			go func() { result <- f.replaceWeb(text) }()
+			f.door.after(time.Second)
+			began := time.Now()
+			f.hosts[1].apply(shipConfig("unrelated"))
+			if waited := time.Since(began); waited > time.Second {
+				t.Errorf("another write has waited %s for the registry", waited)
+			}
+			if err := <-result; !apierrors.IsInvalid(err) {
+				t.Fatalf("without a registry, the failed change gets %v", err)
+			}
+			registry.SetSlow(0)
+			f.must(f.replaceWeb(text, metav1.DryRunAll))
+			f.must(f.replaceWeb(text))
+			f.expectDigestInWaves(fixed)
+		})
+	}
+}
+
+func TestAFailedTagOfTheRestoredRevisionKeepsItsDigest(t *testing.T) {
+	withProtectedTags(t, func(_ *testing.T, f *protectedFleet, registry *runtimetest.Tags) {
+		text := restarted("busybox:1", "1")
+		f.failOnCanary(text)
+		registry.Move("busybox:1", "2")
+		f.expectRefused(text, "with IfNotPresent")
+	})
+}
+
+func TestAFailedTagThatHasRunGetsTheNewDigest(t *testing.T) {
+	withProtectedTags(t, func(_ *testing.T, f *protectedFleet, registry *runtimetest.Tags) {
+		f.door.apply(webOf(latest, ""))
+		f.expectDigestInWaves(runtimetest.Digest(latest, ""))
+		text := restarted(latest, "1")
+		f.failOnCanary(text)
+		f.expectRefused(text, "with the same digest")
+		fixed := registry.Move(latest, "fixed")
+		f.must(f.replaceWeb(text))
+		f.expectDigestInWaves(fixed)
+	})
+}
+
+func TestAFailedTagInAFileIsRetriedWithAnotherDigest(t *testing.T) {
+	withProtectedTags(t, func(t *testing.T, f *protectedFleet, registry *runtimetest.Tags) {
+		text := webOf("busybox:2", "")
+		f.expectFailure(func() { f.door.file("web.yaml", text) })
+		f.door.file("web.yaml", text+"\n# again\n")
+		if !f.hasFailed() {
+			t.Fatal("the file repeats the update with the same digest")
+		}
+		fixed := registry.Move("busybox:2", "fixed")
+		f.door.file("web.yaml", text+"\n# fixed\n")
+		f.expectDigestInWaves(fixed)
+	})
+}
+
+func TestAFailedTagInARefusedFileIsLookedUpRarely(t *testing.T) {
+	withProtectedTags(t, func(t *testing.T, f *protectedFleet, registry *runtimetest.Tags) {
+		f.expectFailure(func() { f.door.file("web.yaml", webUpdating("busybox:2", "1", "")) })
+		text, consumer := webUpdating("busybox:2", "1", "note: again"), filesync.NewConsumer(f.door.loop.fileSync)
+		change := manifest.FileChange{Path: "web.yaml", Hash: sha256.Sum256([]byte(text)), File: manifest.File{Objects: f.door.objects(text)}}
+		registry.Asked("busybox:2")
+		for range 10 {
+			if err := consumer.Apply(t.Context(), change); err == nil || !strings.Contains(err.Error(), "failed on host-03") {
+				t.Fatalf("the file gets %v", err)
+			}
+			f.door.after(30 * time.Second)
+		}
+		if n := registry.Asked("busybox:2"); n != 1 {
+			t.Errorf("the registry was asked %d times", n)
+		}
+		fixed := registry.Move("busybox:2", "fixed")
+		f.must(consumer.Apply(t.Context(), change))
+		f.expectDigestInWaves(fixed)
+	})
+}
