@@ -45,6 +45,11 @@ func (m *Manager) WriteObject(w api.Write) error {
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
+	if ds, ok := object.(*appsv1.DaemonSet); ok && w.Undo {
+		if err := m.checkUndoRestores(ds); err != nil {
+			return err
+		}
+	}
 	if w.DryRun {
 		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
 			return err
