@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
@@ -57,5 +58,35 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	expect(strings.TrimPrefix(revisionmeta.AcceptCommand(appliedSet(host, "1")), "picket "), "", 0, "annotated")
 	if revisionmeta.HasFailed(appliedSet(host, "1")) {
 		t.Error("the printed command does not accept the rollback")
+	}
+}
+
+func TestTheCauseOfACrashLoopNamesItsLimit(t *testing.T) {
+	for reason, want := range map[string]bool{failure.Exited: true, "OOMKilled": false} {
+		host := startHost(t)
+		host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+			answer, err := why(name)
+			answer.Failure = &failure.Failure{Cause: failure.Cause{Reason: reason}}
+			return answer, err
+		}
+		run := func(command string) string {
+			cmd := process(t, host, strings.Fields(command)...)
+			cmd.Stdin = strings.NewReader(strings.ReplaceAll(webManifest, "VERSION", "1"))
+			out, _ := cmd.CombinedOutput()
+			return string(out)
+		}
+		run("apply -f -")
+		ds := appliedSet(host, "1")
+		ds.Annotations[daemonset.AnnotationMaxRestarts] = "3"
+		ds.Status = appsv1.DaemonSetStatus{ObservedGeneration: ds.Generation, DesiredNumberScheduled: 1, Conditions: []appsv1.DaemonSetCondition{
+			{Type: daemonset.ConditionProgressing, Reason: reasons.RolledBack},
+			{Type: failure.ConditionFailed, Reason: failure.RolledBack, Message: "it crashed"},
+		}}
+		host.Cache.Set(apitest.DaemonSets, ds)
+		for _, command := range []string{"why ds/web", "apply --wait --timeout=1m -f -"} {
+			if out := run(command); !strings.Contains(out, "it crashed") || strings.Contains(out, "picket.io/max-restarts (now 3)") != want {
+				t.Errorf("%s after %s:\n%s", command, reason, out)
+			}
+		}
 	}
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,6 +40,17 @@ func (s *Status) addOutlook(ds *appsv1.DaemonSet) {
 			Since: timeOrNil(c.LastTransitionTime), Command: whyCommand(ds),
 		})
 	}
+}
+
+// DescribeRestartLimit returns a further line if a container's exits have failed an update; otherwise "". picket cannot distinguish a
+// broken daemon from one that waits for another service. Only a limit that is set applies to a pod that has never been available.
+func DescribeRestartLimit(ds *appsv1.DaemonSet, f *failure.Failure) string {
+	limit, set := daemonset.MaxRestarts(ds)
+	if !set || f == nil || f.Reason != failure.Exited {
+		return ""
+	}
+	return fmt.Sprintf("\nIf the daemon exits while it waits for another daemon or service, raise the annotation %s (now %d)",
+		daemonset.AnnotationMaxRestarts, limit)
 }
 
 // failureLogTimeout limits the wait for the failed host, which may not respond.

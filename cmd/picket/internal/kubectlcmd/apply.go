@@ -233,7 +233,8 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if why.Failure != nil && report.ConditionOf(&viewer.lastObserved, failure.ConditionFailed).Type == "" {
 		err = fmt.Errorf("%w\nCause: %s", err, why.Failure) // a halt is published before a door has stored its cause
 	}
-	return fmt.Errorf("%w%s%s", err, cli.DescribeFailureLog(context.Background(), f, why), rolloutDetails(why))
+	log, limit := cli.DescribeFailureLog(context.Background(), f, why), report.DescribeRestartLimit(&viewer.lastObserved, why.Failure)
+	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(why), limit)
 }
 
 // rolloutDetails returns further lines: one for each reason why pods fail, or the next command if no host runs the daemon set.
