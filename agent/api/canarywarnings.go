@@ -7,6 +7,8 @@ import (
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/nocanary"
+	"github.com/picketd/picket/internal/advice/timing"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.
@@ -22,6 +24,22 @@ func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings 
 		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config, nocanary.HasType(change.object)); warning != "" {
 			warnings = append(warnings, "daemonset/"+ds.GetName()+": "+warning)
 		}
+	}
+	return warnings
+}
+
+// probeWarnings warns about the probes of a DaemonSet that are too slow for its soak time.
+func probeWarnings(cache *Cache, obj Object) (warnings []string) {
+	ds, ok := obj.(*appsv1.DaemonSet)
+	if !ok {
+		return nil
+	}
+	var defaults map[string]string
+	if cm, ok := cache.Get(corev1.Resource("configmaps"), protect.Namespace, protect.ConfigMap); ok {
+		defaults = cm.(*corev1.ConfigMap).Data
+	}
+	for _, w := range timing.LateProbes(ds, protect.OfConfigMap(defaults)) {
+		warnings = append(warnings, w.Field+": "+w.Text)
 	}
 	return warnings
 }

@@ -149,7 +149,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		return err
 	}
 	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj),
-		overrideWarnings(o.cache, nil, obj), jobHostWarnings(o.cache, obj))
+		overrideWarnings(o.cache, nil, obj), jobHostWarnings(o.cache, obj), probeWarnings(o.cache, obj))
 	var written Object
 	local := func() (Object, error) {
 		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
@@ -256,7 +256,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			}
 		}
 		warnings = slices.Concat(warnings, o.emptyWaveWarnings(after), missingAccountWarnings(o.cache, c, after), cniWarnings(o.cache, after),
-			overrideWarnings(o.cache, before, after), canaryWarnings(o.cache, before, change))
+			overrideWarnings(o.cache, before, after), canaryWarnings(o.cache, before, change), probeWarnings(o.cache, after))
 		if isNoOpUpdate(before, after) {
 			response.Warn(w, slices.Concat(change.droppedWarnings(c, before, before), warnings, o.retrySkipped(c, before)))
 			return c.writeObject(w, http.StatusOK, before)

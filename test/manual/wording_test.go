@@ -43,3 +43,16 @@ func TestUserPagesUseStandardTerms(t *testing.T) {
 		}
 	}
 }
+
+var waitingHelm = regexp.MustCompile("\\bhelm [^`|\n]*--(wait|atomic|rollback-on-failure)[^`|\n]*")
+
+// Helm's default timeout is too short for an update in waves.
+func TestHelmCommandsThatWaitHaveATimeout(t *testing.T) {
+	for name, p := range readPages(t) {
+		for _, command := range waitingHelm.FindAllString(strings.ReplaceAll(p.text, "\\\n", ""), -1) {
+			if isForUsers(name) && !strings.Contains(command, "--timeout") {
+				t.Errorf("%s: %q has no --timeout", name, command)
+			}
+		}
+	}
+}

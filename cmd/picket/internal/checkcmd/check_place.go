@@ -145,6 +145,9 @@ func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
 		}
 	}
+	if !p.isJob && t.client != nil {
+		p.addDuration(ds)
+	}
 }
 
 // objectExists reports whether an object is in the fleet or comes with the files. Without a fleet it returns true, because nothing can be

@@ -102,6 +102,9 @@ func (p placement) String() string {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}
 	}
+	if p.duration != "" {
+		text += "    " + p.duration + "\n"
+	}
 	return text + p.formatGates()
 }
 

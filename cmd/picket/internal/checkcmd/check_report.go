@@ -51,6 +51,9 @@ type placement struct {
 	Others []excludedHosts `json:"others,omitempty"`
 	// Waves are the groups of hosts in update order; empty without waves.
 	Waves []checkedWave `json:"waves,omitempty"`
+	// ExpectedSeconds is the estimated duration of an update in waves, without holds. duration explains it.
+	ExpectedSeconds int64 `json:"expectedSeconds,omitempty"`
+	duration        string
 	// Settings are those of a protected DaemonSet, with their sources.
 	Settings []protect.Setting `json:"settings,omitempty"`
 	// Window is the state of picket.io/window. Check has the results of picket.io/wave-check for the current pods.

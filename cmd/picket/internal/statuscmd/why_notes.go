@@ -12,11 +12,13 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/advice/timing"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// printWhyNotes prints when an update will fail or why it has failed, and whether the DaemonSet runs earlier contents of its ConfigMaps.
+// printWhyNotes prints how long an update takes, when it will fail or why it has failed, and whether the DaemonSet runs earlier contents
+// of its ConfigMaps.
 func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, out io.Writer) error {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
@@ -27,6 +29,13 @@ func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, o
 		return nil
 	} else if err != nil {
 		return err
+	}
+	hosts := make([]int, len(why.Waves))
+	for i, w := range why.Waves {
+		hosts[i] = int(w.Hosts)
+	}
+	if estimate, ok := timing.OfUpdate(ds, hosts); ok {
+		fmt.Fprintf(out, "\nDuration: %s\n", estimate)
 	}
 	if c := report.ConditionOf(ds, failure.ConditionAtRisk); c.Message != "" {
 		fmt.Fprintf(out, "\nAt risk: %s\n", c.Message)

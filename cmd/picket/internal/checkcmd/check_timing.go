@@ -1,0 +1,37 @@
+package checkcmd
+
+import (
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/advice/timing"
+	"github.com/picketd/picket/internal/spec/protect"
+)
+
+// addLateProbes warns about probes that are too slow for the soak time. Without a fleet, the built-in defaults apply.
+func (r *checkReport) addLateProbes(files []manifest.CheckedFile) {
+	for i, f := range files {
+		for _, obj := range f.File.Objects {
+			ds, ok := obj.(*appsv1.DaemonSet)
+			if !ok || isRefused(f.Errors, manifest.RefOf(ds)) {
+				continue
+			}
+			for _, w := range timing.LateProbes(ds, protect.OfConfigMap(nil)) {
+				r.addFinding(i, finding{Severity: severityWarning, Object: manifest.RefOf(ds).String(), Field: w.Field, Message: w.Text})
+			}
+		}
+	}
+}
+
+// addDuration adds the expected duration of an update to a placement that has its waves.
+func (p *placement) addDuration(ds *appsv1.DaemonSet) {
+	hosts := make([]int, len(p.Waves))
+	for i, w := range p.Waves {
+		hosts[i] = len(w.Hosts)
+	}
+	if e, ok := timing.OfUpdate(ds, hosts); ok {
+		p.ExpectedSeconds, p.duration = int64(e.Total()/time.Second), e.String()
+	}
+}

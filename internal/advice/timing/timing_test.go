@@ -1,0 +1,79 @@
+package timing
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/picketd/picket/internal/spec/protect"
+)
+
+var protectedFleet = protect.OfConfigMap(map[string]string{"protect": "true"})
+
+func daemonSet(t *testing.T, annotations, spec string) *appsv1.DaemonSet {
+	t.Helper()
+	ds := &appsv1.DaemonSet{}
+	if err := yaml.UnmarshalStrict([]byte("{metadata: {annotations: {"+annotations+"}}, spec: {"+spec+"}}"), ds); err != nil {
+		t.Fatal(err)
+	}
+	return ds
+}
+
+func podWith(fields string) string {
+	return "template: {spec: {containers: [{name: a, " + fields + "}]}}"
+}
+
+func TestLateProbes(t *testing.T) {
+	const delay = "Probe: {initialDelaySeconds: 300}"
+	const late = "liveness" + delay
+	for _, c := range []struct{ name, annotations, spec, want string }{
+		{"delay", "", podWith(late), "needs 5m20s to fail"},
+		{"period", "", podWith("livenessProbe: {periodSeconds: 60}"), "at least 3m"},
+		{"huge", "", podWith("livenessProbe: {periodSeconds: 2000000000, failureThreshold: 6}"), "to fail"},
+		{"in time", "", podWith("livenessProbe: {initialDelaySeconds: 99}"), ""},
+		{"only readiness and startup", "", podWith("readiness" + delay + ", startup" + delay), ""},
+		{"late readiness", "", podWith(late + ", readiness" + delay), ""},
+		{"late startup", "", podWith(late + ", startup" + delay), ""},
+		{"another container is late", "", podWith(late + "}, {name: b, readiness" + delay), ""},
+		{"minReadySeconds", "", "minReadySeconds: 240, " + podWith(late), ""},
+		{"long soak", "picket.io/wave-soak: 6m", podWith(late), ""},
+		{"hold", "picket.io/wave-soak: Hold", podWith(late), ""},
+		{"no waves", `picket.io/protect: "false"`, podWith(late), ""},
+		{"sidecar", "", "template: {spec: {initContainers: [{" + late + "}]}}", "initContainers[0].livenessProbe"},
+		{"after a sidecar", "", "template: {spec: {initContainers: [{startup" + delay + "}], containers: [{" + late + "}]}}", "at least 6m"},
+		{"override", "", "template: {spec: {containers: [{name: a}]}, metadata: {annotations: {picket.io/overrides: " +
+			"'[{nodes: a=b, spec: {containers: [{name: a, " + late + "}]}}]'}}}", "override 1"},
+	} {
+		got := LateProbes(daemonSet(t, c.annotations, c.spec), protectedFleet)
+		if len(got) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestOfUpdate(t *testing.T) {
+	for _, c := range []struct {
+		annotations, spec string
+		hosts             []int
+		want              string
+	}{
+		{"", "", []int{1, 1, 2}, "about 5m (soak time 3m, pod starts 4 x an estimated 30s)"},
+		{"", "", []int{0, 0, 4}, "about 4m ("},
+		{"", "", []int{1, 0, 0}, "about 30s ("},
+		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}", []int{1, 10, 89}, "starts 11 x"},
+		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 2}}", []int{1, 0, 3}, "starts 3 x"},
+		{"", "minReadySeconds: 10, " + podWith("readinessProbe: {initialDelaySeconds: 20}"), []int{1, 0, 3}, "about 6m ("},
+		{"picket.io/wave-soak: Hold", "", []int{1, 0, 3}, "about 2m, plus the wait"},
+		{"", "updateStrategy: {type: OnDelete}", []int{1, 0, 3}, ""},
+		{"", "", []int{0, 0, 0}, ""},
+	} {
+		ds := daemonSet(t, c.annotations, c.spec)
+		protect.Copy{Values: protectedFleet}.Store(&ds.ObjectMeta)
+		if got, ok := OfUpdate(ds, c.hosts); ok != (c.want != "") || !strings.Contains(got.String(), c.want) {
+			t.Errorf("%+v: %s (%t)", c, got, ok)
+		}
+	}
+}
