@@ -40,3 +40,5 @@ func bothFailCondition(ds *appsv1.DaemonSet, desired int32, statuses []Status, r
 func (s *Status) isFailing() bool {
 	return s.Trial.Health.Has(trial.Failing) && s.Silent == "" && !s.HostRebooting
 }
+
+func (s *Status) works() bool { return s.Available && !s.isFailing() }

@@ -15,8 +15,7 @@ type podHealth struct {
 	Cleared string `json:",omitempty"`
 	// Startup is how long the last watched pod took to become ready.
 	Startup time.Duration `json:",omitempty"`
-	// Habits are those of the last pod that was replaced.
-	Habits habits `json:",omitzero"`
+	Habits  habits        `json:",omitzero"`
 	// Restored is when the current rollback created the host's pod; zero if it did not. RestoredFailed: that pod has failed in its watch.
 	Restored       time.Time `json:",omitzero"`
 	RestoredFailed bool      `json:",omitempty"`
@@ -53,6 +52,7 @@ func (a *attempt) followHealth() {
 		return
 	}
 	pod := live[0]
+	a.learnHabits(pod)
 	if h.Cleared != pod.Revision && a.hasOutlastedWatch(pod) {
 		h.Cleared = pod.Revision
 	}

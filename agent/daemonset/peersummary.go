@@ -83,7 +83,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {
-			sum.hasAvailablePod = sum.hasAvailablePod || s.Available && !s.isFailing()
+			sum.hasAvailablePod = sum.hasAvailablePod || s.works()
 			sum.addProof(v, &peer)
 			sum.addOldPod(v, s, p.now)
 		}

@@ -8,32 +8,34 @@ import (
 
 // This file keeps what a protected daemon did regularly before a change from counting against that change.
 
-// habits are what the pod before the watched pod did, although no update was the cause.
+// habits are what the host's pods do although no update is the cause. They outlast an outage and a rollback.
 type habits struct {
-	// Cycle is how long it ran before it exited with code 0; zero if it did not do that regularly.
+	// Cycle is how long the daemon runs before it exits with code 0; zero if it does not do that regularly.
 	Cycle time.Duration `json:",omitempty"`
-	// Killed: it was killed for its memory or liveness.
+	// Killed: it gets killed for its memory or liveness.
 	Killed bool `json:",omitempty"`
 }
 
-// habitsOf returns the habits of a pod. A pod that is watched or young has only those that it has inherited.
-func (a *attempt) habitsOf(pod Pod) (h habits) {
+// learnHabits records the habits of a pod that is not on trial, and forgets those that it no longer shows.
+func (a *attempt) learnHabits(pod Pod) {
+	h := &a.m.Health.Habits
 	switch {
 	case !a.checksVerdict():
-	case a.m.Watch.covers(pod), pod.Restarts < 2 && a.m.Health.Cleared != pod.Revision:
-		h = a.m.Health.Habits
-	case pod.Restarts < 2:
+		*h = habits{}
+	case a.m.Watch.covers(pod):
+	case pod.Ready && a.now.Sub(pod.lastDisruption()) > 2*max(h.Cycle, a.watchTime()):
+		*h = habits{}
+	case pod.Restarts < 2, a.isRoutine(pod):
 	case pod.Exit.IsKill():
-		h.Killed = a.now.Sub(pod.Exit.At) < 2*a.watchTime()
+		h.Killed = true
 	case pod.Exit.CleanRun() >= probationTime:
 		h.Cycle = pod.Exit.CleanRun()
 	}
-	return h
 }
 
 // isRoutine reports whether the pod's last exit is a habit. A daemon that ends much sooner than before may only have printed its usage.
 func (a *attempt) isRoutine(pod Pod) bool {
-	cycle := a.habitsOf(pod).Cycle
+	cycle := a.m.Health.Habits.Cycle
 	return cycle > 0 && pod.Exit.CleanRun() >= cycle/2
 }
 

@@ -50,12 +50,16 @@ func (v *View) AddBlockers(statuses []Status, own Status, now time.Time) {
 func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 	t := Turn{View: v.Common, Digest: v.Digest, Before: func(_, _ string) bool { return true }}
 	if len(v.Waves) > 0 {
+		working := oneIf(own.works())
+		for _, w := range v.Others {
+			working += oneIf(!w.Failed && w.Status.works())
+		}
 		t.Overdue = func(node string) bool {
 			s := v.Others[node].Status
 			if node == own.Node {
 				s = own
 			}
-			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet))) || s.isLeftBroken()
+			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet))) || s.isLeftBehind(working > 1)
 		}
 	}
 	blockers := map[Code][]string{}

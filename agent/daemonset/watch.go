@@ -95,9 +95,8 @@ func (a *attempt) watchSuccessor(old Pod) {
 	w := a.m.Watch
 	watched := w.covers(old) && !w.Ignored
 	templateFailed := watched && w.doubtsTemplate()
-	habits, wasUnstable := a.habitsOf(old), old.Unstable && !a.isRoutine(old)
+	wasUnstable := old.Unstable && !a.isRoutine(old)
 	a.beginWatch(wasUnstable && !watched, old.Revision == a.view.Revision && !templateFailed)
-	a.m.Health.Habits = habits
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.

@@ -105,7 +105,11 @@ func (p *planner) skipsWave() bool {
 
 // isWithheld reports whether the update is halted or paused. awaitsRecovery and revisionToCreate follow the window.
 func (p *planner) isWithheld() bool {
-	return p.view.Common.Stage.Failed || p.Memory.Halted != "" || p.isPaused()
+	return p.isPaused() || p.view.Common.Stage.Failed || p.isHaltedByPeer()
+}
+
+func (p *planner) isHaltedByPeer() bool {
+	return p.Memory.Halted != "" || p.anyOther(func(s *Status) bool { return isStuck(p.view.DaemonSet, s) })
 }
 
 // needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
@@ -224,7 +228,7 @@ func (p *planner) awaitsRecovery(old Pod) bool {
 // wave can repair it then, and no wave begins while a host is in its turn.
 func (p *planner) endGatedTurn() {
 	live := p.livePods()
-	if !p.attempt.hasDeadline() || !p.isGated() || len(live) != 1 {
+	if !p.attempt.hasDeadline() || len(live) != 1 || !p.keepsOldPod() {
 		return
 	}
 	if old := live[0]; !p.isCurrent(old) && (old.Revision == p.gatedRevision() || !p.Memory.Updating) && p.attempt.hasGivenUpOn(old) {
@@ -232,14 +236,20 @@ func (p *planner) endGatedTurn() {
 	}
 }
 
+// keepsOldPod reports whether the host may not try the current revision yet, so that no deadline may fail it.
+func (p *planner) keepsOldPod() bool { return p.isGated() || p.checksVerdict() && p.awaitsWindow() }
+
 // isOverdue implements Turn.Overdue.
 func (p *planner) isOverdue(node string) bool {
 	s := p.others[node].Status
-	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBroken() || s.failedBefore() && p.summarizePeers().hasAvailablePod
+	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBehind(p.summarizePeers().hasAvailablePod)
 }
 
-// failedBefore reports whether the update cannot be why the host has no available pod.
-func (s *Status) failedBefore() bool { return s.Trial.Health.Has(trial.FailedBefore) }
+// isLeftBehind reports whether the waves before the host's own wave do not wait for its pod, because the update cannot have broken it.
+// hasSpare: a pod would still work after the next turn has begun.
+func (s *Status) isLeftBehind(hasSpare bool) bool {
+	return s.isLeftBroken() || hasSpare && s.Trial.Health.Has(trial.FailedBefore)
+}
 
 // isLeftBroken reports whether an earlier update has left the host with a failed pod, which may be ready from time to time.
 func (s *Status) isLeftBroken() bool { return s.Verdict >= verdictFailing && !s.Updated }
