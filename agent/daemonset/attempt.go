@@ -78,7 +78,7 @@ func (a *attempt) onReplace(old Pod, available, isEarly bool) {
 	m.OnlyConfig = old.Revision == a.view.Revision && (ran || m.OnlyConfig)
 	m.Proven, m.Health.Cleared = "", ""
 	m.Health.Restored, m.Health.RestoredFailed = time.Time{}, false
-	a.resetOutage(available && !old.Unstable)
+	a.resetOutage(available && !a.crashes(old))
 	a.beginDeadline()
 }
 

@@ -41,7 +41,8 @@ func (a *attempt) availableAt(pod Pod) time.Time {
 		after = max(after, probationTime) // it has failed once
 	case untested:
 		after = max(after, settleTime(pod))
-	case a.withoutRoutine(pod).Unstable && a.isOnTrial(pod) && !a.m.Watch.Ignored:
+	case !a.crashes(pod):
+	case a.isOnTrial(pod) && !a.m.Watch.Ignored, a.needsUpdate():
 		after = max(after, probationTime) // no host takes its turn between two crashes
 	}
 	since := pod.ReadySince

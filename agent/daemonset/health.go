@@ -26,7 +26,7 @@ type podHealth struct {
 
 // isFailing reports whether a pod is unstable, or has not been ready for longer than a start takes.
 func (a *attempt) isFailing(pod Pod) bool {
-	if pod.Unstable && !a.isRoutine(pod) {
+	if a.crashes(pod) {
 		return true
 	}
 	patience := probationTime
@@ -68,8 +68,10 @@ func (a *attempt) followHealth() {
 // hasOutlastedWatch also applies to a pod that was never watched, such as that of a new DaemonSet.
 func (a *attempt) hasOutlastedWatch(pod Pod) bool {
 	end := latestOf(pod.Created.Add(a.watchTime()), pod.ReadySince.Add(probationTime))
-	return a.phase() == phaseIdle && pod.isSteady() && a.hasPassed(end)
+	return a.phase() == phaseIdle && a.works(pod) && a.hasPassed(end)
 }
+
+func (a *attempt) works(pod Pod) bool { return pod.Ready && !a.crashes(pod) }
 
 func (a *attempt) recordFailing(pod Pod) {
 	switch h, stage := &a.m.Health, a.view.Common.Stage; {

@@ -39,6 +39,9 @@ func (a *attempt) isRoutine(pod Pod) bool {
 	return cycle > 0 && pod.Exit.CleanRun() >= cycle/2
 }
 
+// crashes reports whether the pod is unstable, other than by its routine.
+func (a *attempt) crashes(pod Pod) bool { return pod.Unstable && !a.isRoutine(pod) }
+
 // withoutRoutine returns the watched pod as if only the disruptions in its record had happened.
 func (a *attempt) withoutRoutine(pod Pod) Pod {
 	if w := &a.m.Watch; w.covers(pod) && a.isRoutine(pod) {

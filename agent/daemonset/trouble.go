@@ -9,8 +9,13 @@ import (
 // This file tells lasting or repeated trouble of a protected pod from a blip. A rollback of a complete update restarts every pod, and may
 // bring back a password that is revoked by now.
 
-// lastingTime is how long trouble has to span.
-const lastingTime = time.Minute
+const (
+	// lastingTime is how long trouble has to span.
+	lastingTime = time.Minute
+	// crashLoopTime is how long a pod has to crash before the wait for its next restart counts as trouble. That wait doubles each time, so
+	// it would make an outage of 30 seconds last a minute.
+	crashLoopTime = 45 * time.Second
+)
 
 // trouble summarizes the disruptions of the watched pod after its start.
 type trouble struct {
@@ -68,12 +73,16 @@ func (a *attempt) isBlip() bool {
 		return false
 	}
 	t, r := a.m.Watch.Trouble, a.m.Watch.Record
-	isUnready := !r.Down.IsZero() && r.Cause.Reason == trial.NotReady // after an exit, the pod may only wait for its restart
-	switch {
-	case isUnready && a.hasPassed(r.Down.Add(lastingTime)):
-		return false
-	case t.Began.IsZero(), r.Last.Sub(t.Began) < lastingTime:
+	if t.Began.IsZero() {
 		return true
 	}
-	return !t.HasExit && a.peers().newPods.disrupted == 0
+	span := r.Last.Sub(t.Began)
+	switch {
+	case r.Down.IsZero():
+	case r.Cause.Reason == trial.NotReady && a.hasPassed(r.Down.Add(lastingTime)):
+		return false
+	case t.HasExit && span >= crashLoopTime && a.hasPassed(t.Began.Add(lastingTime)):
+		return false
+	}
+	return span < lastingTime || !t.HasExit && a.peers().newPods.disrupted == 0
 }

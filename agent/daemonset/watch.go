@@ -95,8 +95,7 @@ func (a *attempt) watchSuccessor(old Pod) {
 	w := a.m.Watch
 	watched := w.covers(old) && !w.Ignored
 	templateFailed := watched && w.doubtsTemplate()
-	wasUnstable := old.Unstable && !a.isRoutine(old)
-	a.beginWatch(wasUnstable && !watched, old.Revision == a.view.Revision && !templateFailed)
+	a.beginWatch(a.crashes(old) && !watched, old.Revision == a.view.Revision && !templateFailed)
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.

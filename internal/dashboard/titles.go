@@ -34,6 +34,7 @@ var daemonSetTitles = map[string]string{
 	daemonset.HostNoPod:                               "Pod is missing",
 	daemonset.ReasonUnstable:                          "Pod is unstable",
 	daemonset.RolloutBlocked:                          "Rollout is blocked",
+	reasons.Delayed:                                   "Rollout is delayed",
 	reasons.RolledBack:                                "Update was rolled back",
 	string(failure.ConditionAtRisk):                   "Update may fail",
 	failure.Retrying:                                  "Failed update is retried",

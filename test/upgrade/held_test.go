@@ -67,6 +67,9 @@ func upgradeDuringAHold(t *testing.T, old, this build) {
 	for _, name := range all {
 		f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
 	}
+	if old.has(fleetlevel.Level9) {
+		f.Run(door, "", "annotate", "daemonset/soaking", "daemonset/restored", "picket.io/protect=true")
+	}
 	f.apply(door, heldDaemon("template", 1, 0)+configMap("config", 1)+soakingDaemon(1))
 	f.apply(door, strings.Replace(heldDaemon("restored", 1, 0), "trap ", "exit 1; trap ", 1))
 	f.awaitHolds("template", "config")

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
@@ -63,7 +64,7 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool
 	switch why.Rollout.State {
 	case daemonset.RolloutRebooting, daemonset.RolloutComplete: // why is newer than ds, so a host may be back by now
 		return false
-	case daemonset.RolloutProgressing, daemonset.RolloutBlocked:
+	case daemonset.RolloutProgressing, daemonset.RolloutBlocked, reasons.Delayed:
 		for _, c := range podspec.Containers(&ds.Spec.Template.Spec) {
 			if c.ImagePullPolicy == corev1.PullAlways {
 				return true

@@ -34,7 +34,8 @@ type update struct {
 
 // chooseCanaries returns the hosts of the first wave, sorted. previous are the canaries so far, and u is nil if the revision stays.
 func (m *Manager) chooseCanaries(ds *appsv1.DaemonSet, previous []string, u *update) []string {
-	candidates := m.rankHosts(m.entryOf(ds), previous)
+	atLowRisk := m.hostsAtLowRisk(m.entryOf(ds))
+	candidates := m.rankHosts(m.entryOf(ds), previous, atLowRisk)
 	var chosen []*corev1.Node
 	add := func(wanted func(*corev1.Node) bool) bool {
 		for _, name := range candidates {
@@ -48,7 +49,7 @@ func (m *Manager) chooseCanaries(ds *appsv1.DaemonSet, previous []string, u *upd
 		}
 		return false
 	}
-	for _, group := range u.groupsToTry(ds) {
+	for _, group := range append(u.groupsToTry(ds), func(node *corev1.Node) bool { return atLowRisk[node.Name] }) {
 		if !slices.ContainsFunc(chosen, group) {
 			add(group)
 		}
@@ -77,15 +78,13 @@ func (m *Manager) cachedNode(name string) *corev1.Node {
 
 // rankHosts returns all hosts, the best canary first. d is nil for a new DaemonSet. A canary of an unfinished update stays, even with a
 // broken pod: otherwise each correction would risk another host.
-func (m *Manager) rankHosts(d *specs.Entry, previous []string) []string {
+func (m *Manager) rankHosts(d *specs.Entry, previous []string, atLowRisk map[string]bool) []string {
 	healthy, stays := map[string]bool{}, false
-	var atLowRisk map[string]bool
 	if d != nil {
-		statuses := m.progress.StatusesOf(d)
-		for _, s := range statuses {
+		for _, s := range m.progress.StatusesOf(d) {
 			healthy[s.Node] = s.Available && !s.Unstable
 		}
-		stays, atLowRisk = m.keepsDefaults(d), m.hostsAtLowRisk(d, statuses)
+		stays = m.keepsDefaults(d)
 	}
 	penalties := map[string]int{}
 	names := slices.Clone(m.hosts.MemberNames())
@@ -107,23 +106,23 @@ func (m *Manager) rankHosts(d *specs.Entry, previous []string) []string {
 
 // hostsAtLowRisk returns the hosts of a protected DaemonSet that are better canaries than a healthy host: those whose pod is failing, if at
 // most one other pod works, and otherwise the host on which the last revision has failed.
-func (m *Manager) hostsAtLowRisk(d *specs.Entry, statuses []daemonset.Status) map[string]bool {
-	if !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) || !protect.IsOn(d.Object.Annotations) {
+func (m *Manager) hostsAtLowRisk(d *specs.Entry) map[string]bool {
+	if d == nil || !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) || !protect.IsOn(d.Object.Annotations) {
 		return nil
 	}
-	down, working := map[string]bool{}, 0
-	for _, s := range statuses {
+	down, working := map[string]bool{}, map[string]bool{}
+	for _, s := range m.progress.StatusesOf(d) {
 		switch {
 		case s.Silent != "" || !s.HasPod:
 		case s.Ready && !s.Trial.Health.Has(trial.Failing):
-			working++
+			working[s.Node] = true
 		default:
 			down[s.Node] = true
 		}
 	}
-	needsDownHost := working <= 1 && len(down) > 0
+	needsDownHost := len(working) <= 1 && len(down) > 0
 	switch f := d.Failure(); {
-	case f != nil && (down[f.Host] || !needsDownHost):
+	case f != nil && (down[f.Host] || working[f.Host] && !needsDownHost):
 		return map[string]bool{f.Host: true}
 	case needsDownHost:
 		return down

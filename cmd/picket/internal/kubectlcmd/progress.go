@@ -217,7 +217,7 @@ func progressState(h daemonset.WhyHost) string {
 func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
 	stopped := ""
 	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
-	if r.State == daemonset.RolloutBlocked || r.State == daemonset.RolloutPaused || soaks {
+	if slices.Contains([]string{daemonset.RolloutBlocked, daemonset.RolloutPaused, reasons.Delayed}, r.State) || soaks {
 		stopped = r.Message
 	}
 	if stopped != "" && stopped != p.blocked {
