@@ -125,7 +125,7 @@ func (c *call) maintainRevisionMeta(change objectChange, before Object) {
 	}
 }
 
-// withoutObsoleteRollback returns one of two concurrent versions without its automatic rollback, if the other version has replaced the
+// withoutObsoleteRollback returns one of two concurrent versions without its automatic rollback or return, if the other version has replaced the
 // failed template meanwhile. Otherwise the merge would mix the restored and the corrected template, and report a failure.
 func withoutObsoleteRollback(base, version, other manifest.Object) manifest.Object {
 	ds, ok := version.(*appsv1.DaemonSet)
@@ -133,11 +133,16 @@ func withoutObsoleteRollback(base, version, other manifest.Object) manifest.Obje
 		return version
 	}
 	failed, corrected := base.(*appsv1.DaemonSet), other.(*appsv1.DaemonSet)
-	if !revisionmeta.HasFailed(ds) || revisionmeta.HasFailed(failed) || revisionmeta.HasFailed(corrected) ||
-		apiequality.Semantic.DeepEqual(failed.Spec.Template, corrected.Spec.Template) {
+	switch {
+	case isObsoleteReturn(failed, ds, corrected):
+		ds = ds.DeepCopy()
+		protect.SetCopy(&ds.ObjectMeta, failed.Annotations[protect.AnnotationCopy])
+	case !revisionmeta.HasFailed(ds) || revisionmeta.HasFailed(failed) || revisionmeta.HasFailed(corrected),
+		apiequality.Semantic.DeepEqual(failed.Spec.Template, corrected.Spec.Template):
 		return version
+	default:
+		ds = ds.DeepCopy()
 	}
-	ds = ds.DeepCopy()
 	ds.Spec.Template, ds.ManagedFields = failed.Spec.Template, failed.ManagedFields
 	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped, daemonset.AnnotationRolledBack, corev1.LastAppliedConfigAnnotation} {
 		if delete(ds.Annotations, key); metav1.HasAnnotation(failed.ObjectMeta, key) {
@@ -145,4 +150,14 @@ func withoutObsoleteRollback(base, version, other manifest.Object) manifest.Obje
 		}
 	}
 	return ds
+}
+
+// isObsoleteReturn reports whether a door has returned to a change, while a user has corrected it or accepted its rollback in the other
+// version.
+func isObsoleteReturn(base, version, other *appsv1.DaemonSet) bool {
+	returns := func(ds *appsv1.DaemonSet) bool {
+		return protect.HasReturned(ds.Annotations) && !protect.HasReturned(base.Annotations)
+	}
+	isDecided := !revisionmeta.HasFailed(other) && (revisionmeta.HasFailed(base) || !apiequality.Semantic.DeepEqual(base.Spec.Template, other.Spec.Template))
+	return returns(version) && !returns(other) && isDecided
 }

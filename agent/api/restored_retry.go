@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -36,7 +37,7 @@ func (o *objectWriter) retryEntry(c *call, ds Object, entry string) (retried boo
 	resource := appsv1.Resource("daemonsets")
 	current, _ := o.cache.Get(resource, ds.GetNamespace(), ds.GetName())
 	before, exists := current.(*appsv1.DaemonSet)
-	if !exists || failure.BothFail(before.Status) == "" || !revisionmeta.Skips(before, entry) {
+	if !exists || failure.BothFail(before.Status) == "" || !o.isFailedContent(before, entry) {
 		return false, nil
 	}
 	after := before.DeepCopy()
@@ -47,4 +48,20 @@ func (o *objectWriter) retryEntry(c *call, ds Object, entry string) (retried boo
 		ResourceVersion: before.ResourceVersion, UID: before.UID, Author: c.user.realUser().name,
 	})
 	return err == nil, err
+}
+
+// isFailedContent reports whether a rollback has restored an entry, and no part of the pod template. Otherwise the change is whole only with
+// the DaemonSet's manifest.
+func (o *objectWriter) isFailedContent(ds *appsv1.DaemonSet, entry string) bool {
+	current := o.revisionOf(ds, ds)
+	if current == nil || !revisionmeta.Skips(ds, current, entry) {
+		return false
+	}
+	for _, obj := range o.cache.List(appsv1.Resource("controllerrevisions"), ds.Namespace, nil, nil) {
+		if r := obj.(*appsv1.ControllerRevision); daemonset.RevisionHash(r) == ds.Annotations[revisionmeta.AnnotationFailed] {
+			template, err := daemonset.Template(r)
+			return err == nil && revisionmeta.SameTemplate(template, &ds.Spec.Template)
+		}
+	}
+	return false
 }

@@ -13,9 +13,10 @@ import (
 type podHealth struct {
 	// Cleared is the revision of the host's pod if it has outlasted its watch here.
 	Cleared string `json:",omitempty"`
-	// Startup is how long the last watched pod took to become ready.
-	Startup time.Duration `json:",omitempty"`
-	Habits  habits        `json:",omitzero"`
+	// Startups are how long the last two pods took to become ready, so one of them predates a failed update. Timed is the UID of the last.
+	Startups [2]time.Duration `json:",omitzero"`
+	Timed    string           `json:",omitempty"`
+	Habits   habits           `json:",omitzero"`
 	// Restored is when the current rollback created the host's pod; zero if it did not. RestoredFailed: that pod has failed in its watch.
 	Restored       time.Time `json:",omitzero"`
 	RestoredFailed bool      `json:",omitempty"`
@@ -24,14 +25,31 @@ type podHealth struct {
 	FailedBefore bool   `json:",omitempty"`
 }
 
+// startTime returns how long a start may take before it is a sign of trouble.
+func (h podHealth) startTime() time.Duration {
+	return slowStart + max(h.Startups[0], h.Startups[1])*3/2
+}
+
+// timeStartup records how long a pod took to become ready. It ignores a pod that has run for long, whose first readiness is unknown.
+func (a *attempt) timeStartup(pod Pod) {
+	h := &a.m.Health
+	if h.Timed == pod.UID || !a.isAvailable(pod) {
+		return
+	}
+	h.Timed = pod.UID
+	if took := pod.ReadySince.Sub(latestOf(pod.Created, pod.LastRestart)); took < progressDeadline(a.view.DaemonSet) {
+		h.Startups = [2]time.Duration{max(took, 0), h.Startups[0]}
+	}
+}
+
 // isFailing reports whether a pod is unstable, or has not been ready for longer than a start takes.
 func (a *attempt) isFailing(pod Pod) bool {
 	if a.crashes(pod) {
 		return true
 	}
 	patience := probationTime
-	if a.m.Proven != pod.Revision {
-		patience = max(slowStart, 2*a.m.Health.Startup)
+	if a.m.Proven != pod.Revision || a.isRoutineRestart(pod, pod.unavailableSince()) {
+		patience = a.m.Health.startTime()
 	}
 	return !pod.Ready && a.hasPassed(pod.unavailableSince().Add(patience))
 }
@@ -52,6 +70,7 @@ func (a *attempt) followHealth() {
 		return
 	}
 	pod := live[0]
+	a.timeStartup(pod)
 	a.learnHabits(pod)
 	if h.Cleared != pod.Revision && a.hasOutlastedWatch(pod) {
 		h.Cleared = pod.Revision
@@ -69,6 +88,17 @@ func (a *attempt) followHealth() {
 func (a *attempt) hasOutlastedWatch(pod Pod) bool {
 	end := latestOf(pod.Created.Add(a.watchTime()), pod.ReadySince.Add(probationTime))
 	return a.phase() == phaseIdle && a.works(pod) && a.hasPassed(end)
+}
+
+// isCleared reports whether the pod shows trouble that says nothing against its revision.
+func (a *attempt) isCleared(pod Pod) bool {
+	switch w := &a.m.Watch; {
+	case !w.covers(pod):
+		return pod.Unstable && a.m.Health.Cleared == pod.Revision
+	case w.Verdict != verdictDisrupted, w.awaitsSecondKill():
+		return false
+	}
+	return a.works(pod) && a.isBlip()
 }
 
 func (a *attempt) works(pod Pod) bool { return pod.Ready && !a.crashes(pod) }
@@ -102,7 +132,7 @@ func (a *attempt) healthReport(s *Status, pod Pod) (facts trial.Health) {
 		}
 	}
 	h := a.m.Health
-	add(trial.Cleared, pod.Unstable && h.Cleared == pod.Revision)
+	add(trial.Cleared, a.isCleared(pod))
 	if a.checksVerdict() {
 		add(trial.Failing, a.isFailing(pod))
 		add(trial.FailedBefore, h.FailedBefore)

@@ -20,8 +20,11 @@ type peerSummary struct {
 	hasLaterWaves bool
 	// newPods have the current revision, and the update has not reached oldPods.
 	newPods, oldPods podCount
-	// oldPodIsDown: one of the failing oldPods is not ready now. hasAvailablePod: a reachable host has an available pod that is not failing.
-	oldPodIsDown, hasAvailablePod bool
+	// oldPodIsDown: one of the failing oldPods is not ready now.
+	oldPodIsDown bool
+	// working counts the reachable hosts whose pod works. hasBystander: one of them takes no turn together with this host.
+	working      int
+	hasBystander bool
 	// recheck is when the counts of oldPods change without a new status; zero if they do not.
 	recheck time.Time
 }
@@ -83,7 +86,10 @@ func (p *planner) summarizePeers() *peerSummary {
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {
-			sum.hasAvailablePod = sum.hasAvailablePod || s.works()
+			if s.works() {
+				sum.working++
+				sum.hasBystander = sum.hasBystander || s.Updated || peer.Wave != wave
+			}
 			sum.addProof(v, &peer)
 			sum.addOldPod(v, s, p.now)
 		}

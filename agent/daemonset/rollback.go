@@ -117,7 +117,7 @@ type health struct{ all, disrupted, unstable, failing, halting int32 }
 func (h health) isMajority(n int32) bool { return 2*n > h.all }
 
 // healthOf also reads statuses of earlier versions. It ignores failures of relabeled pods, those after a change of only ConfigMaps or
-// Secrets, and those after the watch.
+// Secrets, and those that their host has cleared.
 func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 	revision := RevisionHash(r)
 	for i := range statuses {
@@ -126,8 +126,8 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 			continue
 		}
 		h.all++
-		if !s.OnlyConfig && !s.Kept {
-			crashes := s.isUnstable() && s.crashes() && !s.Trial.Health.Has(trial.Cleared)
+		if !s.OnlyConfig && !s.Kept && !s.Trial.Health.Has(trial.Cleared) {
+			crashes := s.isUnstable() && s.crashes()
 			h.disrupted += oneIf(crashes || s.Verdict >= verdictDisrupted)
 			h.unstable += oneIf(crashes || s.Verdict >= verdictFailing)
 			h.failing += oneIf(s.Verdict >= verdictFailing)
@@ -195,10 +195,14 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, from, "all earlier revisions have also failed"
 	case RolledBackFrom(ds, history) != "":
 		return nil, from, fmt.Sprintf("revision %d is itself the result of an automatic rollback", current.Revision)
-	case protect.HasReturned(ds.Annotations) && !stillWorks(to, current, statuses):
+	case protect.HasReturned(ds.Annotations) && !oldPodsWorkBeside(current, statuses):
 		return nil, from, "an earlier rollback did not help, and no old pods show that another would"
 	}
-	if to.Name != history[last-1].Name && reliesOnPrevious(ds, statuses) {
+	switch previous := history[last-1]; {
+	case to.Name == previous.Name || !reliesOnPrevious(ds, statuses):
+	case protect.IsOn(ds.Annotations) && outcomeOf(previous) != revisionmeta.OutcomeFailed:
+		to = previous
+	default:
 		return nil, from, fmt.Sprintf("a return to revision %d would also undo revision %d on hosts whose pods are available and unchanged",
 			to.Revision, history[last-1].Revision)
 	}
@@ -242,6 +246,18 @@ func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
 		}
 	}
 	return working > others
+}
+
+// oldPodsWorkBeside reports whether most of the reachable pods work that the failed revision has not replaced.
+func oldPodsWorkBeside(failed *appsv1.ControllerRevision, statuses []Status) bool {
+	var working, all int32
+	for i := range statuses {
+		s := &statuses[i]
+		if isReplaced := s.Revision == RevisionHash(failed) && !s.Kept; s.keepsPod() && s.Silent == "" && !isReplaced {
+			working, all = working+oneIf(s.works()), all+1
+		}
+	}
+	return 2*working > all
 }
 
 // reliesOnPrevious reports whether relabeled pods are available and none is stuck. The failure then says nothing against the revisions that

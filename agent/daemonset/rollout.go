@@ -231,8 +231,8 @@ func (p *planner) hasStuckHost() bool {
 	}
 	for _, node := range sortedKeys(p.others) {
 		s := p.others[node].Status
-		// After the last turn, hosts no longer acknowledge changes of the roster.
-		current := s.View == p.view.Digest || s.failedLate() && p.rule.Peers[node].Version == p.view.Common.Version()
+		ignoresRoster := s.failedLate() || !p.ruling.Pending // once no old pod is left, hosts do not acknowledge its changes
+		current := s.View == p.view.Digest || ignoresRoster && p.rule.Peers[node].Version == p.view.Common.Version()
 		if !s.Stuck || !current || !s.allowsRollback() {
 			continue
 		}

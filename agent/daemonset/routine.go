@@ -39,15 +39,20 @@ func (a *attempt) isRoutine(pod Pod) bool {
 	return cycle > 0 && pod.Exit.CleanRun() >= cycle/2
 }
 
+// isRoutineRestart reports whether a routine exit explains the readiness of the pod at some time.
+func (a *attempt) isRoutineRestart(pod Pod, at time.Time) bool {
+	return a.isRoutine(pod) && at.Sub(pod.Exit.At).Abs() < a.m.Health.startTime()
+}
+
 // crashes reports whether the pod is unstable, other than by its routine.
 func (a *attempt) crashes(pod Pod) bool { return pod.Unstable && !a.isRoutine(pod) }
 
 // withoutRoutine returns the watched pod as if only the disruptions in its record had happened.
 func (a *attempt) withoutRoutine(pod Pod) Pod {
 	if w := &a.m.Watch; w.covers(pod) && a.isRoutine(pod) {
+		pod.Ready = pod.Ready || !w.Verdict.isFailure() && a.isRoutineRestart(pod, a.now)
 		pod.Unstable, pod.Exit = false, trial.Exit{}
 		pod.LastRestart, pod.UnreadySince, pod.ReadySince = w.Record.Last, w.Record.Last, latestOf(w.Started, w.Record.Last)
-		pod.Ready = pod.Ready || !w.Verdict.isFailure()
 	}
 	return pod
 }

@@ -30,7 +30,7 @@ func (a *attempt) recordEvidence() {
 		if pod.Ready {
 			seen.Changed = pod.ReadySince
 		}
-		if a.m.Health.Habits.Cycle > 0 {
+		if a.isRoutineRestart(pod, seen.Changed) {
 			seen.Changed = time.Time{} // each cycle ends with a loss of readiness
 		}
 		if a.isAfterStart(pod.Created) {

@@ -177,9 +177,6 @@ func (a *attempt) recordStart(pod Pod) {
 	case !w.wasAvailable():
 		w.Started, w.Until = a.now, a.now.Add(a.watchTime())
 		w.Record.Seen = a.now
-		if a.checksVerdict() {
-			a.m.Health.Startup = min(pod.ReadySince.Sub(pod.Created), a.watchTime()/4)
-		}
 	case a.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
 		w.Started = a.now
 		if w.resumedInTime() {

@@ -242,7 +242,13 @@ func (p *planner) keepsOldPod() bool { return p.isGated() || p.checksVerdict() &
 // isOverdue implements Turn.Overdue.
 func (p *planner) isOverdue(node string) bool {
 	s := p.others[node].Status
-	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBehind(p.summarizePeers().hasAvailablePod)
+	return s.HasPod && !s.Ready && p.hasExpired(s.Since) || s.isLeftBehind(p.hasSparePod())
+}
+
+// hasSparePod reports whether a pod would still work if this host and its wave used the whole budget.
+func (p *planner) hasSparePod() bool {
+	peers := p.summarizePeers()
+	return peers.hasBystander || peers.working >= p.rule.Budget(len(p.others)+1)
 }
 
 // isLeftBehind reports whether the waves before the host's own wave do not wait for its pod, because the update cannot have broken it.

@@ -19,16 +19,19 @@ func (b whyBuilder) describeDelay(r WhyRollout) WhyRollout {
 	}
 	down, promoteAll := b.matchingHosts((*Status).isOldAndDown), promoteCommand(b.ds)+" --all"
 	switch {
-	case len(down) == 0:
+	case len(down) == 0, b.course.Stage.Failed, anyStatus(b.statuses, (*Status).hasBadNewPod):
 	case r.Command == "":
 		r.Message += "; the old pod is down on " + Named(down)
 		r.Command = promoteAll + "  # if the change is the fix; it skips the remaining waves"
-	case !isRevisionBlamed(b.ds, b.statuses):
+	default:
 		r.Message += "; the old pod is down on " + Named(down) + " (to skip the remaining waves, run: " + promoteAll + ")"
 	}
 	return r
 }
 
-func (s *Status) isOldAndDown() bool { return s.keepsPod() && !s.Updated && s.isDown() }
+func (s *Status) isOldAndDown() bool { return s.keepsPod() && !s.Updated && s.Code != CodeNone && s.isDown() }
 
 func (s *Status) isDown() bool { return s.Silent == "" && !s.HostRebooting && !s.Ready }
+
+// hasBadNewPod reports whether the host shows that the change is no fix.
+func (s *Status) hasBadNewPod() bool { return s.Stuck || s.Updated && (s.crashes() || s.isFailing()) }

@@ -89,7 +89,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			}
 		}
 	}
-	for _, r := range m.retries(author, wanted, replacements) {
+	for _, r := range m.retries(author, last, wanted, replacements) {
 		changed, replacements = append(changed, r.after), append(replacements, r)
 	}
 	m.warnAboutOutdated(path, outdated, replacements)

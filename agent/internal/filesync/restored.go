@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -56,7 +57,7 @@ func isRolledBack(stored cluster.Object, object manifest.Object) bool {
 // the file after a rollback or an undo, and those of other files while they report a failure. On the next door the same file changes
 // nothing, so the update is not repeated. For a DaemonSet of the file, a tag that has moved is a correction too. If a rollback has
 // not helped, a file that only repeats the change is enough.
-func (m *Manager) retries(author string, wanted []manifest.Object, changes []replacement) (retries []replacement) {
+func (m *Manager) retries(author string, applied state.AppliedFile, wanted []manifest.Object, changes []replacement) (retries []replacement) {
 	isChanged := func(ref manifest.Ref) bool { return isReplaced(changes, ref) }
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](m.Env, objects.Resources[manifest.KindDaemonSet]) {
 		if !restored.IsPending(ds) || isChanged(manifest.RefOf(ds)) {
@@ -72,7 +73,9 @@ func (m *Manager) retries(author string, wanted []manifest.Object, changes []rep
 		})
 		used := slices.Concat(manifest.ConfigRefs(last), manifest.NeededAccounts(last), manifest.NeededClasses(last))
 		hasNewImage := inFile && m.registry.NewDigests(ds, ds.Annotations[revisionmeta.AnnotationFailed]) != nil
-		isRepeated := (inFile || hasSkipped(ds, wanted)) && m.registry.IsVerdictInDoubt(ds)
+		isSkipped := func(o manifest.Object) bool { return m.registry.Skips(ds, manifest.RefOf(o)) }
+		hasChange := inFile || slices.ContainsFunc(wanted, isSkipped)
+		isRepeated := hasChange && m.repeatsLastFile(applied, wanted) && m.registry.IsVerdictInDoubt(ds)
 		if !hasNewImage && !isRepeated && !slices.ContainsFunc(used, isChanged) {
 			continue
 		}
@@ -87,11 +90,13 @@ func (m *Manager) retries(author string, wanted []manifest.Object, changes []rep
 	return retries
 }
 
-// hasSkipped reports whether a file has a ConfigMap or Secret whose content a rollback of the DaemonSet has skipped.
-func hasSkipped(ds *appsv1.DaemonSet, file []manifest.Object) bool {
-	return slices.ContainsFunc(file, func(o manifest.Object) bool {
-		ref := manifest.RefOf(o)
-		return objects.ConfigKinds[ref.Kind] && ref.Namespace == ds.Namespace && revisionmeta.Skips(ds, revisionmeta.EntryOf(ref.Kind, ref.Name))
+// repeatsLastFile reports whether this host has applied the same objects from the path before. A file that only arrives late does not.
+func (m *Manager) repeatsLastFile(last state.AppliedFile, wanted []manifest.Object) bool {
+	return !slices.ContainsFunc(wanted, func(o manifest.Object) bool {
+		key := objects.Key(manifest.RefOf(o))
+		stored, _ := m.Store.Get(key)
+		older, known := last.Older[key]
+		return !known || objects.HistoryOf(stored).Since(older, true).Index(o) != 0
 	})
 }
 

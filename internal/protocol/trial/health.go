@@ -6,7 +6,7 @@ type Health uint8
 
 // Only protected DaemonSets report the facts after Cleared.
 const (
-	// Cleared means that the pod's revision has outlasted its watch on this host, so the trouble says nothing against it.
+	// Cleared means that the trouble says nothing against the pod's revision: the watch had ended, or the pod has recovered from a blip.
 	Cleared Health = 1 << iota
 	// Failing means that the pod is unstable, or has not been ready for longer than a start takes.
 	Failing

@@ -94,8 +94,7 @@ func UndoTarget(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) *app
 	}))
 }
 
-// Skips reports whether a rollback or an undo may have restored other contents than an entry of Contents has.
-func Skips(ds *appsv1.DaemonSet, entry string) bool {
-	_, listed := ParseContents(ds.Annotations[AnnotationSkipped])[entry]
-	return listed
+// Skips reports whether a rollback or an undo has given the current revision another content than an entry of Contents has.
+func Skips(ds *appsv1.DaemonSet, current *appsv1.ControllerRevision, entry string) bool {
+	return slices.Contains(ParseContents(ds.Annotations[AnnotationSkipped]).Differing(ContentsOf(current)), entry)
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/restored"
@@ -16,7 +18,8 @@ import (
 
 // This file handles a rollback that has not helped.
 
-// ReturnToFailed stores the revision that a rollback has replaced, with its contents. Doors that do this concurrently write equal objects.
+// ReturnToFailed stores the revision that a rollback has replaced, with its contents. Concurrent returns differ at most in their
+// protect.Placement, which a merge combines.
 func (m *Manager) ReturnToFailed(d *specs.Entry) error {
 	failed, err := specs.RevisionNamed(d.Revisions, d.Object.Annotations[revisionmeta.AnnotationFailed])
 	if err != nil {
@@ -45,6 +48,15 @@ func (m *Manager) IsVerdictInDoubt(ds *appsv1.DaemonSet) bool {
 		return false
 	}
 	return d.BothFail() != "" || slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Trial.Health.Has(trial.RestoredFailed) })
+}
+
+// Skips reports whether a DaemonSet runs with an earlier content of an object, because of a rollback or an undo.
+func (m *Manager) Skips(ds *appsv1.DaemonSet, ref manifest.Ref) bool {
+	d := m.entryOf(ds)
+	if d == nil || len(d.Revisions) == 0 || !objects.ConfigKinds[ref.Kind] {
+		return false
+	}
+	return ref.Namespace == ds.Namespace && revisionmeta.Skips(d.Object, d.Revisions[len(d.Revisions)-1], revisionmeta.EntryOf(ref.Kind, ref.Name))
 }
 
 func (c change) isRollback() bool { return c.author == restored.ByRollback && c.undo && !c.returns }

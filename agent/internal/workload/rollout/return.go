@@ -25,7 +25,7 @@ import (
 const (
 	// returnAfter is how long most pods have to fail.
 	returnAfter = 40 * time.Second
-	// returnRecheck is how often a door looks again after that time. The status of a pod that no update concerns causes no plan.
+	// returnRecheck is how often a door looks again. The status of a pod that no update concerns causes no plan.
 	returnRecheck = 5 * time.Second
 )
 
@@ -35,9 +35,16 @@ func (m *Manager) reviewRollback(name types.NamespacedName, d *specs.Entry, now 
 		d.MostFailSince = time.Time{}
 		return
 	}
-	d.WakeUpBy(now.Add(returnRecheck))
 	statuses := m.progress.StatusesOf(d)
-	if d.MostFailSince.IsZero() || !slices.ContainsFunc(statuses, isRestoredAndFailing) {
+	hasRestored := slices.ContainsFunc(statuses, isRestoredAndFailing)
+	if hasRestored || now.Sub(d.ChangedAt) < protect.WatchTime(d.Object.Annotations) {
+		d.WakeUpBy(now.Add(returnRecheck))
+	}
+	if !hasRestored {
+		d.MostFailSince = time.Time{}
+		return
+	}
+	if d.MostFailSince.IsZero() {
 		d.MostFailSince = now
 	}
 	if now.Sub(d.MostFailSince) < returnAfter || !areMostDown(statuses, now) || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
