@@ -102,16 +102,21 @@ type Record struct {
 	Down time.Time `json:",omitzero"`
 	// Seen is the time of the latest exit or change of readiness that the record reflects.
 	Seen time.Time `json:",omitzero"`
+	// LastExit is the time of the latest exit that was observed, whether it counted or not.
+	LastExit time.Time `json:",omitzero"`
 	// Soaked is the longest soak time that the pod has completed without a disruption.
 	Soaked time.Duration `json:",omitempty"`
 }
 
-// Observe returns the record with the events that the pod shows, as far as they are later than Seen.
+// Observe returns the record with the events that the pod shows, as far as they are new.
 func (r Record) Observe(pod Pod, phase Phase, now time.Time) Record {
 	r = r.clampTo(now)
-	exited := pod.Exit.At.After(r.Seen) && !pod.Exit.At.After(now)
 	// A pod can lose and regain its readiness between two observations.
 	wentDown := phase != Starting && r.Down.IsZero() && pod.Changed.After(r.Seen) && !pod.Changed.After(now)
+	// A busy host reports a container as ready that has already exited, so the exit that takes a pod down can be earlier than Seen.
+	isNewExit := pod.Exit.At.After(r.LastExit) && !pod.Exit.At.After(now)
+	disrupted := wentDown || !r.Down.IsZero()
+	exited := isNewExit && (disrupted || pod.Exit.At.After(r.Seen))
 	switch {
 	case !r.Last.IsZero() && pod.Exit.At.Equal(r.Last) && pod.Exit.Cause != r.Cause && !exited:
 		r.Cause = pod.Exit.Cause // containerd may report an OOM kill after the exit
@@ -120,8 +125,8 @@ func (r Record) Observe(pod Pod, phase Phase, now time.Time) Record {
 	case wentDown && phase == Running:
 		r.add(Cause{Reason: NotReady}, pod.Changed, phase)
 	}
-	if exited {
-		r.Seen = pod.Exit.At
+	if isNewExit {
+		r.LastExit, r.Seen = pod.Exit.At, instant.Max(r.Seen, pod.Exit.At)
 	}
 	switch {
 	case phase == Starting:
@@ -171,7 +176,7 @@ func (r Record) clampTo(now time.Time) Record {
 	if instant.Max(r.Seen, instant.Max(r.Last, r.Down)).After(now) {
 		r.UnstableUntil = time.Time{}
 	}
-	for _, t := range []*time.Time{&r.First, &r.Last, &r.Down, &r.Seen} {
+	for _, t := range []*time.Time{&r.First, &r.Last, &r.Down, &r.Seen, &r.LastExit} {
 		if t.After(now) {
 			*t = now
 		}
