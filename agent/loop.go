@@ -212,7 +212,7 @@ func (l *loop) run(ctx context.Context) {
 			for _, name := range l.localPods.Pods.ApplyReports(l.Now()) {
 				l.specs.EntryOf(name).MarkDirty()
 			}
-			l.secrets.InvalidateNeeds()
+			l.secrets.PodsReported()
 		case <-l.Store.News():
 			l.Refresh()
 		case <-l.Fleet.Statuses.News():

@@ -32,6 +32,7 @@ func (l *loop) newRound(ctx context.Context) *core.Round {
 		l.archive.ArchiveTask(),
 		l.levels.LevelTask(),
 		l.conflicts.PruneTask(),
+		l.secrets.NeedsTask(),
 		l.secrets.DropTask(),
 		l.ownNode.ExpiryTask(),
 		l.compactor.CompactTask(),

@@ -157,7 +157,7 @@ func (m *Manager) rebuildRecord(d *specs.Entry, uid types.UID, containers []runt
 	if err := m.Pods.Records.Save(h.Record, false); err != nil {
 		return nil, err
 	}
-	m.Pods.ByUID[uid] = h
+	m.Pods.Add(h)
 	m.Pods.Publish(h)
 	if unknown != nil {
 		return h, m.Pods.Stop(uid, nil, unknown.Error(), now)

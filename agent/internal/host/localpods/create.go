@@ -47,7 +47,7 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 
 // warmOf returns the warm pod of a revision; nil if there is none, or if a change of its ConfigMaps or Secrets would replace it.
 func (m *Manager) warmOf(name types.NamespacedName, d *specs.Entry, revision string) *pods.Pod {
-	return m.Pods.ByUID.WarmOf(name, revision, func(h *pods.Pod) bool {
+	return m.Pods.ByOwner.WarmOf(name, revision, func(h *pods.Pod) bool {
 		return d.RestartConfig() == "" || m.specs.HasCurrentConfig(h.Pod)
 	})
 }

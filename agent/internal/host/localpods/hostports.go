@@ -40,7 +40,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 		}
 	}
 	for name, d := range m.specs.Entries {
-		if name == owner || d.Object == nil || !m.Pods.ByUID.IsBetweenPods(name) {
+		if name == owner || d.Object == nil || !m.Pods.ByOwner.IsBetweenPods(name) {
 			continue
 		}
 		if port := pods.CommonPort(wanted, d.Memory.Ports); port != "" {
@@ -55,7 +55,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 
 // PortsOf returns the host ports that a DaemonSet holds here: the ports of its pod or, until the next pod exists, of its last pod.
 func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.ContainerPort {
-	for _, h := range m.Pods.ByUID.Of(name) {
+	for _, h := range m.Pods.ByOwner.Of(name) {
 		switch {
 		case h.Stop != nil:
 		case h.PortWait.Taken != "":

@@ -38,9 +38,10 @@ func TestWhoHoldsAHostPort(t *testing.T) {
 		{what: "the same DaemonSet between pods", reservedBy: "web"},
 		{what: "a DaemonSet whose new pod has another port", reservedBy: "proxy", other: podOf("proxy", corev1.ContainerPort{HostPort: 81})},
 	} {
-		m := &Manager{Pods: &pods.Set{ByUID: pods.Index{}}, specs: &specs.Manager{}}
+		m := &Manager{Pods: &pods.Set{ByUID: pods.Index{}, ByOwner: pods.OwnerIndex{}}, specs: &specs.Manager{}}
 		if c.other != nil {
-			m.Pods.ByUID["other"] = &pods.Pod{Record: pods.Record{Pod: c.other, Warm: c.warm}, PortWait: pods.PortWait{Taken: c.waitsFor}}
+			c.other.UID = "other"
+			m.Pods.Add(&pods.Pod{Record: pods.Record{Pod: c.other, Warm: c.warm}, PortWait: pods.PortWait{Taken: c.waitsFor}})
 		}
 		if c.reservedBy != "" {
 			d := &specs.Entry{Object: &appsv1.DaemonSet{}, Memory: state.Memory{Ports: []corev1.ContainerPort{port80}}}

@@ -33,7 +33,7 @@ const (
 // AwaitNode returns until when a DaemonSet without a pod waits for this host's first sync. A pod would keep an outdated Origin.
 func (m *Manager) AwaitNode(name types.NamespacedName, d *specs.Entry, now time.Time) (until time.Time) {
 	if _, varies := d.OriginFor(specs.CurrentRevision(d.Revisions), m.Node.Current); !varies || now.Sub(d.ChangedAt) >= nodeTimeout ||
-		len(m.hosts.Roster) < 2 || m.Fleet.CatchUp.Has(cluster.InitialSync) || m.Pods.ByUID.HasAny(name) {
+		len(m.hosts.Roster) < 2 || m.Fleet.CatchUp.Has(cluster.InitialSync) || m.Pods.ByOwner.HasAny(name) {
 		return until
 	}
 	return now.Add(nodeInterval)
@@ -41,7 +41,7 @@ func (m *Manager) AwaitNode(name types.NamespacedName, d *specs.Entry, now time.
 
 // DiscardOutdatedWarm drops the warm pods that were prepared for other labels or annotations of the Node.
 func (m *Manager) DiscardOutdatedWarm(name types.NamespacedName, d *specs.Entry) {
-	for _, h := range m.Pods.ByUID.AllWarm(name) {
+	for _, h := range m.Pods.ByOwner.AllWarm(name) {
 		current := h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] == specs.CurrentRevision(d.Revisions)
 		if current && daemonset.OriginOf(h.Pod) != daemonset.OriginFor(&d.Object.Spec.Template, m.Node.Current) {
 			m.Pods.Discard(h.Pod.UID, "the Node's labels or annotations have changed")

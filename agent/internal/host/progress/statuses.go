@@ -228,7 +228,7 @@ func (m *Manager) withLiveness(d *specs.Entry, status daemonset.Status, name str
 
 // RevisionsOf returns the revisions of a DaemonSet's pods on all hosts, as far as this host knows. The history must keep them.
 func (m *Manager) RevisionsOf(unit types.NamespacedName) []string {
-	running := m.localPods.Pods.ByUID.RevisionsOf(unit)
+	running := m.localPods.Pods.ByOwner.RevisionsOf(unit)
 	if d, ok := m.specs.Entries[unit]; ok {
 		for _, node := range m.hosts.RosterNames {
 			if node == m.Node.Name {

@@ -29,8 +29,10 @@ import (
 // UpdateNeeds recomputes which ConfigMaps and Secrets this host needs for the DaemonSets that are scheduled here, and for its existing
 // pods.
 func (m *Manager) UpdateNeeds() {
-	m.needsStale = false
+	m.needsStale, m.nextNeeds = false, time.Time{}
+	began := m.Now()
 	found, before := m.findNeeds(), m.Fleet.Needs.Load()
+	m.needsPace = m.PaceSince(began).AtLeast(needsPause)
 	if before != nil && maps.Equal(*before, found) {
 		return
 	}
@@ -148,6 +150,10 @@ const (
 // dropUnneeded deletes the contents of ConfigMaps and Secrets that this host no longer needs, and scrubs them from the state file. Without
 // another door it keeps them, because this host may have the last copy.
 func (m *Manager) dropUnneeded() {
+	if !m.nextNeeds.IsZero() { // a new pod may need more
+		m.nextDrop = m.nextNeeds
+		return
+	}
 	now := m.Now()
 	m.nextDrop = now.Add(dropInterval)
 	since := m.hosts.OtherDoorSince()
@@ -204,6 +210,22 @@ func (m *Manager) BeginProtection() { m.nextDrop, m.needsEncryption = m.Now().Ad
 
 // InvalidateNeeds records that the DaemonSets, pods or labels of this host have changed.
 func (m *Manager) InvalidateNeeds() { m.needsStale = true }
+
+// needsPause is how long reports of pods are collected before they update the needs again. Each update reads all DaemonSets and pods, and
+// few reports change the result.
+const needsPause = 250 * time.Millisecond
+
+// PodsReported schedules an update of the needs, because a pod may be new or gone.
+func (m *Manager) PodsReported() {
+	if !m.Fleet.SelfIsDoor() {
+		m.nextNeeds = m.needsPace.NextRun(m.Now())
+	}
+}
+
+// NeedsTask is the update that PodsReported has scheduled.
+func (m *Manager) NeedsTask() core.Task {
+	return core.Task{Due: &m.nextNeeds, Run: m.UpdateNeeds, Punctual: true}
+}
 
 // ContentsChanged records that a ConfigMap or Secret has changed. It may be one that could not be decrypted.
 func (m *Manager) ContentsChanged() { m.lockedStale = m.LockedMessage != "" }

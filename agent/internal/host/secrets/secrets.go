@@ -19,6 +19,8 @@ type Manager struct {
 
 	missingSince    map[string]time.Time // since when manifest files wait for the contents of objects, see IsContentLost
 	needsStale      bool                 // the DaemonSets, pods or labels here have changed, see UpdateNeeds
+	nextNeeds       time.Time            // when to call UpdateNeeds after reports of pods; zero is never
+	needsPace       core.Pace            // of UpdateNeeds
 	nextDrop        time.Time            // when to delete contents that this host no longer needs; zero is never
 	needsEncryption bool                 // contents may be readable on the disk, or encrypted with a former key, see encryptContents
 	LockedMessage   string               // which contents cannot be decrypted, see checkLocked

@@ -85,7 +85,9 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 	event.Count++
 	r.own[key] = storedEvent{Event: event, at: now.Time}
 	r.cache.Set(Resource, event)
-	r.expireLocked(now.Time)
+	if len(r.own) > EventsLimit { // Expire deletes old events
+		r.expireLocked(now.Time)
+	}
 }
 
 // RecordFromClient stores an event that a client has written, and returns it as cached. Clients do not change the agent's own events.

@@ -6,7 +6,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -27,15 +26,6 @@ func (x Index) filter(match func(*Pod) bool) (list []*Pod) {
 // Of returns the pods of one DaemonSet on this host, without warm pods.
 func (x Index) Of(name types.NamespacedName) []*Pod {
 	return x.filter(func(h *Pod) bool { return !h.Warm && Owner(h.Pod) == name })
-}
-
-// RevisionsOf returns the revisions of a DaemonSet's pods on this host. The history must keep them.
-func (x Index) RevisionsOf(name types.NamespacedName) []string {
-	var list []string
-	for _, h := range x.Of(name) {
-		list = append(list, revisionOf(h.Pod))
-	}
-	return list
 }
 
 // Broadcast passes an event to every worker.
@@ -90,11 +80,6 @@ func (x Index) ImagesImported() {
 	}
 }
 
-// IsBetweenPods reports whether all pods of a DaemonSet have exited, or it has none.
-func (x Index) IsBetweenPods(name types.NamespacedName) bool {
-	return !slices.ContainsFunc(x.Of(name), func(h *Pod) bool { return !h.isReplaceable() })
-}
-
 // OldestFirst returns the matching pods, sorted by creation time.
 func (x Index) OldestFirst(match func(*Pod) bool) []*Pod {
 	list := x.filter(match)
@@ -111,46 +96,4 @@ func (x Index) CountRunning(uids []types.UID) (n int) {
 		}
 	}
 	return n
-}
-
-// HasActive reports whether a DaemonSet has a pod here that is not stopping.
-func (x Index) HasActive(name types.NamespacedName) bool {
-	return slices.ContainsFunc(x.Of(name), func(h *Pod) bool { return h.Stop == nil })
-}
-
-// oldPodWrites returns the host paths that the predecessors of a warm pod can write to.
-func (x Index) oldPodWrites(h *Pod) (paths []string) {
-	if !h.Warm {
-		return nil
-	}
-	for _, old := range x {
-		if !old.Warm && Owner(old.Pod) == Owner(h.Pod) {
-			paths = append(paths, pod.WritableHostPaths(old.Pod)...)
-		}
-	}
-	return paths
-}
-
-// AllWarm returns the warm pods of a DaemonSet that are not being dropped.
-func (x Index) AllWarm(name types.NamespacedName) []*Pod {
-	return x.filter(func(h *Pod) bool { return h.Warm && !h.Dropped && Owner(h.Pod) == name })
-}
-
-// WarmOf returns the warm pod of a revision that isUsable accepts; nil when there is none.
-func (x Index) WarmOf(name types.NamespacedName, revision string, isUsable func(*Pod) bool) *Pod {
-	for _, h := range x.AllWarm(name) {
-		if revisionOf(h.Pod) == revision && isUsable(h) {
-			return h
-		}
-	}
-	return nil
-}
-
-func (x Index) hasPreparedWarm(name types.NamespacedName) bool {
-	return slices.ContainsFunc(x.AllWarm(name), func(h *Pod) bool { return h.prepared && !h.ImagesOnly })
-}
-
-// HasAny reports whether a DaemonSet has any pod here, including warm pods that are being dropped.
-func (x Index) HasAny(name types.NamespacedName) bool {
-	return len(x.filter(func(h *Pod) bool { return Owner(h.Pod) == name })) > 0
 }

@@ -34,6 +34,7 @@ type Set struct {
 	cache   *api.Cache
 	log     *slog.Logger
 	ByUID   Index
+	ByOwner OwnerIndex
 	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
 	UnstableInStatus bool
 	// ContainersInStatus is the same for daemonset.Status.Containers.
@@ -49,7 +50,10 @@ type Set struct {
 
 // New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
 func New(config *pod.Config, cache *api.Cache) *Set {
-	s := &Set{Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, reports: reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)}}
+	s := &Set{
+		Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, ByOwner: OwnerIndex{},
+		reports: reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)},
+	}
 	config.Prefetch = make(chan struct{}, prefetchesAtOnce)
 	s.reportTo(config)
 	return s
@@ -108,7 +112,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 		}
 		return err
 	}
-	s.ByUID[p.UID] = h
+	s.Add(h)
 	s.Publish(h)
 	s.Start(h, nil)
 	return nil
@@ -117,7 +121,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 // Start starts the worker of a pod. adopted are its existing containers.
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
 	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{
-		Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), Held: !h.Held.IsZero(), OldPodWrites: s.ByUID.oldPodWrites(h),
+		Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), Held: !h.Held.IsZero(), OldPodWrites: s.ByOwner.oldPodWrites(h),
 	})
 	if (len(adopted) > 0 || pod.IsOfJob(h.Pod)) && h.targetStage() == pod.StageRun && !h.statusFinal {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
@@ -147,7 +151,7 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 	}
 	seconds := max(ptr.Deref(cmp.Or(grace, h.Pod.Spec.TerminationGracePeriodSeconds), corev1.DefaultTerminationGracePeriodSeconds), minimumStop)
 	stop := pod.Stop{Deadline: now.Add(pod.Grace(seconds)), Reason: reason}
-	if s.ByUID.hasPreparedWarm(Owner(h.Pod)) {
+	if s.ByOwner.hasPreparedWarm(Owner(h.Pod)) {
 		stop.Linger = HandOverPause
 	}
 	if h.Stop != nil && !stop.Deadline.Before(h.Stop.Deadline) {
@@ -193,7 +197,7 @@ func (s *Set) removePod(h *Pod) {
 	if err := os.Remove(s.Records.pathOf(h.Pod)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot remove the pod's record", "pod", h.Pod.Name, "error", err)
 	}
-	delete(s.ByUID, h.Pod.UID)
+	s.removeFromIndexes(h)
 	s.Changes++
 	s.cache.Delete(Resource, h.Pod.Namespace, h.Pod.Name)
 }
@@ -211,7 +215,7 @@ func (s *Set) Publish(h *Pod) {
 // Observed returns the planner's input for a DaemonSet's pods on this host.
 func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 	var list []daemonset.Pod
-	for _, h := range s.ByUID.Of(name) {
+	for _, h := range s.ByOwner.Of(name) {
 		o := daemonset.Pod{
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: revisionOf(h.Pod),
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
@@ -291,7 +295,7 @@ func (s *Set) Abandon() {
 // UpdateOwner makes a DaemonSet the owner of the pods that refer to its name with another UID. The UIDs differ if the DaemonSet was
 // recreated, or the state file was lost, while the pods ran.
 func (s *Set) UpdateOwner(ds *appsv1.DaemonSet) {
-	for _, h := range s.ByUID.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
+	for _, h := range s.ByOwner.Of(types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}) {
 		if h.Stop != nil || metav1.GetControllerOf(h.Pod).UID == ds.UID {
 			continue
 		}
@@ -334,7 +338,7 @@ func (s *Set) BackfillConfig(name types.NamespacedName, configOf func(*corev1.Po
 
 // AdoptConfig lets the pods of a DaemonSet count as having the current config, whichever they have started with.
 func (s *Set) AdoptConfig(name types.NamespacedName, configOf func(*corev1.Pod) string) {
-	for _, h := range s.ByUID.Of(name) {
+	for _, h := range s.ByOwner.Of(name) {
 		if config := configOf(h.Pod); config != "" && config != h.Pod.Annotations[daemonset.AnnotationConfig] {
 			s.setConfig(h, config)
 		}
@@ -347,7 +351,7 @@ const mixedConfig = "mixed"
 // MarkMixedConfig marks the pods in which a container has started after their ConfigMaps or Secrets changed. That container has read the
 // new contents, so its pod must be replaced even if the change is reverted.
 func (s *Set) MarkMixedConfig(name types.NamespacedName, isCurrent func(*corev1.Pod) bool, now time.Time) {
-	for _, h := range s.ByUID.Of(name) {
+	for _, h := range s.ByOwner.Of(name) {
 		current := isCurrent(h.Pod)
 		if !current && h.outdatedSince.IsZero() {
 			h.outdatedSince = now

@@ -122,8 +122,9 @@ func (s *Set) Load(now time.Time) []error {
 	records, errs := s.Records.readAll(now)
 	for _, r := range records {
 		r.Pod.Generation = max(r.Pod.Generation, 1) // earlier releases set none
-		s.ByUID[r.Pod.UID] = &Pod{Record: r, statusFinal: r.Retired}
-		s.Publish(s.ByUID[r.Pod.UID])
+		h := &Pod{Record: r, statusFinal: r.Retired}
+		s.Add(h)
+		s.Publish(h)
 	}
 	return errs
 }

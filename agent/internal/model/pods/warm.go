@@ -49,7 +49,7 @@ func (s *Set) ActivateIfRunning(h *Pod, containers []runtime.ContainerStatus) {
 // Prepare starts the worker of a warm pod. network is for Record.Network.
 func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, network string, now time.Time) {
 	h := &Pod{Record: Record{Pod: p, Warm: true, Network: network}, ImagesOnly: imagesOnly, Since: now}
-	s.ByUID[p.UID] = h
+	s.Add(h)
 	if !imagesOnly {
 		s.saveWarm(h)
 	}
@@ -101,7 +101,7 @@ func (s *Set) Discard(uid types.UID, reason string) {
 
 // DiscardAll drops all warm pods of a DaemonSet.
 func (s *Set) DiscardAll(name types.NamespacedName, reason string) {
-	for _, h := range s.ByUID.AllWarm(name) {
+	for _, h := range s.ByOwner.AllWarm(name) {
 		s.Discard(h.Pod.UID, reason)
 	}
 }
@@ -117,7 +117,7 @@ func (s *Set) DiscardNetworked(reason string) {
 
 func (s *Set) observedWarm(name types.NamespacedName) []daemonset.Warm {
 	var list []daemonset.Warm
-	for _, h := range s.ByUID.AllWarm(name) {
+	for _, h := range s.ByOwner.AllWarm(name) {
 		w := daemonset.Warm{
 			UID: string(h.Pod.UID), Since: h.Since, Revision: revisionOf(h.Pod), Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			ImagesOnly: h.ImagesOnly, Prepared: h.prepared, Trouble: h.problem, TroubleSince: h.problemSince,

@@ -16,7 +16,7 @@ import (
 
 // stopPods deletes the entry's pods on this host, except those of one Job.
 func (r *run) stopPods(why string, except types.UID, now time.Time) {
-	for _, h := range r.m.localPods.Pods.ByUID.Of(r.name) {
+	for _, h := range r.m.localPods.Pods.ByOwner.Of(r.name) {
 		if jobOf(h) != except {
 			r.stopPod(h, why, now)
 		}
@@ -42,7 +42,7 @@ func (r *run) removeOrphans(now time.Time) {
 	m := r.m
 	_, stored := m.Store.Get(objects.WorkloadKey(r.name)) // it is unreadable, or about to be applied
 	vanished := !stored && m.sync.hasCompared() && now.Sub(m.StartedAt) >= orphanPatience
-	for _, h := range m.localPods.Pods.ByUID.Of(r.name) {
+	for _, h := range m.localPods.Pods.ByOwner.Of(r.name) {
 		r.WakeUpBy(now.Add(orphanPatience))
 		if vanished && (h.HasFinished() || !h.Held.IsZero()) {
 			r.stopPod(h, "its Job no longer exists", now)
@@ -53,7 +53,7 @@ func (r *run) removeOrphans(now time.Time) {
 // retirePods releases what the finished pods hold, except their logs.
 func (r *run) retirePods(now time.Time) {
 	set := r.m.localPods.Pods
-	for _, h := range set.ByUID.Of(r.name) {
+	for _, h := range set.ByOwner.Of(r.name) {
 		if err := set.Retire(h, now); err != nil {
 			r.m.ReportFailure(reasons.FailedDelete, fmt.Errorf("cannot clean up the finished pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
 			r.WakeUpBy(now.Add(core.Tick))
@@ -64,7 +64,7 @@ func (r *run) retirePods(now time.Time) {
 // remove removes the pods, the record and the status of a deleted Job. It drops the entry when no host reports the Job any more.
 func (r *run) remove(now time.Time) {
 	m := r.m
-	if r.stopPods("its Job was deleted", "", now); m.localPods.Pods.ByUID.HasAny(r.name) {
+	if r.stopPods("its Job was deleted", "", now); m.localPods.Pods.ByOwner.HasAny(r.name) {
 		if s := &r.OwnStatus; s.HasPod && s.Updating && !s.Terminating {
 			s.Terminating, s.Ready, s.Since = true, false, now
 			_ = m.Fleet.SetStatus(r.StatusUnit, s.Encode())

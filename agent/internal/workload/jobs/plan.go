@@ -144,7 +144,7 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 
 // releasePods lets the Job's held pods start their containers.
 func (r *run) releasePods() {
-	for _, h := range r.m.localPods.Pods.ByUID.Of(r.name) {
+	for _, h := range r.m.localPods.Pods.ByOwner.Of(r.name) {
 		if jobOf(h) == r.Job.Object.UID {
 			h.AllowStarts()
 		}

@@ -80,7 +80,7 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 	if err != nil {
 		m.Log.Warn("cannot read the saved cause of a failed update", "daemonset", name, "error", err)
 	}
-	for _, h := range m.localPods.Pods.ByUID.Of(name) {
+	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
 		if numberOf(d, hashOf(h)) != revision || h.Stop != nil && saved.Revision == revision {
 			continue
 		}

@@ -70,7 +70,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	if m.OutdatedReason != "" {
 		return // this agent cannot read the fleet's objects: decide nothing
 	}
-	if !d.Known || (m.hosts.Status.GoingDown || m.isBehind(name)) && m.localPods.Pods.ByUID.HasActive(name) {
+	if !d.Known || (m.hosts.Status.GoingDown || m.isBehind(name)) && m.localPods.Pods.ByOwner.HasActive(name) {
 		return // the DaemonSet is unknown or outdated, or its pods are about to be stopped
 	}
 	for _, until := range []time.Time{
@@ -233,7 +233,7 @@ func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) 
 
 // forgetWhenGone drops a deleted DaemonSet once its last pod has gone, here and elsewhere.
 func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
-	if m.localPods.Pods.ByUID.HasAny(name) {
+	if m.localPods.Pods.ByOwner.HasAny(name) {
 		_ = m.Fleet.SetStatus(name.String(), d.OwnStatus.Encode())
 		return
 	}
@@ -251,7 +251,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 // stopAll stops the pods of a DaemonSet on a host that is no longer in the fleet.
 func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
-	for _, h := range m.localPods.Pods.ByUID.Of(name) {
+	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
 		if err := m.localPods.Pods.Stop(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
 			m.Log.Error("cannot delete a pod", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
 			d.WakeUpBy(now.Add(core.Tick))

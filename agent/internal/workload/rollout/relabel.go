@@ -37,7 +37,7 @@ func (m *Manager) relabelUnchanged(ctx context.Context, name types.NamespacedNam
 	if len(d.Revisions) == 0 || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return
 	}
-	live := slices.DeleteFunc(m.localPods.Pods.ByUID.Of(name), func(h *pods.Pod) bool {
+	live := slices.DeleteFunc(m.localPods.Pods.ByOwner.Of(name), func(h *pods.Pod) bool {
 		h.Compared.Undecided = false
 		return h.StopRequest() != nil || pods.IsFinished(h.Pod)
 	})
