@@ -97,9 +97,10 @@ func measureLifecycles(ctx context.Context, f *fleet, o options, r *results) err
 			return err
 		}
 		if s, ok := l.system.(protector); ok && slices.Contains(rows, groupBad) {
-			l.daemon += "-protected"
-			if err := l.measureBadUpdate(ctx, s, r); err != nil {
-				return err
+			for _, u := range badUpdates {
+				if err := l.measureBadUpdate(ctx, s, u, r); err != nil {
+					return err
+				}
 			}
 		}
 	}

@@ -38,7 +38,6 @@ type contender struct {
 
 var contenders = []contender{
 	{id: "picket", name: picketName, agent: []string{"picketd", "picket-logger"}, newSystem: func() system { return new(picket) }},
-	{id: "picket-strict", name: picketName + " with `max-restarts: 0`", only: []string{groupBad}, newSystem: func() system { return &picket{strict: true} }},
 	{id: "swarm", name: "Swarm", agent: []string{"dockerd"}, newSystem: func() system { return &swarm{hostNetwork: true} }},
 	{id: "swarm-bridge", name: "Swarm", agent: []string{"dockerd"}, only: []string{groupUpdate, groupBad}, newSystem: func() system { return new(swarm) }},
 	{id: "nomad", name: "Nomad", agent: []string{"nomad"}, newSystem: func() system { return new(nomad) }},
@@ -218,7 +217,7 @@ func (c *comparison) addColumn(ctx context.Context, f *fleet) error {
 		return nil
 	}
 	c.columns = append(c.columns, f.name)
-	if strings.HasPrefix(f.name, picketName) { // its version is that of the page
+	if f.name == picketName { // its version is that of the page
 		return nil
 	}
 	out, err := f.hosts[0].run(ctx, f.agent[0], "--version")

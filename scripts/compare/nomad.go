@@ -92,9 +92,9 @@ const nomadJob = `job "%[1]s" {
 
 // nomad has one server and three clients, without TLS or ACLs.
 type nomad struct {
-	server    *machine
-	client    *http.Client
-	protected bool
+	server     *machine
+	client     *http.Client
+	protection protection
 }
 
 func (n *nomad) start(ctx context.Context, f *fleet) error {
@@ -118,10 +118,10 @@ func (n *nomad) start(ctx context.Context, f *fleet) error {
 func (n *nomad) create(ctx context.Context, daemon, record string) error {
 	const file = "/var/tmp/daemon.hcl"
 	healthyTime, restarts := "0s", 100
-	if n.protected { // the first crash fails the deployment
-		healthyTime, restarts = "2s", 0
+	if n.protection.on { // the crash after the last restart fails the deployment
+		healthyTime, restarts = "2s", n.protection.restarts
 	}
-	if err := n.server.write(file, fmt.Sprintf(nomadJob, daemon, record, recordDir, probeImage, healthyTime, n.protected, restarts)); err != nil {
+	if err := n.server.write(file, fmt.Sprintf(nomadJob, daemon, record, recordDir, probeImage, healthyTime, n.protection.on, restarts)); err != nil {
 		return err
 	}
 	return n.server.do(ctx, "nomad", "job", "run", "-detach", file)
@@ -131,8 +131,8 @@ func (n *nomad) update(ctx context.Context, daemon, record string) error {
 	return n.create(ctx, daemon, record)
 }
 
-func (n *nomad) protect(_ context.Context, on bool) error {
-	n.protected = on
+func (n *nomad) protect(_ context.Context, p protection) error {
+	n.protection = p
 	return nil
 }
 

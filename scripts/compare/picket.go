@@ -26,7 +26,6 @@ runtime:
 // picket runs with its default settings, but keeps all logs. All hosts are doors, which do more work than plain hosts.
 type picket struct {
 	daemonSets
-	strict bool // the first crash fails a protected update, as with the settings of Swarm and Nomad
 }
 
 func (p *picket) start(ctx context.Context, f *fleet) error {
@@ -60,10 +59,11 @@ func (p *picket) start(ctx context.Context, f *fleet) error {
 	})
 }
 
-func (p *picket) protect(ctx context.Context, on bool) error {
-	err := p.on.do(ctx, "picket", "protect", fmt.Sprint("--off=", !on))
-	if err != nil || !p.strict {
+func (p *picket) protect(ctx context.Context, to protection) error {
+	err := p.on.do(ctx, "picket", "protect", fmt.Sprint("--off=", !to.on))
+	if err != nil || !to.on {
 		return err
 	}
-	return p.on.do(ctx, "picket", "patch", "configmap/picket-defaults", "--namespace=kube-system", `--patch={"data": {"max-restarts": "0"}}`)
+	patch := fmt.Sprintf(`--patch={"data": {"max-restarts": "%d"}}`, to.restarts)
+	return p.on.do(ctx, "picket", "patch", "configmap/picket-defaults", "--namespace=kube-system", patch)
 }

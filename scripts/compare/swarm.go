@@ -75,8 +75,9 @@ func (s *swarm) update(ctx context.Context, daemon, record string) error {
 	return s.manager.do(ctx, args...)
 }
 
-func (s *swarm) protect(_ context.Context, on bool) error {
-	s.protected = on
+// protect cannot allow restarts: Swarm counts the first exit of an updated task as a failure, whatever its restart policy is.
+func (s *swarm) protect(_ context.Context, p protection) error {
+	s.protected = p.on
 	return nil
 }
 

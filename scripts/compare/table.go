@@ -39,8 +39,10 @@ var (
 	rowGap           = &row{"Time without the daemon during a host's update", "s", true}
 	rowRestart       = &row{"Restart after `kill -9`", "s", true}
 	rowSecondRestart = &row{"Restart after a second kill", "s", true}
-	rowRollback      = &row{"A bad update, until the old version runs on all hosts again", "s", false}
+	rowRollback      = &row{"Rollback of a bad update at the first crash", "s", false}
 	rowOutage        = &row{"Time without the daemon in that update, summed over the hosts", "s", false}
+	rowLateRollback  = &row{"Rollback of a bad update with five restarts allowed", "s", false}
+	rowLateOutage    = &row{"Time without the daemon with these restarts, summed over the hosts", "s", false}
 	rowShortCPU      = &row{"A host's CPU time per GB of output, in lines of 100 bytes", "s", false}
 	rowShortRate     = &row{"Highest rate of such lines", perSecond, false}
 	rowLongCPU       = &row{"A host's CPU time per GB of output, in lines of 4,000 bytes", "s", false}
@@ -53,7 +55,7 @@ var (
 	rowControlCPU    = &row{"Idle CPU of the control plane", "%", false}
 
 	allRows = []*row{
-		rowCreate, rowCommand, rowUpdate, rowGap, rowRestart, rowSecondRestart, rowRollback, rowOutage, rowLost,
+		rowCreate, rowCommand, rowUpdate, rowGap, rowRestart, rowSecondRestart, rowRollback, rowOutage, rowLateRollback, rowLateOutage, rowLost,
 		rowShortCPU, rowShortRate, rowLongCPU, rowLongRate,
 		rowMemory, rowAgentMemory, rowCPU, rowControlMemory, rowControlCPU,
 	}
@@ -140,7 +142,7 @@ func (r *results) verdict(w io.Writer, columns []string) error {
 		own, measured := r.value(row, picketName)
 		for _, column := range columns {
 			other, exists := r.value(row, column)
-			if !measured || !exists || strings.HasPrefix(column, picketName) || row.isBetter(own, other) {
+			if !measured || !exists || column == picketName || row.isBetter(own, other) {
 				continue
 			}
 			text := fmt.Sprintf("picket is not ahead of %s in %q: %s against %s", column, row.title, row.format(own), row.format(other))
