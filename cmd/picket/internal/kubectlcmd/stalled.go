@@ -53,10 +53,10 @@ func startsWithoutTrial(ds *appsv1.DaemonSet) bool {
 const startCheckInterval = 5 * time.Second
 
 // awaitFailedStart waits for the progress deadline of a DaemonSet that startsWithoutTrial. It then returns an error as soon as no pod is
-// available and a pod of that revision has an error. It returns nil when ctx is done.
+// available and a pod of that revision has failed. It returns nil when ctx is done.
 func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) error {
-	deadline := protect.ProgressDeadline(ds.Annotations)
-	fails := func(h daemonset.WhyHost) bool { return h.Current && h.Revision == 1 && hasPodError(h) }
+	deadline, began := protect.ProgressDeadline(ds.Annotations), time.Now()
+	fails := func(h daemonset.WhyHost) bool { return h.Current && h.Revision == 1 && hasFailedToStart(h, time.Since(began)) }
 	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
 		why, err := cli.FetchDiagnosedWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 		if err == nil && why.Rollout.Available == 0 && slices.ContainsFunc(why.Hosts, fails) {
@@ -74,10 +74,16 @@ func exitOnFailedStart(f cmdutil.Factory, ds *appsv1.DaemonSet) (stop func()) {
 	return cancel
 }
 
-// hasPodError is false for a pod that may only be slow, for example because of a large image.
-func hasPodError(h daemonset.WhyHost) bool {
-	starting := []string{daemonset.CodeContainerCreating.String(), daemonset.CodePodInitializing.String(), reasons.NotReady, reasons.ReadinessProbe}
-	return report.IsPodFailing(h) && !slices.Contains(starting, h.Reason)
+// hasFailedToStart reports whether a pod has an error, or runs without becoming ready. It is false for a pod that may only be slow: one that
+// pulls its image or initializes, and one whose probes have had little time because the deadline is short.
+func hasFailedToStart(h daemonset.WhyHost, waited time.Duration) bool {
+	switch h.Reason {
+	case daemonset.CodeContainerCreating.String(), daemonset.CodePodInitializing.String():
+		return false
+	case reasons.NotReady, reasons.ReadinessProbe:
+		return report.IsPodFailing(h) && waited >= protect.MinWatchTime
+	}
+	return report.IsPodFailing(h)
 }
 
 // awaitsPods matches the values of wait's --for that wait for the pods of a DaemonSet.

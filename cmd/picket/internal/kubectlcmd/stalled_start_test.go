@@ -1,0 +1,17 @@
+package kubectlcmd
+
+import (
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/daemonset"
+)
+
+func TestAPodThatIsNeverReadyEndsTheWait(t *testing.T) {
+	for reason, want := range map[string][2]bool{"CrashLoopBackOff": {true, true}, "ReadinessProbe": {false, true}, "ContainerCreating": {false, false}} {
+		h := daemonset.WhyHost{Pod: "web-x2z4k", State: daemonset.HostNotReady, Reason: reason}
+		if got := [2]bool{hasFailedToStart(h, 5*time.Second), hasFailedToStart(h, 10*time.Minute)}; got != want {
+			t.Errorf("%s: failed after 5 seconds and after 10 minutes: %v", reason, got)
+		}
+	}
+}
