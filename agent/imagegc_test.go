@@ -41,12 +41,12 @@ func TestImagesPinned(t *testing.T) {
 		if removed, freed := testutil.ToFloat64(m.ImagesRemoved), testutil.ToFloat64(m.ImageBytesFreed); removed != 2 || freed != 12 {
 			t.Errorf("%v images, %v bytes", removed, freed)
 		}
-		// A pod that stays with an older revision keeps its image.
+		// A pod that stays with an older revision keeps its image. That is also the last good revision, whose digest an undo needs.
 		for _, image := range []string{"web:4", "web:5"} {
 			h.apply(strings.Replace(webOf(image, ""), "  selector:", "  updateStrategy: {type: OnDelete}\n  selector:", 1))
 		}
 		h.after(imageGCInterval)
-		if got := collections(h.fake.Take()); !slices.Equal(got, []string{"web:3 web:4 web:4@sha256:1 web:5 web:5@sha256:1"}) {
+		if got := collections(h.fake.Take()); !slices.Equal(got, []string{"web:3 web:3@sha256:1 web:4 web:4@sha256:1 web:5 web:5@sha256:1"}) {
 			t.Errorf("with OnDelete: %q", got)
 		}
 		h.fake.SetDown(true)

@@ -48,12 +48,12 @@ func (f *protectedFleet) expectRefused(text, when string) {
 
 func (f *protectedFleet) hasFailed() bool { return revisionmeta.HasFailed(f.door.daemonSet("web")) }
 
-// expectFailure makes a change whose containers do not start on the canary, until the update is rolled back.
+// expectFailure makes a change whose containers do not start on the canary, until the update is rolled back. The restored pod starts.
 func (f *protectedFleet) expectFailure(change func()) {
 	f.t.Helper()
 	f.named("host-03").fake.SetFail("start", errors.New("broken"))
 	change()
-	f.door.after(time.Minute)
+	f.door.after(time.Second)
 	f.within(3*time.Minute, "the change is rolled back", f.hasFailed)
 	f.named("host-03").fake.SetFail("start", nil)
 	f.door.after(time.Minute)

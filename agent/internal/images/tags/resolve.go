@@ -185,7 +185,7 @@ func (r tagResolver) isSyncedOrOnlyMember() bool {
 // digests are known when the fleet has just been upgraded, or when a lookup has failed. A terminating pod may be of a deleted DaemonSet.
 func (r tagResolver) runningDigests() map[string]string {
 	digests := map[string]string{}
-	for _, h := range r.manager.localPods.Pods.ByUID.Of(r.name) {
+	for _, h := range r.manager.localPods.Pods.ByOwner.Of(r.name) {
 		if revisionOf(h.Pod) != r.d.Resolving.Revision || h.Stop != nil {
 			continue
 		}

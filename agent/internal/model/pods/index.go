@@ -23,11 +23,6 @@ func (x Index) filter(match func(*Pod) bool) (list []*Pod) {
 	return list
 }
 
-// Of returns the pods of one DaemonSet on this host, without warm pods.
-func (x Index) Of(name types.NamespacedName) []*Pod {
-	return x.filter(func(h *Pod) bool { return !h.Warm && Owner(h.Pod) == name })
-}
-
 // Broadcast passes an event to every worker.
 func (x Index) Broadcast(e runtime.Event) {
 	for _, h := range x {

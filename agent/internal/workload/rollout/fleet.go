@@ -162,7 +162,7 @@ func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.
 	if !now.Before(d.Failed.Retry) {
 		d.MemoryUnsaved = true // write it although it has not changed
 		err := m.saveMemory(name, d, d.Memory)
-		for _, h := range m.localPods.Pods.ByUID.Of(name) {
+		for _, h := range m.localPods.Pods.ByOwner.Of(name) {
 			err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
 		}
 		if err == nil {
