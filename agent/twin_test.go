@@ -41,6 +41,7 @@ var pinnedTwins = []uint64{
 	74,  // the only host without an override has the last pod that works
 	78,  // a daemon that exits regularly outlasts its watch
 	104, // a leak
+	235, // all hosts skip their waves while the next wave opens
 }
 
 func twinSample() []uint64 {

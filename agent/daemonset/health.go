@@ -106,7 +106,10 @@ func (a *attempt) works(pod Pod) bool { return pod.Ready && !a.crashes(pod) }
 func (a *attempt) recordFailing(pod Pod) {
 	switch h, stage := &a.m.Health, a.view.Common.Stage; {
 	case a.isCurrent(pod):
-		h.RestoredFailed = h.RestoredFailed || a.phase() == phaseRestored
+		settled := h.Restored.Add(probationTime) // it may crash at first, until the failed pod's locks or connections have expired
+		if a.phase() == phaseRestored && a.hasPassed(settled) && pod.failsAfter(settled) {
+			h.RestoredFailed = true
+		}
 	case h.Needs == "" && !stage.HasEnded(1):
 		h.Needs, h.FailedBefore = a.updateID(), stage.Number == 0 || a.peers().newPods.all == 0
 	}

@@ -135,3 +135,15 @@ func TestWhyNamesADelayAndItsCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWavesEndAfterAllHostsHaveSkippedThem(t *testing.T) {
+	u := newUpdater(t, makeDS(), "host-02")
+	u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "first; second", AnnotationWaveSoak: "1m"}
+	u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}, reviewLevel
+	u.view.Digest, u.o.Pods[0].Revision = u.view.Common.Digest(), revB
+	u.hear("host-02", done)
+	u.hear("host-02", tells(func(s *Status) { s.Tag = u.view.Common.Version().Tag }))
+	if got := u.plan().Stage; got != 5 {
+		t.Errorf("the next stage is %d", got)
+	}
+}

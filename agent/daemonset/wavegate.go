@@ -311,9 +311,19 @@ func (p *planner) advanceStage() {
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
+	if p.mayHaveSkippedWaves() && p.rule.isFinished(self) && p.rule.othersFinished() {
+		p.Stage = stageOpening(s.Waves) // without old pods, no host acknowledges the present stage
+	}
 	isCutOff := !p.Memory.Cutoff.Since.IsZero() // a door must not end its own trial then
 	if isCutOff || p.Stage == 2*s.Waves-1 && p.placementAwaitsWindow() {
 		p.Stage = 0
 	}
 	p.Untried = p.rule.isStuck(self, p.view.Waves)
+}
+
+// mayHaveSkippedWaves reports whether all hosts may be updated before their waves have begun: see skipsWave.
+func (p *planner) mayHaveSkippedWaves() bool {
+	s := p.view.Common.Stage
+	isUnderWay := !s.IsLast() && !s.Failed
+	return p.checksVerdict() && s.HasEnded(1) && isUnderWay
 }

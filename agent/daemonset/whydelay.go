@@ -29,7 +29,9 @@ func (b whyBuilder) describeDelay(r WhyRollout) WhyRollout {
 	return r
 }
 
-func (s *Status) isOldAndDown() bool { return s.keepsPod() && !s.Updated && s.Code != CodeNone && s.isDown() }
+func (s *Status) isOldAndDown() bool {
+	return s.keepsPod() && !s.Updated && s.Code != CodeNone && s.isDown()
+}
 
 func (s *Status) isDown() bool { return s.Silent == "" && !s.HostRebooting && !s.Ready }
 
