@@ -56,7 +56,9 @@ const startCheckInterval = 5 * time.Second
 // available and a pod of that revision has failed. It returns nil when ctx is done.
 func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) error {
 	deadline, began := protect.ProgressDeadline(ds.Annotations), time.Now()
-	fails := func(h daemonset.WhyHost) bool { return h.Current && h.Revision == 1 && hasFailedToStart(h, time.Since(began)) }
+	fails := func(h daemonset.WhyHost) bool {
+		return h.Current && h.Revision == 1 && hasFailedToStart(h, time.Since(began))
+	}
 	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
 		why, err := cli.FetchDiagnosedWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 		if err == nil && why.Rollout.Available == 0 && slices.ContainsFunc(why.Hosts, fails) {
