@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
@@ -93,6 +94,8 @@ func TestTheRingDoesNotRepeatTheTree(t *testing.T) {
 			batch = append(batch, element{setStatuses, status.id().key()})
 		}
 		f.within(settles, "all are alike", func() bool { return alike(f.list) })
+		time.Sleep(10 * time.Second) // a pending choice of neighbours would overwrite the one below
+		synctest.Wait()
 		r := list[0].r
 		r.scheduler.mu.Lock()
 		r.scheduler.treeNeighbours = 0
