@@ -35,7 +35,8 @@ func (r *reader) readHealth() trial.Health {
 }
 
 func appendTrial(b []byte, t trial.Report) []byte {
-	if t.Health = 0; t == (trial.Report{}) {
+	t.Health = 0 // see appendHealth
+	if t == (trial.Report{}) {
 		return b
 	}
 	flags := bitIf(t.Proven, trialProven) | bitIf(t.WasDown, trialWasDown) | bitIf(t.WasUnstable, trialWasUnstable) |

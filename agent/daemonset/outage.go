@@ -37,7 +37,8 @@ func (a *attempt) followOutage() {
 		*o = outage{}
 		return
 	}
-	if o.Expired = o.Expired && a.hasFailed(); o.Expired {
+	o.Expired = o.Expired && a.hasFailed()
+	if o.Expired {
 		return
 	}
 	if _, works := a.soleAvailablePod(); works && !o.Shared || a.awaitsStatuses() {

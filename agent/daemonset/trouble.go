@@ -45,7 +45,8 @@ func (a *attempt) recordTrouble(before trial.Record, exit trial.Exit) {
 	if !exit.IsKill() || a.m.Health.Habits.Killed || !a.isAfterStart(exit.At) {
 		return
 	}
-	if t.LastKill = exit.At; t.FirstKill.IsZero() {
+	t.LastKill = exit.At
+	if t.FirstKill.IsZero() {
 		t.FirstKill, w.Until = exit.At, w.Until.Add(a.watchTime())
 	}
 }
