@@ -323,7 +323,8 @@ func ansiblePlaybook() string { return cmp.Or(os.Getenv("PICKET_ANSIBLE"), "ansi
 func (f *fleet) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = f.dir
-	cmd.Env = append(os.Environ(), "HOME="+f.dir, "ANSIBLE_REMOTE_USER=root", "ANSIBLE_PRIVATE_KEY_FILE="+filepath.Join(f.dir, "key"),
+	cmd.Env = append(os.Environ(), "HOME="+f.dir, "PATH="+filepath.Join(f.dir, "bin")+":"+os.Getenv("PATH"),
+		"ANSIBLE_REMOTE_USER=root", "ANSIBLE_PRIVATE_KEY_FILE="+filepath.Join(f.dir, "key"),
 		"ANSIBLE_BECOME_ALLOW_SAME_USER=true", "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_PIPELINING=true", "ANSIBLE_NOCOLOR=true")
 	return cmd
 }
