@@ -50,6 +50,7 @@ func TestTableAndVerdict(t *testing.T) {
 	r.add(own, rowCommand, 0.06)
 	r.add(slow, rowCommand, 0.04)
 	r.add(slow, rowControlMemory, 123.4)
+	r.add(slow, rowControlMemory, 123.1)
 	for _, rate := range []float64{10, 20} {
 		r.add(own, rowShortRate, rate+10)
 		r.add(slow, rowShortRate, rate)

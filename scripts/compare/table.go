@@ -79,13 +79,14 @@ func summarize(samples []float64) summary {
 
 func (s summary) overlaps(other summary) bool { return s.low <= other.high && other.low <= s.high }
 
-// format omits the range of a single sample.
+// format omits a range whose ends are equal after rounding, such as that of a single sample.
 func (r *row) format(s summary) string {
 	text := formatNumber(s.median) + " " + r.unit
-	if s.low == s.high {
+	low, high := formatNumber(s.low), formatNumber(s.high)
+	if low == high {
 		return text
 	}
-	return fmt.Sprintf("%s (%s to %s)", text, formatNumber(s.low), formatNumber(s.high))
+	return fmt.Sprintf("%s (%s to %s)", text, low, high)
 }
 
 // formatNumber rounds to two significant digits, but keeps all digits before the point.
