@@ -32,7 +32,7 @@ const (
 	Level8 Features = 8
 	// Level9 has the additions of 1.1.0, such as protection and the causes of failures.
 	Level9 Features = 9
-	// Level10 has the additions after 1.1.0, such as the return from a rollback that has not helped.
+	// Level10 has the additions of 1.2.0, such as the return from a rollback that has not helped.
 	Level10 Features = 10
 )
 
