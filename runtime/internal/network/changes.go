@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/internal/sys/chans"
@@ -48,7 +47,7 @@ func (n *Network) followChanges(ctx context.Context) {
 
 // subscribe calls notify after each message of the kernel's multicast groups, until ctx is done. While the subscription fails, it
 // retries and calls notify every SyncInterval.
-func (n *Network) subscribe(ctx context.Context, notify func(), protocol int, groups ...uint) {
+func (n *Network) subscribe(ctx context.Context, notify func(), protocol int, groups ...int) {
 	for logged := false; ; logged = true {
 		err := receiveChanges(ctx, notify, protocol, groups)
 		if !logged && ctx.Err() == nil {
@@ -62,8 +61,8 @@ func (n *Network) subscribe(ctx context.Context, notify func(), protocol int, gr
 }
 
 // receiveChanges is one subscription.
-func receiveChanges(ctx context.Context, notify func(), protocol int, groups []uint) error {
-	socket, err := nl.Subscribe(protocol, groups...)
+func receiveChanges(ctx context.Context, notify func(), protocol int, groups []int) error {
+	socket, err := openNetlink(protocol, groups...)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// openNetlink opens a socket that receives the messages of the kernel's multicast groups.
+//
+// It joins the groups itself. If the kernel refuses a group, nl.Subscribe closes the descriptor but keeps an os.File for it. The garbage
+// collector later closes that number again, which by then belongs to another file of this process.
+func openNetlink(protocol int, groups ...int) (*nl.NetlinkSocket, error) {
+	socket, err := nl.Subscribe(protocol)
+	if err != nil {
+		return nil, err
+	}
+	for _, group := range groups {
+		if err := unix.SetsockoptInt(socket.GetFd(), unix.SOL_NETLINK, unix.NETLINK_ADD_MEMBERSHIP, group); err != nil {
+			socket.Close()
+			return nil, err
+		}
+	}
+	return socket, nil
+}
+
 // netfilterRequest returns a message for conntrack or nftables. Package netlink has no nftables, and reads conntrack only as a whole.
 func netfilterRequest(kind, flags int, family uint8, list ...*nl.RtAttr) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(kind, flags)

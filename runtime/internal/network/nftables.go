@@ -29,7 +29,7 @@ type nftTable struct {
 
 // openTable connects to nftables. It does not create the table.
 func openTable(name string, family uint8) (nftTable, error) {
-	control, err := nl.Subscribe(unix.NETLINK_NETFILTER)
+	control, err := openNetlink(unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nftTable{}, fmt.Errorf("cannot connect to nftables: %w", err)
 	}

@@ -38,7 +38,7 @@ func openTrap(flow tuple) (_ *trap, err error) {
 	if t.nftTable, err = openTable(probeName, familyOf(flow.from.Addr())); err != nil {
 		return nil, err
 	}
-	if t.events, err = nl.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTRACE); err != nil {
+	if t.events, err = openNetlink(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTRACE); err != nil {
 		t.control.Close()
 		return nil, fmt.Errorf("cannot subscribe to nftables' trace events: %w", err)
 	}
