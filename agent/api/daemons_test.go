@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
-	"k8s.io/client-go/metadata/metadatainformer"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
@@ -70,18 +71,15 @@ func TestEmptyLists(t *testing.T) {
 	config := h.Config(t, "bob", apitest.Viewers)
 	protobuf := rest.CopyConfig(config)
 	protobuf.ContentType = "application/vnd.kubernetes.protobuf"
-	for _, gvr := range []schema.GroupVersionResource{
-		{Group: "apps", Version: "v1", Resource: "deployments"},
-		{Group: "apps", Version: "v1", Resource: "replicasets"},
-		{Group: "apps", Version: "v1", Resource: "statefulsets"},
-		{Group: "batch", Version: "v1", Resource: "cronjobs"},
+	client := kubernetes.NewForConfigOrDie(protobuf)
+	for gvr, typed := range map[schema.GroupVersionResource]cache.SharedIndexInformer{
+		{Group: "apps", Version: "v1", Resource: "deployments"}:  newInformer(client.AppsV1().Deployments(""), &appsv1.Deployment{}),
+		{Group: "apps", Version: "v1", Resource: "replicasets"}:  newInformer(client.AppsV1().ReplicaSets(""), &appsv1.ReplicaSet{}),
+		{Group: "apps", Version: "v1", Resource: "statefulsets"}: newInformer(client.AppsV1().StatefulSets(""), &appsv1.StatefulSet{}),
+		{Group: "batch", Version: "v1", Resource: "cronjobs"}:    newInformer(client.BatchV1().CronJobs(""), &batchv1.CronJob{}),
 	} {
-		typed, err := informers.NewSharedInformerFactory(kubernetes.NewForConfigOrDie(protobuf), 0).ForResource(gvr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		partial := metadatainformer.NewFilteredMetadataInformer(metadata.NewForConfigOrDie(config), gvr, corev1.NamespaceDefault, 0, nil, nil)
-		for _, informer := range []cache.SharedIndexInformer{typed.Informer(), partial.Informer()} {
+		partial := newInformer(metadata.NewForConfigOrDie(config).Resource(gvr).Namespace(corev1.NamespaceDefault), &metav1.PartialObjectMetadata{})
+		for _, informer := range []cache.SharedIndexInformer{typed, partial} {
 			go informer.RunWithContext(ctx)
 			eventually(t, "the sync of "+gvr.Resource, informer.HasSynced)
 			if keys := informer.GetStore().ListKeys(); len(keys) > 0 {

@@ -15,9 +15,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
@@ -154,19 +154,19 @@ func TestInformer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		factory := informers.NewSharedInformerFactory(client, 0)
+		informer := newInformer(client.CoreV1().ConfigMaps(""), &corev1.ConfigMap{})
 		heard := &told{t: t, values: map[string]string{}, version: map[string]string{}}
-		_, err = factory.Core().V1().ConfigMaps().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
+		_, err = informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc: heard.set, UpdateFunc: heard.change, DeleteFunc: heard.remove,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		factory.StartWithContext(ctx)
 		var retried sync.Map
-		var retrying sync.WaitGroup
-		retrying.Go(func() { followWithRetries(ctx, t, client.CoreV1().ConfigMaps(""), &retried) })
+		var clients sync.WaitGroup
+		clients.Go(func() { informer.RunWithContext(ctx) })
+		clients.Go(func() { followWithRetries(ctx, t, client.CoreV1().ConfigMaps(""), &retried) })
 
 		random, want := rand.New(rand.NewPCG(1, 2)), map[string]string{}
 		for i := range changes {
@@ -205,8 +205,7 @@ func TestInformer(t *testing.T) {
 		}
 
 		cancel()
-		retrying.Wait()
-		factory.Shutdown()
+		clients.Wait()
 		a.stop()
 		transport.CloseIdleConnections()
 	})
@@ -250,15 +249,31 @@ func TestPrometheusDiscovery(t *testing.T) {
 	h.Cache.Set(apitest.Pods, podOn("host-01", "web-1"))
 	config := h.Config(t, "prometheus", apitest.Viewers)
 	config.ContentType = "application/vnd.kubernetes.protobuf"
-	factory := informers.NewSharedInformerFactory(kubernetes.NewForConfigOrDie(config), 0)
-	core := factory.Core().V1()
-	nodes, pods, namespaces := core.Nodes().Informer(), core.Pods().Informer(), core.Namespaces().Informer()
+	core := kubernetes.NewForConfigOrDie(config).CoreV1()
+	nodes := newInformer(core.Nodes(), &corev1.Node{})
+	pods := newInformer(core.Pods(""), &corev1.Pod{})
+	namespaces := newInformer(core.Namespaces(), &corev1.Namespace{})
 	ctx, cancel := context.WithCancel(t.Context())
-	factory.StartWithContext(ctx)
-	defer func() { cancel(); factory.Shutdown() }()
+	var running sync.WaitGroup
+	for _, informer := range []cache.SharedIndexInformer{nodes, pods, namespaces} {
+		running.Go(func() { informer.RunWithContext(ctx) })
+	}
+	defer func() { cancel(); running.Wait() }()
 	eventually(t, "all is found", func() bool {
 		return len(nodes.GetStore().List()) == 1 && len(pods.GetStore().List()) == 1 && len(namespaces.GetStore().List()) > 0
 	})
 	h.Cache.Delete(apitest.Pods, "default", "web-1")
 	eventually(t, "a pod that goes is seen to", func() bool { return len(pods.GetStore().List()) == 0 })
+}
+
+// kindClient is client-go's client of one kind, whose lists have the type L.
+type kindClient[L runtime.Object] interface {
+	List(context.Context, metav1.ListOptions) (L, error)
+	Watch(context.Context, metav1.ListOptions) (watch.Interface, error)
+}
+
+// newInformer returns the informer that client-go's factory would create. The factory has all kinds, and takes minutes to compile.
+func newInformer[L runtime.Object](client kindClient[L], example runtime.Object) cache.SharedIndexInformer {
+	list := func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return client.List(ctx, o) }
+	return cache.NewSharedIndexInformer(&cache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: client.Watch}, example, 0, nil)
 }

@@ -2,14 +2,18 @@ package jobcmd
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 )
 
 // A timer must not take one host after another down with a kernel that has broken the first.
@@ -26,10 +30,32 @@ func TestUnattendedRebootRespectsTheLastJob(t *testing.T) {
 		manual := c.newJob()
 		manual.Name, manual.CreationTimestamp.Time = "reboot-x", time.Now()
 		manual.Status.Conditions = []batchv1.JobCondition{{Type: batchv1.JobComplete, Status: corev1.ConditionTrue}}
-		client := fake.NewClientset(last, manual)
-		c.client = client
-		if err := c.runUnattended(t.Context()); !strings.Contains(out.String()+fmt.Sprint(err), want) || len(client.Actions()) > 2 {
-			t.Errorf("%s: got %q and %v after %d requests, want %q", condition, out.String(), err, len(client.Actions()), want)
+		c.client = serveJobs(t, *last, *manual)
+		if err := c.runUnattended(t.Context()); !strings.Contains(out.String()+fmt.Sprint(err), want) {
+			t.Errorf("%s: got %q and %v, want %q", condition, out.String(), err, want)
 		}
 	}
+}
+
+// serveJobs returns a client that can read the Jobs. Any other request fails the test.
+func serveJobs(t *testing.T, jobs ...batchv1.Job) kubernetes.Interface {
+	t.Helper()
+	answers := map[string]any{"GET /apis/batch/v1/jobs": batchv1.JobList{Items: jobs}}
+	for _, j := range jobs {
+		answers["GET /apis/batch/v1/namespaces/default/jobs/"+j.Name] = j
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer, ok := answers[r.Method+" "+r.URL.Path]
+		if !ok {
+			t.Errorf("unexpected request: %s %s", r.Method, r.URL.Path)
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return kubernetes.NewForConfigOrDie(&rest.Config{Host: server.URL})
 }
