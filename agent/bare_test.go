@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -250,5 +251,36 @@ func TestLabelledPod(t *testing.T) {
 		}
 		one.apply(webOf("busybox:2", ""))
 		f.within(time.Minute, "another one takes its place", func() bool { p := two.ownPod(); return p.UID != web.UID && p.Labels["team"] == "" })
+	})
+}
+
+func TestDebugContainerWithoutAVoucher(t *testing.T) {
+	withGuardedFleet(t, 1, func(t *testing.T, f *testFleet) {
+		door, plain := f.hosts[0], f.add("plain", false)
+		f.within(time.Minute, "all are ready", f.allReady)
+		door.apply(loginOf)
+		for _, c := range []struct {
+			name    string
+			through *fleetHost
+			kind    types.PatchType
+			dryRun  []string
+		}{
+			{"dry-run", door, types.StrategicMergePatchType, []string{metav1.DryRunAll}},
+			{"whole-list", door, types.MergePatchType, nil},
+			{"no-door", plain, types.StrategicMergePatchType, nil},
+		} {
+			p := unplacedPod(c.name)
+			p.Spec.NodeName = "plain"
+			f.mustCreatePod(f.podClient(door), p)
+			patch := []byte(`{"spec": {"ephemeralContainers": [{"name": "debug", "image": "busybox:1", "envFrom": [{"secretRef": {"name": "login"}}]}]}}`)
+			p, err := f.podClient(c.through).Patch(t.Context(), c.name, c.kind, patch, metav1.PatchOptions{DryRun: c.dryRun}, "ephemeralcontainers")
+			f.must(err)
+			if plain.after(15 * time.Second); p.Annotations["voucher.picket.io/debug"] != "" || plain.hasSecret("login") {
+				t.Errorf("%s: the host has a voucher or the Secret", c.name)
+			}
+		}
+		if events := plain.eventsOf("ContentNotReceived"); len(events) != 2 {
+			t.Errorf("got the events %q, want one for each container", events)
+		}
 	})
 }

@@ -32,10 +32,8 @@ const soakSequences = 5000
 //	model_jobs_test.go     the invariants for a Job
 func TestChangeModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	if os.Geteuid() != 0 {
-		t.Skip("subPath and Secret volumes need root")
-	}
-	seeds, selected := modelSeeds(t, sampleSeeds)
+	simtest.SkipUnlessMountsWork(t)
+	seeds, selected := modelSeeds(t, pinnedSeeds, sampleSeeds)
 	missing, completed := allValuePairs(), 0
 	var mu sync.Mutex
 	simtest.ParallelHosts(t)
@@ -64,14 +62,19 @@ func TestChangeModel(t *testing.T) {
 	})
 }
 
-// modelSeeds returns the seeds to run, and whether PICKET_SEED has selected them.
-func modelSeeds(t *testing.T, sample func() []uint64) (seeds []uint64, selected bool) {
+// modelSeeds returns the seeds to run, and whether they are a selection that need not cover the model: those of PICKET_SEED, or the pinned
+// seeds in the gate.
+func modelSeeds(t *testing.T, pinned []uint64, sample func() []uint64) (seeds []uint64, selected bool) {
 	list := os.Getenv("PICKET_SEED")
-	if selected = list != ""; !selected {
-		if os.Getenv("PICKET_SOAK") == "" {
-			return sample(), false
-		}
+	switch {
+	case list != "":
+		selected = true
+	case longtest.Soak():
 		list = fmt.Sprint("1-", soakSequences)
+	case longtest.Gate():
+		return pinned, true
+	default:
+		return sample(), false
 	}
 	parse := func(text string) uint64 {
 		n, err := strconv.ParseUint(text, 10, 32)

@@ -1,3 +1,5 @@
+//go:build realhost
+
 package agent
 
 import (
@@ -15,7 +17,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -50,10 +51,6 @@ func usingPod(spec string) string {
 }
 
 func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
-	longtest.SkipIfShort(t)
-	if os.Geteuid() != 0 {
-		t.Skip("Secret volumes need root")
-	}
 	override := `picket.io/overrides: '[{nodes: kubernetes.io/hostname=HOST, spec: {` + usingSpec + `}}]'`
 	byAccount := strings.Replace(usingSpec, "imagePullSecrets: [{name: NAME-pull}],", "", 1)
 	for _, c := range []struct {
@@ -188,35 +185,4 @@ func (u usingCase) lacks() (list []string) {
 		}))
 	}
 	return list
-}
-
-func TestDebugContainerWithoutAVoucher(t *testing.T) {
-	withGuardedFleet(t, 1, func(t *testing.T, f *testFleet) {
-		door, plain := f.hosts[0], f.add("plain", false)
-		f.within(time.Minute, "all are ready", f.allReady)
-		door.apply(loginOf)
-		for _, c := range []struct {
-			name    string
-			through *fleetHost
-			kind    types.PatchType
-			dryRun  []string
-		}{
-			{"dry-run", door, types.StrategicMergePatchType, []string{metav1.DryRunAll}},
-			{"whole-list", door, types.MergePatchType, nil},
-			{"no-door", plain, types.StrategicMergePatchType, nil},
-		} {
-			p := unplacedPod(c.name)
-			p.Spec.NodeName = "plain"
-			f.mustCreatePod(f.podClient(door), p)
-			patch := []byte(`{"spec": {"ephemeralContainers": [{"name": "debug", "image": "busybox:1", "envFrom": [{"secretRef": {"name": "login"}}]}]}}`)
-			p, err := f.podClient(c.through).Patch(t.Context(), c.name, c.kind, patch, metav1.PatchOptions{DryRun: c.dryRun}, "ephemeralcontainers")
-			f.must(err)
-			if plain.after(15 * time.Second); p.Annotations["voucher.picket.io/debug"] != "" || plain.hasSecret("login") {
-				t.Errorf("%s: the host has a voucher or the Secret", c.name)
-			}
-		}
-		if events := plain.eventsOf("ContentNotReceived"); len(events) != 2 {
-			t.Errorf("got the events %q, want one for each container", events)
-		}
-	})
 }

@@ -17,7 +17,7 @@ import (
 // they have passed. See docs/design/testing.md. This file draws a sequence, and protection_run_test.go runs it.
 func TestProtectionModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seeds, _ := modelSeeds(t, func() (seeds []uint64) {
+	seeds, _ := modelSeeds(t, pinnedProtections, func() (seeds []uint64) {
 		for seed := range uint64(20) {
 			seeds = append(seeds, seed+1)
 		}

@@ -22,7 +22,7 @@ import (
 //	trial_checks_test.go   the invariants
 func TestTrialModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seeds, selected := modelSeeds(t, trialSample)
+	seeds, selected := modelSeeds(t, pinnedTrials, trialSample)
 	var passed, noisy atomic.Int32
 	simtest.ParallelHosts(t)
 	for _, seed := range seeds {

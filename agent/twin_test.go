@@ -22,7 +22,7 @@ import (
 //	twin_user_test.go    what the user writes
 func TestTwinModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seeds, _ := modelSeeds(t, twinSample)
+	seeds, _ := modelSeeds(t, pinnedTwins, twinSample)
 	simtest.ParallelHosts(t)
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

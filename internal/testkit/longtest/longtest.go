@@ -1,5 +1,6 @@
 // Package longtest selects the tier of tests. A plain `go test` runs the quick tests. PICKET_LONG=1 adds the large simulations, as in
-// `make fleet-test`. PICKET_SOAK=1 also adds the long campaigns, as in `make soak`.
+// `make fleet-test`. PICKET_SOAK=1 also adds the long campaigns, as in `make soak`. PICKET_GATE=1 selects the smaller samples of the gate,
+// `.ci/run`.
 package longtest
 
 import (
@@ -12,6 +13,9 @@ func Enabled() bool { return os.Getenv("PICKET_LONG") != "" || Soak() }
 
 // Soak reports whether the long campaigns run.
 func Soak() bool { return os.Getenv("PICKET_SOAK") != "" }
+
+// Gate reports whether the gate runs the test. A test that is part of the gate may then leave its expensive cases to `.ci/run --full`.
+func Gate() bool { return os.Getenv("PICKET_GATE") != "" }
 
 // Size returns the size of a campaign, such as its number of hosts or rounds: sample, or full in `make soak`.
 func Size[T any](sample, full T) T {

@@ -52,3 +52,16 @@ func UseMemoryDisk(t *testing.T) {
 		t.Setenv("GOTMPDIR", dir)
 	}
 }
+
+// SkipUnlessMountsWork skips a simulation whose pods have subPath or Secret volumes, unless this process may mount. Root in an ordinary
+// container may not.
+func SkipUnlessMountsWork(t *testing.T) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
+		t.Skipf("the pods' volumes need the right to mount: %v", err)
+	}
+	if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
+		t.Fatal(err)
+	}
+}
