@@ -35,7 +35,7 @@ func Build(name, packages string, ldflags ...string) (string, error) {
 		return "", err
 	}
 	cmd := exec.Command("flock", dir+".lock", "go", "build", "-ldflags=-s -w "+strings.Join(ldflags, " "), "-o", dir+"/", packages)
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOGC=400")
 	return dir, sandbox.Run("", cmd)
 }
 

@@ -17,7 +17,7 @@ import (
 
 const (
 	// fleetsPerProcessor is more than one, because a fleet mostly waits.
-	fleetsPerProcessor = 4
+	fleetsPerProcessor = 2
 	pollInterval       = 100 * time.Millisecond
 )
 

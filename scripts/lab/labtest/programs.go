@@ -1,8 +1,6 @@
 package labtest
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +8,9 @@ import (
 	"sync"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -64,17 +65,22 @@ func buildOnce(t testing.TB, kind, name string, build func(work, dir string)) st
 	must(t, err)
 	parent := filepath.Join(cache, "picket", kind)
 	dir := filepath.Join(parent, name+"-"+commitOf(t, name))
-	if _, err := os.Stat(dir); err == nil {
+	if file.Exists(dir) { // also in a machine whose cache is read-only
 		return dir
 	}
 	must(t, os.MkdirAll(parent, 0o755))
+	lock, err := os.Create(dir + ".lock")
+	must(t, err)
+	defer lock.Close()
+	must(t, unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+	if file.Exists(dir) { // another test has built it meanwhile
+		return dir
+	}
 	partial, err := os.MkdirTemp(parent, "partial-")
 	must(t, err)
 	defer func() { must(t, os.RemoveAll(partial)) }()
 	build(t.TempDir(), partial)
-	if err := os.Rename(partial, dir); !errors.Is(err, fs.ErrExist) { // another test may have been faster
-		must(t, err)
-	}
+	must(t, os.Rename(partial, dir))
 	return dir
 }
 
@@ -91,7 +97,7 @@ func Compile(t testing.TB, tree, dir, packages string, variables ...string) {
 	if !strings.Contains(flags, "main.version=") {
 		t.Fatalf("the Makefile in %s has no LDFLAGS that set the version: %q", tree, flags)
 	}
-	Output(t, tree, "env", "CGO_ENABLED=0", "go", "build", "-ldflags", strings.TrimSpace(flags), "-o", dir+"/", packages)
+	Output(t, tree, "env", "CGO_ENABLED=0", "GOGC=400", "go", "build", "-ldflags", strings.TrimSpace(flags), "-o", dir+"/", packages)
 }
 
 func commitOf(t testing.TB, name string) string {
