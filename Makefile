@@ -22,6 +22,10 @@ GOTESTSUM = scripts/tool gotestsum --format standard-quiet --hide-summary skippe
 GOTEST = $(if $(TIMINGS),$(GOTESTSUM),go test) -vet=off
 # go test starts packages in this order. The slowest come first, so that none of them runs alone at the end.
 PACKAGES = ./agent ./runtime ./cluster ./internal/dashboard ./...
+# selected is go test's arguments for a set of tests.
+selected = $(foreach argument,$(or $(shell scripts/select-tests $(1)),$(error cannot select the tests of $(1))),'$(argument)')
+# PICKET_GATE=1 limits a stage to its part in the gate, .ci/run. gate_or is then the stage's tests in .ci/gate.txt, and else its argument.
+gate_or = $(if $(PICKET_GATE),$(call selected,$@),$(1))
 # Tests on real hosts often wait, so one more of them than there are processors runs at a time.
 AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 
@@ -35,14 +39,15 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ##
 ## Before a commit:
 ##   quick                lint and test only the changed packages; BASE=COMMIT compares with that commit
-##   check                lint, and the quick tests, which need no root
-##   test                 also larger samples, and the tests that need root, containerd or a browser
+##   test                 the quick tests, which need only Go
+##   check                lint and test
+##   host-test            also larger samples, and the tests that need root, containerd or a browser
 ##   test-deps            install what single tests with the tag realhost need
 ##   fmt                  format the Go code
 ##   generate             regenerate code and reference pages
 ##   reference            regenerate only the reference pages
 ##
-## The other stages of .ci/run:
+## The other stages of .ci/run --full; with PICKET_GATE=1, their part in .ci/run:
 ##   lint                 Go, imports between packages, compatibility, scripts, workflows, JavaScript and Python
 ##   race                 the quick tests with the race detector; RACEFLAGS='-run NAME' selects a test
 ##   cross                compile picket for macOS and Windows
@@ -72,12 +77,14 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 help:
 	@sed -n 's/^## \?//p' Makefile
 
-.PHONY: help check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
+.PHONY: help host-test check ci-deps test-deps build run fleet fleet-down stop test fleet-test prometheus-test daemons-test upgrade-test ansible-test ansible-newest-test lint fmt generate reference bench scale compare soak race clean deps packages package-test package-lint cross
 
 build:
-	@set -o pipefail; go build -v -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
+	@set -o pipefail; GOGC=400 go build -v -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
 
+# Each target that starts containers has deps as its first prerequisite, so that it fails before it installs or compiles anything.
 deps:
+	@scripts/check-machine
 	@scripts/install-deps.sh
 
 test-deps: deps
@@ -90,7 +97,7 @@ RACE_DEPS = gcc=build-essential
 CONFORMANCE_DEPS = bash-static=bash-static
 PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c dnf=dnf
 ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
-ci-deps:
+ci-deps: deps
 	@scripts/install-deps.sh npm=npm mypy=mypy $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
 	@$(MAKE) --no-print-directory test-deps
 
@@ -112,26 +119,30 @@ UNCACHED = GOGC=400 $(GOTEST) -exec 'env -u GOGC' -count 1
 quick:
 	@scripts/quick $(BASE)
 
-check: lint
+check: lint test
+
+# test installs nothing, and needs no privileges.
+test:
+	@[ "$$(go env GOOS)" = linux ] || { echo "The tests need Linux. Run them in a virtual machine or a container." >&2; exit 1; }
 	$(UNCACHED) $(PACKAGES)
+	@echo "The quick tests have passed. As root, make host-test adds those with containerd and a browser, and .ci/run those with real fleets."
 
-# test adds to `go test ./...` the tests that need root, containerd or a browser, and larger samples of the campaigns (package longtest).
-test: test-deps
-	PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m -skip "$$FLEETS" $(PACKAGES)
+# host-test adds to the quick tests those that need root, containerd or a browser, and larger samples of the campaigns (package longtest).
+# The gate has run make test, so it runs only the tests with the build tag.
+ALL_BUT_FLEETS = -skip $(word 2,$(call selected,fleets)) $(PACKAGES)
+host-test: test-deps
+	@PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m $(if $(PICKET_GATE),$(call selected,realhost),$(ALL_BUT_FLEETS))
 
-# fleet-test runs what make test leaves out because it takes minutes: the large simulations, and fleets of real hosts that crash, are cut off
-# and get bad updates. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
-# Only the packages that have such tests are linked. The parallel tests of test/e2e run last, after the other packages with many fleets.
-GREP_TESTS = grep -rE --include='*_test.go' --exclude-dir='.?*'
-FLEET_TESTS = Test(Real\w*$(shell $(GREP_TESTS) -hB1 '^\slongtest.SkipUnlessEnabled' . | sed -n 's/^func Test\(\w*\).*/|\1/p' | tr -d '\n'))
-FLEET_PACKAGES = ./test/host ./test/e2e ./test/faults ./test/recipes $(sort $(dir $(shell $(GREP_TESTS) -l '^func $(FLEET_TESTS)\b' .)))
-test fleet-test: export FLEETS = ^$(FLEET_TESTS)$$
+# fleet-test runs what host-test leaves out because it takes minutes: the large simulations, and fleets of real hosts that crash, are
+# partitioned and get bad updates. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 50m -run "$$FLEETS" $(FLEET_PACKAGES)
+	@PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 50m $(call gate_or,$(call selected,fleets))
+ifndef PICKET_GATE
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test; else echo "Without micromamba, Prometheus' discovery of pods and cosign are not tested."; fi
+endif
 
 # node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
 SHARED_ROOT = -exec 'unshare --mount --propagation shared'
@@ -192,15 +203,19 @@ conformance conformance-sample: deps build
 # upgrade-test upgrades a fleet of every release (docs/upgrades.md). The oldest and the newest release also work beside this source; with
 # PICKET_SOAK=1 all do. It needs the repository's whole history. No test measures memory, so all programs collect garbage less often.
 upgrade-test: deps
-	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout 40m -v ./test/upgrade
+	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout 40m -v $(call gate_or,./test/upgrade)
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
-ansible-test: build test-deps
+ansible-test: test-deps build
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
 	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
+ifdef PICKET_GATE
+	$(GOTEST) -tags ansible -count 1 -timeout 20m -v $(call selected,$@)
+else
 	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 50m -v ./test/ansible
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
+endif
 
 # ansible-newest-test runs the tests of the variables and the output with the newest ansible-core; with PICKET_SOAK=1 all tests.
 ansible-newest-test:
@@ -213,18 +228,24 @@ ansible-newest-test:
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 # Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
+# The gate has the package cluster, and a sample of whole agents.
 CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
 RACE_BUILD = -race -gcflags='crypto/internal/fips140/...=-race=false'
+RACE_TEST = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
-	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-		$(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m $(RACEFLAGS) $(PACKAGES)
+ifdef PICKET_GATE
+	$(RACE_TEST) ./cluster
+	$(RACE_TEST) $(call selected,$@)
+else
+	$(if $(findstring -run,$(RACEFLAGS)),PICKET_LONG=1) $(RACE_TEST) $(RACEFLAGS) $(PACKAGES)
+endif
 
 # race-build only compiles what race needs.
 .PHONY: race-build
 race-build:
-	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(CONCURRENT) >/dev/null
+	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(if $(PICKET_GATE),./cluster ./agent,$(CONCURRENT)) >/dev/null
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.
@@ -241,7 +262,7 @@ package-test: LAPTOPS =
 package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
-	$(GOTEST) -tags packages -count 1 -timeout 40m -v ./packaging $(PACKAGEFLAGS)
+	$(GOTEST) -tags packages -count 1 -timeout 40m -v $(call gate_or,./packaging) $(PACKAGEFLAGS)
 
 # vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
 # VM_ARCH=arm64 runs the first steps with that package.
@@ -255,13 +276,20 @@ vm-test: deps packages
 package-lint:
 	@packaging/lint
 
-# cross checks that picket compiles for macOS and Windows. It does not optimize, because the programs are thrown away.
+# cross checks that picket compiles for macOS and Windows. It does not optimize, because the programs are thrown away. The gate only
+# checks the types.
 CROSSFLAGS ?= -gcflags=all='-N -l -dwarf=false'
 cross:
+ifdef PICKET_GATE
+	GOGC=400 go run ./scripts/typecheck ./cmd/picket darwin/arm64 windows/amd64
+else
 	GOGC=400 GOOS=darwin GOARCH=arm64 go build $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
 	GOGC=400 GOOS=windows GOARCH=amd64 go build $(CROSSFLAGS) -ldflags '-s -w' -o /dev/null ./cmd/picket
+endif
 
 # The module of the conformance suite gets only the fast linters: the others would analyze most of Kubernetes.
+lint: export GOGC = 400
+lint: export GOMEMLIMIT = 6GiB
 lint:
 	scripts/tool golangci-lint run ./...
 	cd scripts/conformance/suite && ../../tool golangci-lint run --build-tags conformance --fast-only --disable depguard
@@ -311,7 +339,7 @@ compare-pods: test-deps build
 compare-docker: test-deps build
 	peers=$$(scripts/compare/compose) && go run ./scripts/compare -docker -peers "$$peers" -published '$(PICKET_DOCKER_LINES)'
 
-# soak runs the long campaigns that `make test` leaves out, and all tests in an order of its own.
+# soak runs the long campaigns that the other targets leave out, and all tests in an order of its own.
 soak: test-deps
 	PICKET_SOAK=1 PICKET_LONG=1 $(GOTEST) -tags realhost -shuffle=on -count 1 -timeout 8h ./...
 	$(MAKE) race PACKAGES=./... RACEFLAGS='-short=false -timeout 2h'

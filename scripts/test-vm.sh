@@ -4,7 +4,7 @@
 #
 #   scripts/test-vm.sh                                    ./runtime, whole
 #   scripts/test-vm.sh ./test/host -test.run PodLife      packages, and then the arguments of their test programs
-#   scripts/test-vm.sh realhost                           the tests of make test that have this build tag
+#   scripts/test-vm.sh realhost                           the tests of make host-test that have this build tag
 #   RELEASE=bullseye scripts/test-vm.sh                   Debian 11; bookworm (12) is the default, trixie is 13
 #   CGROUPS=hybrid scripts/test-vm.sh                     cgroup v1 beside an empty v2, or legacy: v1 alone; unified (v2) is the default
 #   CONTAINER=1 scripts/test-vm.sh                        in a privileged container of that machine, as in the workflow, with this machine's programs
@@ -15,9 +15,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- ./runtime
 if [ "$1" = realhost ]; then
-	found=$(git grep -l '^//go:build realhost' -- '*_test.go' | xargs grep -oP '^func \KTest(?!Real|Main\b)\w+')
-	mapfile -t packages < <(sed -E 's,(.*)/.*,./\1,' <<<"$found" | sort | uniq -c | sort -rn | awk '{print $2}') # the largest first
-	set -- "${packages[@]}" -test.run "^($(cut -d: -f2 <<<"$found" | paste -sd'|'))\$" "${@:2}"
+	read -r _ pattern selected < <(scripts/select-tests realhost)
+	read -ra packages <<<"$selected"
+	set -- "${packages[@]}" -test.run "$pattern" "${@:2}"
 fi
 packages=()
 while [[ ${1:-} == ./* ]]; do

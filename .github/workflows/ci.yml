@@ -1,4 +1,4 @@
-# Runs the checks for every change, and publishes the release for a tag such as v1.0.0.
+# Runs the gate for every change, and all tests every week and before a release. Publishes the release for a tag such as v1.0.0.
 name: CI
 
 on:
@@ -7,7 +7,7 @@ on:
     tags: ["v*"]
   pull_request:
   schedule:
-    - cron: "17 5 * * 1" # new vulnerabilities appear without a commit
+    - cron: "17 5 * * 1" # all tests; new vulnerabilities also appear without a commit
 
 permissions:
   contents: read
@@ -18,7 +18,7 @@ env:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     container: # the tests need Debian 12, root, and their own containerd
       image: debian:12
       options: --privileged --init --volume /tmp
@@ -36,7 +36,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE" && .ci/run
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--full' || '' }}
 
   vulnerabilities:
     runs-on: ubuntu-24.04

@@ -59,7 +59,6 @@ func TestPlaybooks(t *testing.T) {
 	}
 	f := newFleet(t, 3)
 	f.checkCollection()
-	f.lint()
 
 	out := f.shell(printed(t, "ansible-playbook -i inventory.yml picketd.picket.site --check")[0] + " -e picket_protect=true") // as printed
 	if left := f.machines[0].Run("ls -d /etc/picket /usr/bin/picket* /var/cache/picket* 2>/dev/null || true"); left != "" {

@@ -15,15 +15,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. It keeps its data and its
-// behavior, and no container restarts. With a sample of the releases, the fleet also works while it is mixed.
+// behavior, and no container restarts. With a sample of the releases, the fleet also works while it is mixed. The gate has only the
+// newest release and this source.
 func TestUpgrade(t *testing.T) {
 	all := releases(t)
+	if longtest.Gate() {
+		all = all[len(all)-1:]
+	}
 	this := thisSource(t)
 	t.Parallel()
 	for i, old := range all {
@@ -54,7 +59,7 @@ func TestUpgrade(t *testing.T) {
 			f.remove(f.Hosts[0], recorded.daemonSets...)
 			f.checkClient()
 			f.raise(old, this)
-			if i == len(all)-1 {
+			if i == len(all)-1 && !longtest.Gate() {
 				next := nextRelease(t, this)
 				f.later = &next
 				f.upgrade(this, next)

@@ -1,0 +1,32 @@
+//go:build ansible
+
+package ansible
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
+)
+
+// The everyday use of the collection: one run installs a fleet, and a later run pushes an edited manifest to all hosts.
+func TestInstallAndPush(t *testing.T) {
+	besideOthers(t)
+	if !labtest.OnController(t) {
+		return
+	}
+	f := newFleet(t, 3)
+	f.lint()
+	allPodsPrint := func(greeting string) {
+		t.Helper()
+		f.machines[0].Eventually(`[ "$(picket logs -l app=hello --tail=1 | grep -c '^` + greeting + ` from host-')" = 3 ]`)
+	}
+
+	f.play("site", twoDoors, noSettling)
+	f.checkRoles()
+	allPodsPrint("Hello")
+
+	f.write("prod/manifests/hello.yaml", strings.Replace(f.shell("cat prod/manifests/hello.yaml"), "Hello from", "Goodbye from", 1))
+	f.matchOutput(f.push(), "default/hello will restart on 3 hosts")
+	allPodsPrint("Goodbye")
+}
