@@ -121,7 +121,8 @@ quick:
 
 check: lint test
 
-# test installs nothing, and needs no privileges.
+# test installs nothing, and needs no privileges. It compiles only the packages that have quick tests; lint compiles the others.
+test: PACKAGES := $(subst ./...,$$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...),$(PACKAGES))
 test:
 	@[ "$$(go env GOOS)" = linux ] || { echo "The tests need Linux. Run them in a virtual machine or a container." >&2; exit 1; }
 	$(UNCACHED) $(PACKAGES)
@@ -192,7 +193,7 @@ candidate:
 	CGO_ENABLED=0 go build -o .scratch/candidate ./test/e2e/candidate
 
 # conformance runs Kubernetes' own end-to-end specs against real hosts (docs/design/testing.md). The first build of the specs takes minutes.
-# CONFORMANCEFLAGS='-focus REGEXP' selects specs. conformance-sample runs those that CI runs.
+# CONFORMANCEFLAGS='-focus REGEXP' selects specs. conformance-sample runs those of .ci/run --full.
 .PHONY: conformance conformance-sample
 conformance-sample: CONFORMANCEFLAGS += -sample
 conformance conformance-sample: deps build

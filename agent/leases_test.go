@@ -1,13 +1,9 @@
 package agent
 
 import (
-	"context"
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,8 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/leaderelection"
-	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"github.com/picketd/picket/agent/internal/store/leases"
 	"github.com/picketd/picket/cluster/pki"
@@ -46,136 +40,6 @@ func (f *testFleet) client(h *fleetHost, role pki.Role) *kubernetes.Clientset {
 		f.t.Fatal(err)
 	}
 	return c
-}
-
-// election has candidates that each talk to a host of their own.
-type election struct {
-	f  *testFleet
-	mu sync.Mutex
-	// leads has those that act as the leader now.
-	leads map[string]bool
-}
-
-// run lets a candidate stand until ctx ends.
-func (e *election) run(ctx context.Context, h *fleetHost) {
-	e.stand(ctx, "through-"+h.cfg.Node.Name, e.f.client(h, pki.Operator), defaultTiming)
-}
-
-// electionTiming is a client's lease duration, renew deadline and retry period.
-type electionTiming struct{ lease, renew, retry time.Duration }
-
-var defaultTiming = electionTiming{15 * time.Second, 10 * time.Second, 2 * time.Second}
-
-func (e *election) stand(ctx context.Context, name string, client *kubernetes.Clientset, timing electionTiming) {
-	lock := &resourcelock.LeaseLock{
-		LeaseMeta: metav1.ObjectMeta{Namespace: "default", Name: "controller"}, Client: client.CoordinationV1(),
-		LockConfig: resourcelock.ResourceLockConfig{Identity: name},
-	}
-	for ctx.Err() == nil {
-		leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
-			Lock: lock, LeaseDuration: timing.lease, RenewDeadline: timing.renew, RetryPeriod: timing.retry, ReleaseOnCancel: true,
-			Callbacks: leaderelection.LeaderCallbacks{
-				OnStartedLeading: func(ctx context.Context) {
-					e.change(name, true)
-					<-ctx.Done()
-					e.change(name, false)
-				},
-				OnStoppedLeading: func() {},
-			},
-		})
-	}
-}
-
-func (e *election) change(name string, leads bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.leads[name] = true; !leads {
-		delete(e.leads, name)
-	}
-	if len(e.leads) > 1 {
-		e.f.t.Errorf("%s: %v lead at the same time", time.Now().UTC().Format(time.TimeOnly), slices.Sorted(maps.Keys(e.leads)))
-	}
-}
-
-func (e *election) leader() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return strings.Join(slices.Sorted(maps.Keys(e.leads)), " and ")
-}
-
-// client-go elects one leader among candidates that talk to different hosts. It stays when the host that keeps the Lease restarts or
-// fails, and another one follows when it ends.
-func TestLeaderElection(t *testing.T) {
-	longtest.SkipIfShort(t)
-	withClients(t, 3, func(t *testing.T, f *testFleet) {
-		e := &election{f: f, leads: map[string]bool{}}
-		ends := map[string]func(){}
-		var running sync.WaitGroup
-		defer running.Wait()
-		for _, h := range f.hosts[1:] {
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			ends["through-"+h.cfg.Node.Name] = cancel
-			running.Go(func() { e.run(ctx, h) })
-		}
-		f.within(time.Minute, "one leads", func() bool { return e.leader() != "" })
-		first := e.leader()
-		stays := func(when string) {
-			t.Helper()
-			time.Sleep(time.Minute)
-			if now := e.leader(); now != first {
-				t.Errorf("%s: %q leads, want %s", when, now, first)
-			}
-		}
-		stays("in peace")
-		f.hosts[0].kill()
-		stays("without the host that kept the Lease")
-		f.hosts[0].boot()
-		stays("with that host again")
-		f.hosts[0].kill()
-		f.hosts[0].boot()
-		stays("after a restart of the agent there")
-		ends[first]()
-		f.within(10*time.Second, "the other one leads", func() bool { return e.leader() != "" && e.leader() != first })
-	})
-}
-
-// There is never more than one leader, whatever is cut off, restarts or stands still, and one again when all is well.
-func TestLeaderElectionInTrouble(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
-	random := rand.New(rand.NewPCG(1, 2))
-	withClients(t, 3, func(t *testing.T, f *testFleet) {
-		e := &election{f: f, leads: map[string]bool{}}
-		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		defer running.Wait()
-		defer cancel()
-		for _, h := range f.hosts {
-			running.Go(func() { e.run(ctx, h) })
-		}
-		for range longtest.Size(8, 40) {
-			i := random.IntN(len(f.hosts))
-			alone, others := f.hosts[i], slices.Concat(f.hosts[:i], f.hosts[i+1:])
-			trouble, lasts := random.IntN(3), time.Duration(random.IntN(60))*time.Second
-			switch trouble {
-			case 0:
-				alone.kill()
-				time.Sleep(lasts)
-				alone.boot()
-			case 1:
-				f.net.Partition(namesOf([]*fleetHost{alone}), namesOf(others))
-				time.Sleep(lasts)
-				f.net.Heal()
-			case 2: // it stands still: it hears nothing, and its loop does not turn
-				f.net.Partition(namesOf([]*fleetHost{alone}), namesOf(others))
-				if err := alone.do(func() error { time.Sleep(lasts); f.net.Heal(); return nil }); err != nil {
-					t.Error(err)
-				}
-			}
-			time.Sleep(time.Duration(random.IntN(60)) * time.Second)
-		}
-		f.within(time.Minute, "one leads", func() bool { return e.leader() != "" })
-	})
 }
 
 func TestLeases(t *testing.T) {

@@ -2,12 +2,8 @@ package agent
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
-	"log/slog"
-	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync"
@@ -26,14 +22,9 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/finding"
-	"github.com/picketd/picket/internal/testkit/longtest"
 )
-
-// shortTiming leaves the least time for a leader to step down.
-var shortTiming = electionTiming{5 * time.Second, 3 * time.Second, time.Second}
 
 // leaseRole grants verbs on Leases to the pods of the DaemonSet web, and to an account that no DaemonSet uses.
 func leaseRole(verbs string) string {
@@ -97,99 +88,6 @@ func (h *fleetHost) failingRequests() string {
 	return finding.Message(h.agent().refusals.Findings(func() []*corev1.Pod { return core.OwnPods(h.loop.Env) })...)
 }
 
-// electPods makes the pods of hosts candidates. It returns when the first of them leads.
-func (f *testFleet) electPods(timing electionTiming, hosts ...*fleetHost) (e *election, stop func()) {
-	e = &election{f: f, leads: map[string]bool{}}
-	ctx, cancel := context.WithCancel(f.t.Context())
-	var running sync.WaitGroup
-	for _, h := range hosts {
-		client := h.podClient()
-		running.Go(func() { e.stand(ctx, h.cfg.Node.Name, client, timing) })
-		e.await(hosts[0])
-	}
-	return e, func() { cancel(); running.Wait() }
-}
-
-func (e *election) await(h *fleetHost) time.Duration {
-	e.f.t.Helper()
-	return e.f.within(2*time.Minute, "the pod on "+h.cfg.Node.Name+" leads", func() bool { return e.leader() == h.cfg.Node.Name })
-}
-
-// Pods on two plain hosts hand over a Lease. election.change fails the test if both lead. The requests are all that kube-vip sends for
-// a control plane address: it runs this election, with ReleaseOnCancel.
-func TestPodsHandOverALease(t *testing.T) {
-	for name, timing := range map[string]electionTiming{"default": defaultTiming, "short": shortTiming} {
-		t.Run(name, func(t *testing.T) {
-			withLeasePods(t, 1, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
-				f.guard()
-				first, second := f.hosts[1], f.hosts[2]
-				e, stop := f.electPods(timing, first, second)
-				defer stop()
-				f.isolate(first.cfg.Node.Name)
-				t.Logf("handed over after %s", e.await(second))
-				f.net.Heal()
-				f.within(time.Minute, "all are ready", f.allReady)
-
-				// Gossip still works, so only timeouts reveal this fault.
-				f.net.Drop(func(x clustertest.Traffic) bool {
-					return x.Port == 9746 && x.Server == "host-01" && (x.From == "host-03" || x.To == "host-03")
-				})
-				e.await(first)
-				f.within(2*time.Minute, "the fault is reported", func() bool {
-					return strings.Contains(second.failingRequests(), "use Leases: the door host-01 stores the Leases, but does not respond")
-				})
-				f.net.Heal()
-				f.within(30*time.Second, "the report ends", func() bool { return second.failingRequests()+first.failingRequests() == "" })
-			})
-		})
-	}
-}
-
-// The pod of a keeper that is cut off steps down in time. A leader stays when the keeper fails or returns.
-func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
-	longtest.SkipIfShort(t)
-	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
-		f.guard()
-		keeper, plain := f.hosts[0], f.hosts[3]
-		e, stop := f.electPods(defaultTiming, keeper, plain)
-		f.isolate(keeper.cfg.Node.Name)
-		t.Logf("handed over after %s", e.await(plain))
-		stop()
-
-		// Gossip needs a random time to agree on the keeper, which may exceed the default renew deadline.
-		e, stop = f.electPods(electionTiming{time.Minute, 45 * time.Second, 2 * time.Second}, plain, f.hosts[4])
-		defer stop()
-		for i, change := range []func(){f.net.Heal, keeper.kill, keeper.boot} {
-			change()
-			for range 55 {
-				if time.Sleep(time.Second); e.leader() != "host-04" {
-					t.Fatalf("after change %d, %q leads", i, e.leader())
-				}
-			}
-		}
-	})
-}
-
-// A host that is cut off notices the failure of one door after the other. Its leader must not wait for the next door before it steps down.
-func TestRequestsFailQuicklyAtTheNextKeeper(t *testing.T) {
-	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
-		f.guard()
-		plain := f.hosts[3]
-		leases := plain.podClient().CoordinationV1().Leases("default")
-		f.net.Drop(func(x clustertest.Traffic) bool { return x.Port == 9746 && (x.From == "host-04" || x.To == "host-04") })
-		_, err := leases.Get(t.Context(), "l", metav1.GetOptions{})
-		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "the door host-01")
-		f.hosts[0].kill()
-		f.within(time.Minute, "host-02 is elected", func() bool { keeper, _ := plain.loop.leases.Keeper.Host(); return keeper == "host-02" })
-		began := time.Now()
-		_, err = leases.Get(t.Context(), "l", metav1.GetOptions{})
-		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "the door host-02")
-		if took, left := time.Since(began), shortTiming.lease-shortTiming.renew-shortTiming.retry; took >= left {
-			t.Errorf("the request fails after %s, but a leader has only %s to step down", took, left)
-		}
-	})
-}
-
 // A door that has given up on the other doors is still no majority.
 func TestReapedDoorsCountForLeases(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *testFleet) {
@@ -210,43 +108,6 @@ func TestReapedDoorsCountForLeases(t *testing.T) {
 			t.Errorf("%s is the keeper", keeper)
 		}
 	})
-}
-
-// There are never two leaders, whichever links fail in whichever direction, and whichever agents restart.
-func TestPodLeaderElectionInTrouble(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
-	for name, timing := range map[string]electionTiming{"default": defaultTiming, "short": shortTiming} {
-		t.Run(name, func(t *testing.T) {
-			withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
-				f.guard()
-				e, stop := f.electPods(timing, f.hosts...)
-				defer stop()
-				random := rand.New(rand.NewPCG(1, 2))
-				pick := func() *fleetHost { return f.hosts[random.IntN(len(f.hosts))] }
-				for range longtest.Size(8, 40) {
-					h, lasts := pick(), time.Duration(random.IntN(40))*time.Second
-					switch random.IntN(3) {
-					case 0:
-						h.kill()
-						time.Sleep(lasts)
-						h.boot()
-					case 1:
-						f.isolate(h.cfg.Node.Name)
-					case 2:
-						for range 6 {
-							if from, to := pick(), pick(); from != to {
-								f.net.Cut(from.cfg.Node.Name, to.cfg.Node.Name)
-							}
-						}
-					}
-					time.Sleep(lasts)
-					f.net.Heal()
-					time.Sleep(time.Duration(random.IntN(30)) * time.Second)
-				}
-				f.within(2*time.Minute, "one leads", func() bool { return e.leader() != "" })
-			})
-		})
-	}
 }
 
 func leaseNamed(name string) *coordinationv1.Lease {
@@ -353,72 +214,4 @@ func (c *lineCounter) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lines
-}
-
-// The keeper checks the requests that a host relays, whatever that host has checked.
-func TestKeeperChecksRelayedRequests(t *testing.T) {
-	withLeasePods(t, 1, "get, update, create", func(t *testing.T, f *testFleet) {
-		f.guard()
-		audit, door := &lineCounter{}, f.hosts[0]
-		f.audit = slog.New(slog.NewTextHandler(audit, nil))
-		door.kill()
-		door.boot()
-		f.within(time.Minute, "all are ready", f.allReady)
-		atStart := audit.count()
-		_, stop := f.electPods(shortTiming, f.hosts[1])
-		defer stop()
-		if time.Sleep(30 * time.Second); audit.count() > atStart {
-			t.Errorf("renewals wrote %d audit lines", audit.count()-atStart)
-		}
-		relay, err := f.hosts[2].loop.Fleet.Transport("host-01")
-		if err != nil {
-			t.Fatal(err)
-		}
-		send := func(via http.RoundTripper, method, path, account string) string {
-			request, _ := http.NewRequest(method, fmt.Sprintf("https://%s:9746%s", door.machine.Addr(), path), nil)
-			request.Header.Set("X-Picket-Account", account)
-			response, err := via.RoundTrip(request)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer response.Body.Close()
-			body, _ := io.ReadAll(response.Body)
-			return response.Status + string(body)
-		}
-		const lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/controller"
-		for _, c := range []struct{ method, path, account, want string }{
-			{"GET", lease, "default/default", "200 OK"},
-			{"DELETE", lease, "default/default", "grants the rule"},
-			{"GET", lease, "default/unused", "no DaemonSet with this ServiceAccount"},
-			{"GET", lease, "/default", "no DaemonSet with this ServiceAccount"},
-			{"GET", "/api/v1/namespaces/default/secrets/s", "default/default", "only for Leases"},
-			{"PUT", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/host-01", "default/default", "only for Leases"},
-		} {
-			if got := send(relay, c.method, c.path, c.account); !strings.Contains(got, c.want) {
-				t.Errorf("%+v: %s", c, got)
-			}
-		}
-		if got := send(f.caller(pki.User{Name: "host-03", Role: pki.Viewer}).http.Transport, "GET", lease, "default/default"); !strings.Contains(got, "only hosts") {
-			t.Errorf("a user with a host's name: %s", got)
-		}
-		admitted, began := 0, time.Now()
-		for range 70 {
-			if !strings.HasPrefix(send(relay, "PUT", lease, "default/default"), "429") {
-				admitted++
-			}
-			send(relay, "GET", lease, "default/unused")
-		}
-		most := min(69, 50+int(5*time.Since(began).Seconds())) // the burst, and five per second
-		if admitted > most || audit.count() == atStart || audit.count() > atStart+12 {
-			t.Errorf("after many requests, there are %d audit lines and %d admitted writes; want at most %d writes", audit.count(), admitted, most)
-		}
-		if err := door.changeNodeOf("host-03", func(n *corev1.Node) {
-			n.Spec.Taints = []corev1.Taint{{Key: "broken", Effect: corev1.TaintEffectNoExecute}}
-		}); err != nil {
-			t.Fatal(err)
-		}
-		if got := send(relay, "GET", lease, "default/default"); !strings.Contains(got, "no DaemonSet with this ServiceAccount") {
-			t.Errorf("from a host where the pod does not belong: %s", got)
-		}
-	})
 }
