@@ -14,7 +14,7 @@ import (
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// simulated is the size of a full campaign. make test runs a tenth of it, and make soak ten times as many schedules.
+// simulated is the size of a full campaign. make host-test runs a tenth of it, and make soak ten times as many schedules.
 const (
 	simulated = 100_000
 	simSteps  = 400
