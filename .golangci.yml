@@ -244,9 +244,9 @@ linters:
       - {path-except: (agent/daemonset|internal/job)/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
-      - {linters: [staticcheck], text: 'SA1019: \(k8s\.io/(api|apimachinery)/'}
+      - {linters: [staticcheck], text: 'SA1019: (opts\.OrphanDependents|node\.Spec\.\w+) '}
       # Prometheus and older proxies still read Endpoints.
-      - {linters: [staticcheck], text: 'SA1019: k8s\.io/api/core/v1\.Endpoint(s|Subset) '}
+      - {linters: [staticcheck], text: 'SA1019: corev1\.Endpoint(s|Subset) '}
       # The agent's Pod, the client's Result: such names are documented by what implements them.
       - {linters: [revive], text: "exported method .* should have comment"}
       # Constants are told in a sentence about what they stand for.
