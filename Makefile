@@ -229,9 +229,9 @@ ansible-newest-test:
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
 # Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
-# The gate has the package cluster, and a sample of whole agents.
+# The gate has the package cluster, and a sample of whole agents. The tag fullrace adds the simulations that make test leaves out.
 CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
-RACE_BUILD = -race -gcflags='crypto/internal/fips140/...=-race=false'
+RACE_BUILD = -race $(if $(PICKET_GATE),,-tags fullrace) -gcflags='crypto/internal/fips140/...=-race=false'
 RACE_TEST = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:

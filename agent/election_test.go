@@ -1,4 +1,4 @@
-//go:build realhost
+//go:build realhost || fullrace
 
 // These simulations need no root. They have the build tag because client-go's leader election imports the informers of all kinds, which
 // take minutes to compile.
@@ -89,6 +89,7 @@ func (e *election) leader() string {
 // client-go elects one leader among candidates that talk to different hosts. It stays when the host that keeps the Lease restarts or
 // fails, and another one follows when it ends.
 func TestLeaderElection(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withClients(t, 3, func(t *testing.T, f *testFleet) {
 		e := &election{f: f, leads: map[string]bool{}}
 		ends := map[string]func(){}
@@ -213,6 +214,7 @@ func TestPodsHandOverALease(t *testing.T) {
 
 // The pod of a keeper that is cut off steps down in time. A leader stays when the keeper fails or returns.
 func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *testFleet) {
 		f.guard()
 		keeper, plain := f.hosts[0], f.hosts[3]

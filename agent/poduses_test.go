@@ -1,4 +1,4 @@
-//go:build realhost
+//go:build realhost || fullrace
 
 package agent
 
@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -51,6 +52,7 @@ func usingPod(spec string) string {
 }
 
 func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
+	longtest.SkipIfShort(t)
 	override := `picket.io/overrides: '[{nodes: kubernetes.io/hostname=HOST, spec: {` + usingSpec + `}}]'`
 	byAccount := strings.Replace(usingSpec, "imagePullSecrets: [{name: NAME-pull}],", "", 1)
 	for _, c := range []struct {

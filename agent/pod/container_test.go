@@ -70,7 +70,7 @@ func TestResources(t *testing.T) {
 }
 
 // A host may lack controllers: containers run without such a limit, and an event says so where one is asked for.
-func TestMissingControllers(t *testing.T) {
+func TestLimitsWithoutControllers(t *testing.T) {
 	pod := testPod("web", "log")
 	pod.Spec.Containers[0].Resources.Limits = list("cpu", "1", "memory", "1Gi", "hugepages-2Mi", "2Mi")
 	pod.Spec.Containers[1].Resources.Requests = list("cpu", "1")

@@ -76,7 +76,7 @@ func (r *running) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-func TestProcess(t *testing.T) {
+func TestAgentProcess(t *testing.T) {
 	path := write(t, "log: {level: info}\nnode: {name: host-01}\n")
 	r := startProcess(t, "fake", "--config", path)
 	r.hear(t, "READY=1")

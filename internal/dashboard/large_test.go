@@ -24,7 +24,7 @@ import (
 )
 
 // 5,000 hosts with 20 daemon sets are shown at once, and each change of one cell.
-func TestLargeFleet(t *testing.T) {
+func TestPagesOfALargeFleet(t *testing.T) {
 	var names []string
 	for i := range 20 {
 		names = append(names, fmt.Sprintf("agent-%02d", i+1))
