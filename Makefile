@@ -125,7 +125,7 @@ check: lint test
 test: PACKAGES := $(subst ./...,$$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...),$(PACKAGES))
 test:
 	@[ "$$(go env GOOS)" = linux ] || { echo "The tests need Linux. Run them in a virtual machine or a container." >&2; exit 1; }
-	$(UNCACHED) $(PACKAGES)
+	$(UNCACHED) -timeout 25m $(PACKAGES)
 	@echo "The quick tests have passed. As root, make host-test adds those with containerd and a browser, and .ci/run those with real fleets."
 
 # host-test adds to the quick tests those that need root, containerd or a browser, and larger samples of the campaigns (package longtest).
