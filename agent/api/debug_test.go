@@ -126,6 +126,7 @@ func TestPodsCanBeLabelled(t *testing.T) {
 			`{"spec":{"ephemeralContainers":[{"name":"look","image":"busybox"}]}}`:        "spec.ephemeralContainers: Forbidden",
 			`{"metadata":{"annotations":{"` + appArmor + `main":"unconfined"}}}`:          "may not add, remove or update AppArmor annotations",
 			`{"metadata":{"annotations":{"picket.io/devices":"/dev/sda"}}}`:               "cannot be changed on a pod",
+			`{"metadata":{"annotations":{"picket.io/devices":""}}}`:                       "cannot be changed on a pod",
 			`{"metadata":{"annotations":{"picket.io/cgroup-namespace":"Host"}}}`:          "cannot be changed on a pod",
 			`{"metadata":{"labels":{"a":"not a label!"}}}`:                                "metadata.labels: Invalid value",
 			`{"metadata":{"resourceVersion":"281474976710657","labels":{"team":"late"}}}`: "the object has been modified",

@@ -41,11 +41,9 @@ func needsPathOf(volume string) func(corev1.Container) bool {
 // validateDockerLikeUpdate treats these annotations like the spec of a pod. Operators and daemons may annotate a pod, but must not give it
 // access to the host.
 func validateDockerLikeUpdate(pod, old *corev1.Pod) (errs field.ErrorList) {
-	for _, key := range dockerlike.Annotations {
-		if pod.Annotations[key] != old.Annotations[key] {
-			errs = append(errs, field.Forbidden(field.NewPath("metadata", "annotations").Key(key), "cannot be changed on a pod: change the pod "+
-				"template of its DaemonSet, or recreate the pod"))
-		}
+	for _, key := range dockerlike.Differing(pod.Annotations, old.Annotations) {
+		errs = append(errs, field.Forbidden(field.NewPath("metadata", "annotations").Key(key), "cannot be changed on a pod: change the pod "+
+			"template of its DaemonSet, or recreate the pod"))
 	}
 	return errs
 }

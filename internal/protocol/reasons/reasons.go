@@ -152,6 +152,7 @@ const (
 
 // Pods and containers.
 const (
+	AnnotationIgnored          = "AnnotationIgnored"
 	BackOff                    = "BackOff"
 	Completed                  = "Completed"
 	ContainerCreating          = "ContainerCreating"

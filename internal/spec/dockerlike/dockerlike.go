@@ -28,6 +28,18 @@ var (
 	Annotations = append([]string{AnnotationTmpfs}, Privileges...)
 )
 
+// Differing returns the annotations of this package that differ between two pods. An empty value differs from none.
+func Differing(a, b map[string]string) (keys []string) {
+	for _, key := range Annotations {
+		first, inFirst := a[key]
+		second, inSecond := b[key]
+		if inFirst != inSecond || first != second {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // Device is a device of the host, or a directory of devices.
 type Device struct {
 	HostPath, ContainerPath string

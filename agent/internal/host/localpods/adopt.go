@@ -44,6 +44,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 	m.assignPortsAtStart(byPod)
 	for uid, h := range m.Pods.ByUID {
 		if h.Worker == nil {
+			m.vetAnnotations(h)
 			if m.Pods.Config.HasPermits(h.Pod) {
 				h.Held = m.Now()
 			}
