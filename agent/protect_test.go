@@ -345,6 +345,11 @@ func TestOnlyAdminsWeakenProtection(t *testing.T) {
 				t.Errorf("%s: an operator gets %v", what, err)
 			}
 		}
+		for _, key := range protect.Keys() {
+			if annotate(pki.Operator, protect.Name(key), "") == nil {
+				t.Errorf("an operator has replaced the default of %s by an empty value", key)
+			}
+		}
 		f.must(errors.Join(annotate(pki.Operator, "window", "Mon 09:00-10:00 UTC"), annotate(pki.Operator, "window", "Mon-Sun 00:00-24:00 UTC")))
 		f.door.apply(webOf("busybox:2", ""))
 		f.door.after(10 * time.Second)

@@ -10,6 +10,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/api/internal/helm"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -21,9 +22,8 @@ const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 // operatorRefusal returns why an operator may not make an update, or "" if it is allowed. Operators may change labels and annotations,
 // cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
 func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
-	const key = corev1.LastAppliedConfigAnnotation
-	if strings.TrimSpace(before.GetAnnotations()[key]) != strings.TrimSpace(after.GetAnnotations()[key]) { // see restored.RequestPatch
-		return "operators may not change the last applied configuration (" + key + ")"
+	if refused := changedOwnership(before, after); refused != "" {
+		return refused
 	}
 	switch before.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
@@ -58,20 +58,43 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	return ""
 }
 
+// changedOwnership returns why an operator may not change the annotations that decide whether an admin's pruning deletes an object, or "".
+func changedOwnership(was, is Object) string {
+	const lastApplied = corev1.LastAppliedConfigAnnotation
+	before, had := was.GetAnnotations()[lastApplied]
+	after, has := is.GetAnnotations()[lastApplied]
+	if had != has || strings.TrimSpace(before) != strings.TrimSpace(after) { // see restored.RequestPatch
+		return "operators may not change the last applied configuration (" + lastApplied + ")"
+	}
+	if release := helm.ReleaseOf(was).Name; release != "" && release != helm.ReleaseOf(is).Name {
+		return "operators may not take an object out of its Helm release " + release
+	}
+	return ""
+}
+
 // changedProtection returns an annotation whose change weakens or may weaken the protection of a DaemonSet, or "".
 func changedProtection(was, is map[string]string) string {
 	if !protect.IsOn(was) {
-		if was[protect.Annotation] != is[protect.Annotation] && strings.EqualFold(is[protect.Annotation], "false") {
+		_, given := is[protect.Annotation]
+		optsOut := given && !protect.IsOn(is)
+		if optsOut && differs(was, is, protect.Annotation) {
 			return protect.Annotation // the fleet may be protected later
 		}
 		return ""
 	}
 	for _, key := range protect.Keys() {
-		if was[key] != is[key] {
+		if differs(was, is, key) {
 			return key
 		}
 	}
 	return ""
+}
+
+// differs reports whether an annotation was added, removed or changed. An empty value counts, because it replaces a default.
+func differs(was, is map[string]string, key string) bool {
+	before, had := was[key]
+	after, has := is[key]
+	return had != has || before != after
 }
 
 // isRestartOnly reports whether the templates differ at most in the restart annotation.
