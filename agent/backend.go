@@ -244,7 +244,7 @@ func (b *backend) failureLog(ctx context.Context, name types.NamespacedName, rev
 	if err == nil && e.Revision == 0 {
 		err = apierrors.NewResourceExpired(fmt.Sprintf("%s has no log of revision %d", b.loop.Node.Name, revision))
 	}
-	return e.Log, err
+	return e.Output(), err
 }
 
 // runQuery implements api.Options.RunQuery.

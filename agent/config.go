@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime"
 )
@@ -378,7 +379,7 @@ func (c Config) podConfig(env *core.Env) *pod.Config {
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return tags.OnlyFromRegistry(env.Cache, p) },
 		OnEvent: func(p *corev1.Pod, eventType, reason, message string) {
 			if eventType == corev1.EventTypeWarning {
-				env.Log.Warn(message, "reason", reason, "pod", p.Namespace+"/"+p.Name)
+				env.Log.Warn(containertext.Omit(message), "reason", reason, "pod", p.Namespace+"/"+p.Name)
 			}
 			env.Events.Record(events.ReferenceTo("v1", "Pod", p), eventType, reason, message)
 		},

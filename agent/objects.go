@@ -88,9 +88,11 @@ func (l *loop) Apply(o cluster.Object) error {
 		return l.tags.ApplyImages(name)
 	}
 	if name, ok := objects.ParseFailuresKey(o.Key); ok {
+		l.changelog.NoteRecord(o)
 		return l.specs.ApplyFailures(name)
 	}
 	if serial, ok := objects.ParseChangeKey(o.Key); ok {
+		l.changelog.NoteRecord(o)
 		l.Fleet.LastChange.Store(max(serial, l.Fleet.LastChange.Load()))
 		return nil
 	}

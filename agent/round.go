@@ -36,6 +36,7 @@ func (l *loop) newRound(ctx context.Context) *core.Round {
 		l.secrets.DropTask(),
 		l.ownNode.ExpiryTask(),
 		l.compactor.CompactTask(),
+		l.changelog.CleanTask(),
 		l.services.CheckTask(),
 		l.jobs.ForgetTask(),
 		l.registry.ConfigsTask(),

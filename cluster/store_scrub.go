@@ -7,12 +7,14 @@ import (
 
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/picketd/picket/internal/sys/scrub"
 )
 
 // bbolt does not overwrite deleted data, so plaintext contents of private objects would stay in the state file after they are withheld or
 // encrypted. bucketScrub exists while free pages may hold such plaintext.
 var (
-	bucketScrub  = []byte("objects-scrub")
+	bucketScrub  = scrub.Bucket
 	bucketFiller = []byte("objects-filler")
 )
 
@@ -42,13 +44,13 @@ func (f *stateFile) Scrub() (err error) {
 // ScrubSome does a small part of the work of Scrub, and reports whether work remains.
 func (f *stateFile) ScrubSome() (more bool, err error) {
 	err = f.db.Update(func(tx *bbolt.Tx) error {
-		scrub := tx.Bucket(bucketScrub)
-		if scrub == nil {
+		mark := tx.Bucket(bucketScrub)
+		if mark == nil {
 			return nil
 		}
 		free := tx.DB().Stats().FreePageN
 		if more = free > fewPages; !more {
-			last, err := scrub.NextSequence()
+			last, err := mark.NextSequence()
 			if more = last < lastFills; err != nil || !more {
 				return errors.Join(err, deleteBuckets(tx, bucketFiller, bucketScrub))
 			}

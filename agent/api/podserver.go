@@ -152,7 +152,7 @@ func (p *podServer) serve(w http.ResponseWriter, r *http.Request) error {
 		public(w, r)
 		return nil
 	}
-	c := &call{Request: r, user: podIdentity(pod)}
+	c := &call{Request: r, user: podIdentity(pod), accounts: &p.server.accounts}
 	if p.kubelet == nil {
 		c.parsePath()
 	}

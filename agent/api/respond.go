@@ -19,6 +19,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/table"
+	"github.com/picketd/picket/internal/protocol/containertext"
+	"github.com/picketd/picket/internal/spec/rbac"
 )
 
 // responseFormat is the representation that a client requests: whole objects, a Table, or metadata only.
@@ -184,10 +186,29 @@ func (c *call) revealsSecretData() bool {
 
 // view returns an object as the caller sees it.
 func (c *call) view(obj Object) Object {
-	if node, ok := obj.(*corev1.Node); ok && c.user.account != nil {
-		return withKubeletPort(node)
+	if c.user.account == nil {
+		return c.redact(obj)
+	}
+	switch o := obj.(type) {
+	case *corev1.Node:
+		return withKubeletPort(o)
+	case *corev1.Pod:
+		if containertext.IsInStatus(&o.Status) && !c.mayReadLog(o.Namespace, o.Name) {
+			return containertext.PodWithout(o)
+		}
+	case *corev1.Event:
+		if containertext.IsIn(o.Message) && !c.mayReadLog(o.InvolvedObject.Namespace, o.InvolvedObject.Name) {
+			shown := *o
+			shown.Message = containertext.Omit(o.Message)
+			return &shown
+		}
 	}
 	return c.redact(obj)
+}
+
+// mayReadLog reports whether RBAC grants a service account the log of a pod. Every user's role does.
+func (c *call) mayReadLog(namespace, pod string) bool {
+	return c.accounts.grantsAny(c.user, []rbac.Request{{Verb: verbGet, Resource: "pods/log", Namespace: namespace, Name: pod}})
 }
 
 // redact removes the data of a Secret unless revealsSecretData. It also removes the last-applied annotation, which repeats the data.

@@ -27,6 +27,8 @@ type call struct {
 	namespace string
 	name      string
 	format    responseFormat
+	// accounts is set for the requests of pods.
+	accounts *accountAuthorizer
 	// anyOf is set for the kubelet API: RBAC must grant one of these requests.
 	anyOf []rbac.Request
 	// dryRun is set only by handlers that support dry runs, whatever the request asks for.

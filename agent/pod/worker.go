@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/runtime"
@@ -329,7 +330,7 @@ func (w *Worker) runAction(all, starts context.Context, a action, finished func(
 		log = log.With("image", a.image.Ref)
 	}
 	if err != nil {
-		log.Debug("pod action failed", "error", err) // failures that concern users are reported as events
+		log.Debug("pod action failed", "error", containertext.Omit(err.Error())) // failures that concern users are reported as events
 	} else {
 		log.Debug("pod action done")
 	}

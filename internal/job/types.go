@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/window"
@@ -139,6 +140,7 @@ type Pod struct {
 
 // PodOf adds the result of an attempt to what the planner of DaemonSets reads of a pod.
 func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
+	pod = containertext.PodWithout(pod) // the failure is stored, and sent to all hosts
 	p := Pod{Pod: base, Failure: joinReason(pod.Status.Reason, pod.Status.Message)}
 	if pod.Status.Phase == corev1.PodSucceeded {
 		p.Started, p.ExitCode = true, new(int32)

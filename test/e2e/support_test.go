@@ -68,7 +68,7 @@ func TestRealSupport(t *testing.T) {
 			return nil
 		})
 	}
-	awaitLog("refused")
+	awaitLog("Readiness probe failed")
 	f.Must(syscall.Kill(plain.PID(), syscall.SIGABRT)) // as systemd's watchdog does
 	<-plain.Ended()
 	f.Must(plain.Start(t.Context()))

@@ -22,6 +22,10 @@ var mayBeRead = map[string][]string{
 		"line ", "field ", " of type ", // the decoders of YAML and JSON
 		"-----BEGIN ", "PRIVATE KEY", "ttrpc: closed", "failed to locate iptables", "-A CNI-HOSTPORT-DNAT", " --to-destination ",
 	},
+	"the kubelet's messages and the records of earlier releases have no field for a container's output": { // package containertext
+		"readiness probe fail", " restarts", ": container ", " probe ", "errored and resulted in unknown state", "lifecycle hook ",
+		"HTTP probe failed with statuscode: ", "exited with ", "connection refused", "timed out", "no output",
+	},
 	"it is part of a key, a stored command or a format": {
 		" deleted", "join ", "renewed by picket:", "picket token create", "picket pki host", " --browser ", prunedlog.Notice,
 	},

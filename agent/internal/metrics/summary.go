@@ -16,6 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -32,7 +33,7 @@ func NewKubeletHandler(k Kubernetes, dataDir string, metricsServer http.Handler)
 	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) {
 		list := corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 		for _, p := range k.Pods() {
-			list.Items = append(list.Items, *p)
+			list.Items = append(list.Items, *containertext.PodWithout(p)) // the caller may lack the right to read logs
 		}
 		writeJSON(w, &list)
 	})

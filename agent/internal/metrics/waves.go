@@ -84,7 +84,7 @@ var windowFamily = family[*appsv1.DaemonSet]{
 	},
 }
 
-// failureFamily has the cause as a label, so that an alert can show it. A cause has no part of a container's log.
+// failureFamily has the cause as a label, so that an alert can show it. A cause has no text from a container.
 var failureFamily = family[*appsv1.DaemonSet]{
 	"picket_rollout_failure", "An update that has failed, and has been neither corrected nor accepted; always 1. The state is RolledBack, Halted " +
 		"or Retrying, and the cause is a sentence for people." + fleetWide, prometheus.GaugeValue,

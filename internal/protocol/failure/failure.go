@@ -75,7 +75,7 @@ type Failure struct {
 	Check []wavecheck.Result `json:"check,omitempty"`
 }
 
-// Cause is what went wrong with a pod. It has no part of the log, because all hosts receive it.
+// Cause is what went wrong with a pod. All hosts receive it, so it is stored without text from a container.
 type Cause struct {
 	Reason    string `json:"reason"`
 	Pod       string `json:"pod,omitempty"` // "" if the pod was never created
@@ -103,7 +103,7 @@ func (c Cause) TookPodDown() bool {
 // maxText limits each text of a Cause, in characters.
 const maxText = 500
 
-// Printable returns the cause with texts of one line and a limited length. They come from containers, registries and plain hosts.
+// Printable returns the cause with texts of one line and a limited length. They come from runtimes, registries and plain hosts.
 func (c Cause) Printable() Cause {
 	for _, text := range []*string{&c.Reason, &c.Pod, &c.Container, &c.Message} {
 		words := strings.FieldsFunc(*text, func(r rune) bool { return r == ' ' || !strconv.IsPrint(r) })

@@ -61,7 +61,7 @@ type Verdict struct {
 	Result
 }
 
-// Record is the stored form of a change. It is never rewritten: the record that replaces a revision has the result of that revision.
+// Record is the stored form of a change. Its result is never updated: the record that replaces a revision has the result of that revision.
 type Record struct {
 	Change
 	// ID is equal if several doors make the same write, for example because all of them got a file.

@@ -32,10 +32,12 @@ func WriteChange(serial uint64, r changelog.Record) (cluster.Write, error) {
 	return cluster.Write{Key: fmt.Sprintf("%s%012d-%s", changePrefix, serial, r.ID), Body: body, Hash: sha256.Sum256(body), Author: "picketd"}, err
 }
 
-// ReadChange decodes a stored record.
-func ReadChange(o cluster.Object) (r changelog.Record, err error) {
-	if err := json.Unmarshal(o.Body, &r); err != nil {
-		return r, fmt.Errorf("cannot read %s: %w", o.Key, err)
+// ReadChange decodes a stored record, without the output of containers.
+func ReadChange(o cluster.Object) (changelog.Record, error) {
+	var b changeBody
+	if err := json.Unmarshal(o.Body, &b); err != nil {
+		return changelog.Record{}, fmt.Errorf("cannot read %s: %w", o.Key, err)
 	}
-	return r, nil
+	omitContainerText(&b)
+	return b.Record, nil
 }

@@ -34,12 +34,13 @@ func ParseFailuresKey(key string) (ds types.NamespacedName, ok bool) {
 	return parseDaemonSetKey(failuresKind, key)
 }
 
-// ReadFailures decodes a stored object.
+// ReadFailures decodes a stored object, without the output of containers.
 func ReadFailures(o cluster.Object) (Failures, error) {
 	var b failuresBody
 	if err := json.Unmarshal(o.Body, &b); err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", o.Key, err)
 	}
+	omitContainerText(&b)
 	return b.Failures, nil
 }
 
@@ -64,9 +65,12 @@ func (list Failures) With(f failure.Failure) Failures {
 	return all[max(0, len(all)-maxFailures):]
 }
 
-// Write returns the write that replaces the stored version. generation is the DaemonSet's.
+// Write returns the write that replaces the stored version. generation is the DaemonSet's. It omits the output of containers, which a
+// host of an earlier release sends with a cause.
 func (list Failures) Write(ds types.NamespacedName, generation uint64, stored cluster.Version) (cluster.Write, error) {
-	body, err := json.Marshal(failuresBody{list})
+	b := failuresBody{slices.Clone(list)}
+	omitContainerText(&b)
+	body, err := json.Marshal(b)
 	v := cluster.Version{Generation: max(generation<<imagesShift, stored.Generation+1), Hash: sha256.Sum256(body)}
 	return cluster.Write{Key: FailuresKey(ds), Body: body, Version: &v, Author: "picketd"}, err
 }

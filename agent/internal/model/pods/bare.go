@@ -9,7 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/containertext"
 )
 
 // IsBare reports whether a pod belongs to no DaemonSet and no Job.
@@ -30,14 +30,14 @@ func (s *Set) ExtraPods() []*corev1.Pod {
 		if h.Warm || !IsBare(h.Pod) && !h.Labelled && len(h.Pod.Spec.EphemeralContainers) == 0 {
 			continue
 		}
-		switch p := h.APIPod(); {
+		p := h.APIPod()
+		containertext.OmitFromStatus(&p.Status) // all hosts store the result; a request for this pod alone still returns the text
+		switch {
 		case IsBare(p):
 			p.ManagedFields = nil
 			if !IsFinished(p) {
-				p.Status.Message = "" // it may change with every probe; a request for this pod alone still returns it
+				p.Status.Message = "" // it may change with every probe
 			}
-			omitLogs(p.Spec.InitContainers, p.Status.InitContainerStatuses)
-			omitLogs(p.Spec.Containers, p.Status.ContainerStatuses)
 			list = append(list, p)
 		default:
 			added := &corev1.Pod{}
@@ -51,20 +51,6 @@ func (s *Set) ExtraPods() []*corev1.Pod {
 	}
 	slices.SortFunc(list, func(a, b *corev1.Pod) int { return strings.Compare(string(a.UID), string(b.UID)) })
 	return list
-}
-
-// omitLogs removes the termination messages that may be the tail of a log, because all hosts store the result of ExtraPods.
-func omitLogs(containers []corev1.Container, statuses []corev1.ContainerStatus) {
-	for _, s := range statuses {
-		fromLog := slices.ContainsFunc(containers, func(c corev1.Container) bool {
-			return c.Name == s.Name && c.TerminationMessagePolicy == corev1.TerminationMessageFallbackToLogsOnError
-		})
-		for _, t := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
-			if fromLog && t != nil && t.Reason != reasons.StartError {
-				t.Message = ""
-			}
-		}
-	}
 }
 
 // UnstableOnNode returns the sorted names of the unstable pods that the Node has to report, because no DaemonSet's status does.

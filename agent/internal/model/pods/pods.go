@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -234,7 +235,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		if s.ContainersInStatus {
 			o.Containers = describeContainers(h.Pod, s.Config.Tags)
 		}
-		o.Reason = daemonset.WaitingReason(h.Pod)
+		o.Reason = containertext.Omit(daemonset.WaitingReason(h.Pod)) // it reaches conditions, events and the history
 		o.Exit, o.Lost = h.lastExit()
 		if grace := h.Pod.DeletionGracePeriodSeconds; h.Stop != nil && grace != nil {
 			o.StoppedAt, o.EndsBy = h.Stop.Deadline.Add(-pod.Grace(*grace)), h.Stop.Deadline

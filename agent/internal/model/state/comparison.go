@@ -3,7 +3,6 @@ package state
 import (
 	"time"
 
-	"go.etcd.io/bbolt"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/protocol/anomaly"
@@ -38,5 +37,5 @@ func (s *State) LoadComparison(key string) (c Comparison, err error) {
 
 // DeleteComparison deletes the comparison of a DaemonSet.
 func (s *State) DeleteComparison(key string) error {
-	return s.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketSequences).Delete([]byte(prefixComparison + key)) })
+	return s.erase(prefixComparison + key)
 }

@@ -22,12 +22,15 @@ import (
 	"github.com/picketd/picket/internal/spec/restored"
 )
 
-// Manager has no state of its own. Its methods run in the agent's loop, except List.
+// Manager writes, lists and cleans the records. Its methods run in the agent's loop, except List.
 type Manager struct {
 	*core.Env
 	Specs *specs.Manager
 	// StatusesOf returns the statuses of all hosts for a DaemonSet.
 	StatusesOf func(*specs.Entry) []daemonset.Status
+
+	unclean   map[string]bool // the keys of records with the output of containers
+	nextClean time.Time       // zero is never
 }
 
 // AddRecords returns a transaction with the records of its changes.

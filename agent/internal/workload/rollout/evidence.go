@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -30,7 +31,7 @@ import (
 // PathCause is where a door asks a host why a revision has failed on it.
 const PathCause route.Pattern = cluster.PeerPath + "cause/{namespace}/{name}/{revision}"
 
-// ServeCause serves PathCause. The response has no log.
+// ServeCause serves PathCause. The response has no text from a container, because a door of an earlier release would store it.
 func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
 	revision, err := strconv.ParseInt(r.PathValue("revision"), 10, 64)
 	if err != nil {
@@ -42,6 +43,7 @@ func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
+	e.Cause.Message = containertext.Omit(e.Cause.Message)
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(e.Cause) // the caller reports a failure
 }
