@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/poddefaults"
@@ -24,6 +25,11 @@ func validateDockerLike(annotations map[string]string, spec *corev1.PodSpec, pat
 			errs = append(errs, field.Invalid(at, name, "must be the name of an emptyDir volume with medium: Memory"))
 		} else if slices.ContainsFunc(slices.Concat(spec.InitContainers, spec.Containers), needsPathOf(name)) {
 			errs = append(errs, field.Invalid(at, name, "cannot be mounted with a subPath, or by a program of the host; remove the name"))
+		}
+	}
+	for _, name := range dockerlike.VolumesThatMustExist(annotations) {
+		if host := volumeNamed(spec, name).HostPath; host == nil || ptr.Deref(host.Type, corev1.HostPathUnset) != corev1.HostPathUnset {
+			errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationMustExist), name, "must be the name of a hostPath volume without a type"))
 		}
 	}
 	return errs

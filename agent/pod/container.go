@@ -255,7 +255,7 @@ func (v volumes) volumeMount(ctx context.Context, a action, index int, env []str
 	if err != nil || sub == "" {
 		return m, err
 	}
-	if err := createUntypedHostPath(volume.HostPath); err != nil {
+	if err := createUntypedHostPath(v.hostPathOf(volume)); err != nil {
 		return m, configError("%w", err)
 	}
 	if isPayload(volume) {

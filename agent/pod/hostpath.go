@@ -1,20 +1,35 @@
 package pod
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 func hostPathType(s *corev1.HostPathVolumeSource) corev1.HostPathType {
 	return ptr.Deref(s.Type, corev1.HostPathUnset)
+}
+
+// hostPathAny is the type of a path that must exist, and can be of any kind. Kubernetes has no such type, so it is in no manifest.
+const hostPathAny corev1.HostPathType = "Any"
+
+// hostPathOf returns the source of a hostPath volume, with the type that the pod's annotations give it. It returns nil for other volumes.
+func (v volumes) hostPathOf(volume *corev1.Volume) *corev1.HostPathVolumeSource {
+	s := volume.HostPath
+	if s == nil || !slices.Contains(dockerlike.VolumesThatMustExist(v.pod.Annotations), volume.Name) {
+		return s
+	}
+	return &corev1.HostPathVolumeSource{Path: s.Path, Type: new(cmp.Or(hostPathType(s), hostPathAny))}
 }
 
 // prepareHostPath checks or creates the path of a hostPath volume, depending on its type.

@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -77,6 +78,25 @@ func TestHostPathIsCheckedAheadUnlessTheOldPodWritesThere(t *testing.T) {
 			b.release()
 			expect(t, "phase without the file", b.worker.Status().Phase, corev1.PodPending)
 			expect(t, "the status names the file", strings.Contains(b.worker.Status().Message, dir+"/file does not exist"), true)
+		})
+	}
+}
+
+func TestHostPathThatMustExistIsNotCreated(t *testing.T) {
+	dir := t.TempDir()
+	for path, want := range map[string]string{dir: "prepared", os.DevNull: "prepared", dir + "/none": "FailedMount: "} {
+		pod := testPod("web")
+		mountHostPath(pod, &pod.Spec.Containers[0], path, corev1.HostPathUnset)
+		pod.Annotations = map[string]string{dockerlike.AnnotationMustExist: pod.Spec.Volumes[len(pod.Spec.Volumes)-1].Name}
+		warmly(t, pod, StagePrepared, func(b *bench) {
+			b.start(nil)
+			synctest.Wait()
+			if got := b.lastTold(); !strings.HasPrefix(got, want) {
+				t.Errorf("%s: got %q, want %q", path, got, want)
+			}
+			b.release()
+			expect(t, "the pod runs", b.worker.Status().Phase == corev1.PodRunning, want == "prepared")
+			expect(t, "the missing path exists", exists(dir+"/none"), false)
 		})
 	}
 }

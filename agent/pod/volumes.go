@@ -50,7 +50,7 @@ func (v volumes) mountAll(ctx context.Context) error { return v.mountEach(ctx, v
 func (v volumes) mountAhead(ctx context.Context, writable []string) error {
 	return v.mountEach(ctx, func(volume *corev1.Volume) error {
 		if volume.HostPath != nil {
-			return checkHostPathAhead(volume.HostPath, writable)
+			return checkHostPathAhead(v.hostPathOf(volume), writable)
 		}
 		return v.mountOne(volume)
 	})
@@ -112,7 +112,7 @@ func (v volumes) refreshAll(ctx context.Context) error {
 func (v volumes) mountOne(volume *corev1.Volume) error {
 	switch {
 	case volume.HostPath != nil:
-		return prepareHostPath(volume.HostPath)
+		return prepareHostPath(v.hostPathOf(volume))
 	case volume.Image != nil:
 		return nil // mountImages has done it
 	case volume.EmptyDir != nil || volume.VolumeSource == (corev1.VolumeSource{}):

@@ -15,6 +15,8 @@ const (
 	AnnotationCgroupNamespace = "picket.io/cgroup-namespace"
 	// AnnotationTmpfs lists emptyDir volumes in memory, separated by commas. Each start of a container gets an empty tmpfs in their place.
 	AnnotationTmpfs = "picket.io/tmpfs"
+	// AnnotationMustExist lists hostPath volumes without a type, separated by commas. Their paths can be of any kind, and are not created.
+	AnnotationMustExist = "picket.io/must-exist"
 
 	HostNamespace = "Host"
 
@@ -25,7 +27,7 @@ var (
 	// Privileges are the annotations that give access to the host.
 	Privileges = []string{AnnotationDevices, AnnotationCgroupNamespace}
 	// Annotations are all annotations of this package.
-	Annotations = append([]string{AnnotationTmpfs}, Privileges...)
+	Annotations = append([]string{AnnotationTmpfs, AnnotationMustExist}, Privileges...)
 )
 
 // Differing returns the annotations of this package that differ between two pods. An empty value differs from none.
@@ -98,6 +100,11 @@ func HasHostCgroupNamespace(annotations map[string]string) bool {
 // TmpfsVolumes returns the names in AnnotationTmpfs.
 func TmpfsVolumes(annotations map[string]string) []string {
 	return itemsOf(annotations, AnnotationTmpfs)
+}
+
+// VolumesThatMustExist returns the names in AnnotationMustExist.
+func VolumesThatMustExist(annotations map[string]string) []string {
+	return itemsOf(annotations, AnnotationMustExist)
 }
 
 // Add appends an item to the list in an annotation, unless the list has it.
