@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"maps"
 	"strings"
 
@@ -10,9 +11,9 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api/internal/helm"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/project"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -22,8 +23,8 @@ const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 // operatorRefusal returns why an operator may not make an update, or "" if it is allowed. Operators may change labels and annotations,
 // cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
 func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
-	if refused := changedOwnership(before, after); refused != "" {
-		return refused
+	if changesLastApplied(before.GetAnnotations(), after.GetAnnotations()) {
+		return "operators may not change the last applied configuration (" + corev1.LastAppliedConfigAnnotation + ")"
 	}
 	switch before.(type) {
 	case *corev1.Event, *coordinationv1.Lease:
@@ -46,6 +47,9 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 		if key := changedProtection(was.Annotations, after.GetAnnotations()); key != "" {
 			return "only admins may change " + key + ", because that could turn the DaemonSet's protection off"
 		}
+		if key := changedOwner(was, after); key != "" {
+			return "only admins may change " + key + ", because it decides which deployment replaces or deletes the DaemonSet"
+		}
 		now := rest.(*appsv1.DaemonSet)
 		if isRestartOnly(was, now) || o.revisionOf(was, now) != nil {
 			now.Spec.Template = was.Spec.Template
@@ -58,43 +62,45 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	return ""
 }
 
-// changedOwnership returns why an operator may not change the annotations that decide whether an admin's pruning deletes an object, or "".
-func changedOwnership(was, is Object) string {
-	const lastApplied = corev1.LastAppliedConfigAnnotation
-	before, had := was.GetAnnotations()[lastApplied]
-	after, has := is.GetAnnotations()[lastApplied]
-	if had != has || strings.TrimSpace(before) != strings.TrimSpace(after) { // see restored.RequestPatch
-		return "operators may not change the last applied configuration (" + lastApplied + ")"
-	}
-	if release := helm.ReleaseOf(was).Name; release != "" && release != helm.ReleaseOf(is).Name {
-		return "operators may not take an object out of its Helm release " + release
-	}
-	return ""
+// changesLastApplied reports whether an update changes the last applied configuration. Even an empty one lets kubectl prune the object.
+func changesLastApplied(was, is map[string]string) bool {
+	before, had := was[corev1.LastAppliedConfigAnnotation]
+	after, has := is[corev1.LastAppliedConfigAnnotation]
+	return had != has || strings.TrimSpace(before) != strings.TrimSpace(after) // see restored.RequestPatch
 }
 
-// changedProtection returns an annotation whose change weakens or may weaken the protection of a DaemonSet, or "".
-func changedProtection(was, is map[string]string) string {
-	if !protect.IsOn(was) {
-		_, given := is[protect.Annotation]
-		optsOut := given && !protect.IsOn(is)
-		if optsOut && differs(was, is, protect.Annotation) {
-			return protect.Annotation // the fleet may be protected later
-		}
-		return ""
-	}
-	for _, key := range protect.Keys() {
-		if differs(was, is, key) {
+// These keys assign an object to a compose project, an ApplySet of kubectl or a Helm release. The commands of admins act on them.
+var (
+	ownerLabels      = []string{project.Label, project.SourceLabel, "applyset.kubernetes.io/part-of"}
+	ownerAnnotations = []string{"meta.helm.sh/release-name", "meta.helm.sh/release-namespace", "helm.sh/resource-policy"}
+)
+
+// changedOwner returns one of ownerLabels and ownerAnnotations that an update adds, changes or removes, or "".
+func changedOwner(before, after Object) string {
+	return cmp.Or(changedKey(ownerLabels, before.GetLabels(), after.GetLabels()), changedKey(ownerAnnotations, before.GetAnnotations(), after.GetAnnotations()))
+}
+
+// changedKey returns the first key that is added, removed or changed, or "". An empty value counts, because it replaces a default.
+func changedKey(keys []string, was, is map[string]string) string {
+	for _, key := range keys {
+		before, wasSet := was[key]
+		after, isSet := is[key]
+		if before != after || wasSet != isSet {
 			return key
 		}
 	}
 	return ""
 }
 
-// differs reports whether an annotation was added, removed or changed. An empty value counts, because it replaces a default.
-func differs(was, is map[string]string, key string) bool {
-	before, had := was[key]
-	after, has := is[key]
-	return had != has || before != after
+// changedProtection returns an annotation whose change weakens or may weaken the protection of a DaemonSet, or "".
+func changedProtection(was, is map[string]string) string {
+	if protect.IsOn(was) {
+		return changedKey(protect.Keys(), was, is)
+	}
+	if strings.EqualFold(is[protect.Annotation], "false") { // the fleet may be protected later
+		return changedKey([]string{protect.Annotation}, was, is)
+	}
+	return ""
 }
 
 // isRestartOnly reports whether the templates differ at most in the restart annotation.

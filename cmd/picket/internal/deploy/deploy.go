@@ -6,13 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"slices"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/retry"
@@ -110,8 +106,8 @@ func (d *Deployment) compare(ctx context.Context, object manifest.Object) (Chang
 		return Change{After: merged, Differs: true}, err
 	}
 	keepFailure(merged, current)
-	keepOnlyKeysOf(merged, object)
-	differs = differs || !apiequality.Semantic.DeepEqual(keysOf(merged), keysOf(current))
+	dropRemovedKeys(merged, current, object)
+	differs = differs || !keysOf(merged).Equal(keysOf(current))
 	return Change{Before: current, After: merged, Differs: differs && !apiequality.Semantic.DeepEqual(merged, current)}, nil
 }
 
@@ -126,22 +122,6 @@ func keepFailure(merged, current manifest.Object) {
 			metav1.SetMetaDataAnnotation(&ds.ObjectMeta, key, value)
 		}
 	}
-}
-
-// keepOnlyKeysOf removes the keys that no merge would find: those that kubectl apply has left in a Secret with stringData.
-func keepOnlyKeysOf(merged, wanted manifest.Object) {
-	if secret, ok := merged.(*corev1.Secret); ok {
-		keys := keysOf(wanted)
-		maps.DeleteFunc(secret.Data, func(key string, _ []byte) bool { return !slices.Contains(keys, key) })
-	}
-}
-
-func keysOf(object manifest.Object) []string {
-	secret, ok := object.(*corev1.Secret)
-	if !ok {
-		return nil
-	}
-	return slices.AppendSeq(slices.Sorted(maps.Keys(secret.Data)), maps.Keys(secret.StringData))
 }
 
 // Try sends the changes as a dry run, and replaces each After by the door's result. It leaves out a DaemonSet whose update has failed:
@@ -181,24 +161,4 @@ func (d *Deployment) Write(ctx context.Context, written func(Change) error) erro
 		}
 	}
 	return nil
-}
-
-// WarnOfNewHosts warns about each DaemonSet that loses a part of its node selector, which a flag may have set.
-func (d *Deployment) WarnOfNewHosts(w io.Writer) {
-	for _, c := range d.Changes {
-		before, ok := c.Before.(*appsv1.DaemonSet)
-		if !ok {
-			continue
-		}
-		var lost []string
-		for _, key := range slices.Sorted(maps.Keys(before.Spec.Template.Spec.NodeSelector)) {
-			if _, kept := c.After.(*appsv1.DaemonSet).Spec.Template.Spec.NodeSelector[key]; !kept {
-				lost = append(lost, key+"="+before.Spec.Template.Spec.NodeSelector[key])
-			}
-		}
-		if len(lost) > 0 {
-			fmt.Fprintf(w, "Warning: %s no longer runs only on the hosts with %s. To select hosts in a compose file, add "+
-				"node.labels.KEY == VALUE to deploy.placement.constraints\n", manifest.RefOf(before), strings.Join(lost, ","))
-		}
-	}
 }

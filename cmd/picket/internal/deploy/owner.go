@@ -10,7 +10,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/spec/poddefaults"
 	"github.com/picketd/picket/internal/spec/project"
 )
 
@@ -26,7 +25,8 @@ func (d *Deployment) checkOwner(wanted, current manifest.Object) error {
 		return fmt.Errorf("the DaemonSet %s uses this object. Choose another name", users[0].Name)
 	}
 	owner, converted := project.Of(current)
-	hasOwnLabel := converted && owner == d.project
+	isOtherRelease := owner != "" // CheckTakeover has refused all other projects
+	hasOwnLabel := converted && (owner == d.project || isOtherRelease)
 	if isOwn || hasOwnLabel || d.looksOwn(wanted, current) {
 		return nil
 	}
@@ -38,27 +38,9 @@ func (d *Deployment) checkOwner(wanted, current manifest.Object) error {
 func (d *Deployment) looksOwn(wanted, current manifest.Object) bool {
 	if ds, ok := current.(*appsv1.DaemonSet); ok {
 		isNamedByUser := d.project == ""
-		return isNamedByUser || isSameDaemon(ds, wanted.(*appsv1.DaemonSet))
+		return isNamedByUser || project.IsSameDaemon(ds, wanted.(*appsv1.DaemonSet))
 	}
 	return apiequality.Semantic.DeepEqual(dataOf(wanted), dataOf(current))
-}
-
-// isSameDaemon reports whether two DaemonSets can be conversions of one service at different times.
-func isSameDaemon(a, b *appsv1.DaemonSet) bool {
-	ours, theirs := a.Spec.Template.Spec.Containers, b.Spec.Template.Spec.Containers
-	return len(ours) == len(theirs) && ours[0].Name == theirs[0].Name && programOf(ours[0]) == programOf(theirs[0])
-}
-
-// programOf returns a container's image without its tag and digest, or else the program of the host that it runs.
-func programOf(c corev1.Container) string {
-	if c.Image == poddefaults.HostImage {
-		return append(slices.Concat(c.Command, c.Args), "")[0]
-	}
-	name, _, _ := strings.Cut(c.Image, "@")
-	if colon := strings.LastIndex(name, ":"); colon > strings.LastIndex(name, "/") {
-		return name[:colon]
-	}
-	return name
 }
 
 func dataOf(object manifest.Object) any {

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/project"
@@ -19,6 +20,8 @@ type Removed struct {
 	manifest.Object
 	// NeededBy is a DaemonSet whose pods may still use the object, or "".
 	NeededBy string
+	// IsOnlyLabeled marks a DaemonSet that has the project's label, but not from a deployment. It must not be deleted.
+	IsOnlyLabeled bool
 }
 
 // FindRemoved returns the objects of the project that the input lacks, the DaemonSets first. The objects of a service that was only left
@@ -29,12 +32,12 @@ func (d *Deployment) FindRemoved(ctx context.Context) (removed []Removed, err er
 		return nil, err
 	}
 	isRemoved := func(ref manifest.Ref) bool {
-		return slices.ContainsFunc(removed, func(r Removed) bool { return manifest.RefOf(r.Object) == ref })
+		return slices.ContainsFunc(removed, func(r Removed) bool { return manifest.RefOf(r.Object) == ref && !r.IsOnlyLabeled })
 	}
 	for _, object := range others {
 		if _, ok := object.(*appsv1.DaemonSet); ok {
 			if !slices.Contains(d.DaemonSets, object.GetName()) {
-				removed = append(removed, Removed{Object: object})
+				removed = append(removed, Removed{Object: object, IsOnlyLabeled: isOnlyLabeled(object)})
 			}
 			continue
 		}
@@ -43,14 +46,20 @@ func (d *Deployment) FindRemoved(ctx context.Context) (removed []Removed, err er
 		switch {
 		case slices.ContainsFunc(remaining, func(user manifest.Ref) bool { return !d.inputHas(user) }):
 		case len(remaining) > 0:
-			removed = append(removed, Removed{object, remaining[0].Name})
+			removed = append(removed, Removed{Object: object, NeededBy: remaining[0].Name})
 		case len(users) > 0:
 			removed = append(removed, Removed{Object: object})
 		default:
-			removed = append(removed, Removed{object, d.updatingDaemonSet()})
+			removed = append(removed, Removed{Object: object, NeededBy: d.updatingDaemonSet()})
 		}
 	}
 	return removed, nil
+}
+
+// isOnlyLabeled reports whether an operator may have put an object into its project. Operators cannot label ConfigMaps and Secrets.
+func isOnlyLabeled(object manifest.Object) bool {
+	_, isDaemonSet := object.(*appsv1.DaemonSet)
+	return isDaemonSet && !project.IsApplied(object)
 }
 
 // otherObjects returns the project's objects that are not in the input, in the order of kinds.
@@ -94,6 +103,12 @@ func (d *Deployment) Delete(ctx context.Context, object manifest.Object) error {
 // another DaemonSet uses.
 func (d *Deployment) Existing(ctx context.Context) (objects []manifest.Object, left []Removed, err error) {
 	all, err := d.otherObjects(ctx)
+	labeled := sets.New[manifest.Ref]()
+	for _, object := range all {
+		if isOnlyLabeled(object) {
+			labeled.Insert(manifest.RefOf(object))
+		}
+	}
 	for _, c := range d.Changes {
 		if c.Before != nil {
 			all = append(all, c.Before)
@@ -101,14 +116,14 @@ func (d *Deployment) Existing(ctx context.Context) (objects []manifest.Object, l
 	}
 	rank := func(object manifest.Object) int { return slices.Index(kinds, manifest.RefOf(object).Kind) }
 	slices.SortStableFunc(all, func(a, b manifest.Object) int { return rank(a) - rank(b) })
-	isForeign := func(ds manifest.Ref) bool { return !slices.Contains(d.DaemonSets, ds.Name) }
+	isForeign := func(ds manifest.Ref) bool { return !slices.Contains(d.DaemonSets, ds.Name) || labeled.Has(ds) }
 	for _, object := range all {
 		ref, users := manifest.RefOf(object), d.usersOf(object)
 		switch i := slices.IndexFunc(users, isForeign); {
 		case i >= 0:
-			left = append(left, Removed{object, users[i].Name})
+			left = append(left, Removed{Object: object, NeededBy: users[i].Name})
 		case ref.Kind == manifest.KindDaemonSet && isForeign(ref):
-			left = append(left, Removed{Object: object})
+			left = append(left, Removed{Object: object, IsOnlyLabeled: labeled.Has(ref)})
 		default:
 			objects = append(objects, object)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
+	"github.com/picketd/picket/internal/spec/project"
 )
 
 // flagsForManifests are the flags of apply, diff and delete that only kubectl's own merge and selection implement.
@@ -96,27 +97,16 @@ func (p *projectCommand) apply(output *genericclioptions.PrintFlags) error {
 	if err != nil {
 		return err
 	}
-	show := func(object manifest.Object, operation string) error {
-		output.NamePrintFlags.Operation = operation
-		printer, err := cmdutil.PrintFlagsWithDryRunStrategy(output, dryRun).ToPrinter()
-		if err != nil {
-			return err
-		}
-		shown, err := deploy.Unstructured(object)
-		if err != nil {
-			return err
-		}
-		return printer.PrintObj(shown, p.streams.Out)
-	}
 	if _, err := output.ToPrinter(); err != nil {
 		return err
 	}
-	p.WarnOfNewHosts(p.streams.ErrOut)
+	printer := &appliedPrinter{flags: output, dryRun: dryRun, out: p.streams.Out}
+	p.Warn(p.streams.ErrOut)
 	ctx := p.cmd.Context()
 	if dryRun == cmdutil.DryRunNone {
-		err = p.writeAndWait(ctx, show)
+		err = p.writeAndWait(ctx, printer)
 	} else {
-		err = p.preview(ctx, show, dryRun == cmdutil.DryRunServer)
+		err = p.preview(ctx, printer, dryRun == cmdutil.DryRunServer)
 	}
 	if err != nil {
 		return err
@@ -127,7 +117,10 @@ func (p *projectCommand) apply(output *genericclioptions.PrintFlags) error {
 				return err
 			}
 		}
-		return show(object, "pruned")
+		if err := printer.add(object, "pruned"); err != nil {
+			return err
+		}
+		return printer.flush()
 	})
 }
 
@@ -141,7 +134,7 @@ func operationOf(c deploy.Change) string {
 	return "unchanged"
 }
 
-func (p *projectCommand) writeAndWait(ctx context.Context, show func(manifest.Object, string) error) error {
+func (p *projectCommand) writeAndWait(ctx context.Context, printer *appliedPrinter) error {
 	var applied []*resource.Info
 	err := p.Write(ctx, func(c deploy.Change) error {
 		object, err := deploy.Unstructured(c.After)
@@ -150,26 +143,29 @@ func (p *projectCommand) writeAndWait(ctx context.Context, show func(manifest.Ob
 		}
 		mapping := &meta.RESTMapping{GroupVersionKind: object.GroupVersionKind()}
 		applied = append(applied, &resource.Info{Mapping: mapping, Namespace: object.GetNamespace(), Name: object.GetName(), Object: object})
-		return show(c.After, operationOf(c))
+		return printer.add(c.After, operationOf(c))
 	})
 	if err != nil {
+		return err
+	}
+	if err := printer.flush(); err != nil {
 		return err
 	}
 	return followApplied(p.cmd, p.factory, p.streams, applied)
 }
 
-func (p *projectCommand) preview(ctx context.Context, show func(manifest.Object, string) error, asksDoor bool) error {
+func (p *projectCommand) preview(ctx context.Context, printer *appliedPrinter, asksDoor bool) error {
 	if asksDoor {
 		if err := p.Try(ctx); err != nil {
 			return err
 		}
 	}
 	for _, c := range p.Changes {
-		if err := show(c.After, operationOf(c)); err != nil {
+		if err := printer.add(c.After, operationOf(c)); err != nil {
 			return err
 		}
 	}
-	return nil
+	return printer.flush()
 }
 
 // handleRemoved calls prune for each removed object that --prune may delete, and warns about the others.
@@ -178,6 +174,8 @@ func (p *projectCommand) handleRemoved(ctx context.Context, prune func(manifest.
 	prunes := cmdutil.GetFlagBool(p.cmd, "prune")
 	for _, r := range removed {
 		switch ref := manifest.RefOf(r.Object); {
+		case r.IsOnlyLabeled:
+			p.warnOfLabel(ref)
 		case prunes && r.NeededBy == "":
 			if err := prune(r.Object); err != nil {
 				return err
@@ -193,6 +191,11 @@ func (p *projectCommand) handleRemoved(ctx context.Context, prune func(manifest.
 		}
 	}
 	return err
+}
+
+func (p *projectCommand) warnOfLabel(ds manifest.Ref) {
+	fmt.Fprintf(p.streams.ErrOut, "Warning: %s has the project's label, but its last applied manifest does not, so it keeps running. If it "+
+		"belongs to the project, run: picket delete -n %s ds/%s. Otherwise, remove its label %s\n", ds, ds.Namespace, ds.Name, project.Label)
 }
 
 func stays(ref manifest.Ref) string {
@@ -222,9 +225,12 @@ func AddProjectDelete(root *cobra.Command, f cmdutil.Factory, streams genericioo
 func (p *projectCommand) namesToDelete() (names []string, err error) {
 	objects, left, err := p.Existing(p.cmd.Context())
 	for _, r := range left {
-		if ref := manifest.RefOf(r.Object); r.NeededBy != "" {
+		switch ref := manifest.RefOf(r.Object); {
+		case r.IsOnlyLabeled:
+			p.warnOfLabel(ref)
+		case r.NeededBy != "":
 			fmt.Fprintf(p.streams.ErrOut, "Warning: %s is not deleted, because the DaemonSet %s uses it\n", ref, r.NeededBy)
-		} else {
+		default:
 			fmt.Fprintf(p.streams.ErrOut, "Warning: %s has the same project but is not in its files, and keeps running. To delete it, run: "+
 				"picket delete -n %s ds/%s\n", ref, ref.Namespace, ref.Name)
 		}

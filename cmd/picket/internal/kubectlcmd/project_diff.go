@@ -41,7 +41,7 @@ func AddProjectDiff(root *cobra.Command, f cmdutil.Factory, streams genericioopt
 
 func (p *projectCommand) diff() error {
 	ctx := p.cmd.Context()
-	p.WarnOfNewHosts(p.streams.ErrOut)
+	p.Warn(p.streams.ErrOut)
 	if err := p.Try(ctx); err != nil {
 		return err
 	}
