@@ -63,6 +63,7 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ##   prometheus-test      node-exporter and Prometheus against the API for pods (needs micromamba)
 ##   wavecheck-test       wave checks with Prometheus 3 and a recent VictoriaMetrics
 ##   cosign-test          signed and unsigned images, with cosign as the verifier (needs micromamba)
+##   compose-test         generated projects against docker compose config (needs micromamba)
 ##   kubelogin-test       a slow and a denied login with the real kubelogin
 ##   daemons-test         also kube-proxy, CoreDNS and other real daemons (needs micromamba)
 ##   vm-test              the package in a virtual machine with cgroup v2, power cuts and SELinux
@@ -142,7 +143,7 @@ fleet-test: test-deps
 ifndef PICKET_GATE
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
-	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test; else echo "Without micromamba, Prometheus' discovery of pods and cosign are not tested."; fi
+	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test compose-test; else echo "Without micromamba, Prometheus' discovery of pods, cosign and Docker Compose are not tested."; fi
 endif
 
 # node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
@@ -168,6 +169,12 @@ cosign-test: deps
 	@scripts/install-deps.sh systemd-nspawn=systemd-container openssl=openssl
 	cosign=$$(scripts/conda cosign) && registry=$$(scripts/registry) && PICKET_COSIGN=$$cosign PICKET_REGISTRY=$$registry \
 		$(GOTEST) -tags realhost -count 1 -timeout 10m -run '^TestRealCosign' ./test/e2e
+
+# compose-test compares the conversion of generated projects with docker compose config. It needs micromamba, but no dockerd.
+.PHONY: compose-test
+compose-test: deps
+	dir=$$(scripts/compare/compose) && PICKET_DOCKER_COMPOSE=$$dir/docker-compose \
+		$(GOTEST) -tags realhost -count 1 -run '^TestRealDockerComposeConfig$$' ./cmd/picket/internal/createcmd
 
 # kubelogin-test logs in with the real kubelogin, whose first build takes a minute.
 .PHONY: kubelogin-test

@@ -3,8 +3,6 @@ updates:
   - package-ecosystem: gomod
     directory: /
     schedule: {interval: weekly}
-    ignore:
-      - dependency-name: github.com/compose-spec/compose-go/v2 # see go.mod
     groups:
       kubernetes: # these modules have to have the same version
         patterns: ["k8s.io/*", "sigs.k8s.io/*"]

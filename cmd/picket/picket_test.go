@@ -278,7 +278,7 @@ func TestStartIsLight(t *testing.T) {
 		n, _ := strconv.Atoi(string(init[2]))
 		total += n
 	}
-	limit := 8 << 20 // picket needs 5.8 MiB, and the server that the tests link 1.2 MiB; the growth of maps varies by 50 kB between runs
+	limit := 10 << 20 // picket needs 7.4 MiB, and the server that the tests link 1.2 MiB; the growth of maps varies by 50 kB between runs
 	if build, _ := debug.ReadBuildInfo(); slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		limit += 2 << 20 // the race detector makes allocations larger
 	}

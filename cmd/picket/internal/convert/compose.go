@@ -1,11 +1,10 @@
 package convert
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -21,12 +20,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// dotEnv is the file with the values of a project's variables.
-const dotEnv = ".env"
+const (
+	// dotEnv is the file with the values of a project's variables.
+	dotEnv = ".env"
+	// envFilesVariable lists the files that replace dotEnv, separated by commas.
+	envFilesVariable = "COMPOSE_ENV_FILES"
+)
 
 // Compose converts a project. paths are its directory, or its files. If services is not empty, only these services are converted.
 func Compose(ctx context.Context, paths, services []string, o Options) (*Result, error) {
-	r := &Result{options: o, origins: newOrigins()}
+	r := newResult(o, newOrigins())
 	project, err := r.loadProject(ctx, paths)
 	if err != nil {
 		return nil, err
@@ -39,6 +42,11 @@ func Compose(ctx context.Context, paths, services []string, o Options) (*Result,
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		r.DaemonSets = append(r.DaemonSets, dnsLabel(name))
 	}
+	for _, name := range slices.Sorted(maps.Keys(project.Jobs)) {
+		r.warn("%s: jobs.%s is left out. To run a command on every host, use picket each or a Job", file, name)
+	}
+	r.findConfidentialFiles(project, slices.Collect(maps.Values(all)))
+	r.indexCommands()
 	if len(services) == 0 {
 		services = project.ServiceNames()
 		for _, name := range project.DisabledServiceNames() {
@@ -54,6 +62,9 @@ func Compose(ctx context.Context, paths, services []string, o Options) (*Result,
 			return nil, fmt.Errorf("%s has no service %q, only: %s", file, name, strings.Join(slices.Sorted(maps.Keys(all)), ", "))
 		}
 		r.addService(source{project: project, spell: func(key string) string { return file + ": services." + name + "." + key }}, service)
+		if r.exceeded != nil {
+			break
+		}
 	}
 	if len(all) > 1 {
 		r.note(namesNote)
@@ -75,8 +86,21 @@ func (r *Result) loadProject(ctx context.Context, paths []string) (*types.Projec
 	for _, file := range details.ConfigFiles {
 		files = append(files, file.Filename)
 	}
-	project, err := loader.LoadWithContext(ctx, details, func(o *loader.Options) {
-		o.ResolvePaths, o.SkipResolveEnvironment, o.Interpolate.Substitute = false, true, r.substitute
+	project, err := r.loadFiles(ctx, details)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", strings.Join(files, ", "), err)
+	}
+	project.ComposeFiles = files
+	return project, nil
+}
+
+// loadFiles is loader.LoadWithContext, with checkModel between its two steps.
+func (r *Result) loadFiles(ctx context.Context, details types.ConfigDetails) (*types.Project, error) {
+	var options *loader.Options
+	model, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
+		options = o
+		o.ResolvePaths, o.Interpolate.Substitute = false, r.substitute
+		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
 		o.Profiles = strings.Split(strings.ReplaceAll(details.Environment[consts.ComposeProfiles], " ", ""), ",")
 		if name := details.Environment[consts.ComposeProjectName]; name != "" {
 			o.SetProjectName(name, true)
@@ -85,75 +109,99 @@ func (r *Result) loadProject(ctx context.Context, paths []string) (*types.Projec
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", strings.Join(files, ", "), err)
+		return nil, err
 	}
-	project.ComposeFiles = files
-	return project, nil
+	if err := r.checkModel(model); err != nil {
+		return nil, err
+	}
+	return loader.ModelToProject(model, options, details)
 }
 
 // readProject reads the variables and the compose files of a project.
 func (r *Result) readProject(paths []string) (details types.ConfigDetails, err error) {
-	dir, isWhole := filepath.Dir(paths[0]), len(paths) == 1 && isDirectory(paths[0])
+	dir, commandDir := filepath.Dir(paths[0]), "." // commandDir is where docker compose would run
+	isWhole := len(paths) == 1 && isDirectory(paths[0])
 	if isWhole {
-		dir = paths[0]
+		dir, commandDir = paths[0], paths[0]
 	}
 	if details.WorkingDir, err = filepath.Abs(dir); err != nil {
 		return details, err
 	}
-	if details.Environment, err = readEnvironment(dir); err != nil {
+	if details.Environment, err = r.readEnvironment(dir, commandDir); err != nil {
 		return details, err
 	}
 	if isWhole {
-		if paths, err = filesIn(dir, details.Environment[consts.ComposeFilePath]); err != nil {
+		if paths, err = r.filesOfDirectory(dir, details.Environment); err != nil {
 			return details, err
-		}
-		if manifests := manifestsIn(dir); len(manifests) > 0 {
-			r.warn("%s is a compose project, so these manifests in it are not read: %s. Pass them by name", dir, strings.Join(manifests, ", "))
 		}
 	} else if override := overrideOf(paths[0]); override != "" && len(paths) == 1 {
 		r.warn("%s is not read. To merge it, pass both files, or their directory", override)
 	}
-	var reader projectReader
+	reader := newProjectReader(r.budget)
+	if err := reader.read(paths, scope{dir, details.Environment}); err != nil {
+		return details, err
+	}
+	r.isNamed = details.Environment[consts.ComposeProjectName] != ""
 	for _, path := range paths {
-		text, err := reader.read(path, scope{dir, details.Environment})
-		if err != nil {
-			return details, err
+		file := reader.files[path]
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: path, Content: file.text})
+		for _, document := range file.documents {
+			r.isNamed = r.isNamed || document["name"] != nil
 		}
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: path, Content: text})
 	}
 	return details, nil
 }
 
-// readEnvironment returns the variables of this process, and further ones from the file .env of a directory.
-func readEnvironment(dir string) (types.Mapping, error) {
-	environment, path := types.NewMapping(os.Environ()), filepath.Join(dir, dotEnv)
-	if disabled, _ := strconv.ParseBool(environment[consts.ComposeDisableDefaultEnvFile]); disabled || isDirectory(path) {
-		return environment, nil
+// filesOfDirectory returns the compose files of a project's directory, and warns about those that are read differently or not at all.
+func (r *Result) filesOfDirectory(dir string, environment types.Mapping) ([]string, error) {
+	separator := cmp.Or(environment[consts.ComposePathSeparator], string(filepath.ListSeparator))
+	paths, err := filesIn(dir, environment[consts.ComposeFilePath], separator)
+	if err != nil {
+		return nil, err
 	}
-	fromFile, err := readDotEnv(path, environment)
-	if errors.Is(err, fs.ErrNotExist) {
-		return environment, nil
+	if first := filepath.Dir(paths[0]); !sameFile(first, dir) {
+		r.warn("the project's directory is %s, but docker compose would use %s for relative paths, %s and the project's name. For that, pass "+
+			"the files of %s by name", dir, first, dotEnv, consts.ComposeFilePath)
 	}
-	return environment.Merge(fromFile), err
+	if manifests := manifestsIn(dir); len(manifests) > 0 {
+		r.warn("%s is a compose project, so these manifests in it are not read: %s. Pass them by name", dir, strings.Join(manifests, ", "))
+	}
+	return paths, nil
+}
+
+// readEnvironment returns the variables of this process, and further ones from the file .env of a directory or from the files that
+// replace it. Their paths are relative to commandDir.
+func (r *Result) readEnvironment(dir, commandDir string) (types.Mapping, error) {
+	environment := types.NewMapping(os.Environ())
+	var paths []string
+	for _, name := range strings.FieldsFunc(environment[envFilesVariable], func(c rune) bool { return c == ',' }) {
+		paths = append(paths, pathIn(commandDir, name))
+	}
+	if len(paths) == 0 {
+		if disabled, _ := strconv.ParseBool(environment[consts.ComposeDisableDefaultEnvFile]); disabled {
+			return environment, nil
+		}
+		return r.addEnvFiles(environment, defaultEnvFiles(dir))
+	}
+	for _, path := range paths {
+		r.markConfidential(path)
+	}
+	environment, err := r.addEnvFiles(environment, paths)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", envFilesVariable, err)
+	}
+	return environment, nil
 }
 
 // substitute replaces the variables in a value of a compose file, and records which variables the project uses.
 func (r *Result) substitute(text string, lookup template.Mapping) (string, error) {
 	variables := types.Mapping{}
-	result, err := template.Substitute(text, func(name string) (string, bool) {
-		value, set := lookup(name)
-		r.substitutedBytes += len(value)
-		if r.substitutedBytes > maxComposeBytes {
-			return "", true
-		}
-		if set {
+	for _, name := range referencesIn(text) {
+		if value, set := lookup(name); set {
 			variables[name] = value
 		}
-		return value, set
-	})
-	if r.substitutedBytes > maxComposeBytes {
-		return "", fmt.Errorf("the values of the variables add more than %d MiB to the project", maxComposeBytes>>20)
 	}
+	result, err := template.Substitute(text, lookup)
 	r.record(result, expansion{text, variables})
 	return result, err
 }

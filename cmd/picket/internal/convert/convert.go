@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/ptr"
 
@@ -42,9 +43,11 @@ type converter struct {
 	container *corev1.Container
 	data      []manifest.Object // its ConfigMaps and Secrets
 
-	annotations     map[string]string // of the DaemonSet
-	secretVariables types.Mapping
-	usesNodeName    bool // see nodeNameVariable
+	annotations      map[string]string // of the DaemonSet
+	volumeNames      sets.Set[string]
+	secretVariables  types.Mapping
+	usesNodeName     bool // see nodeNameVariable
+	hasReportedLimit bool
 }
 
 // addService adds the DaemonSet of a service, with its ConfigMaps and Secrets.
@@ -56,7 +59,7 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 	pod.Containers, pod.NodeSelector = []corev1.Container{{Name: name}}, map[string]string{}
 	maps.Copy(pod.NodeSelector, r.options.NodeSelector)
 	c := &converter{
-		Result: r, source: from, service: service, name: name,
+		Result: r, source: from, service: service, name: name, volumeNames: sets.New[string](),
 		annotations: ds.Annotations, template: &ds.Spec.Template, pod: pod, container: &pod.Containers[0],
 	}
 	if name != service.Name {
@@ -90,7 +93,7 @@ func (c *converter) noteDefaults() {
 	if c.isOnHost() {
 		return
 	}
-	add := func(text string) { c.defaults = appendOnce(c.defaults, "%s", []any{text}) }
+	add := func(text string) { c.report(&c.defaults, "%s", text) }
 	add("a restart loses the files that the container has written, also in its image's VOLUME. Keep read positions and other state in a named volume")
 	if _, set := s.Environment["KUBERNETES_SERVICE_HOST"]; !set {
 		add("a daemon may take the host for a Kubernetes node, as Tailscale does. To prevent that, set KUBERNETES_SERVICE_HOST to an empty value")
@@ -106,6 +109,10 @@ func (c *converter) noteDefaults() {
 
 // refuse reports a setting that cannot be converted, with the alternative.
 func (c *converter) refuse(key, format string, args ...any) {
+	if c.exceeded != nil && c.hasReportedLimit { // every further file fails for the same reason
+		return
+	}
+	c.hasReportedLimit = c.exceeded != nil
 	c.fail("%s: %s", c.spell(key), fmt.Sprintf(format, args...))
 }
 
@@ -136,7 +143,7 @@ func (c *converter) convertLabels() map[string]string {
 		c.expose("labels", value, c.variablesOfPair(key, value))
 		switch {
 		case slices.Contains(dockerlike.Annotations, key):
-			c.refuse("labels", "remove %s, and use the setting devices, cgroup or tmpfs", key)
+			c.refuse("labels", "remove %s, and use the setting devices, cgroup, tmpfs or volumes", key)
 		case len(validation.IsQualifiedName(key)) > 0:
 			c.refuse("labels", "rename %q: a key has at most 63 letters, digits, dots, hyphens and underscores", key)
 		case len(validation.IsValidLabelValue(value)) > 0:

@@ -26,7 +26,12 @@ var (
 // isCredential reports whether the name or the value of a variable looks like that of a credential.
 func isCredential(name, value string) bool {
 	hasSuchName := credentialName.MatchString(name) && !locationName.MatchString(name)
-	return !isSwitch(value) && (hasSuchName || credentialURL.MatchString(value))
+	return !isSwitch(value) && (hasSuchName || hasCredentialURL(value))
+}
+
+func hasCredentialURL(text string) bool {
+	mayHaveURL := strings.Contains(text, "://") || strings.ContainsAny(text, "?&") // the pattern is slow on long texts
+	return mayHaveURL && credentialURL.MatchString(text)
 }
 
 func isSwitch(value string) bool {
@@ -39,13 +44,15 @@ func hasWrittenCredential(previous, word string) bool {
 	isValue := !strings.Contains(previous, "=") && credentialFlag.MatchString(previous+" "+word) && !isSwitch(word)
 	_, value, _ := strings.Cut(word, "=")
 	hasValue := credentialFlag.MatchString(word) && !isSwitch(value)
-	return isValue || hasValue || credentialURL.MatchString(word)
+	return isValue || hasValue || hasCredentialURL(word)
 }
 
 // origins records which texts of a project the user has written out, and which have the values of variables.
 type origins struct {
 	written    sets.Set[string]
 	expansions map[string]expansion // by the resulting text
+	commands   sets.Set[string]     // the commands that are one string, with their variables replaced
+	byWords    map[string]expansion // those of commands, by wordsKey
 }
 
 // expansion is a text of a compose file that has variables.
@@ -54,7 +61,9 @@ type expansion struct {
 	variables types.Mapping
 }
 
-func newOrigins() origins { return origins{sets.New[string](), map[string]expansion{}} }
+func newOrigins() origins {
+	return origins{written: sets.New[string](), expansions: map[string]expansion{}, commands: sets.New[string](), byWords: map[string]expansion{}}
+}
 
 func (o origins) record(text string, e expansion) {
 	maps.DeleteFunc(e.variables, func(_, value string) bool { return isSwitch(value) })
@@ -91,18 +100,13 @@ func (o origins) variablesOfPair(name, value string) types.Mapping {
 
 // variablesOfWords returns the variables in each word of a command, which may have been written as one string.
 func (o origins) variablesOfWords(words []string) []types.Mapping {
-	var whole expansion
-	for text, e := range o.expansions {
-		if len(words) > 1 && slices.Equal(splitCommand(text), words) {
-			whole = e
-		}
-	}
-	written, previous := splitCommand(whole.template), ""
+	whole := o.byWords[wordsKey(words)]
+	written, previous := sets.New(splitCommand(whole.template)...), ""
 	variables := make([]types.Mapping, len(words))
 	for i, word := range words {
 		if whole.template == "" {
 			variables[i] = o.variablesOf(previous+" ", word)
-		} else if !slices.Contains(written, word) {
+		} else if !written.Has(word) {
 			variables[i] = maps.Clone(whole.variables)
 			maps.DeleteFunc(variables[i], func(_, value string) bool {
 				isVerbatim := !strings.ContainsAny(value, " \t\"'\\")
@@ -114,16 +118,35 @@ func (o origins) variablesOfWords(words []string) []types.Mapping {
 	return variables
 }
 
+// indexCommands prepares variablesOfWords.
+func (o origins) indexCommands() {
+	for _, text := range sets.List(o.commands) {
+		e, hasVariables := o.expansions[text]
+		if !hasVariables {
+			continue
+		}
+		if words := splitCommand(text); len(words) > 1 {
+			o.byWords[wordsKey(words)] = e
+		}
+	}
+}
+
+func wordsKey(words []string) string { return strings.Join(words, "\x00") }
+
 func splitCommand(text string) types.ShellCommand {
 	var words types.ShellCommand
 	_ = words.DecodeMapstructure(text) // a text that is no command has no words
 	return words
 }
 
+// maxContext is the number of bytes before a value that can show it to be a credential.
+const maxContext = 500
+
 // credentialIn returns the first of a text's variables that is a credential, or "". context precedes the text.
 func credentialIn(context, text string, variables types.Mapping) string {
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		before, _, _ := strings.Cut(text, variables[name])
+		before = before[max(0, len(before)-maxContext):]
 		if isCredential(name, variables[name]) || credentialContext.MatchString(context+before) {
 			return name
 		}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -14,7 +16,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/cli/pkg/kvfile"
-	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/manifest"
 )
@@ -26,47 +28,103 @@ const rawEnvFile = "raw"
 func (c *converter) readEnvFiles() types.Mapping {
 	all := types.Mapping{}
 	for _, file := range c.service.EnvFiles {
-		variables, err := c.readEnvFile(file, all)
-		mayLack := !file.Required && errors.Is(err, fs.ErrNotExist)
+		err := c.readEnvFile(file, all)
+		mayLack := !bool(file.Required) && errors.Is(err, fs.ErrNotExist)
 		if err != nil && !mayLack {
 			c.refuse("env_file", "%v", err)
 		}
-		maps.Copy(all, variables)
 	}
 	return all
 }
 
-func (c *converter) readEnvFile(file types.EnvFile, earlier types.Mapping) (types.Mapping, error) {
+// readEnvFile adds the variables of a file to those of the earlier files.
+func (c *converter) readEnvFile(file types.EnvFile, variables types.Mapping) error {
 	path := c.localPath(file.Path)
 	switch file.Format {
 	case "":
-		return readDotEnv(path, c.project.Environment.Clone().Merge(c.service.Environment.ToMapping()).Merge(earlier))
+		return c.readDotEnv(path, variables, c.lookUpOutsideFiles)
 	case rawEnvFile:
-		text, err := readEnvText(path)
+		text, err := c.readEnvText(path)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		pairs, err := kvfile.ParseFromReader(bytes.NewReader(text), c.project.Environment.Resolve)
-		if err != nil {
-			return nil, syntaxError(path, err)
+		pairs, err := kvfile.ParseFromReader(bytes.NewReader(text), c.counting(c.project.Environment.Resolve))
+		if c.exceeded != nil {
+			return fmt.Errorf("%s: %w", path, c.exceeded)
+		} else if err != nil {
+			return syntaxError(path, err)
 		}
 		c.warnOfQuotes(file.Path, pairs)
-		return types.NewMapping(pairs), nil
+		maps.Copy(variables, types.NewMapping(pairs))
+		return nil
 	}
-	return nil, fmt.Errorf("%s: unknown format %q; use raw, or remove the format", path, file.Format)
+	return fmt.Errorf("%s: unknown format %q; use raw, or remove the format", path, file.Format)
 }
 
-// readDotEnv reads a file with quotes and variables. The values in visible have priority over those of the file.
-func readDotEnv(path string, visible types.Mapping) (types.Mapping, error) {
-	text, err := readEnvText(path)
-	if err != nil {
-		return nil, err
+// lookUpOutsideFiles returns a variable of the project, or else of the service's key environment.
+func (c *converter) lookUpOutsideFiles(name string) (string, bool) {
+	if value, set := c.project.Environment[name]; set {
+		return value, true
 	}
-	variables, err := dotenv.ParseWithLookup(bytes.NewReader(text), visible.Resolve)
-	if err != nil {
-		return nil, syntaxError(path, err)
+	value := c.service.Environment[name]
+	return ptr.Deref(value, ""), value != nil
+}
+
+// defaultEnvFiles returns the file .env of a directory, if there is one.
+func defaultEnvFiles(dir string) []string {
+	path := filepath.Join(dir, dotEnv)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || isDirectory(path) {
+		return nil
 	}
+	return []string{path}
+}
+
+// addEnvFiles returns an environment with the further variables of the files. Among the files, a later one wins.
+func (b *budget) addEnvFiles(environment types.Mapping, paths []string) (types.Mapping, error) {
+	variables := types.Mapping{}
+	for _, path := range paths {
+		if err := b.readDotEnv(path, variables, environment.Resolve); err != nil {
+			return nil, err
+		}
+	}
+	maps.Copy(variables, environment)
 	return variables, nil
+}
+
+// readDotEnv adds the variables of a file with quotes and references to those of the earlier files. A reference gets its value from
+// outer, or else from the last line before it that sets the variable, in any of the files.
+func (b *budget) readDotEnv(path string, variables types.Mapping, outer dotenv.LookupFn) error {
+	text, err := b.readEnvText(path)
+	if err != nil {
+		return err
+	}
+	if err := b.spendOnVariables(string(text)); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	lookUp := func(name string) (string, bool) {
+		if value, set := outer(name); set {
+			return value, true
+		}
+		return variables.Resolve(name)
+	}
+	err = dotenv.ParseWithFormat(bytes.NewReader(text), "", variables, b.counting(lookUp), dotenv.DotEnv)
+	if b.exceeded != nil {
+		return fmt.Errorf("%s: %w", path, b.exceeded)
+	} else if err != nil {
+		return syntaxError(path, cmp.Or(errors.Unwrap(err), err))
+	}
+	return nil
+}
+
+// counting accounts for the values that a parser looks up. A parser cannot be stopped, so it gets empty values beyond the limit.
+func (b *budget) counting(lookUp dotenv.LookupFn) dotenv.LookupFn {
+	return func(name string) (string, bool) {
+		value, set := lookUp(name)
+		if b.spend(dataBytes, len(value)) != nil {
+			return "", true
+		}
+		return value, set
+	}
 }
 
 var lineNumber = regexp.MustCompile(`^(invalid utf8 bytes at )?line \d+`)
@@ -82,41 +140,22 @@ func syntaxError(path string, err error) error {
 var loneCR = regexp.MustCompile(`\r[^\n]`)
 
 // readEnvText reads an env file of either format, and rejects what the parsers would misread.
-func readEnvText(path string) ([]byte, error) {
-	data, err := readLimited(path, corev1.MaxSecretSize)
-	switch text := manifest.PlainText(data); {
-	case err != nil:
+func (b *budget) readEnvText(path string) ([]byte, error) {
+	data, err := b.readData(path, readLimited)
+	if err != nil {
 		return nil, err
+	}
+	text := manifest.PlainText(data)
+	switch {
 	case loneCR.Match(text):
 		return nil, fmt.Errorf("%s has lines that end with only CR: save the file with LF or CRLF line endings", path)
 	case bytes.HasPrefix(text, []byte("$ANSIBLE_VAULT;")), bytes.Contains(text, []byte("=ENC[AES256_GCM,")):
 		return nil, fmt.Errorf("%s is encrypted with Ansible Vault or SOPS: decrypt it first", path)
-	case expandedSize(text) > maxComposeBytes:
-		return nil, fmt.Errorf("%s is larger than %d MiB with its variables expanded", path, maxComposeBytes>>20)
-	default:
-		return text, nil
 	}
-}
-
-var (
-	definition = regexp.MustCompile(`(?s)#[^\n]*|([\w.-]+)\s*[=:][ \t]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\n]*)`)
-	reference  = regexp.MustCompile(`\$\{?(\w+)`)
-)
-
-// expandedSize estimates the size of an env file whose values refer to earlier values. It stops counting above maxComposeBytes.
-func expandedSize(text []byte) (total int) {
-	sizes := map[string]int{}
-	for _, match := range definition.FindAllSubmatch(text, -1) {
-		size := len(match[2])
-		for _, used := range reference.FindAllSubmatch(match[2], -1) {
-			size += sizes[string(used[1])]
-		}
-		sizes[string(match[1])], total = size, total+size
-		if total > maxComposeBytes {
-			break
-		}
+	if err := b.spend(envLines, bytes.Count(text, []byte("\n"))); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return total
+	return text, nil
 }
 
 var quotedOrPadded = regexp.MustCompile(`^".*"$|^'.*'$|^\s|\s$`)

@@ -74,11 +74,15 @@ func (c *converter) convertVariable(name, value string) {
 func (c *converter) convertCommand() {
 	s := c.service
 	c.container.Command, c.container.Args = c.podWords("entrypoint", s.Entrypoint), c.podWords("command", s.Command)
-	if s.Entrypoint != nil && len(s.Entrypoint) == 0 { // it removes the image's entrypoint
+	isEmptyList := s.Entrypoint != nil && len(s.Entrypoint) == 0
+	if isEmptyList || slices.Equal(s.Entrypoint, []string{""}) { // it removes the image's entrypoint
 		c.container.Command, c.container.Args = c.container.Args, nil
 		if len(s.Command) == 0 {
 			c.refuse("entrypoint", "an empty entrypoint needs a command; add the image's command")
 		}
+	}
+	if len(c.container.Command) > 0 && c.container.Command[0] == "" {
+		c.refuse("entrypoint", "the name of the program is empty; remove the empty first word")
 	}
 	c.container.WorkingDir, c.container.TTY, c.container.Stdin = s.WorkingDir, s.Tty, s.StdinOpen
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // executableMode is the mode of a file that is executable on this machine. Other files get the default, 0644.
@@ -46,15 +47,17 @@ func (c *converter) readLocalFile(source, name string) (localFile, error) {
 	if info.Mode()&0o100 != 0 {
 		file.mode = new(executableMode)
 	}
-	file.content, err = readRegular(c.localPath(source), corev1.MaxSecretSize)
+	file.content, err = c.readData(c.localPath(source), readRegular)
 	return file, err
 }
 
 func (c *converter) readLocalDirectory(source string) (files []localFile, err error) {
 	size := 0
 	err = fs.WalkDir(os.DirFS(c.localPath(source)), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
+		if err != nil {
 			return err
+		} else if entry.IsDir() {
+			return c.spend(dataFiles, 1)
 		}
 		file, err := c.readLocalFile(filepath.Join(source, name), name)
 		files, size = append(files, file), size+len(file.content)
@@ -71,22 +74,35 @@ func (c *converter) readLocalDirectory(source string) (files []localFile, err er
 
 var confidentialPath = regexp.MustCompile(`(^|/)(\.env\.[^/]*$|\.git/)|\.env$`)
 
-// isConfidential reports whether the project may keep passwords in a file: it is an env file, the file of a secret, or a file of Git.
-func (c *converter) isConfidential(file localFile) bool {
-	var paths []string
-	for _, service := range c.project.AllServices() {
+// findConfidentialFiles records the env files of the services, and the files of the project's secrets.
+func (r *Result) findConfidentialFiles(project *types.Project, services []types.ServiceConfig) {
+	paths := sets.New[string]()
+	for _, service := range services {
 		for _, envFile := range service.EnvFiles {
-			paths = append(paths, envFile.Path)
+			paths.Insert(envFile.Path)
 		}
 	}
-	for _, envFile := range c.service.EnvFiles { // the project of a command line has no services
-		paths = append(paths, envFile.Path)
+	for _, secret := range project.Secrets {
+		paths.Insert(secret.File)
 	}
-	for _, secret := range c.project.Secrets {
-		paths = append(paths, secret.File)
+	for path := range paths {
+		r.markConfidential(pathIn(project.WorkingDir, path))
 	}
-	isFile := func(path string) bool { return sameFile(c.localPath(path), c.localPath(file.source)) }
-	return confidentialPath.MatchString(filepath.ToSlash(file.source)) || slices.ContainsFunc(paths, isFile)
+}
+
+func (r *Result) markConfidential(path string) {
+	if info, err := os.Stat(path); err == nil { // a missing file cannot be mounted
+		r.confidential[info.Size()] = append(r.confidential[info.Size()], info)
+	}
+}
+
+// isConfidential reports whether the project may keep passwords in a file: it is an env file, the file of a secret, or a file of Git.
+func (c *converter) isConfidential(file localFile) bool {
+	if confidentialPath.MatchString(filepath.ToSlash(file.source)) {
+		return true
+	}
+	info, err := os.Stat(c.localPath(file.source))
+	return err == nil && slices.ContainsFunc(c.confidential[info.Size()], func(other fs.FileInfo) bool { return os.SameFile(info, other) })
 }
 
 // mountRelative mounts a file or a directory of this machine from a ConfigMap, or from a Secret if it has a confidential file.
@@ -148,6 +164,7 @@ func (c *converter) mountDeclared(key string, ref types.FileReferenceConfig, dec
 	file, err := c.readDeclared(declared)
 	if err != nil {
 		c.refuse(key, "%s: %v", ref.Source, err)
+		return
 	}
 	if ref.GID != "" && ref.GID != "0" {
 		c.refuse(key, "%s: remove gid; the file's group is root", ref.Source)
@@ -187,11 +204,11 @@ func (c *converter) readDeclared(declared types.FileObjectConfig) (localFile, er
 	case declared.File != "":
 		return c.readLocalFile(declared.File, "")
 	case declared.Environment == "":
-		return localFile{content: []byte(declared.Content)}, nil
+		return localFile{content: []byte(declared.Content)}, c.spend(dataBytes, len(declared.Content))
 	}
 	value, set := c.project.Environment.Resolve(declared.Environment)
 	if !set {
 		return localFile{}, fmt.Errorf("set the variable %s", declared.Environment)
 	}
-	return localFile{content: []byte(value)}, nil
+	return localFile{content: []byte(value)}, c.spend(dataBytes, len(value))
 }

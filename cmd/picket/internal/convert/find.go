@@ -79,6 +79,12 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
+func sameFile(a, b string) bool {
+	one, oneErr := os.Stat(a)
+	other, otherErr := os.Stat(b)
+	return oneErr == nil && otherErr == nil && os.SameFile(one, other)
+}
+
 // firstIn returns the path of the first of these files that a directory has, or "".
 func firstIn(dir string, names []string) string {
 	for _, name := range names {
@@ -90,11 +96,11 @@ func firstIn(dir string, names []string) string {
 }
 
 // filesIn returns the files that docker compose reads in a directory. listed is the value of COMPOSE_FILE.
-func filesIn(dir, listed string) (files []string, err error) {
-	for _, name := range filepath.SplitList(listed) {
-		files = append(files, pathIn(dir, name))
-	}
-	if len(files) > 0 {
+func filesIn(dir, listed, separator string) (files []string, err error) {
+	if listed != "" {
+		for name := range strings.SplitSeq(listed, separator) {
+			files = append(files, pathIn(dir, name))
+		}
 		return files, nil
 	}
 	main := firstIn(dir, defaultNames)

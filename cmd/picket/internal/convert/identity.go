@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -38,13 +39,19 @@ func (c *converter) warnOfIdentity(key, subject, text string) {
 
 // hasThisMachine reports whether a text has a word from $(hostname) or $HOSTNAME.
 func hasThisMachine(text string) bool {
+	name, word := thisMachine()
+	return word != nil && strings.Contains(text, name) && word.MatchString(text)
+}
+
+// thisMachine returns the short name of this machine, and a pattern for that word. The pattern is nil if the name identifies no machine.
+var thisMachine = sync.OnceValues(func() (string, *regexp.Regexp) {
 	name, err := os.Hostname()
 	short, _, _ := strings.Cut(name, ".")
 	if err != nil || short == "" || short == "localhost" {
-		return false
+		return "", nil
 	}
-	return regexp.MustCompile(`(^|[^[:alnum:]])` + regexp.QuoteMeta(short) + `($|[^[:alnum:]])`).MatchString(text)
-}
+	return short, regexp.MustCompile(`(^|[^[:alnum:]])` + regexp.QuoteMeta(short) + `($|[^[:alnum:]])`)
+})
 
 // isThisMachine reports whether a value is the result of $(hostname).
 func isThisMachine(value string) bool {

@@ -1,32 +1,125 @@
 package convert
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
+	"strings"
 
-	"github.com/compose-spec/compose-go/v2/template"
-	"github.com/compose-spec/compose-go/v2/types"
-	"go.yaml.in/yaml/v3"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
-// compose-go has no limits. It expands aliases, variables, includes and extends until the memory is full, so all files are checked first.
-const (
-	maxComposeBytes = 3 << 20
-	// maxCopies limits the includes and extends of a project, and maxCopiedValues the values that they copy.
-	maxCopies       = 200
-	maxCopiedValues = 500_000
+// compose-go has no limits. It expands aliases, variables, includes and extends until the memory is full, and several of its steps take
+// quadratic time or more. So projectReader checks the files before compose-go loads them, and checkModel checks what it has loaded.
+
+const maxComposeBytes = 3 << 20
+
+// limit bounds one quantity of a project. docs/reference/docker.md lists all limits.
+type limit struct {
+	most int
+	text string // has a verb for most, which is shown in MiB if it is a multiple of that
+}
+
+const splitProject = ". Split the project"
+
+var (
+	// The compose files as they are written. Each file counts once.
+	writtenBytes  = &limit{4 << 20, "the compose files are larger than %d MiB together" + splitProject}
+	writtenValues = &limit{100_000, "the compose files have more than %d values together" + splitProject}
+	fileDocuments = &limit{100, "the file has more than %d YAML documents. Merge some of them"}
+	mappingKeys   = &limit{2000, "a mapping has more than %d keys. Move variables to an env file"}
+
+	// The project with its variables, ranges of ports, includes and extends expanded.
+	serviceCount   = &limit{1000, "the project has more than %d services" + splitProject}
+	expandedBytes  = &limit{12 << 20, "the project is larger than %d MiB with its variables, includes and extends expanded" + splitProject}
+	expandedValues = &limit{100_000, "the project has more than %d values with its ports, includes and extends expanded" + splitProject}
+	nameBytes      = &limit{250, "the name is longer than %d bytes. Shorten it"}
+	commandBytes   = &limit{64_000, "a command in one string is longer than %d bytes. Write it as a list"}
+	commandsBytes  = &limit{1 << 20, "the commands in strings are longer than %d MiB together. Write them as lists"}
+	dependencies   = &limit{100_000, "depends_on forms more than %d chains of services. Remove it, because DaemonSets start in any order"}
+	mountCount     = &limit{1000, "a service has more than %d mounts. Mount directories in place of their files"}
+
+	// The work of compose-go, which reads a file again for each use, and validates the whole project again after each document.
+	copyCount   = &limit{200, "include and extends are used more than %d times. Remove a cycle, or split the project"}
+	loadedBytes = &limit{64 << 20, "variables, includes, extends and merges copy more than %d MiB" + splitProject}
+	// loadedValues also counts the ports of a range.
+	loadedValues = &limit{500_000, "includes, extends and merges copy more than %d values" + splitProject}
+	dollarSigns  = &limit{50_000, "the compose files and env files have more than %d dollar signs together" + splitProject}
+	// defaultsCost is the length of a line for each of its defaults, because compose-go reads the rest of the line again for each.
+	defaultsCost = &limit{4 << 20, "the lines with ${NAME:-DEFAULT} are longer than %d MiB together, if each counts once for each default. " +
+		"Use shorter lines, or fewer defaults"}
+
+	// Env files, mounted files, configs and secrets. Each counts once for each use.
+	dataFiles = &limit{20_000, "the project uses more than %d env files, mounted files and directories" + splitProject}
+	dataBytes = &limit{12 << 20, "the env files with their variables expanded and the mounted files are larger than %d MiB together" + splitProject}
+	envLines  = &limit{100_000, "the env files have more than %d lines together" + splitProject}
+
+	resultBytes = &limit{decodelimit.Collection.Bytes, "the converted objects are larger than %d MiB together" + splitProject}
 )
+
+// check returns an error if an amount exceeds the limit.
+func (l *limit) check(amount int) error {
+	switch {
+	case amount <= l.most:
+		return nil
+	case l.most%(1<<20) == 0:
+		return fmt.Errorf(l.text, l.most>>20)
+	}
+	return fmt.Errorf(l.text, l.most)
+}
+
+// budget adds up what a project uses of each limit.
+type budget struct {
+	used map[*limit]int
+	// exceeded is the error for the first limit that was exceeded.
+	exceeded error
+}
+
+func newBudget() *budget { return &budget{used: map[*limit]int{}} }
+
+// spend returns an error if this or any earlier call has exceeded a limit.
+func (b *budget) spend(l *limit, amount int) error {
+	if b.exceeded == nil {
+		b.used[l] += amount
+		b.exceeded = l.check(b.used[l])
+	}
+	return b.exceeded
+}
+
+// operator matches a variable with a default or a condition, and an octal escape, with which an env file can write any character.
+var operator = regexp.MustCompile(`\$\{\w*[^\w}]|\\0`)
+
+// spendOnVariables accounts for the time that compose-go needs to replace the variables in a text.
+func (b *budget) spendOnVariables(text string) error {
+	count := strings.Count(text, "$") + strings.Count(text, `\0044`)
+	if err := b.spend(dollarSigns, count); err != nil || count == 0 {
+		return err
+	}
+	cost := 0
+	for line := range strings.Lines(text) {
+		cost += len(line) * len(operator.FindAllStringIndex(line, dollarSigns.most))
+	}
+	return b.spend(defaultsCost, cost)
+}
+
+// readData reads an env file or a file for a volume, with readRegular or readLimited.
+func (b *budget) readData(path string, read func(string, int) ([]byte, error)) ([]byte, error) {
+	if err := b.spend(dataFiles, 1); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	data, err := read(path, corev1.MaxSecretSize)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.spend(dataBytes, len(data)); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return data, nil
+}
 
 // readRegular reads a regular file of at most limit bytes.
 func readRegular(path string, limit int) ([]byte, error) {
@@ -55,97 +148,10 @@ func readLimited(path string, limit int) (data []byte, err error) {
 	return data, err
 }
 
-// projectReader reads the compose files of a project within the limits.
-type projectReader struct{ copies, copiedValues int }
-
-// scope resolves the paths and the variables of a compose file.
-type scope struct {
-	dir         string
-	environment types.Mapping
-}
-
-// read returns the text of a compose file, after it has checked the file and those that it refers to.
-func (r *projectReader) read(path string, in scope) ([]byte, error) {
-	text, documents, err := parseCompose(path)
-	for _, document := range documents {
-		if err := r.checkDocument(path, document, in); err != nil {
-			return nil, err
-		}
-	}
-	return text, err
-}
-
-// parseCompose applies the limits of manifests, and reports a syntax error as for a manifest.
-func parseCompose(path string) (text []byte, documents []map[string]any, err error) {
-	data, err := readLimited(path, maxComposeBytes)
-	if err != nil {
-		return nil, nil, err
-	}
-	text = manifest.PlainText(data)
-	lacksKind := func(e manifest.Error) bool {
-		return e.Field == "kind" || e.Field == "apiVersion" || isComposeDocument(e)
-	}
-	if errs := slices.DeleteFunc(manifest.Check(path, data).Errors, lacksKind); len(errs) > 0 {
-		return nil, nil, errs
-	}
-	if err := decodelimit.Object.YAML(text); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", path, err)
-	}
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document map[string]any
-		if decoder.Decode(&document) != nil {
-			return text, documents, nil // compose-go reports an error
-		}
-		documents = append(documents, document)
-	}
-}
-
-func (r *projectReader) checkDocument(path string, document map[string]any, in scope) error {
-	for _, item := range listOf(document["include"]) {
-		if err := r.checkInclude(item, in); err != nil {
-			return err
-		}
-	}
-	services, _ := document["services"].(map[string]any)
-	for name, service := range services {
-		fields, _ := service.(map[string]any)
-		if err := checkService(fields, in); err != nil {
-			return fmt.Errorf("%s: services.%s.%w", path, name, err)
-		}
-		file, _, _ := unstructured.NestedFieldNoCopy(fields, "extends", "file")
-		var err error
-		switch others := in.paths(file); {
-		case fields["extends"] == nil:
-		case len(others) == 0 || sameFile(others[0], path):
-			err = r.charge(path, services)
-		default:
-			err = r.checkCopy(others[0], scope{filepath.Dir(others[0]), in.environment})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkService checks the keys that compose-go expands while it loads a service.
-func checkService(fields map[string]any, in scope) error {
-	if fields["label_file"] != nil {
-		return errors.New("label_file: " + textFor(refusals, "label_file"))
-	}
-	for _, key := range []string{"ports", "expose"} {
-		if err := checkPortCount(in.texts(fields[key])...); err != nil {
-			return fmt.Errorf("%s: %w", key, err)
-		}
-	}
-	return nil
-}
-
 var portRange = regexp.MustCompile(`(\d+)-(\d+)(/\w+)?$`)
 
-// checkPortCount rejects ranges with more ports than a list can have.
-func checkPortCount(texts ...string) error {
-	count := 0
+// countPorts returns the number of ports in the ranges of these texts.
+func countPorts(texts ...string) (count int) {
 	for _, text := range texts {
 		if match := portRange.FindStringSubmatch(text); match != nil {
 			first, _ := strconv.ParseUint(match[1], 10, 16) // compose-go reports an invalid number
@@ -153,109 +159,13 @@ func checkPortCount(texts ...string) error {
 			count += max(0, int(last)-int(first)+1)
 		}
 	}
-	if count > decodelimit.Object.Items {
-		return fmt.Errorf("a pod can have at most %d ports; use a smaller range", decodelimit.Object.Items)
-	}
-	return nil
-}
-
-func (r *projectReader) checkInclude(item any, in scope) error {
-	options, isLong := item.(map[string]any)
-	if !isLong {
-		options = map[string]any{"path": item}
-	}
-	paths, envFiles := in.paths(options["path"]), in.paths(options["env_file"])
-	if len(paths) == 0 {
-		return nil
-	}
-	included := scope{append(in.paths(options["project_directory"]), filepath.Dir(paths[0]))[0], in.environment.Clone()}
-	if len(envFiles) == 0 {
-		envFiles = []string{filepath.Join(included.dir, dotEnv)}
-	}
-	for _, path := range slices.Backward(envFiles) {
-		variables, err := readDotEnv(path, in.environment)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		included.environment.Merge(variables)
-	}
-	for _, path := range paths {
-		if err := r.checkCopy(path, included); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkCopy checks a file that compose-go reads for an include or an extends.
-func (r *projectReader) checkCopy(path string, in scope) error {
-	_, documents, err := parseCompose(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil // compose-go reports it if it needs the file
-	}
-	for _, document := range documents {
-		if err := r.charge(path, document); err != nil {
-			return err
-		}
-		if err := r.checkDocument(path, document, in); err != nil {
-			return err
-		}
-	}
-	return err
-}
-
-func (r *projectReader) charge(path string, copied any) error {
-	r.copies++
-	r.copiedValues += countValues(copied)
-	if r.copies > maxCopies || r.copiedValues > maxCopiedValues {
-		return fmt.Errorf("%s: include and extends are used more than %d times, or copy more than %d values. Remove a cycle, or split the project",
-			path, maxCopies, maxCopiedValues)
-	}
-	return nil
-}
-
-func countValues(value any) int {
-	count := 1
-	switch value := value.(type) {
-	case map[string]any:
-		for _, item := range value {
-			count += countValues(item)
-		}
-	case []any:
-		for _, item := range value {
-			count += countValues(item)
-		}
-	}
 	return count
 }
 
-// texts returns a string, or the strings of a list, with their variables replaced.
-func (s scope) texts(value any) (texts []string) {
-	for _, item := range listOf(value) {
-		written, _ := item.(string)
-		if text, err := template.SubstituteWithOptions(written, s.environment.Resolve, template.WithoutLogging); err == nil && text != "" {
-			texts = append(texts, text)
-		}
+// checkPortCount rejects ranges with more ports than a list can have.
+func checkPortCount(texts ...string) error {
+	if countPorts(texts...) > decodelimit.Object.Items {
+		return fmt.Errorf("a pod can have at most %d ports; use a smaller range", decodelimit.Object.Items)
 	}
-	return texts
-}
-
-func (s scope) paths(value any) (paths []string) {
-	for _, text := range s.texts(value) {
-		paths = append(paths, pathIn(s.dir, text))
-	}
-	return paths
-}
-
-func listOf(value any) []any {
-	if list, ok := value.([]any); ok || value == nil {
-		return list
-	}
-	return []any{value}
-}
-
-func sameFile(a, b string) bool {
-	one, oneErr := os.Stat(a)
-	other, otherErr := os.Stat(b)
-	return oneErr == nil && otherErr == nil && os.SameFile(one, other)
+	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/format"
 	"github.com/compose-spec/compose-go/v2/types"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -23,6 +24,10 @@ import (
 
 func (c *converter) convertMounts() {
 	s := c.service
+	if err := mountCount.check(len(s.Volumes) + len(s.Tmpfs) + len(s.Devices) + len(s.Configs) + len(s.Secrets)); err != nil {
+		c.refuse("volumes", "%v", err)
+		return
+	}
 	for _, v := range s.Volumes {
 		c.convertVolume(v)
 	}
@@ -51,7 +56,7 @@ func (c *converter) convertDevice(mapping types.DeviceMapping) {
 	case !c.service.Privileged:
 		dockerlike.Add(c.template.Annotations, dockerlike.AnnotationDevices, d.String())
 	case d.HostPath != d.ContainerPath: // a privileged container has the host's devices
-		c.mountHostPath(corev1.VolumeMount{MountPath: d.ContainerPath}, d.HostPath, corev1.HostPathUnset)
+		c.mountHostPath(corev1.VolumeMount{MountPath: d.ContainerPath}, d.HostPath, corev1.HostPathUnset, true)
 	default:
 		c.note("a privileged container has all devices of its host, so it also starts on a host that lacks %s", d.HostPath)
 	}
@@ -73,7 +78,7 @@ func (c *converter) convertVolume(v types.ServiceVolumeConfig) {
 	case strings.HasPrefix(v.Source, "~"):
 		c.refuse("volumes", "for %s, write an absolute path of the hosts, or a relative path to a file that the fleet distributes", v.Source)
 	case path.IsAbs(v.Source):
-		c.mountBind(mount, path.Clean(v.Source), ptr.Deref(v.Bind, types.ServiceVolumeBind{}))
+		c.mountBind(mount, path.Clean(v.Source), ptr.Deref(v.Bind, types.ServiceVolumeBind{CreateHostPath: true}))
 	default:
 		c.mountRelative(mount, v.Source)
 	}
@@ -87,6 +92,8 @@ var hasMountsBelow = regexp.MustCompile(`^/(dev|home|media|mnt|proc|run|srv|sys|
 
 func (c *converter) mountBind(mount corev1.VolumeMount, source string, options types.ServiceVolumeBind) {
 	switch p := options.Propagation; {
+	case p != "" && !slices.Contains(format.Propagations, p):
+		c.refuse("volumes", "unknown propagation %q; use one of: %s", p, strings.Join(format.Propagations, ", "))
 	case strings.HasSuffix(p, "slave"), p == "" && aroundDockerRoot.MatchString(source):
 		mount.MountPropagation = new(corev1.MountPropagationHostToContainer)
 	case strings.HasSuffix(p, "shared") && !c.service.Privileged:
@@ -101,23 +108,22 @@ func (c *converter) mountBind(mount corev1.VolumeMount, source string, options t
 		c.note("the file systems that are mounted below %s stay writable, unlike with Docker 25 or later. Mount only what the daemon needs, or add "+
 			"recursiveReadOnly: Enabled to a mount without propagation in the manifest", source)
 	}
-	kind := corev1.HostPathUnset
+	kind, mustExist := corev1.HostPathUnset, !bool(options.CreateHostPath)
 	switch {
 	case path.Base(source) == "docker.sock":
 		kind = corev1.HostPathSocket // a directory in its place would keep Docker from starting
 		c.warn("%s: the pod needs Docker on every host, and %s shows only Docker's containers, not pods. When dockerd creates a new socket, "+
 			"the pod keeps the old one until it restarts", c.spell("volumes"), source)
 	case path.Ext(source) == ".sock":
-		c.warn("%s: a host that lacks %s gets a directory in its place. Select only the hosts that have the socket", c.spell("volumes"), source)
+		if !mustExist {
+			c.warn("%s: a host that lacks %s gets a directory in its place. Select only the hosts that have the socket", c.spell("volumes"), source)
+		}
 	case strings.HasPrefix(source, "/var/lib/docker/containers"):
 		c.warn("%s: %s has only the logs of Docker's containers; those of pods are in /var/log/pods", c.spell("volumes"), source)
 	default:
 		kind = c.kindOfProjectFile(source, mount.ReadOnly)
 	}
-	if kind == corev1.HostPathUnset && !options.CreateHostPath {
-		c.note("a host that lacks %s gets an empty directory there, where Docker would refuse to start the container", source)
-	}
-	c.mountHostPath(mount, source, kind)
+	c.mountHostPath(mount, source, kind, mustExist)
 }
 
 // kindOfProjectFile warns about a path such as $PWD/agent.conf. With its kind, a host that lacks the path reports that, and does not
@@ -134,7 +140,7 @@ func (c *converter) kindOfProjectFile(source string, readOnly bool) corev1.HostP
 	}
 	info, err := os.Stat(source)
 	if err != nil || relative == "" {
-		c.warn("%s: %s is a path on each host, and a host that lacks it gets an empty directory. %s", c.spell("volumes"), source, advice)
+		c.warn("%s: %s is a path on each host, and is not copied from this machine. %s", c.spell("volumes"), source, advice)
 		return corev1.HostPathUnset
 	}
 	c.warn("%s: %s must exist on every host. %s", c.spell("volumes"), source, advice)
@@ -164,12 +170,16 @@ func (c *converter) mountNamed(mount corev1.VolumeMount, key string) {
 	c.mount(mount, name, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: new(corev1.HostPathDirectoryOrCreate)}})
 }
 
-func (c *converter) mountHostPath(mount corev1.VolumeMount, source string, kind corev1.HostPathType) {
+// mountHostPath mounts a path of each host. With a kind, the path must always exist.
+func (c *converter) mountHostPath(mount corev1.VolumeMount, source string, kind corev1.HostPathType, mustExist bool) {
 	volume := &corev1.HostPathVolumeSource{Path: source}
 	if kind != corev1.HostPathUnset {
 		volume.Type = &kind
 	}
-	c.mount(mount, source, corev1.VolumeSource{HostPath: volume})
+	name := c.mount(mount, source, corev1.VolumeSource{HostPath: volume})
+	if mustExist && kind == corev1.HostPathUnset {
+		dockerlike.Add(c.template.Annotations, dockerlike.AnnotationMustExist, name)
+	}
 }
 
 // convertTmpfs converts a value such as /run:size=64m,mode=1777.
@@ -211,25 +221,25 @@ func (c *converter) mountMemory(mount corev1.VolumeMount, options types.ServiceV
 	if !executable {
 		mount.BindMountOptions = []string{"noexec", "nosuid", "nodev"}
 	}
-	c.mount(mount, mount.MountPath, corev1.VolumeSource{EmptyDir: volume})
+	name := c.mount(mount, mount.MountPath, corev1.VolumeSource{EmptyDir: volume})
 	if c.isOnHost() {
 		c.note("%s keeps its files when the program restarts, and a tmpfs of Docker does not. Remove stale files in a shell command", mount.MountPath)
 		return
 	}
-	dockerlike.Add(c.template.Annotations, dockerlike.AnnotationTmpfs, c.pod.Volumes[len(c.pod.Volumes)-1].Name)
+	dockerlike.Add(c.template.Annotations, dockerlike.AnnotationTmpfs, name)
 }
 
-// mount adds a mount, and its volume unless the pod has it. The volume is named after subject.
-func (c *converter) mount(mount corev1.VolumeMount, subject string, source corev1.VolumeSource) {
+// mount adds a mount, and its volume unless the pod has it. It returns the name of the volume, which it derives from subject.
+func (c *converter) mount(mount corev1.VolumeMount, subject string, source corev1.VolumeSource) string {
 	i := slices.IndexFunc(c.pod.Volumes, func(v corev1.Volume) bool { return source.EmptyDir == nil && reflect.DeepEqual(v.VolumeSource, source) })
 	if i < 0 {
-		name := unusedName(cmp.Or(dnsLabel(subject), "root"), func(name string) bool {
-			return slices.ContainsFunc(c.pod.Volumes, func(v corev1.Volume) bool { return v.Name == name })
-		})
+		name := unusedName(cmp.Or(dnsLabel(subject), "root"), c.volumeNames.Has)
+		c.volumeNames.Insert(name)
 		i, c.pod.Volumes = len(c.pod.Volumes), append(c.pod.Volumes, corev1.Volume{Name: name, VolumeSource: source})
 	}
 	mount.Name = c.pod.Volumes[i].Name
 	c.container.VolumeMounts = append(c.container.VolumeMounts, mount)
+	return mount.Name
 }
 
 func unusedName(wanted string, isUsed func(string) bool) string {

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
-	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/project"
@@ -21,6 +22,8 @@ type Options struct {
 	// Namespace is left out of the manifests if it is "".
 	Namespace    string
 	NodeSelector map[string]string
+	// FollowsDirectory lets a project without a name replace its daemons from the directory of another release. See project.SourceLabel.
+	FollowsDirectory bool
 }
 
 // Result has the objects of all services, and what the user must know about them.
@@ -41,20 +44,30 @@ type Result struct {
 	errs     []string
 	defaults []string // see noteDefaults
 
+	reported sets.Set[string] // the errors, warnings and notes
+
+	*budget
 	origins
-	substitutedBytes int
-	readable         []string // the variables whose values are in a DaemonSet or a ConfigMap
+	isNamed      bool                    // otherwise the project has the name of its directory
+	readable     []string                // the variables whose values are in a DaemonSet or a ConfigMap
+	confidential map[int64][]fs.FileInfo // by size; see isConfidential
 }
 
-func (r *Result) fail(format string, args ...any) { r.errs = appendOnce(r.errs, format, args) }
-func (r *Result) warn(format string, args ...any) { r.Warnings = appendOnce(r.Warnings, format, args) }
-func (r *Result) note(format string, args ...any) { r.Notes = appendOnce(r.Notes, format, args) }
+func newResult(o Options, from origins) *Result {
+	return &Result{options: o, reported: sets.New[string](), budget: newBudget(), origins: from, confidential: map[int64][]fs.FileInfo{}}
+}
 
-func appendOnce(list []string, format string, args []any) []string {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(list, text) {
-		return append(list, text)
+func (r *Result) fail(format string, args ...any) { r.report(&r.errs, format, args...) }
+func (r *Result) warn(format string, args ...any) { r.report(&r.Warnings, format, args...) }
+func (r *Result) note(format string, args ...any) { r.report(&r.Notes, format, args...) }
+
+// report appends a text to a list, unless it was reported before.
+func (r *Result) report(list *[]string, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if !r.reported.Has(text) {
+		r.reported.Insert(text)
+		*list = append(*list, text)
 	}
-	return list
 }
 
 // PrintAdvice prints the warnings and the notes.
@@ -69,11 +82,8 @@ func (r *Result) PrintAdvice(w io.Writer) {
 
 // finish returns all errors of the conversion. If there are none, it creates and checks the manifests.
 func (r *Result) finish() (err error) {
-	for _, text := range r.errs {
-		err = errors.Join(err, errors.New(text))
-	}
-	if err != nil {
-		return err
+	if len(r.errs) > 0 {
+		return errors.New(strings.Join(r.errs, "\n"))
 	}
 	r.noteReadable()
 	if len(r.defaults) > 0 {
@@ -82,7 +92,7 @@ func (r *Result) finish() (err error) {
 	var stream bytes.Buffer
 	for _, object := range r.objects {
 		object.SetNamespace(r.options.Namespace)
-		object.SetLabels(map[string]string{project.Label: r.Project})
+		object.SetLabels(r.labels())
 		fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
 		if err != nil {
 			return err
@@ -94,6 +104,9 @@ func (r *Result) finish() (err error) {
 		if err := unstructured.UnstructuredJSONScheme.Encode(m, &stream); err != nil {
 			return err
 		}
+		if err := resultBytes.check(stream.Len()); err != nil {
+			return fmt.Errorf("%s: %w", manifest.RefOf(object), err)
+		}
 	}
 	r.Checked = manifest.Check("", stream.Bytes())
 	for _, e := range r.Checked.Errors {
@@ -103,6 +116,14 @@ func (r *Result) finish() (err error) {
 		r.Checked.File.Warnings[i].Line = 0 // the user has not written these lines
 	}
 	return err
+}
+
+func (r *Result) labels() map[string]string {
+	labels := map[string]string{project.Label: r.Project}
+	if r.options.FollowsDirectory && !r.isNamed && project.IsRelease(r.Project) {
+		labels[project.SourceLabel] = project.SourceDirectory
+	}
+	return labels
 }
 
 // dropEmpty removes the nulls and empty objects that Go's types leave in a manifest. It reports whether value is one of them.

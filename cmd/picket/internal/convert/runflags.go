@@ -31,7 +31,11 @@ var dockerRun = regexp.MustCompile(`^(sudo\s)?(docker|podman)\s(container\s)?run
 
 // Convert converts the command line.
 func (l *RunLine) Convert(o Options) (*Result, error) {
-	r := &Result{options: o, errs: l.errs, origins: l.origins}
+	r := newResult(o, l.origins)
+	for _, text := range l.errs {
+		r.fail("%s", text)
+	}
+	r.findConfidentialFiles(l.project, []types.ServiceConfig{l.service})
 	r.addService(l.source, l.service)
 	return r, r.finish()
 }
@@ -101,7 +105,7 @@ func (l *RunLine) add(flags, key string, set func(value string) error) {
 		name, shorthand, _ := strings.Cut(flag, ",")
 		l.flags.FuncP(name, shorthand, "", func(value string) error {
 			if err := set(value); err != nil {
-				l.errs = appendOnce(l.errs, "--%s: %v", []any{name, err})
+				l.errs = append(l.errs, fmt.Sprintf("--%s: %v", name, err))
 			}
 			return nil
 		})
@@ -191,7 +195,7 @@ func (l *RunLine) addProcessFlags() {
 	l.add("log-driver", "logging", parsed(&s.Logging.Driver, verbatim))
 	l.add("log-opt", "logging", mapped(&s.Logging.Options, verbatim))
 	l.add("entrypoint", "entrypoint", func(program string) error {
-		s.Entrypoint = slices.DeleteFunc([]string{program}, func(word string) bool { return word == "" })
+		s.Entrypoint = []string{program}
 		return nil
 	})
 	s.Environment = types.MappingWithEquals{}

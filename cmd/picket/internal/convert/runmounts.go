@@ -56,8 +56,11 @@ func parseMount(value string) (types.ServiceVolumeConfig, error) {
 	if match := relativeSource.FindStringSubmatch(value); match != nil {
 		v.Source = match[1]
 	}
+	if v.Type == types.VolumeTypeBind {
+		v.Bind = &types.ServiceVolumeBind{} // unlike -v, it does not create its source
+	}
 	if o := m.BindOptions; o != nil {
-		v.Bind = &types.ServiceVolumeBind{Propagation: string(o.Propagation)}
+		v.Bind = &types.ServiceVolumeBind{Propagation: string(o.Propagation), CreateHostPath: types.OptOut(o.CreateMountpoint)}
 		if o.NonRecursive || o.ReadOnlyForceRecursive {
 			return v, errors.New("bind-recursive: " + noRecursion)
 		}

@@ -7,10 +7,12 @@ import (
 	"strings"
 
 	"github.com/docker/cli/opts"
+	"github.com/moby/sys/capability"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/spec/dockerlike"
+	"github.com/picketd/picket/internal/text/typo"
 )
 
 func (c *converter) convertSecurity() {
@@ -25,6 +27,8 @@ func (c *converter) convertSecurity() {
 	for _, name := range s.GroupAdd {
 		pod.SupplementalGroups = append(pod.SupplementalGroups, ptr.Deref(c.numericID("group_add", name), 0))
 	}
+	c.checkCapabilities("cap_add", s.CapAdd)
+	c.checkCapabilities("cap_drop", s.CapDrop)
 	add, drop := opts.EffectiveCapAddCapDrop(s.CapAdd, s.CapDrop)
 	own.Capabilities = &corev1.Capabilities{Add: capabilities(add), Drop: capabilities(drop)}
 	for _, name := range slices.Sorted(maps.Keys(s.Sysctls)) {
@@ -56,6 +60,28 @@ func (c *converter) numericID(key, name string) *int64 {
 		c.refuse(key, "a pod needs a number in place of %q; see /etc/passwd or /etc/group in the image", name)
 	}
 	return &id
+}
+
+// checkCapabilities refuses the names that Linux does not have, as Docker does. A pod would ignore such a name in drop.
+func (c *converter) checkCapabilities(key string, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	known := []string{opts.AllCapabilities}
+	for _, one := range capability.ListKnown() {
+		known = append(known, strings.ToUpper(one.String()))
+	}
+	for _, written := range names {
+		name := strings.TrimPrefix(opts.NormalizeCapability(written), "CAP_")
+		if slices.Contains(known, name) {
+			continue
+		}
+		if meant, ok := typo.Nearest(name, known, 2); ok {
+			c.refuse(key, "unknown capability %q; did you mean %s?", written, meant)
+		} else {
+			c.refuse(key, "unknown capability %q; write one name from capabilities(7) for each item, such as NET_RAW", written)
+		}
+	}
 }
 
 func capabilities(names []string) (list []corev1.Capability) {

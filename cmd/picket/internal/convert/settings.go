@@ -69,7 +69,10 @@ var refusals = []report{
 	{"dockerfile", "", noBuild},
 	{"ulimits", "ulimit", "pods inherit the limits of containerd; set them in containerd.service, such as LimitMEMLOCK=infinity, and remove this one"},
 	{"gpus deploy.resources.reservations.devices", "gpus", "select NVIDIA's runtime with --runtime=nvidia or runtime: nvidia, and set NVIDIA_VISIBLE_DEVICES=all"},
-	{"links external_links networks.aliases", "link network-alias net-alias", "pods have no names on the network; remove it, " + useHostPort},
+	{
+		"links external_links networks.aliases networks.use_service_name_alias", "link network-alias net-alias",
+		"pods have no names on the network; remove it, " + useHostPort,
+	},
 	{
 		"mac_address domainname networks.ipv4_address networks.ipv6_address networks.link_local_ips networks.mac_address",
 		"ip ip6 link-local-ip mac-address domainname", "picket chooses the address of a pod; remove it, " + useHostPort,
@@ -86,11 +89,13 @@ var refusals = []report{
 	{"pids_limit deploy.resources.limits.pids", "pids-limit", "a pod has no limit of its own on processes; remove it"},
 	{"label_file annotations", "label-file annotation", "write the values as labels"},
 	{"deploy.update_config deploy.rollback_config", "", "remove it; picket protect gives every update a canary and a rollback"},
-	{"post_start pre_stop", "", "remove it, and add lifecycle or initContainers to the manifest"},
-	{"", "use-api-socket=", "mount /var/run/docker.sock"},
+	{"pre_start post_start pre_stop", "", "remove it, and add lifecycle or initContainers to the manifest"},
+	{"use_api_socket", "use-api-socket=", "mount /var/run/docker.sock"},
+	{"umask", "", "remove it, and run umask in a shell before the program"},
+	{"pull_refresh_after", "", "remove it; picket looks a tag up for each revision"},
 	{
 		`blkio_config cgroup_parent cpu_count cpu_percent cpu_rt_period cpu_rt_runtime cpuset credential_spec isolation log_driver log_opt
-		mem_swappiness net provider deploy.resources.limits.devices deploy.resources.limits.generic_resources
+		mem_swappiness models net provider deploy.resources.limits.devices deploy.resources.limits.generic_resources
 		deploy.resources.reservations.pids deploy.resources.reservations.generic_resources`,
 		`blkio-weight blkio-weight-device device-read-bps device-read-iops device-write-bps device-write-iops cgroup-parent cidfile cpu-count
 		cpu-percent cpu-rt-period cpu-rt-runtime cpuset-cpus cpuset-mems io-maxbandwidth io-maxiops isolation kernel-memory memory-swappiness`,
@@ -125,8 +130,9 @@ func (c *converter) reportSettings(prefix string, value reflect.Value, spell fun
 			c.reportSettings(prefix, item, spell)
 		}
 	case reflect.Struct:
-		for field, inner := range value.Fields() {
-			if name := keyOf(field); name != "" && !isEmpty(inner) {
+		for _, field := range reflect.VisibleFields(value.Type()) {
+			name, inner := keyOf(field), value.FieldByIndex(field.Index)
+			if name != "" && !isEmpty(inner) {
 				c.reportSetting(prefix+name, inner, func(key string) string { return spell(strings.TrimSuffix(name+"."+key, ".")) })
 			}
 		}
@@ -147,7 +153,8 @@ func (c *converter) reportSetting(key string, value reflect.Value, spell func(ke
 	}
 }
 
-// keyOf returns the key of a field in a compose file, or "" for a field that is none, such as that for extensions.
+// keyOf returns the key of a field in a compose file, or "" for a field that is none, such as that for extensions or an embedded
+// struct.
 func keyOf(field reflect.StructField) string {
 	name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
 	if name == "-" || field.Name == "Extensions" {

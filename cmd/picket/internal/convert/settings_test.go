@@ -20,7 +20,7 @@ func TestEveryFieldIsListedOnce(t *testing.T) {
 	}
 	var walk func(prefix string, of reflect.Type)
 	walk = func(prefix string, of reflect.Type) {
-		for field := range of.Fields() {
+		for _, field := range reflect.VisibleFields(of) {
 			if keyOf(field) == "" {
 				continue
 			}
@@ -50,7 +50,7 @@ func TestEveryFieldIsListedOnce(t *testing.T) {
 			sections = append(sections, keyOf(field))
 		}
 	}
-	if want := strings.Fields("name services networks volumes secrets configs"); !slices.Equal(sections, want) {
+	if want := strings.Fields("name services jobs networks volumes secrets configs models"); !slices.Equal(sections, want) {
 		t.Errorf("a project has the sections %s, and the converter knows %s", sections, want)
 	}
 }

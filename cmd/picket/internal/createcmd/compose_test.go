@@ -1,10 +1,8 @@
 package createcmd
 
 import (
-	"fmt"
+	"encoding/base64"
 	"os"
-	"regexp"
-	"runtime/metrics"
 	"strings"
 	"testing"
 
@@ -39,6 +37,7 @@ func TestPasswordsOfTheEnvironmentBecomeSecrets(t *testing.T) {
 		`volumes: [".:/project:ro"]`:                                "secretName: a-project",
 		`volumes: ["./.env:/.env:ro"]`:                              "secretName: a",
 		`configs: [inline]`:                                         "secretName: a",
+		`environment: {A: "${PLAIN:-${DB_PASS}}"}`:                  "A: cHctZm91cg==",
 		`environment: [LEVEL, USE_TOKEN]`:                           "value: debug\n        - name: USE_TOKEN\n          value: \"true\"",
 	} {
 		file := "services:\n  a:\n    image: i\n    " + keys + "\nconfigs: {inline: {content: 'password: ${PLAIN}'}}"
@@ -83,11 +82,10 @@ func TestDifferencesAreReported(t *testing.T) {
 		`labels: {a: "${DB_PASS}"}`:                   "can read the value of DB_PASS",
 		`healthcheck: {test: "check ${DB_PASS}"}`:     "can read the value of DB_PASS",
 		`command: [$$LEVEL]` + "\n    env_file: .env": "no shell expands $LEVEL",
-		`build: .`:              "services.a.build: picket builds no images",
-		`networks: [fixed]`:     "services.a.networks: fixed.ipam: it has no effect",
-		`networks: [outer]`:     "does not join Docker's network",
-		`volumes: ["outer:/a"]`: "outer.external: the volume starts empty",
-		`volumes: [{type: bind, source: /a, target: /a}]`: "a host that lacks /a gets an empty directory",
+		`build: .`:                         "services.a.build: picket builds no images",
+		`networks: [fixed]`:                "services.a.networks: fixed.ipam: it has no effect",
+		`networks: [outer]`:                "does not join Docker's network",
+		`volumes: ["outer:/a"]`:            "outer.external: the volume starts empty",
 		`tty: true`:                        "set KUBERNETES_SERVICE_HOST to an empty value",
 		`volumes: ["/:/host:ro"]`:          "mounted below / stay writable",
 		`volumes: ["${PWD}:/config"]`:      "To distribute it from here, write ./:PATH. For data",
@@ -124,11 +122,15 @@ func TestDirectoryIsReadAsByDockerCompose(t *testing.T) {
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("services: {a: {image: 'i:2'}}\r\n")
 	const first, second = "services: {a: {image: 'i:1', command: [x]}}", "services: {a: {image: 'i:2', command: !reset []}}"
 	for name, files := range map[string]map[string]string{
-		"an override":  {"p/docker-compose.yaml": first, "p/compose.override.yml": second},
-		"COMPOSE_FILE": {"p/compose.yaml": first, "p/prod.yaml": second, "p/.env": "COMPOSE_FILE=compose.yaml:prod.yaml"},
-		"an include":   {"p/compose.yaml": "include: [sub/a.yaml]", "p/sub/a.yaml": "services: {a: {image: 'i:${TAG}'}}", "p/sub/.env": "TAG=2"},
-		"a profile":    {"p/compose.yaml": "services: {a: {image: 'i:2', profiles: [x]}}", "p/.env": "COMPOSE_PROFILES=y, x"},
-		"UTF-16":       {"p/compose.yaml": utf16},
+		"an override":                     {"p/docker-compose.yaml": first, "p/compose.override.yml": second},
+		"COMPOSE_FILE":                    {"p/compose.yaml": first, "p/prod.yaml": second, "p/.env": "COMPOSE_FILE=compose.yaml:prod.yaml"},
+		"an include":                      {"p/compose.yaml": "include: [sub/a.yaml]", "p/sub/a.yaml": "services: {a: {image: 'i:${TAG}'}}", "p/sub/.env": "TAG=2"},
+		"a profile":                       {"p/compose.yaml": "services: {a: {image: 'i:2', profiles: [x]}}", "p/.env": "COMPOSE_PROFILES=y, x"},
+		"a changed service of an include": {"p/compose.yaml": "include: [a.yaml]\n" + second, "p/a.yaml": first},
+		"a default that is not needed":    {"p/compose.yaml": "services: {a: {image: 'i:${TAG:-${UNSET_X:?}}'}}", "p/.env": "TAG=2"},
+		"build.provenance":                {"p/compose.yaml": "services: {a: {image: 'i:2', build: {context: ., provenance: true}}}"},
+		"COMPOSE_PATH_SEPARATOR":          {"p/compose.yaml": first, "p/b": second, "p/.env": "COMPOSE_FILE=compose.yaml,b\nCOMPOSE_PATH_SEPARATOR=,"},
+		"UTF-16":                          {"p/compose.yaml": utf16},
 	} {
 		got, _, err := convertIn(t, files, "--from-compose=p")
 		if err != nil || !strings.Contains(got, "- image: i:2\n") || !strings.Contains(got, "picket.io/project: p\n") {
@@ -137,49 +139,50 @@ func TestDirectoryIsReadAsByDockerCompose(t *testing.T) {
 	}
 }
 
-func TestInputBeyondALimitIsRefused(t *testing.T) {
-	const service = "services: {a: {image: i}}\n"
-	repeated := func(count int, format string) (text string) {
-		for i := range count {
-			text += fmt.Sprintf(format, i+1, i)
-		}
-		return text
+// The values are those of docker compose config.
+func TestLaterEnvFileUsesItsOwnValues(t *testing.T) {
+	files := map[string]string{
+		"compose.yaml": "services: {a: {image: i, env_file: [base.env, prod.env]}}",
+		"base.env":     "BACKEND=staging\nPORT=80\nURL=${BACKEND}",
+		"prod.env":     "FALLBACK=${BACKEND}\nBACKEND=prod\nURL=${BACKEND}:${PORT}",
 	}
-	aliases := "x-0: &a0 [a, a]\n" + repeated(40, "x-%d: &a%[1]d [*a%d, *a%[2]d]\n") + service
-	variables := "V0=0123456789\n" + repeated(40, "V%d=${V%d}${V%[2]d}\n")
-	tenfold := func(file string) string { return "include: [" + strings.Repeat(file+",", 10) + "]" }
-	for want, files := range map[string]map[string]string{
-		"compose.yaml.*anchor contains itself":  {"compose.yaml": "x-a: &a {<<: *a}\n" + service},
-		"compose.yaml.*aliases expanded":        {"compose.yaml": aliases},
-		"included.yaml.*aliases expanded":       {"compose.yaml": "include: [sub/included.yaml]", "sub/included.yaml": aliases},
-		"base.yaml.*aliases expanded":           {"compose.yaml": "services: {b: {extends: {file: base.yaml, service: a}}}", "base.yaml": aliases},
-		"more than 200 times":                   {"compose.yaml": tenfold("a"), "a": tenfold("b"), "b": tenfold("c"), "c": tenfold("d"), "d": service},
-		"Remove a cycle":                        {"compose.yaml": "include: [compose.yaml]"},
-		`^.env is larger .* variables expanded`: {"compose.yaml": service, ".env": variables},
-		"app.env is larger":                     {"compose.yaml": "services: {a: {image: i, env_file: app.env}}", "app.env": variables},
-		"variables add more than": {
-			"compose.yaml": "services: {a: {image: i, command: '" + strings.Repeat("$A", 9000) + "'}}", ".env": "A=" + strings.Repeat("a", 500_000),
-		},
-		"quoted.env is larger": {
-			"compose.yaml": "services: {a: {image: i, env_file: quoted.env}}", "quoted.env": "V0=0123456789\n" + repeated(40, "V%d=\"\nZ=${V%d}${V%[2]d}\"\n"),
-		},
-		"nested.yaml.*anchor contains itself": {
-			"compose.yaml": "include: [sub/a.yaml]", "sub/a.yaml": "include: ['${F}']", "sub/.env": "F=nested.yaml", "sub/nested.yaml": "x-a: &a {<<: *a}\n" + service,
-		},
-		"services.a.ports: .*5000 ports": {"compose.yaml": "services: {a: {image: i, ports: ['1-65535:1-65535']}}"},
-		"services.a.label_file":          {"compose.yaml": "services: {a: {image: i, label_file: /dev/zero}}"},
-		"limit of 3 MiB":                 {"compose.yaml": service + strings.Repeat("# a comment\n", 300_000)},
-		"more than 50000 items":          {"compose.yaml": service + "x-a: [" + strings.Repeat("1,", 100_000) + "]"},
-		"compose.yaml:3.*tab":            {"compose.yaml": "services:\n  a:\n\timage: i\n"},
-		"only CR":                        {"compose.yaml": service, ".env": "A=1\rB=2"},
+	got, _, err := convertIn(t, files, "--from-compose=compose.yaml")
+	for name, value := range map[string]string{"URL": "prod:80", "FALLBACK": "staging"} {
+		if err != nil || !strings.Contains(got, name+": "+base64.StdEncoding.EncodeToString([]byte(value))+"\n") {
+			t.Errorf("want %s=%s: %v\n%s", name, value, err, got)
+		}
+	}
+}
+
+func TestComposeEnvFilesReplaceDotEnv(t *testing.T) {
+	t.Setenv("COMPOSE_ENV_FILES", "base,prod")
+	files := map[string]string{
+		"p/compose.yaml": "services: {a: {image: 'i:${TAG}${OTHER:-}', volumes: ['./prod:/prod:ro']}}",
+		"p/.env":         "TAG=0\nOTHER=0", "p/base": "TAG=1", "p/prod": "TAG=${TAG}2",
+	}
+	got, _, err := convertIn(t, files, "--from-compose=p")
+	if err != nil || !strings.Contains(got, "image: i:12\n") || strings.Contains(got, "ConfigMap") {
+		t.Errorf("%v\n%s", err, got)
+	}
+	delete(files, "p/base")
+	if _, _, err := convertIn(t, files, "--from-compose=p"); err == nil || !strings.Contains(err.Error(), "COMPOSE_ENV_FILES: open p/base") {
+		t.Errorf("a missing file: %v", err)
+	}
+}
+
+func TestSettingsMeanWhatTheyMeanToDocker(t *testing.T) {
+	const bind = "volumes: [{type: bind, source: /a, target: /a"
+	for keys, want := range map[string]string{
+		bind + ", bind: {create_host_path: false}}]": "annotations:{picket.io/must-exist:a}",
+		bind + ", bind: {propagation: rslave}}]":     "template:{metadata:{labels:",
+		bind + "}]":                                  "template:{metadata:{labels:",
+		"volumes: ['/a:/a:ro']":                      "template:{metadata:{labels:",
+		`entrypoint: [""], command: [sleep, "9"]`:    "[{command:[sleep,9],image",
+		"cap_drop: [cap_net_raw], cap_add: [bpf]":    "{add:[BPF],drop:[NET_RAW]}",
 	} {
-		allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-		metrics.Read(allocated)
-		before := allocated[0].Value.Uint64()
-		_, _, err := convertIn(t, files, "--from-compose=compose.yaml")
-		metrics.Read(allocated)
-		if used := allocated[0].Value.Uint64() - before; err == nil || !regexp.MustCompile(want).MatchString(err.Error()) || used > 256<<20 {
-			t.Errorf("want %q, got %.300v after %d MiB of allocations", want, err, used>>20)
+		manifests, _, err := convertIn(t, map[string]string{"compose.yaml": "services: {a: {image: i, " + keys + "}}"}, "--from-compose=compose.yaml")
+		if got := compact(t, manifests); err != nil || !strings.Contains(got, want) {
+			t.Errorf("%s: want %s: %v\n%s", keys, want, err, got)
 		}
 	}
 }

@@ -145,7 +145,7 @@ func (c *command) create(cmd *cobra.Command) error {
 func isSecret(object *unstructured.Unstructured) bool { return object.GetKind() == manifest.KindSecret }
 
 func (c *command) convert(cmd *cobra.Command, dryRun cmdutil.DryRunStrategy) (_ *convert.Result, err error) {
-	options := convert.Options{NodeSelector: c.nodeSelector}
+	options := convert.Options{NodeSelector: c.nodeSelector, FollowsDirectory: !c.isForProgram}
 	options.Namespace, _ = cmd.Flags().GetString("namespace")
 	if dryRun != cmdutil.DryRunClient {
 		if options.Namespace, _, err = c.factory.ToRawKubeConfigLoader().Namespace(); err != nil {
@@ -169,6 +169,7 @@ func (c *command) createAll(ctx context.Context, r *convert.Result, onlyDryRun b
 			return fmt.Errorf("daemonsets.apps %q already exists, so nothing was created. To update it, %s", ds.Name, c.howToUpdate())
 		}
 	}
+	d.Warn(c.streams.ErrOut)
 	if onlyDryRun {
 		return d.Try(ctx)
 	}

@@ -113,15 +113,17 @@ func TestFlags(t *testing.T) {
 		"--health-cmd x --health-interval 15m --health-start-period 20m --health-start-interval 2s i": "progress-deadline:1800.*periodSeconds:900.*startupProbe:{.*failureThreshold:2147483647,periodSeconds:2,",
 		"--health-cmd x --health-interval 15m i":                                                      "startupProbe:{.*periodSeconds:5,",
 		"-e A={{.Node.Hostname}} -e B=${{.Node.Hostname}}.a i --id={{.Node.Hostname}}":                "args:[--id=$(PICKET_NODE_NAME)],env:[{name:PICKET_NODE_NAME,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:A,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:B,value:$$$(PICKET_NODE_NAME).a}]",
-		"-v ./control:/a i":              "binaryData:{control:YX8K}",
-		"--env-file env -v ./env:/a i":   "secret:{secretName:d}",
-		"-v data:/d i":                   "hostPath:{path:/var/lib/picket-volumes/data,type:DirectoryOrCreate}",
-		"-v /var/run/docker.sock:/s i":   "type:Socket",
-		"-l app=other -l rule=Host(a) i": "matchLabels:{app.kubernetes.io/instance:d}.*annotations:{rule:Host(a)}",
-		"--platform linux/arm64/v8 --pull always --runtime nvidia i":          "imagePullPolicy:Always.*kubernetes.io/arch:arm64.*runtimeClassName:nvidia",
-		"--security-opt seccomp=builtin --security-opt apparmor=a -u 1:2 i":   "localhostProfile:a.*runAsGroup:2,runAsUser:1,seccompProfile:{type:RuntimeDefault}",
-		"-v ./a.conf:/etc/a.conf localhost/picket-host agent":                 "privileged:true.*hostIPC:true,hostNetwork:true,hostPID:true",
-		"-h box --dns 192.0.2.1 --add-host a:192.0.2.2 -- i --dry-run=client": "args:[--dry-run=client].*dnsPolicy:None,hostAliases:[{hostnames:[a],ip:192.0.2.2}],hostname:box",
+		"--mount type=bind,src=/a,dst=/a --mount type=bind,src=/b,dst=/b,bind-create-src -v /c:/c i":  "picket.io/must-exist:a}",
+		"--privileged --device /dev/a:/dev/b i":                                                       "picket.io/must-exist:dev-a}",
+		"-v ./control:/a i":                                                                           "binaryData:{control:YX8K}",
+		"--env-file env -v ./env:/a i":                                                                "secret:{secretName:d}",
+		"-v data:/d i":                                                                                "hostPath:{path:/var/lib/picket-volumes/data,type:DirectoryOrCreate}",
+		"-v /var/run/docker.sock:/s i":                                                                "type:Socket",
+		"-l app=other -l rule=Host(a) i":                                                              "matchLabels:{app.kubernetes.io/instance:d}.*annotations:{rule:Host(a)}",
+		"--platform linux/arm64/v8 --pull always --runtime nvidia i":                                  "imagePullPolicy:Always.*kubernetes.io/arch:arm64.*runtimeClassName:nvidia",
+		"--security-opt seccomp=builtin --security-opt apparmor=a -u 1:2 i":                           "localhostProfile:a.*runAsGroup:2,runAsUser:1,seccompProfile:{type:RuntimeDefault}",
+		"-v ./a.conf:/etc/a.conf localhost/picket-host agent":                                         "privileged:true.*hostIPC:true,hostNetwork:true,hostPID:true",
+		"-h box --dns 192.0.2.1 --add-host a:192.0.2.2 -- i --dry-run=client":                         "args:[--dry-run=client].*dnsPolicy:None,hostAliases:[{hostnames:[a],ip:192.0.2.2}],hostname:box",
 	} {
 		manifests, _, err := convertIn(t, projectFiles, strings.Fields("d "+line)...)
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(want), `\.\*`, ".*")
@@ -154,23 +156,26 @@ func TestWhatCannotBeConvertedIsNamed(t *testing.T) {
 		"d --env-file cr.env i":               "cr.env has lines that end with only CR",
 		"d --ulimit a=1 -P --pids-limit 1 -u nobody i": "(?s)--ulimit.*--publish-all.*--pids-limit.*--user",
 		"d --read-only --cap-drop ALL --security-opt seccomp=builtin --dns 192.0.2.1 --add-host a:192.0.2.2 localhost/picket-host agent": "(?s)--read-only.*--cap-drop.*--security-opt.*--dns.*--add-host",
-		"d --log-driver journald i":              "--log-driver: .*/var/log/pods",
-		"d -v /a:/b:r0 i":                        `unknown option "r0"`,
-		"d -v /a:b i":                            "--volume: .*absolute",
-		"d -v ./missing:/a i":                    "--volume: ./missing .*named volume",
-		"d -v ./empty:/a i":                      "it is empty",
-		"d -v conf/b.conf:/a i":                  "write ./conf/b.conf",
-		"d -v data:/a:nocopy i":                  "--volume: .*image's files",
-		"d -v /a:/a:rshared i":                   "rslave",
-		"d --tmpfs /a:uid=1 i":                   "--tmpfs: /a: remove uid",
-		"d --env-file missing i":                 "--env-file: .*missing",
-		"d --security-opt seccomp=a.json i":      "seccompProfile",
-		"d -m 1g --memory-swap 2g i":             "--memory-swap: ",
-		"d --add-host a:host-gateway i":          "--add-host: .*Node.Hostname",
-		"d --health-interval 1s i":               "HEALTHCHECK",
-		"d --stop-signal NONE i":                 "stopSignal",
-		"d -u 1 localhost/picket-host agent":     "setpriv",
-		"d -v /a:/a localhost/picket-host agent": "already sees",
+		"d --log-driver journald i":                                  "--log-driver: .*/var/log/pods",
+		"d -v /a:/b:r0 i":                                            `unknown option "r0"`,
+		"d --cap-drop NET_RAWW i":                                    "--cap-drop: .*did you mean NET_RAW",
+		"d --cap-add NET_RAW,CHOWN i":                                "--cap-add: .*one name",
+		"d --mount type=bind,src=/a,dst=/a,bind-propagation=rslav i": `unknown propagation "rslav"`,
+		"d -v /a:b i":                                                "--volume: .*absolute",
+		"d -v ./missing:/a i":                                        "--volume: ./missing .*named volume",
+		"d -v ./empty:/a i":                                          "it is empty",
+		"d -v conf/b.conf:/a i":                                      "write ./conf/b.conf",
+		"d -v data:/a:nocopy i":                                      "--volume: .*image's files",
+		"d -v /a:/a:rshared i":                                       "rslave",
+		"d --tmpfs /a:uid=1 i":                                       "--tmpfs: /a: remove uid",
+		"d --env-file missing i":                                     "--env-file: .*missing",
+		"d --security-opt seccomp=a.json i":                          "seccompProfile",
+		"d -m 1g --memory-swap 2g i":                                 "--memory-swap: ",
+		"d --add-host a:host-gateway i":                              "--add-host: .*Node.Hostname",
+		"d --health-interval 1s i":                                   "HEALTHCHECK",
+		"d --stop-signal NONE i":                                     "stopSignal",
+		"d -u 1 localhost/picket-host agent":                         "setpriv",
+		"d -v /a:/a localhost/picket-host agent":                     "already sees",
 	} {
 		out, _, err := convertIn(t, projectFiles, strings.Fields(line)...)
 		if err == nil || out != "" || !regexp.MustCompile(want).MatchString(err.Error()) {
@@ -181,6 +186,8 @@ func TestWhatCannotBeConvertedIsNamed(t *testing.T) {
 	}
 	for keys, want := range map[string]string{
 		"network_mode: Host":                                                `services.a.network_mode: .*did you mean "host"`,
+		"entrypoint: ['', a]":                                               "services.a.entrypoint: .*empty",
+		"pre_start: [{command: [a]}]":                                       "services.a.pre_start: .*initContainers",
 		"cpuset: '0'":                                                       "services.a.cpuset: ",
 		"deploy: {replicas: 2}":                                             "services.a.deploy.replicas: ",
 		"deploy: {placement: {constraints: [a]}}":                           "services.a.deploy.placement.constraints: .*node.labels.KEY",
@@ -206,12 +213,13 @@ func TestAdvice(t *testing.T) {
 	const file = `services:
   a: {image: i, depends_on: [b], environment: [API_KEY=abc, "X=$UNSET_X", UNSET_Y, "H=HOSTNAME"], env_file: env, volumes: ["./a.conf:/a"]}
   b: {image: i}
-  c: {image: i, profiles: [debug]}`
+  c: {image: i, profiles: [debug]}
+jobs: {d: {image: i, triggers: {manual: true}}}`
 	files := map[string]string{"compose.yaml": strings.Replace(file, "HOSTNAME", name, 1), "compose.override.yml": "", "env": "A=1", "a.conf": "a"}
 	_, advice, err := convertIn(t, files, "--from-compose=compose.yaml")
 	want := []string{
 		"names of services", "any order", "read API_KEY", `"UNSET_X" variable is not set`, "UNSET_Y is not set", "service c is left out",
-		"compose.override.yml is not read", "/a is read-only", "has a Secret",
+		"compose.override.yml is not read", "/a is read-only", "has a Secret", "jobs.d is left out",
 	}
 	if name != "localhost" {
 		want = append(want, "H has the name of this machine")
