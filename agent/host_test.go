@@ -32,6 +32,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -52,6 +53,8 @@ type testHost struct {
 	started  *Agent // by the last boot
 	trust    *trust
 	supplies atomic.Pointer[hostinfo.Supplies] // what the agent measures
+	// listeners are the sockets of the host's other programs.
+	listeners atomic.Pointer[[]hostport.Listener]
 
 	clockOffset atomic.Int64  // how far the clock is ahead, as a time.Duration
 	leastWork   time.Duration // see loop
@@ -80,6 +83,7 @@ func newTestHost(t *testing.T) *testHost {
 	cfg.FillIn("host-01", func(string) bool { return false })
 	h := &testHost{t: t, dir: dir, fake: runtimetest.NewFake(), cfg: cfg, level: slog.LevelWarn, stop: func() {}}
 	h.supplies.Store(&hostinfo.Supplies{})
+	h.listeners.Store(new([]hostport.Listener))
 	t.Cleanup(func() { h.stop() })
 	return h
 }

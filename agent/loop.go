@@ -157,7 +157,7 @@ func (l *loop) createManagers(cfg Config) error {
 	l.ownNode = ownnode.New(env, l.hosts)
 	l.reboot = reboot.New(env, l.hosts, cfg.machineToReboot())
 	l.podRanges = podranges.New(env, l.hosts, set.DiscardNetworked)
-	l.localPods = localpods.New(env, l.specs, l.hosts, set)
+	l.localPods = localpods.New(env, l.specs, l.hosts, set, cfg.platform().listeners)
 	l.progress = progress.New(env, l.specs, l.hosts, l.localPods)
 	supplyEndpoints(l)
 	l.secrets = secrets.New(env, l.specs, l.hosts, l.localPods)

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/sys/freebind"
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/sys/outbound"
 	"github.com/picketd/picket/runtime"
 )
@@ -33,6 +34,7 @@ type platform struct {
 
 	findAddress    func(ClusterConfig) address
 	interfaceAddrs func() ([]net.Addr, error)
+	listeners      func() ([]hostport.Listener, error)
 	capacity       func(dataDir string) corev1.ResourceList
 	measure        func(nodefs, imagefs string) hostinfo.Supplies
 	openForwarding func(runtime.Config, context.Context) string
@@ -51,6 +53,7 @@ func realPlatform() *platform {
 		peerHandler:    (*Agent).peerHandler,
 		findAddress:    findAddress,
 		interfaceAddrs: net.InterfaceAddrs,
+		listeners:      hostport.Listeners,
 		capacity:       hostinfo.Capacity,
 		measure:        hostinfo.Measure,
 		openForwarding: runtime.Config.OpenForwarding,

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/clustertest"
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/sys/outbound"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -48,6 +49,7 @@ func (h *testHost) platformOn(machine *clustertest.Host) *platform {
 		interfaceAddrs: func() ([]net.Addr, error) {
 			return []net.Addr{&net.IPNet{IP: net.ParseIP(own.ip), Mask: net.CIDRMask(128, 128)}}, nil
 		},
+		listeners: func() ([]hostport.Listener, error) { return *h.listeners.Load(), nil },
 		capacity: func(string) corev1.ResourceList {
 			return corev1.ResourceList{
 				corev1.ResourceCPU: resource.MustParse("2"), corev1.ResourceMemory: resource.MustParse("8Gi"),

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -189,28 +188,6 @@ func TestHostPort(t *testing.T) {
 	h.tearDown(other.UID)
 	if after := h.traces(); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
-	}
-}
-
-// A program of the host keeps its traffic. So does Docker, which listens on each port that it publishes.
-func TestHostPortOfAnotherProgram(t *testing.T) {
-	if !inside(t) {
-		return
-	}
-	h := newNetHost(t)
-	stream, packets := must(net.Listen("tcp", "127.0.0.1:8080")), must(net.ListenPacket("udp", ":8081"))
-	for protocol, taken := range map[string]struct {
-		port   int32
-		socket io.Closer
-	}{"tcp": {8080, stream}, "udp": {8081, packets}} {
-		p := aPod()
-		p.Ports = []runtime.PortMapping{{HostPort: taken.port, ContainerPort: 80, Protocol: protocol}}
-		if _, err := h.SetUpPod(t.Context(), p); err == nil || !strings.Contains(err.Error(), protocol+" is used by a program of the host") {
-			t.Errorf("%s: %v", protocol, err)
-		}
-		taken.socket.Close()
-		eventually(t, func() error { _, err := h.SetUpPod(t.Context(), p); return err })
-		h.tearDown(p.UID)
 	}
 }
 

@@ -1,40 +1,138 @@
 package network
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
+	"maps"
 	"net"
-	"strconv"
-	"syscall"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/containernetworking/plugins/pkg/utils"
+
+	"github.com/picketd/picket/internal/sys/hostport"
 )
 
-// checkListeners rejects a host port on which a program of the host listens, because the pod would silently get its traffic. Docker
-// listens on each port that it publishes. A pod that has reserved its ports earlier keeps them.
-func (n *Network) checkListeners(p Pod) error {
-	if reserved, _ := n.reservedPorts(p.UID); len(reserved) > 0 { // an unreadable record reserves nothing
-		return nil
-	}
-	for _, port := range p.Ports {
-		if hasListener(port) {
-			return fmt.Errorf("host port %d/%s is used by a program of the host or by a Docker container: find it with "+
-				"ss -tulpn sport = %[1]d, and stop it or choose another port", port.HostPort, port.Protocol)
-		}
-	}
-	return nil
+// A host port without a hostIP gets the traffic to every address of the host. A program that listens on a loopback address, such as
+// systemd-resolved, must keep its clients. So the pod's chain begins with an exemption for each such listener. Every release removes these
+// rules with the chain.
+
+// exemptions are the rules for listeners on loopback addresses, by the pod's chain. A rule lacks its command and its chain.
+type exemptions map[ownedChain][]string
+
+// ownedChain is a pod's chain in the NAT table of one address family.
+type ownedChain struct{ iptables, name string }
+
+// appliedExemptions remembers what exemptListeners has applied last, so that it runs iptables only after a change.
+type appliedExemptions struct {
+	mu   sync.Mutex
+	last exemptions
 }
 
-func hasListener(port Port) bool {
-	address := net.JoinHostPort(port.HostIP, strconv.Itoa(int(port.HostPort)))
-	var socket io.Closer
-	var err error
-	if port.Protocol == "udp" {
-		socket, err = net.ListenPacket(port.Protocol, address)
-	} else {
-		socket, err = net.Listen(port.Protocol, address)
+// exemptionsFor returns the exemptions of one chain.
+func exemptionsFor(iptables string, ports []Port, listeners []hostport.Listener) (rules []string) {
+	for _, l := range listeners {
+		isBeside := func(p Port) bool { return l.RelationTo(p.Protocol, p.HostIP, p.HostPort) == hostport.Beside }
+		if address := l.Address.Addr(); iptablesFor(address.AsSlice()) == iptables && slices.ContainsFunc(ports, isBeside) {
+			// The rule is written as iptables lists it.
+			rules = append(rules, fmt.Sprintf("-d %s/%d -p %s -m %[3]s --dport %d -j RETURN", address, address.BitLen(), l.Protocol, l.Address.Port()))
+		}
+	}
+	slices.Sort(rules)
+	return slices.Compact(rules)
+}
+
+// exemptListeners updates the exemptions of all pods, because programs start and stop at any time. Set rewritten after a plugin has
+// written a pod's chain. Ports that a plugin has published without iptables get no exemptions.
+func (n *Network) exemptListeners(ctx context.Context, rewritten bool) {
+	n.exempted.mu.Lock()
+	defer n.exempted.mu.Unlock()
+	wanted, err := n.wantedExemptions()
+	if err == nil && !rewritten && maps.EqualFunc(wanted, n.exempted.last, slices.Equal) {
+		return
+	}
+	if err == nil && len(wanted) > 0 {
+		err = n.exec.acquireLock(ctx)
 	}
 	if err == nil {
-		_ = socket.Close() // it was not used
+		err = errors.Join(n.nat.applyExemptions(ctx, "iptables", wanted), n.nat.applyExemptions(ctx, "ip6tables", wanted))
 	}
-	return errors.Is(err, syscall.EADDRINUSE)
+	n.exempted.last = wanted
+	if err != nil && ctx.Err() == nil {
+		n.exempted.last = nil // the next pass retries
+		n.log.Warn("cannot exempt the listeners on loopback addresses from host ports; a pod may get their traffic", "error", err)
+	}
+}
+
+// wantedExemptions has an entry for each chain of published ports, even if the chain needs no exemption.
+func (n *Network) wantedExemptions() (exemptions, error) {
+	wanted, readListeners := exemptions{}, sync.OnceValues(hostport.Listeners)
+	pods, _ := os.ReadDir(n.namespaces.Path) // missing before the first pod
+	for _, pod := range pods {
+		ports, _ := n.reservedPorts(pod.Name()) // an unreadable file is reported when its pod uses it
+		if len(ports) == 0 {
+			continue
+		}
+		published, _ := n.cachedAttachment(pod.Name(), true) // so is an unreadable record
+		if published == nil {
+			continue
+		}
+		result, _ := n.cachedResult(pod.Name())
+		if result == nil {
+			continue
+		}
+		listeners, err := readListeners()
+		if err != nil {
+			return nil, err
+		}
+		name := utils.MustFormatChainNameWithPrefix(published.Network, pod.Name(), "DN-")
+		for _, address := range addressesIn(result) {
+			iptables := iptablesFor(net.ParseIP(address))
+			wanted[ownedChain{iptables, name}] = exemptionsFor(iptables, ports, listeners)
+		}
+	}
+	return wanted, nil
+}
+
+// applyExemptions adds the missing exemptions of one address family, and deletes those whose listener is gone.
+func (t *natTable) applyExemptions(ctx context.Context, iptables string, wanted exemptions) error {
+	chains := slices.DeleteFunc(slices.Collect(maps.Keys(wanted)), func(c ownedChain) bool { return c.iptables != iptables })
+	if len(chains) == 0 {
+		return nil
+	}
+	t.publishing.Lock()
+	defer t.publishing.Unlock()
+	listing, err := t.listRules(ctx, iptables)
+	if errors.Is(err, errNoIptables) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var lines []string
+	for _, chain := range chains {
+		if slices.Contains(listing, "-N "+chain.name) {
+			lines = append(lines, exemptionChanges(chain.name, wanted[chain], listing)...)
+		}
+	}
+	return t.applyRules(ctx, iptables, lines...)
+}
+
+// exemptionChanges returns the commands after which a chain has exactly the wanted exemptions.
+func exemptionChanges(chain string, wanted, listing []string) (lines []string) {
+	for _, line := range listing {
+		rule, ok := strings.CutPrefix(line, "-A "+chain+" ")
+		if ok && strings.HasSuffix(rule, "RETURN") && !slices.Contains(wanted, rule) {
+			lines = append(lines, "-D "+chain+" "+rule)
+		}
+	}
+	for _, rule := range wanted {
+		if !slices.Contains(listing, "-A "+chain+" "+rule) {
+			lines = append(lines, "-I "+chain+" "+rule)
+		}
+	}
+	return lines
 }

@@ -84,6 +84,7 @@ type Network struct {
 	mtu        *mtuSyncer
 	gateways   *gateways
 	rangeRules *rangeRules
+	exempted   appliedExemptions
 	forwarding [2]*forwarding // IPv4 and IPv6
 	// portsMu is held while host ports are checked and taken.
 	portsMu sync.Mutex
@@ -289,6 +290,9 @@ func (n *Network) publishPorts(ctx context.Context, p Pod, attached types.Result
 	if _, err = n.addNetwork(ctx, list, n.runtimeConf(p)); err != nil {
 		return err
 	}
+	if n.cfg.CNIConf != "" { // the built-in network has written the exemptions with the ports
+		n.exemptListeners(ctx, true)
+	}
 	deleteClientFlows(n.log, p.Ports, addressesIn(attached))
 	return nil
 }
@@ -310,9 +314,6 @@ func (n *Network) reservePorts(p Pod) error {
 		if port, taken := findPortConflict(p.Ports, theirs); taken {
 			return fmt.Errorf("host port %d/%s is taken by pod %s", port.HostPort, port.Protocol, n.podName(pod.Name()))
 		}
-	}
-	if err := n.checkListeners(p); err != nil {
-		return err
 	}
 	data, _ := json.Marshal(p.Ports) // strings and numbers only
 	if err := os.WriteFile(n.namespaces.Paths(p.UID).Ports, data, 0o600); err != nil {

@@ -13,6 +13,8 @@ import (
 	cni "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/cni/pkg/types/create"
 	"github.com/containernetworking/plugins/pkg/utils"
+
+	"github.com/picketd/picket/internal/sys/hostport"
 )
 
 // Chains that the host ports of all pods share, also with the plugin portmap.
@@ -63,6 +65,8 @@ func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefi
 	chain := t.portsChain(podUID)
 	comment := commentMatch(fmt.Sprintf("dnat name: %q id: %q", t.cfg.Bridge+portsSuffix, podUID))
 	lines := slices.Concat([]string{":" + chain + " - [0:0]"}, missingSharedRules(rules), deleteJumps(rules, chain))
+	listeners, _ := hostport.Listeners() // exemptListeners reports the error
+	lines = append(lines, exemptionChanges(chain, exemptionsFor(iptables, ports, listeners), nil)...)
 	for _, p := range ports {
 		if !slices.Contains([]string{"tcp", "udp", "sctp"}, p.Protocol) || p.HostIP != "" && net.ParseIP(p.HostIP) == nil {
 			return fmt.Errorf("host port %d has an invalid protocol %q or hostIP %q", p.HostPort, p.Protocol, p.HostIP)

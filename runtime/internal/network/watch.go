@@ -22,7 +22,8 @@ const fullCheckPeriods = 30
 
 // Run reconciles the built-in network with the host until ctx is done. It restores the pods' firewall rules after another program has
 // flushed them, as firewalld, nftables.service and netfilter-persistent do on reload, repairs the bridge, tracks the uplink's MTU, and checks
-// that the host forwards pod traffic. While nothing changes, a pass costs a few system calls.
+// that the host forwards pod traffic. While nothing changes, a pass costs a few system calls, and with host ports a
+// listing of the listening sockets.
 func (n *Network) Run(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.SyncInterval)
 	defer tick.Stop()
@@ -61,6 +62,7 @@ type watcher struct {
 }
 
 func (w *watcher) reconcile(ctx context.Context) {
+	w.exemptListeners(ctx, false)
 	if w.cfg.CNIConf != "" {
 		w.refusal.Store(w.yieldRange())
 		return

@@ -41,6 +41,7 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 	for uid, h := range m.Pods.ByUID {
 		m.Pods.ActivateIfRunning(h, byPod[uid])
 	}
+	m.deriveHeldPorts(byPod)
 	m.assignPortsAtStart(byPod)
 	for uid, h := range m.Pods.ByUID {
 		if h.Worker == nil {

@@ -23,13 +23,14 @@ import (
 func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Time) (name string, err error) {
 	of := types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}
 	if h := m.warmOf(of, d, action.Revision); h != nil {
-		unusable := m.takenPort(h.Pod)
+		unusable := m.unavailablePort(h.Pod)
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
 			unusable = "the host's network settings changed after the pod's network was created"
 		}
 		if unusable == "" {
 			m.Pods.Release(h, now)
 			warnOfMissingKeys(m.Env, h.Pod)
+			m.warnOfListeners(h.Pod)
 			return h.Pod.Name, nil
 		}
 		m.Pods.Discard(h.Pod.UID, unusable)

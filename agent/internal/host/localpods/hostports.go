@@ -23,6 +23,14 @@ import (
 // noFreePorts is Kubernetes' message for a pod whose port is taken.
 const noFreePorts = "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: "
 
+// unavailablePort describes a host port that a new pod cannot get, and who has it. It returns "" if the pod gets all its ports.
+func (m *Manager) unavailablePort(p *corev1.Pod) string {
+	if taken := m.takenPort(p); taken != "" {
+		return taken
+	}
+	return m.portOfProgram(p)
+}
+
 // takenPort describes a host port that the pod needs and that another pod or DaemonSet holds. It returns "" if all ports are free. Pods of
 // one DaemonSet do not conflict: the planner starts the next pod only after the previous pod has exited.
 func (m *Manager) takenPort(p *corev1.Pod) string {
@@ -72,9 +80,13 @@ func (m *Manager) PortsOf(name types.NamespacedName, placed bool) []corev1.Conta
 
 // startPod runs a new pod on this host, at once or when its host ports are free.
 func (m *Manager) startPod(p *corev1.Pod, now time.Time) error {
-	taken := m.takenPort(p)
-	if err := m.Pods.Create(p, pods.PortWait{Taken: taken, Since: now}, m.contentsDeadline(p, now), now); err != nil || taken == "" {
+	taken := m.unavailablePort(p)
+	if err := m.Pods.Create(p, pods.PortWait{Taken: taken, Since: now}, m.contentsDeadline(p, now), now); err != nil {
 		return err
+	}
+	if taken == "" {
+		m.warnOfListeners(p)
+		return nil
 	}
 	m.markUnschedulable(m.Pods.ByUID[p.UID], taken)
 	return nil
@@ -105,6 +117,9 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 	prepared := func(h *pods.Pod) bool { return h.Warm && !h.ImagesOnly && !h.Dropped }
 	for _, h := range m.Pods.ByUID.OldestFirst(func(h *pods.Pod) bool { return h.StopRequest() == nil && (h.PortWait.Taken != "" || prepared(h)) }) {
 		taken := m.takenPort(h.Pod)
+		if taken == "" {
+			taken = m.recentPortOfProgram(h)
+		}
 		if taken == h.PortWait.Taken {
 			continue
 		}
@@ -116,6 +131,7 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		case taken == "":
 			h.PortWait, h.ContentsDeadline = pods.PortWait{}, time.Time{}
 			h.Worker.Release()
+			m.warnOfListeners(h.Pod)
 		default:
 			m.markUnschedulable(h, taken)
 		}
@@ -143,8 +159,14 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 	}
 	for _, h := range list {
 		h.PortWait = pods.PortWait{}
-		switch taken := m.takenPort(h.Pod); {
-		case taken == "" || h.StopRequest() != nil:
+		taken := m.takenPort(h.Pod)
+		if taken == "" && h.HasPorts() && !hasStarted(byPod[h.Pod.UID]) {
+			taken = m.portOfProgram(h.Pod)
+		}
+		switch {
+		case h.StopRequest() != nil, taken == "" && !h.HasPorts():
+		case taken == "":
+			m.warnOfListeners(h.Pod)
 		case rank(h) > 0:
 			m.markUnschedulable(h, taken)
 		default: // an older release let both run

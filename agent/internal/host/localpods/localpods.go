@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -18,6 +19,8 @@ type Manager struct {
 	*core.Env
 	specs *specs.Manager
 	hosts *hosts.Manager
+	// listeners lists the sockets that listen on the host.
+	listeners func() ([]hostport.Listener, error)
 
 	Pods *pods.Set
 	// PodNumber returns a number that no other pod of this host has had.
@@ -31,9 +34,9 @@ type Manager struct {
 }
 
 // New returns a Manager.
-func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, set *pods.Set) *Manager {
+func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, set *pods.Set, listeners func() ([]hostport.Listener, error)) *Manager {
 	return &Manager{
-		Env: env, specs: specs, hosts: hosts, Pods: set, PodNumber: env.State.Pods.Next,
+		Env: env, specs: specs, hosts: hosts, listeners: listeners, Pods: set, PodNumber: env.State.Pods.Next,
 		AdoptionDone: make(chan struct{}), Strays: map[types.UID][]runtime.ContainerStatus{},
 	}
 }

@@ -65,7 +65,9 @@ type Pod struct {
 	Record
 	Worker   *pod.Worker // nil until containerd has listed the running containers
 	PortWait PortWait
-	Compared Comparison
+	// Listeners is the last check of the host's listeners for a pod that does not have its ports yet.
+	Listeners ListenerCheck
+	Compared  Comparison
 	// ContentsDeadline is when a new bare pod stops waiting for its ConfigMaps and Secrets; zero if it does not wait.
 	ContentsDeadline time.Time
 	// DebugDeadlines is ContentsDeadline for the debug containers that the worker has not got yet, by name.

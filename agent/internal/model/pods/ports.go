@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +22,12 @@ func (w *PortWait) Set(taken string, now time.Time) {
 		w.Since = now
 	}
 	w.Taken = taken
+}
+
+// ListenerCheck is the result of a search for programs that listen on a pod's host ports.
+type ListenerCheck struct {
+	Taken string // as in PortWait
+	At    time.Time
 }
 
 // HasPorts reports whether the pod holds its host ports.
@@ -42,10 +49,32 @@ func CommonPort(ours, theirs []corev1.ContainerPort) string {
 	return ""
 }
 
-// sameAddress reports whether two values of hostIP have an address in common. An empty value, 0.0.0.0 and :: mean every address.
-func sameAddress(a, b string) bool {
-	one, _ := netip.ParseAddr(a)
-	other, _ := netip.ParseAddr(b)
-	every := func(ip netip.Addr) bool { return !ip.IsValid() || ip.IsUnspecified() }
-	return every(one) || every(other) || one.Unmap() == other.Unmap()
+// sameAddress reports whether two values of hostIP have an address in common.
+func sameAddress(a, b string) bool { return includesAddress(a, b) || includesAddress(b, a) }
+
+// includesAddress reports whether one value of hostIP has all addresses of another. An empty value, 0.0.0.0 and :: mean every address.
+func includesAddress(outer, inner string) bool {
+	one, _ := netip.ParseAddr(outer)
+	other, _ := netip.ParseAddr(inner)
+	return !one.IsValid() || one.IsUnspecified() || one.Unmap() == other.Unmap()
+}
+
+// IncludesPort reports whether a list has a host port, on all of that port's addresses.
+func IncludesPort(list []corev1.ContainerPort, port corev1.ContainerPort) bool {
+	return slices.ContainsFunc(list, func(p corev1.ContainerPort) bool {
+		sameProtocol := cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP)
+		return p.HostPort == port.HostPort && sameProtocol && includesAddress(p.HostIP, port.HostIP)
+	})
+}
+
+// maxFormerPorts limits the host ports that a DaemonSet remembers besides its current ports.
+const maxFormerPorts = 1024
+
+// RememberPorts returns the ports that a DaemonSet has had, with its current ports first. It does not change its arguments.
+func RememberPorts(held, current []corev1.ContainerPort) []corev1.ContainerPort {
+	if len(held) >= len(current) && slices.Equal(held[:len(current)], current) {
+		return held
+	}
+	former := slices.DeleteFunc(slices.Clone(held), func(p corev1.ContainerPort) bool { return IncludesPort(current, p) })
+	return slices.Concat(current, former[:min(len(former), maxFormerPorts)])
 }

@@ -290,6 +290,8 @@ type Memory struct {
 	Said      daemonset.AckedViews // as last saved; specs.Entry.Acknowledged may be newer
 	// Ports are the host ports that this host reserves for the DaemonSet, see localpods.Manager.PortsOf.
 	Ports []corev1.ContainerPort `json:",omitempty"`
+	// HeldPorts are the host ports that the DaemonSet has had on this host, the latest first. Earlier releases ignore and drop the field.
+	HeldPorts []corev1.ContainerPort `json:",omitempty"`
 }
 
 // BeginsTurn reports whether the change from m to now begins the host's turn in an update. That must be on disk before it is announced.

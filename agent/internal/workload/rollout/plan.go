@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
 	"github.com/picketd/picket/agent/manifest"
@@ -148,7 +149,8 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if !decision.WakeUp.IsZero() {
 		d.WakeUpBy(decision.WakeUp)
 	}
-	memory := state.Memory{Failures: decision.Failures, Evictions: decision.Evictions, Rollout: decision.Memory, Said: d.Memory.Said, Ports: d.Memory.Ports}
+	memory := d.Memory
+	memory.Failures, memory.Evictions, memory.Rollout = decision.Failures, decision.Evictions, decision.Memory
 	begins := d.Memory.BeginsTurn(memory)
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
@@ -296,6 +298,7 @@ func (m *Manager) setAcknowledged(d *specs.Entry, decision daemonset.Decision, n
 func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, placed bool) {
 	memory := d.Memory
 	memory.Said, memory.Ports = d.Acknowledged, m.localPods.PortsOf(name, placed)
+	memory.HeldPorts = pods.RememberPorts(memory.HeldPorts, memory.Ports)
 	if err := m.saveMemory(name, d, memory); err != nil {
 		m.Log.Error("cannot save the state of the rollout", "daemonset", name, "error", err)
 	}

@@ -1,0 +1,142 @@
+package localpods
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/sys/hostport"
+	"github.com/picketd/picket/runtime"
+)
+
+// A published port takes the traffic of a program that listens on the host. Docker is such a program for each port that it publishes. So a
+// new claim waits for that program as it does for another pod. A DaemonSet that has had the port on this host keeps it, with a warning.
+
+// listenerCheckInterval is the shortest time between two checks for a pod that does not have its ports yet.
+const listenerCheckInterval = time.Second
+
+// conflict is a listener whose traffic a published port takes.
+type conflict struct {
+	port     corev1.ContainerPort
+	listener hostport.Listener
+}
+
+func (c conflict) String() string {
+	return fmt.Sprintf("host port %d/%s is used by a program of the host or by a Docker container, which listens on %s",
+		c.port.HostPort, cmp.Or(c.port.Protocol, corev1.ProtocolTCP), c.listener.Address)
+}
+
+func (c conflict) advice() string {
+	return fmt.Sprintf("find the program with ss -tulpn sport = %d, and stop it, move it to a loopback address, or choose another port", c.port.HostPort)
+}
+
+// publishedPorts returns the host ports that are forwarded to a pod. With hostNetwork, the pod opens its ports itself.
+func publishedPorts(p *corev1.Pod) []corev1.ContainerPort {
+	if p.Spec.HostNetwork {
+		return nil
+	}
+	return pod.HostPorts(p)
+}
+
+// findConflict returns the first listener that conflicts with one of a pod's ports. The listeners of the pods that it replaces do not count.
+func (m *Manager) findConflict(p *corev1.Pod, ports []corev1.ContainerPort) (conflict, bool) {
+	if len(ports) == 0 {
+		return conflict{}, false
+	}
+	listeners, err := m.listeners()
+	if err != nil {
+		m.Log.Warn("cannot check whether a program listens on a pod's host ports", "pod", p.Name, "error", err)
+	}
+	for _, port := range ports {
+		protocol := string(cmp.Or(port.Protocol, corev1.ProtocolTCP))
+		for _, l := range listeners {
+			if l.RelationTo(protocol, port.HostIP, port.HostPort) == hostport.Conflict && !m.isOfPredecessor(l, p) {
+				return conflict{port, l}, true
+			}
+		}
+	}
+	return conflict{}, false
+}
+
+// isOfPredecessor reports whether a listener belongs to another pod of the same DaemonSet. A pod with hostNetwork need not declare its ports.
+func (m *Manager) isOfPredecessor(l hostport.Listener, p *corev1.Pod) bool {
+	return pods.IsDaemon(p) && slices.ContainsFunc(m.Pods.ByOwner.Of(pods.Owner(p)), func(old *pods.Pod) bool {
+		return old.Pod.Spec.HostNetwork && old.HasPorts() && l.MayBelongToPod(string(old.Pod.UID))
+	})
+}
+
+// portOfProgram describes a host port that the pod claims for the first time, and on which a program listens; "" if there is none.
+func (m *Manager) portOfProgram(p *corev1.Pod) string {
+	claimed := publishedPorts(p)
+	if d := m.specs.Entries[pods.Owner(p)]; d != nil && pods.IsDaemon(p) {
+		claimed = slices.DeleteFunc(claimed, func(port corev1.ContainerPort) bool { return pods.IncludesPort(d.Memory.HeldPorts, port) })
+	}
+	c, found := m.findConflict(p, claimed)
+	if !found {
+		return ""
+	}
+	return c.String() + ": " + c.advice()
+}
+
+// recentPortOfProgram is portOfProgram for every round of the loop.
+func (m *Manager) recentPortOfProgram(h *pods.Pod) string {
+	if now := m.Now(); now.Sub(h.Listeners.At).Abs() >= listenerCheckInterval {
+		h.Listeners = pods.ListenerCheck{Taken: m.portOfProgram(h.Pod), At: now}
+	}
+	return h.Listeners.Taken
+}
+
+// warnOfListeners reports a program that loses its traffic to a pod that has its ports.
+func (m *Manager) warnOfListeners(p *corev1.Pod) {
+	if c, found := m.findConflict(p, publishedPorts(p)); found {
+		m.Events.Record(events.ReferenceTo("v1", "Pod", p), corev1.EventTypeWarning, reasons.HostPortConflict,
+			c.String()+". The pod keeps the port, and gets that program's traffic: "+c.advice())
+	}
+}
+
+// hasStarted reports whether a pod with these containers has got its ports: no container starts before.
+func hasStarted(containers []runtime.ContainerStatus) bool {
+	return slices.ContainsFunc(containers, func(c runtime.ContainerStatus) bool { return c.State != runtime.ContainerCreated })
+}
+
+// deriveHeldPorts sets Memory.HeldPorts after an earlier release, which has saved only Memory.Ports. Release 1.2.0 saved these ports even
+// if it refused them to the pod. So if the DaemonSet's pod has not started, only the ports of revisions that have been available count.
+func (m *Manager) deriveHeldPorts(byPod map[types.UID][]runtime.ContainerStatus) {
+	isUnstarted := func(h *pods.Pod) bool { return h.StopRequest() == nil && !hasStarted(byPod[h.Pod.UID]) }
+	for name, d := range m.specs.Entries {
+		if len(d.Memory.HeldPorts) > 0 || len(d.Memory.Ports) == 0 {
+			continue
+		}
+		d.Memory.HeldPorts, d.MemoryUnsaved = d.Memory.Ports, true
+		if own := m.Pods.ByOwner.Of(name); d.Object != nil && len(own) == 1 && isUnstarted(own[0]) {
+			held := m.portsOfAvailableRevisions(d)
+			d.Memory.HeldPorts = held
+			d.Memory.Ports = slices.DeleteFunc(d.Memory.Ports, func(port corev1.ContainerPort) bool { return !pods.IncludesPort(held, port) })
+		}
+	}
+}
+
+// portsOfAvailableRevisions returns the host ports of the revisions that have been available on all hosts.
+func (m *Manager) portsOfAvailableRevisions(d *specs.Entry) (ports []corev1.ContainerPort) {
+	for _, revision := range d.Revisions {
+		outcome := revision.Annotations[revisionmeta.AnnotationOutcome]
+		if outcome != revisionmeta.OutcomeAvailable && outcome != revisionmeta.OutcomeProvisional {
+			continue
+		}
+		if p, err := daemonset.NewPod(d.Object, revision, m.Node.Current, 0); err == nil { // the creation of a pod reports the error
+			ports = pods.RememberPorts(ports, pod.HostPorts(p))
+		}
+	}
+	return ports
+}
