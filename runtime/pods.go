@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/sys/thread"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/namespace"
@@ -50,6 +51,11 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 	status := PodStatus{UID: p.UID, MissingControllers: r.cgroups.Missing}
 	if p.HostNetwork {
 		return status, nil
+	}
+	if hostport.IsPublishedLater(ctx) {
+		if err := r.network.CheckPublishing(ctx); err != nil {
+			return PodStatus{}, err
+		}
 	}
 	pod := network.Pod{UID: p.UID, Namespace: p.Namespace, Name: p.Name}
 	for _, port := range p.Ports {

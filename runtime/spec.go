@@ -15,12 +15,12 @@ import (
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/containers"
-	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/containerd/v2/pkg/oci"
 	"github.com/containerd/typeurl/v2"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/picketd/picket/internal/protocol/wellknown"
+	"github.com/picketd/picket/internal/sys/propagation"
 	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
@@ -220,11 +220,11 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 			return specs.Mount{}, err
 		}
 	}
-	propagation, err := applyPropagation(s, m)
+	mode, err := applyPropagation(s, m)
 	if err != nil {
 		return specs.Mount{}, err
 	}
-	options := append([]string{"rbind", propagation, access}, m.Options...)
+	options := append([]string{"rbind", mode, access}, m.Options...)
 	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
 }
 
@@ -235,30 +235,21 @@ func applyPropagation(s *oci.Spec, m Mount) (string, error) {
 		return "rprivate", nil
 	case "rslave":
 		s.Linux.RootfsPropagation = cmp.Or(s.Linux.RootfsPropagation, "rslave")
-		return "rslave", checkPropagation(m, "shared:", "master:")
+		return "rslave", checkPropagation(m)
 	case "rshared":
 		s.Linux.RootfsPropagation = "rshared"
-		return "rshared", checkPropagation(m, "shared:")
+		return "rshared", checkPropagation(m)
 	}
 	return "", fmt.Errorf("%w: unknown mount propagation %q", ErrConfig, m.Propagation)
 }
 
 // checkPropagation returns an error if the host's mount of the source does not propagate.
-func checkPropagation(m Mount, kinds ...string) error {
-	path, err := filepath.EvalSymlinks(m.Source)
-	if err != nil {
-		return fmt.Errorf("cannot resolve %s: %w", m.Source, err)
+func checkPropagation(m Mount) error {
+	err := propagation.Check(m.Source, m.Propagation)
+	if errors.Is(err, propagation.ErrNone) {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	info, err := mount.Lookup(path)
-	if err != nil {
-		return fmt.Errorf("cannot look up the mount of %s: %w", m.Source, err)
-	}
-	for field := range strings.FieldsSeq(info.Optional) {
-		if slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(field, kind) }) {
-			return nil
-		}
-	}
-	return fmt.Errorf("%w: mount propagation %s: %s is on the host mount %s, which does not propagate mounts", ErrConfig, m.Propagation, m.Source, info.Mountpoint)
+	return err
 }
 
 // specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use

@@ -42,10 +42,7 @@ func (x *executor) createContainer(ctx context.Context, a action) error {
 	}
 	if x.cfg.PodLogs != "" {
 		c.LogPath = x.logPath(a.name, a.attempt)
-		done := waitfor.Step(ctx, "the log directory "+x.podLogDir())
-		err := x.makeLogDir(a)
-		done()
-		if err != nil {
+		if err := x.makeLogDir(ctx, a); err != nil {
 			return err
 		}
 	}
@@ -240,8 +237,8 @@ func (v volumes) volumeMount(ctx context.Context, a action, index int, env []str
 		Propagation:       mountPropagation(vm.MountPropagation), Options: vm.BindMountOptions,
 		Relabel: volume.HostPath == nil && volume.Image == nil, // the host's files keep their labels; an image's can be read by all
 	}
-	if m.ReadOnly && m.RecursiveReadOnly && !kernelMountsRecursively() {
-		return m, configError("recursiveReadOnly: Enabled needs Linux 5.12 or later: upgrade the host's kernel, or use IfPossible")
+	if err := checkRecursiveReadOnly(vm); err != nil {
+		return m, err
 	}
 	if volume.Image != nil { // as with the kubelet
 		m.ReadOnly, m.Options = true, append(slices.Clone(m.Options), "noexec")
@@ -292,6 +289,14 @@ func subPath(vm corev1.VolumeMount, env []string) (string, error) {
 		return "", configError(`cannot use subPathExpr %q: it expands to a path that leaves the volume with ".."`, vm.SubPathExpr)
 	}
 	return sub, nil
+}
+
+// checkRecursiveReadOnly returns an error if a mount must be recursively read-only, and the kernel cannot do that.
+func checkRecursiveReadOnly(vm corev1.VolumeMount) error {
+	if vm.ReadOnly && recursiveReadOnly(vm.RecursiveReadOnly, false) && !kernelMountsRecursively() {
+		return configError("recursiveReadOnly: Enabled needs Linux 5.12 or later: upgrade the host's kernel, or use IfPossible")
+	}
+	return nil
 }
 
 // recursiveReadOnly reports whether a mount is recursively read-only. IfPossible depends on the kernel.

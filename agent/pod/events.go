@@ -102,6 +102,7 @@ func (m *machine) volumesMounted(err error, now time.Time) {
 	}
 	if err == nil {
 		m.volumes.succeed()
+		m.scheduleRecheck(now)
 		return
 	}
 	if errors.Is(err, runtime.ErrNotFound) { // an image of the pod was removed
@@ -146,11 +147,7 @@ func (m *machine) reportFailure(err error, reason, prefix string) {
 // objectsChanged handles a ConfigMap or Secret that was created, changed or deleted. outdated lists the containers that were created
 // with the old content and have not been started: they are created again.
 func (m *machine) objectsChanged(outdated []*container) {
-	for _, c := range outdated {
-		if c.trialPassed = false; c.state == created {
-			m.recreateContainer(c)
-		}
-	}
+	m.discardOutdated(outdated)
 	m.volumes.retry.at, m.remount.retry.at = time.Time{}, time.Time{}
 	if hasLiveVolumes(m.pod) {
 		m.needsRefresh, m.refresh.retry.at = true, time.Time{}
@@ -158,6 +155,16 @@ func (m *machine) objectsChanged(outdated []*container) {
 	for _, c := range m.containers {
 		if c.failure != nil && c.failure.reason == reasons.CreateContainerConfigError {
 			c.create.at = time.Time{}
+		}
+	}
+}
+
+// discardOutdated has containers of a warm pod created or tried again.
+func (m *machine) discardOutdated(outdated []*container) {
+	for _, c := range outdated {
+		c.trialPassed = false
+		if c.state == created {
+			m.recreateContainer(c)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -60,6 +61,9 @@ func (x *executor) perform(ctx context.Context, a action) (event, error) {
 		defer x.payloadMu.Unlock()
 		err := x.newVolumes(a.ips).refreshAll(ctx)
 		return func(m *machine, now time.Time) { m.volumesRefreshed(err, now) }, err
+	case actionRecheckHost:
+		err := x.recheckHostPaths(ctx)
+		return func(m *machine, now time.Time) { m.hostRechecked(x.outdatedContainers(m), err, now) }, err
 	case actionReadMessage:
 		message := x.terminationMessage(ctx, a)
 		return func(m *machine, _ time.Time) { m.messageRead(a.id, message) }, nil
@@ -143,8 +147,8 @@ func (x *executor) setUpPod(ctx context.Context, withoutPorts bool) (runtime.Pod
 		return runtime.PodStatus{}, err
 	}
 	config := podConfig(x.pod, host)
-	if withoutPorts {
-		config.Ports = nil
+	if withoutPorts && len(config.Ports) > 0 {
+		ctx, config.Ports = hostport.PublishLater(ctx), nil
 	}
 	s, err := x.cfg.Runtime.SetUpPod(ctx, config)
 	if x.pod.Spec.HostNetwork {

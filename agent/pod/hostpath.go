@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
@@ -69,13 +70,50 @@ func checkHostPath(s *corev1.HostPathVolumeSource) (missing bool, err error) {
 // checkHostPathAhead checks a host path of a warm pod, so that the old pod keeps running if the new pod cannot start. It skips paths at or
 // below one of writable, which the old pod may still change.
 func checkHostPathAhead(s *corev1.HostPathVolumeSource, writable []string) error {
-	for _, dir := range writable {
-		if inside, err := filepath.Rel(dir, s.Path); err == nil && filepath.IsLocal(inside) {
-			return nil
-		}
+	if isAtOrBelow(s.Path, writable) {
+		return nil
 	}
-	_, err := checkHostPath(s)
+	missing, err := checkHostPath(s)
+	if missing {
+		return checkCreatable(s.Path)
+	}
 	return err
+}
+
+func isAtOrBelow(path string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		inside, err := filepath.Rel(dir, path)
+		return err == nil && filepath.IsLocal(inside)
+	})
+}
+
+// nearestExisting returns an absolute path if it exists, and otherwise the first of its parents that exists.
+func nearestExisting(path string) string {
+	for path != filepath.Dir(path) {
+		if _, err := os.Stat(path); err == nil {
+			break
+		}
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// checkCreatable returns an error if a missing host path cannot be created. It changes nothing.
+func checkCreatable(path string) error {
+	parent := nearestExisting(path)
+	var system unix.Statfs_t
+	err := unix.Statfs(parent+"/", &system) // with the slash, it fails for a file
+	switch {
+	case err != nil:
+	case system.Type == unix.PROC_SUPER_MAGIC, system.Type == unix.SYSFS_MAGIC:
+		err = errors.New("only the kernel creates files there")
+	default:
+		err = unix.Access(parent, unix.W_OK)
+	}
+	if err != nil {
+		return fmt.Errorf("hostPath %s does not exist, and cannot be created in %s: %w", path, parent, err)
+	}
+	return nil
 }
 
 // WritableHostPaths returns the paths of the hostPath volumes that a pod's containers can write to.

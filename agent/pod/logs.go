@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/sys/waitfor"
 )
 
 // These are the kubelet's limits for termination messages.
@@ -52,7 +53,8 @@ func (x *executor) logLink(container string, attempt int) string {
 }
 
 // makeLogDir creates the directory of an attempt's log.
-func (x *executor) makeLogDir(a action) error {
+func (x *executor) makeLogDir(ctx context.Context, a action) error {
+	defer waitfor.Step(ctx, "the log directory "+x.podLogDir())()
 	x.cfg.ExpiringLogs.reclaimPath(logSet{filepath.Base(x.podLogDir()), a.name, a.attempt})
 	if err := os.MkdirAll(filepath.Join(x.podLogDir(), a.name), 0o755); err != nil {
 		return fmt.Errorf("cannot create the container's log directory: %w", err)

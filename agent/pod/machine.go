@@ -36,6 +36,7 @@ type machine struct {
 	remount      step // second mount, of volumes that were created before the pod could run
 	refresh      step // live update of configMap, secret, ... volumes
 	needsRefresh bool
+	recheck      step // of the host, while a warm pod waits
 
 	stop      *Stop
 	endedAt   time.Time // when a stopped pod's last process had exited and its host ports were free
@@ -134,7 +135,8 @@ type container struct {
 	inputs  string // hash of the attempt's inputs, see resolver.inputsHash
 
 	createsLate  bool // it is created only when it may start, see mountsLate
-	trialPassed  bool // only with createsLate, see createTrial
+	followsInit  bool // an init container runs before it, so a warm pod only tries it
+	trialPassed  bool // only with createsLate or followsInit, see createTrial
 	createdAhead bool // the attempt was not created just before its start, so its inputs have to be verified
 
 	startedAt        time.Time
@@ -220,6 +222,7 @@ func initRole(c *corev1.Container) role {
 func (m *machine) addContainer(spec *corev1.Container, r role) *container {
 	c := &container{spec: spec, role: r, state: waiting, image: imageKey{spec.Image, spec.ImagePullPolicy}}
 	c.id, c.createsLate = m.newID(spec.Name, 0), isCreatedLate(m.pod, spec)
+	c.followsInit = followsInit(m.pod, spec.Name)
 	m.containers = append(m.containers, c)
 	if m.images[c.image] == nil {
 		m.images[c.image] = &image{key: c.image}

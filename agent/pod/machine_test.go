@@ -224,7 +224,7 @@ func (w *model) plan() {
 				w.t.Fatalf("%s %s begun twice", a.kind, a.id)
 			}
 			// A signal, a look and a hook are about a container whose id nothing else will have: late, they find nothing.
-			harmless := []actionKind{actionEnsureImage, actionReadMessage, actionSignal, actionInspect, actionPostStart, actionPreStop}
+			harmless := []actionKind{actionEnsureImage, actionRecheckHost, actionReadMessage, actionSignal, actionInspect, actionPostStart, actionPreStop}
 			if (a.kind == actionTearDownPod || a.kind == actionCleanUp) && !slices.Contains(harmless, b.kind) {
 				w.t.Fatalf("%s begun while %s is on its way", a.kind, b.kind)
 			}
@@ -279,6 +279,8 @@ func (w *model) answer(a action, effect bool, err error) {
 		m.volumesRemounted(err, now)
 	case actionRefreshVolumes:
 		m.volumesRefreshed(err, now)
+	case actionRecheckHost:
+		m.hostRechecked(nil, err, now)
 	case actionReadMessage:
 		m.messageRead(a.id, "bye")
 	case actionTearDownPod:

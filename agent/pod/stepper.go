@@ -22,6 +22,7 @@ const (
 	actionMountVolumes   actionKind = "mount volumes"
 	actionRemountVolumes actionKind = "mount volumes again"
 	actionRefreshVolumes actionKind = "refresh volumes"
+	actionRecheckHost    actionKind = "check the host again"
 	actionTry            actionKind = "create trial container"
 	actionCreate         actionKind = "create container"
 	actionStart          actionKind = "start container"
@@ -119,6 +120,7 @@ func (n *stepper) syncRunning() {
 		n.addAction(action{kind: actionPublishPorts, reason: "the host ports are free"})
 	}
 	n.ensureVolumes()
+	n.recheckHost()
 	if n.isRestartingAll() {
 		n.restartAll()
 	} else {
@@ -170,6 +172,9 @@ func (n *stepper) advanceAll() {
 		c.unblocked = c.unblocked || c.unblocksNext()
 	}
 	n.initialized = n.initialized || n.initComplete()
+	if n.stage != StageRun && n.tryFollowers() {
+		return
+	}
 	wait := false
 	for _, c := range n.containers {
 		switch {
@@ -309,7 +314,7 @@ func (n *stepper) beginCreate(c *container) bool {
 	if r := n.removalOf(c.id); r != nil { // it must be removed first
 		return r.outdated && r.retry.failures == 0 // as in the kubelet, a failed container does not block the next
 	}
-	trial := c.createsLate && n.stage != StageRun
+	trial := (c.createsLate || c.followsInit) && n.stage != StageRun
 	target, hasTarget := n.targetOf(c)
 	if !hasTarget || trial && (c.trialPassed || n.hasTrial(c)) || !n.isDue(c.create.at) {
 		return false

@@ -3,8 +3,7 @@ package pod
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,7 +17,8 @@ import (
 
 // A container gets its mounts when it is created, and keeps their file systems busy from then on. So a container with a mount that other
 // processes can change is created only when it may start. A warm pod creates and removes a trial container instead, which changes nothing
-// on the host, so that a bad image or command is still found while the old pod runs.
+// on the host, so that a container that cannot be created is still found while the old pod runs. The containers that follow an init
+// container get a trial too.
 
 // mountsLate reports whether a volumeMount of a container may be made only when the container may start. That holds for a hostPath, and
 // for an emptyDir that an earlier container may prepare: by creating the subPath, by mounting into it, or in its postStart hook.
@@ -59,6 +59,24 @@ func (s *containerSet) hasTrial(c *container) bool {
 	return slices.ContainsFunc(s.removals, func(r *removal) bool { return r.container == trialName(c.spec.Name) })
 }
 
+// isTried reports whether a container has passed its trial, and the trial is removed.
+func (s *containerSet) isTried(c *container) bool { return c.trialPassed && !s.hasTrial(c) }
+
+// followsInit reports whether an init container or a sidecar starts before a container.
+func followsInit(pod *corev1.Pod, container string) bool {
+	return len(pod.Spec.InitContainers) > 0 && pod.Spec.InitContainers[0].Name != container
+}
+
+// tryFollowers tries the containers that follow an init container, one at a time, and reports whether any is left. The first container
+// waits for that: the pod's memory limit may not allow it to exist beside another container.
+func (n *stepper) tryFollowers() (left bool) {
+	i := slices.IndexFunc(n.containers, func(c *container) bool { return c.followsInit && !n.isTried(c) })
+	if i >= 0 {
+		n.advanceContainer(n.containers[i])
+	}
+	return i >= 0
+}
+
 // containerTried handles the result of actionTry.
 func (m *machine) containerTried(a action, inputs string, err error, now time.Time) {
 	c := m.byName(a.container.Name)
@@ -76,56 +94,44 @@ func (m *machine) containerTried(a action, inputs string, err error, now time.Ti
 	}
 }
 
-// createTrial creates a trial container without the late mounts. If its process cannot be created, the command may be in one of these
-// mounts, so it retries with read-only copies of them. It returns nil if the trial is inconclusive.
+// createTrial creates a trial container, with empty stand-ins for the late mounts. If its process cannot be created, the command may be in
+// one of these mounts, so it retries with read-only copies of them. It returns nil if the trial is inconclusive.
 func (x *executor) createTrial(ctx context.Context, a action) error {
-	r, spec := x.newResolver(a.ips), *a.container
-	var late []corev1.VolumeMount
-	spec.TTY, spec.Stdin, spec.VolumeMounts = false, false, nil
-	for _, vm := range a.container.VolumeMounts {
-		if mountsLate(r.pod, spec.Name, vm) {
-			late = append(late, vm)
-		} else {
-			spec.VolumeMounts = append(spec.VolumeMounts, vm)
+	r := x.newResolver(a.ips)
+	t := newTrial(volumes{r}, a.container, x.oldPodWrites)
+	if x.cfg.PodLogs != "" {
+		if err := x.makeLogDir(ctx, action{name: a.container.Name}); err != nil {
+			return err
 		}
 	}
-	a.container = &spec
+	a.container = t.spec
 	c, err := x.prepareContainer(ctx, r, a)
 	if err != nil {
 		return err
 	}
-	for _, vm := range late {
-		if _, err := subPath(vm, c.Env); err != nil {
-			return err
-		}
+	standIns, copies, err := t.lateMounts(ctx, c.Env)
+	if err != nil {
+		return err
 	}
-	if err := x.cfg.Runtime.CreateContainer(ctx, c); !errors.Is(err, runtime.ErrStart) {
-		return redactValues(a.container, c, err)
-	}
-	copies, ok := volumes{r}.readOnlyCopies(late)
-	if !ok {
-		return nil
-	}
-	c.Mounts = append(c.Mounts, copies...)
+	own := c.Mounts
+	c.Mounts = slices.Concat(own, standIns)
 	err = x.cfg.Runtime.CreateContainer(ctx, c)
-	if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
-		return nil // runc has to create a mount point or the working directory in one of the copies
+	switch {
+	case !errors.Is(err, runtime.ErrStart), isRefusedSetting(err): // the result is final
+	case t.isIncomplete:
+		return nil
+	case len(t.late) > 0:
+		c.Mounts = slices.Concat(own, copies)
+		err = x.cfg.Runtime.CreateContainer(ctx, c)
+		if err != nil && strings.Contains(err.Error(), syscall.EROFS.Error()) {
+			return nil // runc has to create a mount point or the working directory in one of the copies
+		}
 	}
 	return redactValues(a.container, c, err)
 }
 
-// readOnlyCopies returns read-only, private mounts of the host paths that exist. ok is false if a mount is not a whole host path.
-func (v volumes) readOnlyCopies(list []corev1.VolumeMount) (mounts []runtime.Mount, ok bool) {
-	for _, vm := range list {
-		source := v.byName(vm.Name).HostPath
-		if source == nil || hasSubPath(vm) {
-			return nil, false
-		}
-		if _, err := os.Stat(source.Path); err == nil {
-			mounts = append(mounts, runtime.Mount{
-				Source: source.Path, Destination: filepath.Join("/", vm.MountPath), ReadOnly: true, RecursiveReadOnly: kernelMountsRecursively(),
-			})
-		}
-	}
-	return mounts, true
-}
+// refusedSetting matches the errors of runc and crun about a sysctl or a limit.
+var refusedSetting = regexp.MustCompile(`sysctl\s|/proc/sys/|cgroup config|OOM-killed|memory\.(max|limit_in_bytes)`)
+
+// isRefusedSetting reports whether a process cannot be created for a reason that no mount changes.
+func isRefusedSetting(err error) bool { return refusedSetting.MatchString(err.Error()) }

@@ -101,6 +101,55 @@ func TestHostPathThatMustExistIsNotCreated(t *testing.T) {
 	}
 }
 
+func TestContainerAfterAnInitContainerIsTriedAhead(t *testing.T) {
+	pod := testPod("web")
+	pod.Spec.InitContainers = testPod("init").Spec.Containers
+	pod.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "x"}}}}
+	warmly(t, pod, StagePrepared, func(b *bench) {
+		b.prepare()
+		expect(t, "the missing ConfigMap is reported", strings.HasPrefix(b.lastTold(), "CreateContainerConfigError: "), true)
+		b.objects.setConfig("x", map[string]string{"k": "v"})
+		b.worker.ObjectsChanged()
+		synctest.Wait()
+		expectCalls(t, b.fake, "create web.trial-0", "remove web.trial-0", "create init-0")
+		expect(t, "progress", b.lastTold(), "prepared")
+	})
+}
+
+func TestWarmPodNoticesWhatItsHostLoses(t *testing.T) {
+	for trouble, use := range map[string]func(pod *corev1.Pod, file string){
+		"FailedMount: ": func(pod *corev1.Pod, file string) {
+			mountHostPath(pod, &pod.Spec.Containers[0], file, corev1.HostPathFile)
+		},
+		"CreateContainerConfigError: ": func(pod *corev1.Pod, file string) {
+			name := filepath.Base(file)
+			pod.Spec.SecurityContext = &corev1.PodSecurityContext{SeccompProfile: &corev1.SeccompProfile{Type: "Localhost", LocalhostProfile: &name}}
+		},
+	} {
+		pod, file := testPod("web"), filepath.Join(t.TempDir(), "profile.json")
+		use(pod, file)
+		write := func() {
+			expect(t, "error", os.WriteFile(file, []byte(`{"defaultAction":"SCMP_ACT_ALLOW"}`), 0o600), nil)
+		}
+		warmly(t, pod, StagePrepared, func(b *bench) {
+			b.cfg.SeccompDir = filepath.Dir(file)
+			write()
+			b.prepare()
+			time.Sleep(time.Minute)
+			expectCalls(t, b.fake)
+			expect(t, "progress", b.lastTold(), "prepared")
+			expect(t, "error", os.Remove(file), nil)
+			time.Sleep(recheckInterval + time.Second)
+			if got := b.lastTold(); !strings.HasPrefix(got, trouble) {
+				t.Errorf("without the file: got %q, want %q", got, trouble)
+			}
+			write()
+			time.Sleep(time.Minute)
+			expect(t, "progress with the file", b.lastTold(), "prepared")
+		})
+	}
+}
+
 // An older release creates containers with host paths ahead, and any agent may be killed during a trial.
 func TestAdoptedWarmPodKeepsNoHostPathMounted(t *testing.T) {
 	pod := testPod("web")

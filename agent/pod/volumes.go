@@ -65,6 +65,11 @@ func (v volumes) mountEach(ctx context.Context, mount func(*corev1.Volume) error
 	if err := os.MkdirAll(filepath.Join(v.dir, "volumes"), 0o750); err != nil {
 		return fmt.Errorf("cannot create the pod's directory: %w", err)
 	}
+	return v.forEach(ctx, mount)
+}
+
+// forEach calls mount for each volume that is not skipped, until it fails.
+func (v volumes) forEach(ctx context.Context, mount func(*corev1.Volume) error) error {
 	for i := range v.pod.Spec.Volumes {
 		if err := ctx.Err(); err != nil {
 			return err

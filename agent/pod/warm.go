@@ -21,7 +21,7 @@ const (
 	StageImages
 	// StagePrepared: the pod is a warm pod. Everything that does not conflict with the old pod is created, but nothing is started and host
 	// ports are not published. With init containers only the first is created, because later containers may mount files that it creates.
-	// Host paths are neither created nor mounted (see mountsLate).
+	// They get a trial instead. Host paths are neither created nor mounted (see mountsLate).
 	StagePrepared
 )
 
@@ -63,14 +63,6 @@ func (m *machine) podReleased(now time.Time) {
 // hasHostPorts reports whether the pod publishes host ports, which only one pod of a host can do.
 func hasHostPorts(pod *corev1.Pod) bool { return len(podConfig(pod, Host{}).Ports) > 0 }
 
-// warmContainers returns the containers that are created before the pod may run.
-func (s *containerSet) warmContainers() []*container {
-	if len(s.pod.Spec.InitContainers) > 0 {
-		return s.containers[:1]
-	}
-	return s.containers
-}
-
 // warmProgress reports whether everything exists that can be created before the pod may run. If not, trouble is the error that
 // prevents it, as "CamelCaseReason: message", or "" if it is still in progress.
 func (m *machine) warmProgress() (prepared bool, trouble string) {
@@ -104,9 +96,9 @@ func (m *machine) warmProgress() (prepared bool, trouble string) {
 	if m.refresh.err != nil { // a ConfigMap or Secret was deleted
 		return false, formatTrouble(reasons.FailedMount, m.refresh.err)
 	}
-	for _, c := range m.warmContainers() {
+	for _, c := range m.containers {
 		switch {
-		case c.state == created && !c.needsInspect && !c.inspecting, c.trialPassed && !m.hasTrial(c):
+		case c.state == created && !c.needsInspect && !c.inspecting, m.isTried(c):
 			continue
 		case c.create.awaitsContainerd:
 			return false, formatTrouble("", runtime.ErrUnavailable)

@@ -340,7 +340,8 @@ func TestInitContainersWaitForTheOtherPodToBeGone(t *testing.T) {
 	warmly(t, pod, StagePrepared, func(b *bench) {
 		b.start(nil)
 		synctest.Wait()
-		expectSorted(t, b.fake, "create first-0", "image busybox", "setup")
+		expectSorted(t, b.fake, "create first-0", "create second.trial-0", "create web.trial-0", "image busybox", "remove second.trial-0",
+			"remove web.trial-0", "setup")
 		b.expectTold("not prepared", "prepared")
 		b.worker.Release()
 		synctest.Wait()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -55,24 +56,84 @@ func (c Config) tryRules(ctx context.Context, subnet netip.Prefix) error {
 			return err
 		}
 	}
-	lines := append([]string{"*nat"}, missingSharedRules(nil)...)
-	lines = append(lines, portRules(chainPorts, subnet, Port{HostPort: 1, ContainerPort: 1, Protocol: "tcp"})...)
-	lines = append(lines, "-A "+chainPorts+" -p tcp -m multiport --dports 1", "COMMIT", "*filter")
 	iptables := iptablesFor(subnet.Addr().AsSlice())
+	lines := append(samplePortRules(subnet), "*filter")
 	for _, rule := range c.filterRules(iptables) {
 		lines = append(lines, rule.add+" "+rule.spec)
 	}
-	cmd := exec.CommandContext(ctx, iptables+"-restore", "--wait")
-	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\nCOMMIT\n")
-	output, err := cmd.CombinedOutput()
+	err := restoreInThread(ctx, iptables, append(lines, "COMMIT"))
 	if errors.Is(err, exec.ErrNotFound) {
 		if _, err := exec.LookPath("nft"); err == nil {
 			return nil // enough for pods without a hostPort
 		}
 		return errors.New("failed to locate iptables")
 	}
-	if err != nil {
+	return err
+}
+
+// samplePortRules returns a NAT table with each match and target that host ports need.
+func samplePortRules(subnet netip.Prefix) []string {
+	lines := append([]string{"*nat"}, missingSharedRules(nil)...)
+	lines = append(lines, portRules(chainPorts, subnet, Port{HostPort: 1, ContainerPort: 1, Protocol: "tcp"})...)
+	return append(lines, "-A "+chainPorts+" -p tcp -m multiport --dports 1", "COMMIT")
+}
+
+// restoreInThread replaces tables in the network namespace of the calling thread, which must be a temporary namespace.
+func restoreInThread(ctx context.Context, iptables string, lines []string) error {
+	cmd := exec.CommandContext(ctx, iptables+"-restore", "--wait")
+	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
+	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(string(output)), " "))
 	}
 	return nil
+}
+
+// CheckPublishing returns an error if the host lacks a program or a kernel module that host ports need. It changes nothing.
+func (n *Network) CheckPublishing(ctx context.Context) error {
+	if err := n.checkPublishing(ctx); err != nil {
+		return fmt.Errorf("cannot publish host ports: %w", n.cfg.cniError(err))
+	}
+	return nil
+}
+
+func (n *Network) checkPublishing(ctx context.Context) error {
+	if n.cfg.CNIConf != "" {
+		lists, err := confLists(n.cfg.CNIConf)
+		if err != nil || lists.ports == nil {
+			return err
+		}
+		return n.cfg.checkPlugins(lists.ports)
+	}
+	for _, subnet := range n.cfg.podSubnets() {
+		iptables := iptablesFor(subnet.Addr().AsSlice())
+		rules, err := n.nat.listRules(ctx, iptables)
+		if errors.Is(err, errNoIptables) {
+			return n.requirePortmap()
+		}
+		if err == nil && !slices.Contains(rules, "-N "+chainPorts) { // the host has not published a port yet
+			err = tryPortRules(ctx, iptables, subnet)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// requirePortmap returns an error unless the plugin is installed that publishes ports on a host without iptables.
+func (n *Network) requirePortmap() error {
+	if _, err := n.exec.FindInPath(pluginPortmap, n.cfg.CNIBin); err != nil {
+		return n.cfg.missingPlugin(pluginPortmap)
+	}
+	return nil
+}
+
+// tryPortRules creates the rules of a host port in a temporary network namespace. It returns nil if the process is not permitted to try.
+func tryPortRules(ctx context.Context, iptables string, subnet netip.Prefix) error {
+	return thread.Isolate(func() error {
+		if unix.Unshare(unix.CLONE_NEWNET) != nil {
+			return nil
+		}
+		return restoreInThread(ctx, iptables, samplePortRules(subnet))
+	})
 }
