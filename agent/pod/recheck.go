@@ -42,11 +42,12 @@ func (n *stepper) recheckHost() {
 
 // recheckHostPaths repeats the checks of mountAhead.
 func (x *executor) recheckHostPaths(ctx context.Context) error {
-	return x.newVolumes(nil).forEach(ctx, func(volume *corev1.Volume) error {
+	v := x.newVolumes(nil)
+	return v.forEach(ctx, func(volume *corev1.Volume) error {
 		if volume.HostPath == nil {
 			return nil
 		}
-		return checkHostPathAhead(volume.HostPath, x.oldPodWrites)
+		return checkHostPathAhead(v.hostPathOf(volume), x.oldPodWrites)
 	})
 }
 
