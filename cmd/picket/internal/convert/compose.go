@@ -195,6 +195,8 @@ func (r *Result) readEnvironment(dir, commandDir string) (types.Mapping, error) 
 
 // substitute replaces the variables in a value of a compose file, and records which variables the project uses.
 func (r *Result) substitute(text string, lookup template.Mapping) (string, error) {
+	r.isSubstituting = true
+	defer func() { r.isSubstituting = false }()
 	variables := types.Mapping{}
 	for _, name := range referencesIn(text) {
 		if value, set := lookup(name); set {
@@ -212,6 +214,9 @@ type loaderWarnings struct{ *Result }
 func (loaderWarnings) Levels() []logrus.Level { return logrus.AllLevels[:logrus.WarnLevel+1] }
 
 func (w loaderWarnings) Fire(entry *logrus.Entry) error {
+	if !w.isSubstituting && unsetWarning.MatchString(entry.Message) {
+		return nil // it is about an env file of an include, which readDotEnv has reported without the name
+	}
 	w.warn("%s", entry.Message)
 	return nil
 }

@@ -107,6 +107,7 @@ func (b *budget) readDotEnv(path string, variables types.Mapping, outer dotenv.L
 		}
 		return variables.Resolve(name)
 	}
+	defer hideUnsetNames(path, text)()
 	err = dotenv.ParseWithFormat(bytes.NewReader(text), "", variables, b.counting(lookUp), dotenv.DotEnv)
 	if b.exceeded != nil {
 		return fmt.Errorf("%s: %w", path, b.exceeded)

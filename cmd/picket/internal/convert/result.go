@@ -44,6 +44,8 @@ type Result struct {
 	errs     []string
 	defaults []string // see noteDefaults
 
+	isSubstituting bool // compose-go reads a value of a compose file, and not of an env file
+
 	reported sets.Set[string] // the errors, warnings and notes
 
 	*budget
