@@ -98,7 +98,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
 	manifests := checkcmd.AddManifestCheck(root, streams)
 	kubectlcmd.AddApplyWait(root, f, streams, manifests)
-	kubectlcmd.AddProjectDiff(root, f, streams, manifests)
+	kubectlcmd.ExtendDiff(root, f, streams, manifests)
 	kubectlcmd.AddProjectDelete(root, f, streams)
 	kubectlcmd.AddWaitFailures(root, f, streams)
 	cli.ExplainVersion(root)

@@ -4,40 +4,16 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/kubectl/pkg/cmd/diff"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/utils/exec"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
-	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
 )
-
-// AddProjectDiff lets diff show what apply would do with a compose project.
-func AddProjectDiff(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, manifests *checkcmd.ManifestInput) {
-	cmd := cli.MustFind(root, "diff")
-	cmd.Long += "\n\n A compose file or its directory is converted as by 'picket apply'."
-	run := cmd.Run
-	cmd.Run = func(cmd *cobra.Command, args []string) {
-		p, err := prepareProject(cmd, f, streams, manifests)
-		cmdutil.CheckDiffErr(err)
-		if p == nil {
-			run(cmd, args)
-			return
-		}
-		err = p.diff()
-		if exit, ok := errors.AsType[exec.ExitError](err); ok && exit.ExitStatus() == 1 {
-			cmdutil.CheckErr(cmdutil.ErrExit)
-		}
-		cmdutil.CheckDiffErr(err)
-	}
-}
 
 func (p *projectCommand) diff() error {
 	ctx := p.cmd.Context()
