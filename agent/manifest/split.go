@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/picketd/picket/internal/spec/yamltext"
 )
 
 const (
@@ -33,40 +33,16 @@ type document struct {
 	text   []byte
 	isJSON bool
 	root   *tree // see lineTree
-	// inComment is set if the content follows a comment terminated by otherLineEnds, so that kubectl and earlier releases miss it.
+	// inComment is set if the content follows a comment terminated by yamltext.OtherLineEnds, so that kubectl and earlier releases miss it.
 	inComment bool
 }
 
-// otherLineEnds end a line for the YAML parser, but not for the code that splits a file into documents, here and in kubectl: a CR
-// without an LF, NEL, and Unicode's line and paragraph separators.
-var otherLineEnds = regexp.MustCompile(`[\r\x{85}\x{2028}\x{2029}]`)
-
 // droppedContentError returns an error text if a YAML document has content that its conversion to JSON would drop, and "" if it has none.
 func (d *document) droppedContentError() string {
-	if !d.inComment && !continuesAfterDocument(d.text) {
+	if !d.inComment && !yamltext.ContinuesAfterDocument(d.text) {
 		return ""
 	}
-	if otherLineEnds.Match(bytes.ReplaceAll(d.text, []byte("\r\n"), nil)) {
-		return "has lines that end with only CR or a Unicode separator, so some of its documents cannot be read: save the file with LF or CRLF line endings"
-	}
-	return "has text after the end of the document, which would be ignored: check the indentation, or start the next document with a --- line"
-}
-
-// continuesAfterDocument reports whether anything but comments and empty documents follows the first YAML document of text.
-func continuesAfterDocument(text []byte) bool {
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	if decoder.Decode(new(yaml.Node)) != nil {
-		return false // the conversion reports syntax errors
-	}
-	for {
-		var next yaml.Node
-		if err := decoder.Decode(&next); err != nil {
-			return !errors.Is(err, io.EOF)
-		}
-		if len(next.Content) > 0 && next.Content[0].ShortTag() != "!!null" {
-			return true
-		}
-	}
+	return yamltext.ExplainLoss(d.text)
 }
 
 // PlainText returns a file's text as UTF-8 without a byte order mark. PowerShell and editors on Windows write other encodings. Data
@@ -144,7 +120,7 @@ func splitYAML(data []byte) []*document {
 		text := data[from:end]
 		if at, ok := contentLine(text); ok {
 			docs = append(docs, &document{line: fromLine + at, start: fromLine, text: text})
-		} else if _, ok := contentLine(otherLineEnds.ReplaceAll(text, []byte("\n"))); ok {
+		} else if _, ok := contentLine(yamltext.OtherLineEnds.ReplaceAll(text, []byte("\n"))); ok {
 			docs = append(docs, &document{line: fromLine, start: fromLine, text: text, inComment: true})
 		}
 	}

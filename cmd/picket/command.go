@@ -97,6 +97,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.FailEndedWatches(root)
 	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
 	manifests := checkcmd.AddManifestCheck(root, streams)
+	checkcmd.RefuseLostText(root)
 	kubectlcmd.AddApplyWait(root, f, streams, manifests)
 	kubectlcmd.ExtendDiff(root, f, streams, manifests)
 	kubectlcmd.AddProjectDelete(root, f, streams)

@@ -173,26 +173,39 @@ func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 			}
 			files = append(files, manifest.Check(path, data))
 			continue
-		case strings.HasPrefix(path, "http://"), strings.HasPrefix(path, "https://"):
+		case isURL(path):
 			return nil, fmt.Errorf("cannot check the URL %s directly. Run: curl -L %s | picket check -", path, path)
 		}
-		found, err := resource.ExpandPathsToFileVisitors(nil, path, c.recursive, resource.FileExtensions, nil)
+		found, err := findManifests(path, c.recursive)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("the path %q does not exist", path) // kubectl's text
 		}
 		if err != nil {
 			return nil, err
 		}
-		for _, f := range found {
-			if file, ok := f.(*resource.FileVisitor); ok {
-				files = append(files, manifest.CheckFile(file.Path))
-			}
+		for _, file := range found {
+			files = append(files, manifest.CheckFile(file))
 		}
 	}
 	if len(files) == 0 {
 		return nil, errors.New("no manifests found: only files named *.yaml, *.yml and *.json are read")
 	}
 	return files, nil
+}
+
+// findManifests returns the files that kubectl reads for a file or a directory.
+func findManifests(path string, recursive bool) (paths []string, err error) {
+	found, err := resource.ExpandPathsToFileVisitors(nil, path, recursive, resource.FileExtensions, nil)
+	for _, visitor := range found {
+		if file, ok := visitor.(*resource.FileVisitor); ok {
+			paths = append(paths, file.Path)
+		}
+	}
+	return paths, err
+}
+
+func isURL(path string) bool {
+	return strings.HasPrefix(path, "http://") || strings.HasPrefix(path, "https://")
 }
 
 // isPipe reports whether path is a pipe. A directory of manifests must not contain one: reading it could block for ever.

@@ -84,8 +84,8 @@ func (g *ManifestInput) readManifests(cmd *cobra.Command) {
 	}
 }
 
-// reportSilentChanges warns about duplicate fields and objects and about documents that kubectl drops. It returns an error if kubectl would
-// alter a value.
+// reportSilentChanges warns about duplicate fields and objects and about documents that picketd would not read from a file. It returns an
+// error if kubectl would alter a value.
 func (g *ManifestInput) reportSilentChanges() error {
 	for _, e := range g.allErrors() {
 		switch {
@@ -103,16 +103,22 @@ func (g *ManifestInput) reportSilentChanges() error {
 // peekStdin returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.
 func peekStdin() []byte {
 	data, _ := io.ReadAll(os.Stdin)
+	if pipe, err := pipeWith(data); err == nil {
+		os.Stdin = pipe
+	}
+	return data
+}
+
+func pipeWith(data []byte) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
-		return data
+		return nil, err
 	}
-	os.Stdin = r
 	go func() {
 		_, _ = w.Write(data) // fails if the command ends earlier
 		_ = w.Close()
 	}()
-	return data
+	return r, nil
 }
 
 func (g *ManifestInput) allErrors() (errs manifest.Errors) {
