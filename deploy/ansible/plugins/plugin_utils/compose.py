@@ -11,6 +11,7 @@ from .check import Source
 
 VAULT_HEADER = b"$ANSIBLE_VAULT;"
 MEMORY = Path("/dev/shm")
+HOW_TO_SEE = "To see them, decrypt a copy of the project, and run: picket check DIRECTORY"
 
 
 class Project(NamedTuple):
@@ -57,6 +58,12 @@ def project_name(manifests: str) -> Optional[str]:
     return name
 
 
+def count_advice(lines: List[str]) -> List[str]:
+    """Gives only numbers, because a warning or a note can quote a value of a vaulted file."""
+    warnings, notes = (sum(line.startswith(prefix) for line in lines) for prefix in ("Warning:", "Note:"))
+    return [f"the conversion has {warnings} warning(s) and {notes} note(s). {HOW_TO_SEE}"] if lines else []
+
+
 def convert(command: str, directory: Path, decrypt: Callable[[Path], bytes]) -> Project:
     """Decrypted files exist only during the conversion, in a private directory that is in memory if the controller has /dev/shm."""
     if not directory.is_dir():
@@ -67,8 +74,9 @@ def convert(command: str, directory: Path, decrypt: Callable[[Path], bytes]) -> 
         answer = run_conversion(command, copy if has_vaulted else directory)
     lines = answer.stderr.replace(str(copy), str(directory)).splitlines()
     if not answer.ok and has_vaulted:  # an error can quote a file
-        raise PicketError(f"{directory} has errors. To see them, decrypt a copy of it, and run: picket check DIRECTORY")
+        raise PicketError(f"{directory} has errors. {HOW_TO_SEE}")
     name = project_name(answer.stdout) if answer.ok else None
     if not name:
         raise PicketError(f"No manifest was copied, because {directory} cannot be converted. {(lines or ['Upgrade picket'])[0]}", lines)
-    return Project(name, Source(directory, answer.stdout.encode(), confidential=has_vaulted), [f"{name}: {line}" for line in lines])
+    advice = count_advice(lines) if has_vaulted else lines
+    return Project(name, Source(directory, answer.stdout.encode(), confidential=has_vaulted), [f"{name}: {line}" for line in advice])

@@ -13,8 +13,17 @@ from ..module_utils.picket import Json, PicketError
 
 
 def printable(line: str) -> str:
-    """Escapes the characters with which a daemon's log could control the terminal."""
+    """Escapes the characters with which a daemon's log or the name of a file could control the terminal."""
     return "".join(char if char.isprintable() or char in "\t\n" else ascii(char)[1:-1] for char in line)
+
+
+def escape_result(result: Json) -> Json:
+    """Escapes the fields that Ansible prints as plain text. Its other fields are data, which Ansible prints as JSON or YAML."""
+    if "msg" in result:
+        result["msg"] = printable(str(result["msg"]))
+    if "diff" in result:
+        result["diff"] = [{key: printable(text) for key, text in diff.items()} for diff in result["diff"]]
+    return result
 
 
 class ReportingAction(ActionBase):
@@ -25,10 +34,10 @@ class ReportingAction(ActionBase):
     def run(self, tmp: None = None, task_vars: Optional[Json] = None) -> Json:
         super().run(tmp, task_vars)
         try:
-            return self.execute(task_vars or {})
+            return escape_result(self.execute(task_vars or {}))
         except PicketError as error:
             self.show(error.lines, constants.COLOR_ERROR)
-            return {"failed": True, "msg": printable(str(error))}
+            return escape_result({"failed": True, "msg": str(error)})
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
 
