@@ -6,9 +6,9 @@
 
 /* eslint-disable no-control-regex -- these expressions exist to match control characters */
 
-// The alternatives are a CSI sequence, a string such as a window title, any other escape sequence, and a single control character, which
-// includes those that reverse the text direction. A string ends with its line at the latest, so that it cannot hide the rest of the log.
-const control = /(?:\x1b\[|\x9b)([0-?]*)[ -/]*([@-~])?|\x1b[\]PX^_][^\x07\x1b\x9c\n]*|\x1b[ -/]*[0-~]?|[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
+// The alternatives are a CSI sequence, a string such as a window title, any other escape sequence, and a single control character.
+// A string ends with its line at the latest, so that it cannot hide the rest of the log.
+const control = /(?:\x1b\[|\x9b)([0-?]*)[ -/]*([@-~])?|\x1b[\]PX^_][^\x07\x1b\x9c\n]*|\x1b[ -/]*[0-~]?|[\0-\x08\x0b-\x1f\x7f-\x9f]/g;
 
 // incomplete matches a sequence at the end of a chunk that may continue in the next chunk.
 const incomplete = /(?:(?:\x1b\[|\x9b)[0-?]*[ -/]*|\x1b[\]PX^_][^\x07\x1b\x9c\n]*|\x1b[ -/]*|\r)$/;

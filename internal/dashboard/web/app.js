@@ -1,6 +1,6 @@
 // Leads from an address to a view, and keeps the frame around it.
 
-import { h, show } from "./dom.js";
+import { h, show, visible } from "./dom.js";
 import { ask, connect, fleet, onChange } from "./live.js";
 import { fleetView } from "./fleet.js";
 import { historyView } from "./history.js";
@@ -62,12 +62,11 @@ function arrive(moved) {
 function draw() {
   if (!document.hidden) view.draw();
   const name = fleet.sum?.fleet ?? "";
-  document.title = [view.title(), name, "picket"].filter(Boolean).join(" · ");
-  const heading = document.getElementById("fleet-name");
-  if (heading.textContent !== name) heading.textContent = name;
+  document.title = visible([view.title(), name, "picket"].filter(Boolean).join(" · "));
+  show(document.getElementById("fleet-name"), name);
   const state = document.getElementById("state");
   const text = !fleet.connected ? `Not connected${fleet.trouble && `: ${fleet.trouble}`}` : fleet.trouble ? `Data may be outdated: ${fleet.trouble}` : "Live";
-  if (state.textContent !== text) state.textContent = text;
+  show(state, text);
   state.className = text === "Live" ? "live" : "old";
 }
 

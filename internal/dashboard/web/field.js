@@ -1,6 +1,7 @@
 // The field of a large fleet: a column for each host, with a cell for itself and one for each daemon set. A canvas draws 100,000 of them at once.
 
 import { cellsOf } from "./choose.js";
+import { show } from "./dom.js";
 import { fleet } from "./live.js";
 import { hostLink, hostStates, setLink, stateOf } from "./words.js";
 
@@ -113,7 +114,7 @@ export function follow(root, tip) {
     const at = found(e);
     tip.hidden = !at;
     if (!at) return;
-    tip.textContent = textOf(at);
+    show(tip, textOf(at));
     tip.style.left = `${Math.min(e.clientX + 12, window.innerWidth - tip.offsetWidth - 8)}px`;
     tip.style.top = `${e.clientY + 16}px`;
   });

@@ -1,6 +1,6 @@
 // The log section of a pod's page. It follows the output of one container.
 
-import { h } from "./dom.js";
+import { h, show } from "./dom.js";
 import { LogLines } from "./loglines.js";
 import { count, many } from "./words.js";
 
@@ -79,7 +79,7 @@ export class LogView {
       (e) => e.message,
     );
     if (signal.aborted) return;
-    this.#note.textContent = note;
+    show(this.#note, note);
     this.#ended = true;
   }
 

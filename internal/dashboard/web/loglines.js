@@ -107,12 +107,11 @@ export class LogLines {
  */
 function highlight(text, from, to, matches, style) {
   if (to <= from) return null;
-  const span = h("span", { class: style || null });
+  const parts = [];
   for (const [start, end] of matches.filter(([start, end]) => start < to && end > from).slice(0, maxSegments)) {
     const [first, last] = [Math.max(start, from), Math.min(end, to)];
-    span.append(text.slice(from, first), h("mark", {}, text.slice(first, last)));
+    parts.push(text.slice(from, first), h("mark", {}, text.slice(first, last)));
     from = last;
   }
-  span.append(text.slice(from, to));
-  return span;
+  return h("span", { class: style || null }, parts, text.slice(from, to));
 }

@@ -99,7 +99,7 @@ export function yaml(kind, namespace, name) {
   details.addEventListener("toggle", async () => {
     if (!details.open) return;
     const answer = await fetch(`data/yaml?${new URLSearchParams({ kind, namespace, name })}`);
-    details.querySelector("pre").textContent = await answer.text();
+    show(details.querySelector("pre"), await answer.text());
   });
   return details;
 }
