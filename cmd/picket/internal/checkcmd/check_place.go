@@ -30,6 +30,8 @@ type checkTarget struct {
 	// existing caches which objects exist in the fleet or in the files.
 	existing map[manifest.Ref]bool
 	defaults protect.Values // nil until they are needed
+	// stored caches the DaemonSets of the fleet. The value is nil for a DaemonSet that does not exist.
+	stored map[manifest.Ref]*appsv1.DaemonSet
 }
 
 // agentTimeout is how long check waits for an agent. It can continue without one.
@@ -61,7 +63,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	if err != nil {
 		return nil, err
 	}
-	t := &checkTarget{client: client, existing: map[manifest.Ref]bool{}}
+	t := &checkTarget{client: client, existing: map[manifest.Ref]bool{}, stored: map[manifest.Ref]*appsv1.DaemonSet{}}
 	for i := range nodes.Items {
 		t.nodes = append(t.nodes, &nodes.Items[i])
 	}
@@ -177,4 +179,23 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 	}
 	t.existing[ref] = err == nil
 	return t.existing[ref], nil
+}
+
+// storedDaemonSet returns the fleet's version of a DaemonSet, or nil if it has none.
+func (t *checkTarget) storedDaemonSet(ctx context.Context, ds *appsv1.DaemonSet) (*appsv1.DaemonSet, error) {
+	ref := manifest.RefOf(ds)
+	if stored, ok := t.stored[ref]; ok {
+		return stored, nil
+	}
+	stored, err := t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err):
+		stored = nil
+	case err != nil:
+		return nil, err
+	default:
+		stored.TypeMeta = ds.TypeMeta // the client drops it
+	}
+	t.stored[ref] = stored
+	return stored, nil
 }

@@ -6,7 +6,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
@@ -27,12 +26,14 @@ func (r *checkReport) addSettings(ctx context.Context, file int, ref manifest.Re
 	next := protect.Copy{Values: defaults.For(ds.Annotations)}
 	next.Store(&ds.ObjectMeta)
 	if t.client != nil && protect.CanaryCount(ds.Annotations) > 0 {
-		stored, err := t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})
-		if err != nil && !apierrors.IsNotFound(err) {
+		stored, err := t.storedDaemonSet(ctx, ds)
+		if err != nil {
 			return err
 		}
-		next.Canaries = protect.CopyOf(stored.Annotations).Canaries
-		next.Store(&ds.ObjectMeta)
+		if stored != nil {
+			next.Canaries = protect.CopyOf(stored.Annotations).Canaries
+			next.Store(&ds.ObjectMeta)
+		}
 	}
 	p := &r.Files[file].Placements[len(r.Files[file].Placements)-1]
 	p.Settings, p.BlindSpot = protect.Settings(ds.Annotations), blindSpotOf(ds)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	appsv1 "k8s.io/api/apps/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
@@ -13,6 +12,7 @@ import (
 	"github.com/picketd/picket/internal/advice/overridecheck"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // addApplyWarnings adds the warnings that applying the workload would print: about overrides, and about changes without a canary. It needs
@@ -38,6 +38,9 @@ func (r *checkReport) addApplyWarnings(ctx context.Context, file int, ref manife
 		}
 		return nil
 	}
+	if revisionmeta.SameTemplate(&before.Spec.Template, &after.Spec.Template) {
+		return nil // there is no update, so its revisions are not needed
+	}
 	list, err := t.client.AppsV1().ControllerRevisions(ds.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(before.Spec.Selector)})
 	if err != nil {
 		return err
@@ -58,13 +61,10 @@ func (t *checkTarget) previewApply(ctx context.Context, ref manifest.Ref, ds *ap
 	if ref.Kind == manifest.KindJob || !nocanary.HasSafeguards(ds) {
 		return nil, ds, nil
 	}
-	before, err = t.client.AppsV1().DaemonSets(ds.Namespace).Get(ctx, ds.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, ds, nil
-	} else if err != nil {
-		return nil, nil, err
+	before, err = t.storedDaemonSet(ctx, ds)
+	if before == nil {
+		return nil, ds, err
 	}
-	before.TypeMeta = ds.TypeMeta // the client drops it
 	if merged, _, err := manifest.Apply(before, ds); err == nil {
 		ds = merged.(*appsv1.DaemonSet)
 	}

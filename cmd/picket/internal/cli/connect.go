@@ -200,6 +200,7 @@ func (c *Connection) enableFailover() error {
 
 // configure directs a client to the selected endpoint.
 func (c *Connection) configure(config *rest.Config) *rest.Config {
+	config.QPS = -1 // client-go's default is 5 requests per second. Each command limits how many it sends at a time
 	switch {
 	case c.tunnel != nil:
 		config.Dial, config.Proxy = c.tunnel.dialContext, c.tunnel.proxyURL

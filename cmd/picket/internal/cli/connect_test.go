@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/api/apitest"
 )
@@ -99,5 +101,19 @@ func TestPrepareOnALaptop(t *testing.T) {
 		if got := warnings.String(); (got == "") != (c.wantWarning == "") || !strings.Contains(got, c.wantWarning) {
 			t.Errorf("%+v: the warning is %q", c, got)
 		}
+	}
+}
+
+// With client-go's default, each object of a command would take 0.2 seconds.
+func TestClientsHaveNoRateLimit(t *testing.T) {
+	conn := NewConnection(genericiooptions.NewTestIOStreamsDiscard(), func(string) (string, bool) { return "", false })
+	conn.socket = filepath.Join(t.TempDir(), "picket.sock")
+	conn.selectEndpoint()
+	client, err := cmdutil.NewFactory(conn.Flags).KubernetesClientSet()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if limiter := client.AppsV1().RESTClient().GetRateLimiter(); limiter != nil {
+		t.Errorf("the client sends at most %v requests per second", limiter.QPS())
 	}
 }

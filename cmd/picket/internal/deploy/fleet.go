@@ -33,7 +33,6 @@ func newFleet(connection Connection, namespace string) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.QPS = -1 // one request at a time
 	client, err := dynamic.NewForConfig(config)
 	return &fleet{client, namespace}, err
 }

@@ -193,7 +193,6 @@ func newEachClient(f cmdutil.Factory) (*kubernetes.Clientset, error) {
 		return nil, err
 	}
 	config = rest.CopyConfig(config)
-	config.QPS = -1                           // outputReader limits the requests
 	config.WarningHandler = rest.NoWarnings{} // they concern a manifest that the user did not write
 	config.WarningHandlerWithContext = nil
 	return kubernetes.NewForConfig(config)

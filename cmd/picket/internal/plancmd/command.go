@@ -99,7 +99,6 @@ func (s *fleet) fetchObjects(ctx context.Context, f cmdutil.Factory, c change) e
 	if err != nil {
 		return err
 	}
-	config.QPS = -1 // one request at a time
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return err

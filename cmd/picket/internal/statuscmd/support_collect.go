@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
@@ -40,12 +39,7 @@ type collector struct {
 }
 
 func newCollector(f cmdutil.Factory, o supportOptions, b *bundle, progress io.Writer) (*collector, error) {
-	config, err := f.ToRESTConfig()
-	if err != nil {
-		return nil, err
-	}
-	config.QPS = -1 // parallelHosts limits the load
-	client, err := kubernetes.NewForConfig(config)
+	client, err := f.KubernetesClientSet()
 	if err != nil {
 		return nil, err
 	}
