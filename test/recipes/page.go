@@ -12,6 +12,8 @@ type Section struct {
 	Heading string
 	// Commands are the lines of code blocks, and the inline code that has more than one word.
 	Commands []string
+	// Inline has the indexes of the commands that are inline code.
+	Inline []int
 }
 
 var (
@@ -44,6 +46,8 @@ func parse(page string) []Section {
 		case trimmed == "": // inline code may continue on the next line of its paragraph
 			for _, code := range inlineCode.FindAllStringSubmatch(prose, -1) {
 				if severalWords.MatchString(code[1]) {
+					last := &sections[len(sections)-1]
+					last.Inline = append(last.Inline, len(last.Commands))
 					add(strings.ReplaceAll(code[1], `\|`, "|"))
 				}
 			}
