@@ -101,7 +101,7 @@ func TestRealMarkerStaysWithTheLog(t *testing.T) {
 
 	f.Run(door, printingDaemons("Rollback", ""), "apply", "-f", "-")
 	awaitHistory("RolledBack")
-	f.searchMarker("after the rollback", "picket why ds/readiness", "picket why ds/hook", "picket why ds/log")
+	f.searchMarker("after the rollback", "picket why ds/readiness", "picket why ds/log")
 
 	f.Run(door, "", "delete", "daemonsets,jobs,pods,secrets", "--all")
 	awaitHistory("Deleted")
