@@ -92,10 +92,12 @@ func TestTrialReportsWhatWouldFail(t *testing.T) {
 		{"no command", "", "RunContainerError: " + notFound.Error(), notFound},
 		{"no snapshot", "", "CreateContainerError: snapshot", errors.New("snapshot")},
 		{"the command may be in a subPath", "bin", "prepared", notFound},
+		{"a missing subPath has no command", "none", "RunContainerError: " + notFound.Error(), notFound},
 		{"a mount point is missing in the copy", "", "prepared", fmt.Errorf("%w: mkdir: read-only file system", runtime.ErrStart)},
 	} {
-		pod := testPod("web")
-		mountHostPath(pod, &pod.Spec.Containers[0], t.TempDir(), "")
+		pod, dir := testPod("web"), t.TempDir()
+		expect(t, "error", os.Mkdir(filepath.Join(dir, "bin"), 0o755), nil)
+		mountHostPath(pod, &pod.Spec.Containers[0], dir, "")
 		pod.Spec.Containers[0].VolumeMounts[0].SubPath = test.subPath
 		warmly(t, pod, StagePrepared, func(b *bench) {
 			b.fake.SetFail("create", test.err)
