@@ -71,6 +71,7 @@ func TestOutput(t *testing.T) {
 		return
 	}
 	f.checkHeldUpdate()
+	f.checkMarker()
 	f.checkFirstDeployments("protected")
 	f.checkRemovedFile() // it also ends the protection
 	f.checkFirstDeployments("unprotected")
