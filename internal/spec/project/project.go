@@ -67,23 +67,43 @@ func isOtherRelease(object, old metav1.Object) bool {
 		return false
 	}
 	ds, isDaemonSet := object.(*appsv1.DaemonSet)
-	return !isDaemonSet || IsSameDaemon(ds, old.(*appsv1.DaemonSet))
+	if !isDaemonSet {
+		return true
+	}
+	before := old.(*appsv1.DaemonSet)
+	return IsSameDaemon(ds, before) && !selectOtherHosts(ds, before)
 }
 
-// releaseWord matches a word with a version, a number or a time, the hash of a commit, and the name of a temporary directory.
-var releaseWord = regexp.MustCompile(`[0-9]|^[a-f]{7,}$|^tmp.{6}`)
+// selectOtherHosts reports whether two DaemonSets need different values of one label, so that no host runs both.
+func selectOtherHosts(a, b *appsv1.DaemonSet) bool {
+	for key, value := range a.Spec.Template.Spec.NodeSelector {
+		if other, ok := b.Spec.Template.Spec.NodeSelector[key]; ok && other != value {
+			return true
+		}
+	}
+	return false
+}
+
+// releasePart matches the parts of a directory's name that change with each release. A short number at the end of any other word is part
+// of a name, as in site1 and s3.
+var releasePart = regexp.MustCompile(strings.Join([]string{
+	`\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b`, // a UUID
+	`\bg?[0-9a-f]{7,}\b`,                            // a commit, also from git describe
+	`\btmp\w{6,}`,                                   // a name from mktemp
+	`\b(v|r|rc|rel|release|build|checkout|ci|deploy|job|pipeline|run)?[0-9]\w*`, // a number, a version or a time
+	`[0-9]{3,}`, // the same at the end of a name
+}, "|"))
 
 // IsRelease reports whether a name looks like that of a directory for one release, such as shipper-41.
-func IsRelease(name string) bool { return slices.ContainsFunc(wordsOf(name), releaseWord.MatchString) }
+func IsRelease(name string) bool { return releasePart.MatchString(hyphenated(name)) }
 
 // lastingWords returns the words of a name that stay from one release to the next.
 func lastingWords(name string) []string {
-	return slices.DeleteFunc(wordsOf(name), releaseWord.MatchString)
+	return strings.FieldsFunc(releasePart.ReplaceAllString(hyphenated(name), ""), func(r rune) bool { return r == '-' })
 }
 
-func wordsOf(name string) []string {
-	return strings.FieldsFunc(name, func(r rune) bool { return r == '-' || r == '_' })
-}
+// hyphenated makes an underscore the end of a word for releasePart.
+func hyphenated(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
 // IsSameDaemon reports whether two DaemonSets can be conversions of one service at different times.
 func IsSameDaemon(a, b *appsv1.DaemonSet) bool {
