@@ -32,10 +32,15 @@ func RefuseLostText(parent *cobra.Command) {
 			if cmd.Name() == "diff" { // exit code 1 would mean a difference
 				cmdutil.CheckDiffErr(err)
 			}
-			if err != nil || next == nil {
+			switch {
+			case err != nil:
 				return err
+			case next != nil:
+				return next(cmd, args)
+			case cmd.PreRun != nil: // cobra calls it only for a command without PreRunE
+				cmd.PreRun(cmd, args)
 			}
-			return next(cmd, args)
+			return nil
 		}
 	}
 }
