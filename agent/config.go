@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/wellknown"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -330,7 +331,7 @@ func (c Config) machineToReboot() reboot.Machine {
 
 // hostReport returns this host's initial Report. created is when its state file was created.
 func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, error) {
-	taints, err := nodes.ParseTaints(c.Node.Taints)
+	taints, err := hostlabels.ParseTaints(c.Node.Taints)
 	if err != nil {
 		return nodes.Report{}, fmt.Errorf("node.taints: %w", err)
 	}

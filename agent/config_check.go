@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
@@ -171,7 +172,7 @@ func (f *validator) checkNode(n NodeConfig) {
 		key := "node.labels[" + k + "]"
 		f.addAll(key, k, validation.IsQualifiedName(k))
 		f.addAll(key, n.Labels[k], validation.IsValidLabelValue(n.Labels[k]))
-		if slices.Contains(nodes.StandardKeys, k) {
+		if slices.Contains(hostlabels.StandardKeys, k) {
 			f.add(key, "picketd sets this label itself: remove it")
 		}
 	}
@@ -187,7 +188,7 @@ func (f *validator) checkTaints(list []string) {
 	var seen []corev1.Taint
 	for i, text := range list {
 		key := fmt.Sprintf("node.taints[%d]", i)
-		t, err := nodes.ParseTaint(text)
+		t, err := hostlabels.ParseTaint(text)
 		if err != nil {
 			f.add(key, "%v", err)
 			continue

@@ -16,13 +16,14 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Reload applies the settings that may change while the agent runs: the host's labels and taints, cluster.join, prometheus and oidc. It also
 // reloads the gossip keys, whose file is watched too. It returns the keys of all other changed settings, which keep their old values until a restart.
 func (a *Agent) Reload(cfg Config) (restart []string, err error) {
-	taints, err := nodes.ParseTaints(cfg.Node.Taints)
+	taints, err := hostlabels.ParseTaints(cfg.Node.Taints)
 	if err != nil {
 		return nil, fmt.Errorf("node.taints: %w", err)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 // Resource is the name of nodes in the API.
@@ -60,11 +61,11 @@ type Health interface {
 	Ready() corev1.NodeCondition
 }
 
-// LabelEphemeral is "true" on the Node of an ephemeral host. It comes from the host's certificate.
-const LabelEphemeral = "picket.io/ephemeral"
-
-// RestrictedPrefix is the prefix of the labels that Kubernetes does not let a kubelet set on its own Node.
-const RestrictedPrefix = corev1.LabelNamespaceNodeRestriction + "/"
+// Package hostlabels describes these labels.
+const (
+	LabelEphemeral   = hostlabels.Ephemeral
+	RestrictedPrefix = hostlabels.RestrictedPrefix
+)
 
 // IsTrustedLabel reports whether a compromised host cannot choose the value of a label on its Node.
 func IsTrustedLabel(key string) bool {
@@ -171,22 +172,9 @@ func (n *Node) Reference() corev1.ObjectReference {
 	return corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: n.Name, UID: types.UID(n.Name)}
 }
 
-// Old names of labels that a kubelet still sets and manifests still select.
-const (
-	labelOldOS   = "beta.kubernetes.io/os"
-	labelOldArch = "beta.kubernetes.io/arch"
-)
-
-// StandardKeys are the labels that every host sets itself.
-var StandardKeys = []string{corev1.LabelHostname, corev1.LabelOSStable, corev1.LabelArchStable, labelOldOS, labelOldArch}
-
 // standardLabels returns the labels that the host sets itself, regardless of the config file.
 func (n *Node) standardLabels() map[string]string {
-	labels := map[string]string{corev1.LabelHostname: n.Name}
-	if n.Report.Info.OperatingSystem != "" { // unknown until the host has reported it
-		labels[corev1.LabelOSStable], labels[corev1.LabelArchStable] = n.Report.Info.OperatingSystem, n.Report.Info.Architecture
-		labels[labelOldOS], labels[labelOldArch] = n.Report.Info.OperatingSystem, n.Report.Info.Architecture
-	}
+	labels := hostlabels.Standard(n.Name, n.Report.Info.OperatingSystem, n.Report.Info.Architecture)
 	if n.Ephemeral {
 		labels[LabelEphemeral] = "true"
 	}
@@ -364,33 +352,6 @@ func SameForPlacement(a, b *corev1.Node) bool {
 
 func equalTaints(a, b corev1.Taint) bool {
 	return a.Key == b.Key && a.Value == b.Value && a.Effect == b.Effect
-}
-
-// ParseTaint reads "key=value:Effect" or "key:Effect".
-func ParseTaint(s string) (corev1.Taint, error) {
-	spec, effect, ok := strings.Cut(s, ":")
-	key, value, _ := strings.Cut(spec, "=")
-	t := corev1.Taint{Key: key, Value: value, Effect: corev1.TaintEffect(effect)}
-	switch {
-	case !ok || key == "":
-		return t, fmt.Errorf("taint %q is not key=value:Effect", s)
-	case t.Effect != corev1.TaintEffectNoSchedule && t.Effect != corev1.TaintEffectNoExecute && t.Effect != corev1.TaintEffectPreferNoSchedule:
-		return t, fmt.Errorf("taint %q: effect must be NoSchedule, PreferNoSchedule or NoExecute", s)
-	}
-	return t, nil
-}
-
-// ParseTaints reads a list of taints.
-func ParseTaints(list []string) ([]corev1.Taint, error) {
-	taints := make([]corev1.Taint, 0, len(list))
-	for _, s := range list {
-		t, err := ParseTaint(s)
-		if err != nil {
-			return nil, err
-		}
-		taints = append(taints, t)
-	}
-	return taints, nil
 }
 
 // Address returns the host's IP address; "" while it is not known.
