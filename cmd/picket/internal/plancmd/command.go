@@ -29,6 +29,8 @@ type request struct {
 	After  []file `json:"after"`
 	// Prune is set if `picket prune` follows the change.
 	Prune bool `json:"prune"`
+	// Hosts are those that the run adds to the fleet, or whose configuration it changes.
+	Hosts []host `json:"hosts"`
 }
 
 type file struct {
@@ -36,6 +38,8 @@ type file struct {
 	Content []byte `json:"content"`
 	// Confidential keeps all values of the file's objects out of the plan, except their names.
 	Confidential bool `json:"confidential"`
+	// ShowConfigMaps exempts the data of the file's ConfigMaps from Confidential.
+	ShowConfigMaps bool `json:"showConfigMaps"`
 }
 
 // NewPlanCommand returns `picket plan`.
@@ -50,7 +54,11 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			if err := json.NewDecoder(streams.In).Decode(&r); err != nil {
 				return fmt.Errorf("stdin has no request of the Ansible collection: %w. To preview a manifest, run: picket diff -f FILE", err)
 			}
-			c := change{before: definitionsOf(r.Before), after: definitionsOf(r.After), prunes: r.Prune}
+			hosts, err := parseHosts(r.Hosts)
+			if err != nil {
+				return err
+			}
+			c := change{before: definitionsOf(r.Before), after: definitionsOf(r.After), prunes: r.Prune, hosts: hosts}
 			state, err := fetchFleet(cmd.Context(), f, c)
 			if err != nil {
 				return err
@@ -67,6 +75,8 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 // fleet is the state that a change meets.
 type fleet struct {
 	nodes []*corev1.Node
+	// unconfigured has the Nodes of the change's known hosts, without the labels and taints of their present configuration.
+	unconfigured map[string]*corev1.Node
 	// objects has all DaemonSets, the fleet's defaults, and the objects that the change touches.
 	objects map[manifest.Ref]manifest.Object
 	// prunable are the objects whose files were removed earlier.
@@ -83,6 +93,9 @@ func fetchFleet(ctx context.Context, f cmdutil.Factory, c change) (*fleet, error
 	}
 	for i := range nodes {
 		state.nodes = append(state.nodes, &nodes[i])
+	}
+	if err := state.fetchUnconfigured(ctx, f, c.hosts); err != nil {
+		return nil, err
 	}
 	if c.prunes {
 		result, err := cli.RequestPrune(ctx, f, prune.Request{DryRun: true})

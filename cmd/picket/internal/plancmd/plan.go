@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/filemerge"
@@ -55,6 +56,8 @@ const (
 type definition struct {
 	object manifest.Object
 	file   file
+	// secrecy is the highest that any file with the object asks for.
+	secrecy secrecy
 }
 
 // definitionsOf ignores errors: `picket check` reports those of new files, and a correction must not depend on the old file.
@@ -62,7 +65,8 @@ func definitionsOf(files []file) map[manifest.Ref]definition {
 	all := map[manifest.Ref]definition{}
 	for _, f := range files {
 		for _, object := range manifest.Check(f.Name, f.Content).File.Objects {
-			all[manifest.RefOf(object)] = definition{object, f}
+			ref := manifest.RefOf(object)
+			all[ref] = definition{object, f, max(all[ref].secrecy, f.secrecyOf(ref.Kind))}
 		}
 	}
 	return all
@@ -72,6 +76,7 @@ func definitionsOf(files []file) map[manifest.Ref]definition {
 type change struct {
 	before, after map[manifest.Ref]definition
 	prunes        bool
+	hosts         map[string]hostConfig // by name
 }
 
 // touched returns the objects whose definitions are new, different or gone. A door does not apply the other objects again.
@@ -84,8 +89,8 @@ func (c change) touched() []manifest.Ref {
 	})
 }
 
-func (c change) isConfidential(ref manifest.Ref) bool {
-	return ref.Kind == manifest.KindSecret || c.before[ref].file.Confidential || c.after[ref].file.Confidential
+func (c change) secrecyOf(ref manifest.Ref) secrecy {
+	return max(c.before[ref].secrecy, c.after[ref].secrecy)
 }
 
 func sortedRefs[V any](m map[manifest.Ref]V) []manifest.Ref {
@@ -95,14 +100,15 @@ func sortedRefs[V any](m map[manifest.Ref]V) []manifest.Ref {
 // planner holds the state of one call of newPlan.
 type planner struct {
 	change
-	fleet *fleet
-	next  map[manifest.Ref]manifest.Object // fleet.objects after the change
-	steps []step
+	fleet     *fleet
+	next      map[manifest.Ref]manifest.Object // fleet.objects after the change
+	nextNodes []*corev1.Node                   // fleet.nodes after the change
+	steps     []step
 }
 
 // newPlan does no I/O.
 func newPlan(c change, f *fleet) (plan, error) {
-	p := &planner{change: c, fleet: f, next: maps.Clone(f.objects), steps: []step{}}
+	p := &planner{change: c, fleet: f, next: maps.Clone(f.objects), nextNodes: f.nodesWith(c.hosts), steps: []step{}}
 	var removed []manifest.Ref
 	for _, ref := range c.touched() {
 		if d, ok := c.after[ref]; !ok {
@@ -121,14 +127,14 @@ func (p *planner) addWrite(ref manifest.Ref, d definition) error {
 	merged, _, err := filemerge.Apply(current, d.object, filemerge.AuthorPrefix+s.File)
 	if err != nil {
 		s.Action, s.Warning, s.Message = actionRefuse, true, "will be refused, and with it all of "+s.File
-		if !p.isConfidential(ref) { // an error can quote a value
+		if p.secrecyOf(ref) == showAll { // an error can quote a value
 			s.Message += ": " + err.Error()
 		}
 		p.steps = append(p.steps, s)
 		return nil
 	}
 	p.next[ref] = merged
-	s.Before, s.After, err = render(current, merged, p.isConfidential(ref))
+	s.Before, s.After, err = render(current, merged, p.secrecyOf(ref))
 	if err != nil || s.Before == s.After {
 		return err
 	}

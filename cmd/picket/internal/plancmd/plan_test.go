@@ -100,7 +100,7 @@ func TestAPlanHasNoConfidentialValue(t *testing.T) {
 		"an error that would quote": {strings.ReplaceAll(web, "app: web", "app: hidden"), "hidden", true, true, "refused"},
 	} {
 		changed := strings.ReplaceAll(c.text, c.value, c.value+"2")
-		got := fmt.Sprint(planOf(t, file{"a", []byte(c.text), c.before}, file{"a", []byte(changed), c.after}, false))
+		got := fmt.Sprint(planOf(t, file{Content: []byte(c.text), Confidential: c.before}, file{Content: []byte(changed), Confidential: c.after}, false))
 		leaks := strings.Contains(got, c.value) || strings.Contains(got, base64.StdEncoding.EncodeToString([]byte(c.value)))
 		if leaks || !strings.Contains(got, c.want) {
 			t.Errorf("%s: want %q, and not %q:\n%s", name, c.want, c.value, got)

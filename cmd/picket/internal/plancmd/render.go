@@ -20,16 +20,47 @@ var bookkeeping = []string{
 	corev1.LastAppliedConfigAnnotation, appsv1.DeprecatedTemplateGeneration, protect.AnnotationCopy, revisionmeta.AnnotationSkipped,
 }
 
+// secrecy says which values of an object a plan may show. A higher secrecy shows fewer values.
+type secrecy int
+
+const (
+	showAll  secrecy = iota
+	showData         // of a ConfigMap. Its metadata stays hidden, because an annotation can have a copy or a checksum of other values
+	showNothing
+)
+
+func (f file) secrecyOf(kind string) secrecy {
+	switch {
+	case kind == manifest.KindSecret:
+		return showNothing
+	case !f.Confidential:
+		return showAll
+	case kind == manifest.KindConfigMap && f.ShowConfigMaps:
+		return showData
+	}
+	return showNothing
+}
+
+// hide masks the values of an object's fields that the secrecy does not allow. See mask for the other arguments.
+func (s secrecy) hide(fields, other map[string]any, differs string) map[string]any {
+	shown := maps.Clone(fields)
+	for name, value := range fields {
+		isData := name == "data" || name == "binaryData"
+		if s == showNothing || (s == showData && !isData) {
+			shown[name] = mask(value, other[name], differs)
+		}
+	}
+	return shown
+}
+
 // render returns two versions of an object as YAML. current is nil for a new object.
-func render(current, merged manifest.Object, confidential bool) (before, after string, err error) {
+func render(current, merged manifest.Object, s secrecy) (before, after string, err error) {
 	was, wasErr := fieldsOf(current)
 	is, isErr := fieldsOf(merged)
 	if err := errors.Join(wasErr, isErr); err != nil {
 		return "", "", err
 	}
-	if confidential {
-		was, is = mask(was, is, "*** (before)"), mask(is, was, "*** (after)")
-	}
+	was, is = s.hide(was, is, "*** (before)"), s.hide(is, was, "*** (after)")
 	wasText, wasErr := yaml.Marshal(was)
 	isText, isErr := yaml.Marshal(is)
 	if current == nil {
@@ -39,7 +70,7 @@ func render(current, merged manifest.Object, confidential bool) (before, after s
 }
 
 // fieldsOf returns the fields that a manifest can change.
-func fieldsOf(object manifest.Object) (any, error) {
+func fieldsOf(object manifest.Object) (map[string]any, error) {
 	if object == nil {
 		return nil, nil
 	}

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
@@ -42,7 +43,9 @@ func (p *planner) addRollouts() {
 		if before.For(was.Annotations) != nil && !protect.IsOn(ds.Annotations) {
 			p.steps = append(p.steps, step{Object: ref.String(), Action: actionUnprotect, Warning: true, Message: "will no longer be protected"})
 		}
-		p.addUpdate(was, ds)
+		p.addStop(was, ds)
+		started := p.addNewHosts(was, ds)
+		p.addUpdate(was, ds, started)
 	}
 }
 
@@ -61,7 +64,7 @@ func defaultsIn(objects map[manifest.Ref]manifest.Object) protect.Values {
 }
 
 func (p *planner) addStart(ds *appsv1.DaemonSet) {
-	s := step{Object: manifest.RefOf(ds).String(), Action: actionStart, Hosts: p.hostsOf(ds)}
+	s := step{Object: manifest.RefOf(ds).String(), Action: actionStart, Hosts: hostsOf(ds, p.nextNodes)}
 	s.Message = "will start on " + cli.Pluralize(len(s.Hosts), "host")
 	switch {
 	case len(s.Hosts) == 0:
@@ -74,17 +77,41 @@ func (p *planner) addStart(ds *appsv1.DaemonSet) {
 	p.steps = append(p.steps, s)
 }
 
-func (p *planner) addUpdate(was, ds *appsv1.DaemonSet) {
+// addStop adds the hosts that lose their pods. A taint with the effect NoSchedule does not stop a pod.
+func (p *planner) addStop(was, ds *appsv1.DaemonSet) {
+	placed := sets.New(hostsOf(was, p.fleet.nodes)...)
+	var lost []string
+	for _, node := range p.nextNodes {
+		if placed.Has(node.Name) && !daemonset.Place(ds, node).ShouldContinue {
+			lost = append(lost, node.Name)
+		}
+	}
+	if len(lost) > 0 {
+		p.steps = append(p.steps, step{
+			Object: manifest.RefOf(ds).String(), Action: actionStop, Warning: true, Hosts: lost, Message: "will stop on " + daemonset.Named(lost),
+		})
+	}
+}
+
+// addNewHosts adds and returns the hosts that get a pod only because they join the fleet, or get other labels or taints.
+func (p *planner) addNewHosts(was, ds *appsv1.DaemonSet) []string {
+	started := without(hostsOf(ds, p.nextNodes), slices.Concat(hostsOf(was, p.fleet.nodes), hostsOf(ds, p.fleet.nodes)))
+	if len(started) > 0 {
+		p.steps = append(p.steps, step{
+			Object: manifest.RefOf(ds).String(), Action: actionStart, Hosts: started, Message: "will start on " + daemonset.Named(started),
+		})
+	}
+	return started
+}
+
+// addUpdate adds what happens to the pods on the hosts that are not in started.
+func (p *planner) addUpdate(was, ds *appsv1.DaemonSet, started []string) {
 	configs, sameTemplate := p.changedConfigs(ds), revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template)
 	if sameTemplate && configs == "" {
 		return
 	}
 	s := step{Object: manifest.RefOf(ds).String(), Action: actionNoRestart}
-	hosts := p.hostsOf(ds)
-	lost := slices.DeleteFunc(p.hostsOf(was), func(host string) bool { return slices.Contains(hosts, host) })
-	if len(lost) > 0 {
-		p.steps = append(p.steps, step{Object: s.Object, Action: actionStop, Warning: true, Hosts: lost, Message: "will stop on " + daemonset.Named(lost)})
-	}
+	hosts := without(hostsOf(ds, p.nextNodes), started)
 	switch {
 	case len(hosts) == 0:
 		return
@@ -107,7 +134,7 @@ func (p *planner) addUpdate(was, ds *appsv1.DaemonSet) {
 
 // addCourse adds the canaries and the duration. A door chooses canaries with the update, and prefers the present ones.
 func (p *planner) addCourse(s *step, ds *appsv1.DaemonSet) {
-	waves := daemonset.HostsByWave(ds, p.fleet.nodes)
+	waves := daemonset.HostsByWave(ds, p.nextNodes)
 	sizes := make([]int, len(waves))
 	for i, w := range waves {
 		sizes[i] = len(w.Hosts)
@@ -133,8 +160,12 @@ func (p *planner) addCourse(s *step, ds *appsv1.DaemonSet) {
 	}
 }
 
-func (p *planner) hostsOf(ds *appsv1.DaemonSet) (hosts []string) {
-	for _, node := range p.fleet.nodes {
+func without(hosts, others []string) []string {
+	return slices.DeleteFunc(hosts, sets.New(others...).Has)
+}
+
+func hostsOf(ds *appsv1.DaemonSet, nodes []*corev1.Node) (hosts []string) {
+	for _, node := range nodes {
 		if daemonset.Place(ds, node).ShouldRun {
 			hosts = append(hosts, node.Name)
 		}

@@ -1,0 +1,168 @@
+package plancmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"k8s.io/cli-runtime/pkg/genericiooptions"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/manifest"
+)
+
+// startDoor serves a fleet that has applied a manifest. Host a has the label role=web from its configuration, and b has it from kubectl.
+// Host c has the taint busy from its configuration, and d has it from kubectl.
+func startDoor(t *testing.T, applied string) *apitest.Host {
+	t.Helper()
+	door := apitest.Start(t)
+	busy := corev1.Taint{Key: "busy", Effect: corev1.TaintEffectNoSchedule}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		node := &corev1.Node{
+			TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
+			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelHostname: name, corev1.LabelOSStable: "linux"}},
+		}
+		if name == "a" || name == "b" {
+			node.Labels["role"] = "web"
+		} else {
+			node.Spec.Taints = []corev1.Taint{busy}
+		}
+		door.Cache.Set(apitest.Nodes, node)
+	}
+	door.Backend.OnWrite = func(w api.Write) error {
+		if !w.DryRun {
+			t.Errorf("a plan has changed %s", w.Name)
+		}
+		node := w.Object.(*corev1.Node)
+		lacksLabel := node.Labels[corev1.LabelOSStable] == "" || (w.Name == "a" && node.Labels["role"] == "")
+		lacksTaint := w.Name == "c" && !slices.Contains(node.Spec.Taints, busy)
+		if lacksLabel || lacksTaint {
+			return apierrors.NewForbidden(apitest.Nodes, w.Name, errors.New("the host sets it"))
+		}
+		return nil
+	}
+	for ref, d := range definitionsOf([]file{{Content: []byte(applied)}}) {
+		object, _, err := manifest.Apply(nil, d.object)
+		if err != nil {
+			t.Fatal(err)
+		}
+		door.Cache.Set(manifest.Resources()[ref.Kind], object)
+	}
+	return door
+}
+
+// sent is a JSON object, as the collection sends it.
+type sent map[string]any
+
+func runPlan(t *testing.T, door *apitest.Host, group string, r sent) (p plan, err error) {
+	t.Helper()
+	flags := genericclioptions.NewConfigFlags(false)
+	flags.KubeConfig = new(door.Kubeconfig(t, "ana", group))
+	body, _ := json.Marshal(r)
+	var out bytes.Buffer
+	cmd := NewPlanCommand(cmdutil.NewFactory(flags), genericiooptions.IOStreams{In: bytes.NewReader(body), Out: &out})
+	cmd.SetContext(t.Context())
+	if err := cmd.RunE(cmd, nil); err != nil {
+		return p, err
+	}
+	err = json.Unmarshal(out.Bytes(), &p)
+	return p, err
+}
+
+func TestAPlanIsForTheHostsAsTheyWillBe(t *testing.T) {
+	on := func(selector string) string {
+		return strings.Replace(web, "{containers", "{nodeSelector: {"+selector+"}, containers", 1)
+	}
+	const restricted = "node-restriction.kubernetes.io/role"
+	onWeb, onLinux := on("role: web"), on("kubernetes.io/os: linux")
+	for name, c := range map[string]struct{ before, after, hosts, want string }{
+		"a new daemon for a new label": {"", on("role: db"), `{"name": "a", "labels": {"role": "db"}}`, "Create; Start a"},
+		"a label over that of kubectl": {onWeb, onWeb, `{"name": "b", "labels": {"role": "db"}}`, "Stop b"},
+		"removed labels":               {onWeb, onWeb, `{"name": "a"}, {"name": "b"}`, "Stop a"},
+		"unchanged labels":             {onWeb, onWeb, `{"name": "a", "labels": {"role": "web"}}`, ""},
+		"built-in labels":              {onLinux, onLinux, `{"name": "a"}, {"name": "new"}`, "Start new"},
+		"removed taints":               {web, web, `{"name": "c"}, {"name": "d"}`, "Start c"},
+		"a taint that evicts":          {web, web, `{"name": "a", "taints": ["gpu=yes:NoExecute"]}`, "Stop a"},
+		"a taint that does not evict":  {web, web, `{"name": "a", "taints": ["gpu:NoSchedule"]}`, ""},
+		"a tainted new host":           {web, web, `{"name": "new", "taints": ["gpu:NoSchedule"]}`, ""},
+		"a label that is ignored":      {"", on(restricted + ": db"), `{"name": "a", "labels": {"` + restricted + `": "db"}}`, "Create; Start"},
+		"a label that moves with the selector": {
+			onWeb, on("role: www"), `{"name": "a", "labels": {"role": "www"}}`, "Change; Stop b; Restart a",
+		},
+		"an update and a new host": {
+			onWeb, strings.Replace(onWeb, "web:1", "web:2", 1), `{"name": "new", "labels": {"role": "web"}}`, "Change; Start new; Restart a b",
+		},
+	} {
+		p, err := runPlan(t, startDoor(t, c.before), "picket:admins", sent{
+			"before": []sent{{"content": []byte(c.before)}}, "after": []sent{{"content": []byte(c.after)}},
+			"hosts": json.RawMessage("[" + c.hosts + "]"),
+		})
+		var got []string
+		for _, s := range p.Steps {
+			got = append(got, strings.Join(append([]string{s.Action}, s.Hosts...), " "))
+		}
+		if err != nil || strings.Join(got, "; ") != c.want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
+		}
+	}
+}
+
+func TestAPlanDoesNotGuessAboutHosts(t *testing.T) {
+	door := startDoor(t, web)
+	for _, c := range []struct{ group, hosts, want string }{
+		{"picket:admins", `[{"name": "a", "taints": ["gpu"]}]`, `node.taints of a: taint "gpu" is not key=value:Effect`},
+		{"picket:admins", `[{"labels": {}}]`, "hosts[0].name"},
+		{"picket:viewers", `[{"name": "b"}]`, "forbidden"},
+	} {
+		_, err := runPlan(t, door, c.group, sent{"hosts": json.RawMessage(c.hosts)})
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: got the error %v, want %q", c.hosts, err, c.want)
+		}
+	}
+}
+
+func TestAPlanShowsOnlyTheConfigMapsOfAFileThatAllowsIt(t *testing.T) {
+	before := web + login + strings.Replace(conf, "{name: conf}", "{name: conf, annotations: {checksum: hunter}}", 1)
+	after := strings.NewReplacer("green", "red", "hunter", "hunter2", "web:1", "web:2").Replace(before)
+	files := func(text, kinds string) (list []sent) {
+		for kind := range strings.FieldsSeq(kinds) {
+			list = append(list, sent{"name": kind, "content": []byte(text), "confidential": kind != "plain", "showConfigMaps": kind == "template"})
+		}
+		return list
+	}
+	for _, c := range []struct {
+		before, after string
+		isShown       bool
+	}{
+		{"template", "template", true},
+		{"plain", "template", true},
+		{"template", "plain", true},
+		{"", "template", true},
+		{"vaulted", "template", false},
+		{"template", "vaulted", false},
+		{"vaulted template", "template", false},
+	} {
+		p, err := runPlan(t, startDoor(t, before), "picket:admins", sent{"before": files(before, c.before), "after": files(after, c.after)})
+		got := fmt.Sprint(p)
+		for _, value := range []string{"green", "color: red"} {
+			if err != nil || strings.Contains(got, value) != c.isShown {
+				t.Errorf("%+v: %q, %v in:\n%s", c, value, err, got)
+			}
+		}
+		for _, value := range []string{"hunter", "aHVudGVy", "web:1", "web:2", "last-applied"} {
+			if strings.Contains(got, value) {
+				t.Errorf("%+v: %q is in:\n%s", c, value, got)
+			}
+		}
+	}
+}
