@@ -173,6 +173,7 @@ func newAgent(cfg Config, p *platform) (_ *Agent, err error) {
 // prepareManifests creates the reader of the manifests directory, and the pruner of its objects.
 func (a *Agent) prepareManifests(audit *slog.Logger) {
 	a.loop.fileSync.Audit = audit
+	a.loop.fileSync.Claims = filesync.Claims{Directory: a.cfg.Manifests, History: a.loop.changelog}
 	a.files = filesync.NewConsumer(a.loop.fileSync)
 	a.directory = manifest.NewDirectory(manifest.DirectoryConfig{Path: a.cfg.Manifests, Recursive: a.cfg.ManifestsRecursive, Consumer: a.files, Logger: a.log})
 	a.pruner = &pruner.Pruner{Env: a.loop.Env, Specs: a.loop.specs, Hosts: a.loop.hosts, Progress: a.loop.progress, Files: a.files, Directory: a.directory, Audit: audit}

@@ -1,10 +1,14 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -113,9 +117,52 @@ func TestHistoryHasNoValues(t *testing.T) {
 		f.expectHistory(
 			"1 Complete [created with image busybox:1]",
 			"2 Complete [containers[web].args added containers[web].env added containers[web].envFrom added]",
-			"3 Complete [containers[web].args changed containers[web].env[image].value changed]",
+			"3 Complete [containers[web].args changed (item 1) containers[web].env[image].value changed]",
 			"0 Applied [secret/login: written]",
 		)
+	})
+}
+
+func TestHistoryHasTheClaimOfAPushedFile(t *testing.T) {
+	withLateFleet(t, func(t *testing.T, f *lateFleet) {
+		dir := f.door.cfg.Manifests
+		write := func(name, text string) {
+			f.door.file(filepath.Join(dir, name), text)
+			time.Sleep(time.Minute)
+		}
+		push := func(name, text, claim string) {
+			origin := fmt.Sprintf(`{"files": {%q: {"sha256": "%x", %s}}}`, name, sha256.Sum256([]byte(text)), claim)
+			f.must(os.WriteFile(dir+".origin", []byte(origin), 0o600))
+			write(name, text)
+		}
+		webWith := func(image string) string {
+			return strings.Replace(webUpdating(image, "1", ""), "image:", "envFrom: [{secretRef: {name: login, optional: true}}], image:", 1)
+		}
+		const secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: hunter}\n"
+		push("shop/web.yaml", webWith("busybox:2"), `"user": "ana@laptop", "commit": "1a2b3c4d5e6f-dirty"`)
+		f.door.apply(webWith("busybox:3"))
+		write("shop/web.yaml", webWith("busybox:4")) // an edit by hand
+		push("shop/web.yaml", webWith("busybox:5"), `"user": 7`)
+		push("login.yaml", secret, `"user": "bob@ci"`)
+
+		var got []string
+		for _, c := range f.commonHistory().Changes[1:] {
+			body, err := json.Marshal(c)
+			f.must(err)
+			var fields map[string]json.RawMessage
+			f.must(json.Unmarshal(body, &fields))
+			got = append(got, string(fields["clientClaim"]))
+		}
+		want := []string{`{"user":"ana@laptop","commit":"1a2b3c4d5e6f-dirty"}`, "", "", "", `{"user":"bob@ci"}`}
+		if !slices.Equal(got, want) {
+			t.Errorf("the claims are %q, want %q", got, want)
+		}
+		digest := fmt.Sprintf("%x", sha256.Sum256([]byte(secret)))
+		for _, o := range f.canary.loop.Store.All() {
+			if strings.Contains(string(o.Body), digest[:16]) {
+				t.Errorf("%s has the digest of the Secret's file", o.Key)
+			}
+		}
 	})
 }
 

@@ -18,6 +18,7 @@ func TestAHostThatCannotPullAndTheHistory(t *testing.T) {
 			return history.List{Limit: 500, Changes: []history.Change{{
 				Time: time.Now(), Revision: history.Revision{Namespace: "default", DaemonSet: "web", Number: 2}, File: "/m/web.yaml",
 				Changed: []string{"image web:1 -> web:2"}, Result: history.Result{Outcome: history.RolledBack, Cause: "no such tag"},
+				Claim: history.Claim{User: "<b>ana</b>@laptop", Commit: "1a2b3c4d5e6f"},
 			}}}, nil
 		}
 	})
@@ -34,4 +35,5 @@ func TestAHostThatCannotPullAndTheHistory(t *testing.T) {
 	for _, text := range []string{"/m/web.yaml", "image web:1 -> web:2", "RolledBack", "Cause: no such tag", "last 500 changes"} {
 		b.reads(text)
 	}
+	b.reads("Client's claim: by <b>ana</b>@laptop, commit 1a2b3c4d5e6f")
 }

@@ -122,8 +122,9 @@ func (f *Consumer) write(ctx context.Context, c manifest.FileChange, before stat
 		older, written, err = m.WriteFile(c.Path, before, c.File.Objects)
 		return err
 	}
+	claimed := m.withClaim(c, write)
 	if err := m.Do(ctx, func() error {
-		return m.registry.WithMovedTags(moved, func() error { return m.RetryOnConflict(write) })
+		return m.registry.WithMovedTags(moved, func() error { return m.RetryOnConflict(claimed) })
 	}); err != nil {
 		return nil, err
 	}

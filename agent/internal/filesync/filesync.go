@@ -36,6 +36,7 @@ type Manager struct {
 	tags      *tags.Manager
 	levels    *levels.Manager
 
+	Claims    Claims
 	Audit     *slog.Logger  // used outside the loop, because its disk may hang
 	deletions chan struct{} // see NoteDeletion
 }

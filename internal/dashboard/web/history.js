@@ -7,6 +7,8 @@ import { table } from "./table.js";
 import { setLink } from "./words.js";
 import { nameOf } from "./workload.js";
 
+/** @typedef {{user: string, commit?: string}} Claim */
+
 /**
  * @typedef {object} Change
  * @property {string} time
@@ -15,6 +17,7 @@ import { nameOf } from "./workload.js";
  * @property {number} [revision]
  * @property {string} [user]
  * @property {string} [file]
+ * @property {Claim} [clientClaim]
  * @property {string[]} changed
  * @property {string} outcome
  * @property {string} [cause]
@@ -38,8 +41,14 @@ function row(c) {
   const key = `${c.namespace}/${c.daemonSet}`;
   return {
     cells: [
-      new Date(c.time).toLocaleString(), h("a", { href: setLink(key) }, nameOf(key)), c.revision, c.file ?? c.user,
+      new Date(c.time).toLocaleString(), h("a", { href: setLink(key) }, nameOf(key)), c.revision,
+      [c.file ?? c.user, c.clientClaim && claimLine(c.clientClaim)],
       h("span", { class: c.cause && "bad" }, c.outcome), [c.changed.join("; "), c.cause && h("div", {}, `Cause: ${c.cause}`)],
     ],
   };
+}
+
+/** @param {Claim} claim */
+function claimLine({ user, commit }) {
+  return h("div", { class: "quiet" }, `Client's claim: by ${user}`, commit && `, commit ${commit}`);
 }

@@ -43,6 +43,12 @@ type Result struct {
 	Cause   string  `json:"cause,omitempty"`
 }
 
+// Claim is what the client that has copied a manifest file says about the file's origin. Nothing proves it.
+type Claim struct {
+	User   string `json:"user"`
+	Commit string `json:"commit,omitempty"`
+}
+
 // Change is one entry of the history. All hosts and all viewers can read it, so images are its only values.
 type Change struct {
 	Time time.Time `json:"time"`
@@ -52,6 +58,8 @@ type Change struct {
 	File    string   `json:"file,omitempty"`
 	Door    string   `json:"door"`
 	Changed []string `json:"changed"`
+	// Claim is zero unless a client has named the origin of File.
+	Claim Claim `json:"clientClaim,omitzero"`
 	Result
 }
 

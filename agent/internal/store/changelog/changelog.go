@@ -31,6 +31,15 @@ type Manager struct {
 
 	unclean   map[string]bool // the keys of records with the output of containers
 	nextClean time.Time       // zero is never
+
+	claims map[string]history.Claim // by the path of a file; see WithClaim
+}
+
+// WithClaim calls write, and adds a claim to the records of the changes that a file makes meanwhile.
+func (m *Manager) WithClaim(path string, claim history.Claim, write func() error) error {
+	m.claims = map[string]history.Claim{path: claim}
+	defer func() { m.claims = nil }()
+	return write()
 }
 
 // AddRecords returns a transaction with the records of its changes.
@@ -109,7 +118,7 @@ func (m *Manager) newRecord(name types.NamespacedName, w cluster.Write, author s
 	r.Time, r.Door, r.Outcome = m.FleetNow().UTC().Truncate(time.Second), m.Node.Name, history.Applied
 	r.Namespace, r.DaemonSet = name.Namespace, name.Name
 	if file, ok := strings.CutPrefix(author, objects.FileAuthor); ok {
-		r.File = file
+		r.File, r.Claim = file, m.claims[file]
 	} else {
 		r.User = author
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -113,9 +114,32 @@ func compare(path string, before, after any) (items []string) {
 		items = append(items, compare(strings.TrimPrefix(path+name, "."), a[name], b[name])...)
 	}
 	if len(items) == 0 {
-		return []string{path + " changed"}
+		return []string{path + " changed" + describeItems(before, after)}
 	}
 	return items
+}
+
+// describeItems says where two lists differ, such as the arguments of a container; "" for other values. It does not name a flag, because
+// a flag cannot be told from a value.
+func describeItems(before, after any) string {
+	a, _ := before.([]any)
+	b, _ := after.([]any)
+	if len(a) != len(b) {
+		return fmt.Sprintf(" (length %d -> %d)", len(a), len(b))
+	}
+	var numbers []string
+	for i := range a {
+		if !reflect.DeepEqual(a[i], b[i]) {
+			numbers = append(numbers, strconv.Itoa(i+1))
+		}
+	}
+	switch len(numbers) {
+	case 0:
+		return ""
+	case 1:
+		return " (item " + numbers[0] + ")"
+	}
+	return " (items " + shortlist.Sentence.Join(numbers, maxItems) + ")"
 }
 
 // membersOf returns the fields of an object, or the items of a list that have names, by their part of a path.

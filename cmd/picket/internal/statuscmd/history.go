@@ -93,9 +93,20 @@ func printHistory(list history.List, out io.Writer) error {
 			c.Time.UTC().Format(time.RFC3339), c.Namespace + "/" + c.DaemonSet, cli.OrNone(revision), cmp.Or(c.File, c.User), string(c.Outcome),
 			strings.Join(c.Changed, "; "),
 		}, "\t"))
+		if c.Claim.User != "" {
+			rows = append(rows, "\t\t\t\t\t"+describeClaim(c.Claim))
+		}
 		if c.Cause != "" {
 			rows = append(rows, "\t\t\t\t\tCause: "+c.Cause)
 		}
 	}
 	return cli.PrintTable(out, rows...)
+}
+
+func describeClaim(c history.Claim) string {
+	text := "Client's claim: by " + c.User
+	if c.Commit != "" {
+		text += ", commit " + c.Commit
+	}
+	return text
 }
