@@ -33,21 +33,19 @@ func (b *budget) load(s size) error {
 // measure returns the size of a value with its variables and ports expanded, and accounts for loading it. field is its place in the file.
 func (b *budget) measure(field string, value any, in scope) (size, error) {
 	total := size{values: 1}
-	switch value := value.(type) {
-	case string:
-		if err := b.spendOnVariables(value); err != nil {
+	if text, ok := value.(string); ok {
+		if err := b.spendOnVariables(text); err != nil {
 			return size{}, fmt.Errorf("%s: %w", field, err)
 		}
-		total.bytes = in.expandedLength(value)
-	case map[string]any:
-		for key := range value {
-			total.bytes += len(key) + len(in.environment[key])
-		}
+		total.bytes = in.expandedLength(text)
+	}
+	fields := mappingOf(value)
+	for key := range fields {
+		total.bytes += len(key) + len(in.environment[key])
 	}
 	if err := b.load(total); err != nil {
 		return size{}, fmt.Errorf("%s: %w", field, err)
 	}
-	fields := mappingOf(value)
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		inner, err := b.measure(fieldIn(field, key), fields[key], in)
 		if err != nil {
@@ -162,6 +160,13 @@ func listOf(value any) []any {
 
 // mappingOf returns nil for a value of another type.
 func mappingOf(value any) map[string]any {
+	if mixed, ok := value.(map[any]any); ok { // a key is a number, or has a tag
+		fields := make(map[string]any, len(mixed))
+		for key, inner := range mixed {
+			fields[fmt.Sprint(key)] = inner
+		}
+		return fields
+	}
 	fields, _ := value.(map[string]any)
 	return fields
 }

@@ -81,7 +81,7 @@ func (r *projectReader) open(path string) (*composeFile, error) {
 	return file, nil
 }
 
-// parse returns the documents up to the first one with an error, which checkAsManifest or compose-go reports.
+// parse returns the documents up to the first one with a syntax error, which checkAsManifest reports.
 func (r *projectReader) parse(text []byte) (documents []map[string]any, err error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	for {
@@ -95,12 +95,31 @@ func (r *projectReader) parse(text []byte) (documents []map[string]any, err erro
 		if err := r.checkNode("", &node); err != nil {
 			return nil, err
 		}
-		var document map[string]any
-		if node.Decode(&document) != nil {
-			return documents, nil
+		clearResets(&node)
+		var document any
+		if err := node.Decode(&document); err != nil { // compose-go must not get a document that was not measured
+			return nil, firstProblem(err)
 		}
-		documents = append(documents, document)
+		documents = append(documents, mappingOf(document))
 	}
+}
+
+// clearResets replaces the values with the tag !reset by null. compose-go does not decode them, so they may be invalid.
+func clearResets(node *yaml.Node) {
+	for _, child := range node.Content {
+		clearResets(child)
+	}
+	if node.Tag == "!reset" {
+		*node = yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
+	}
+}
+
+// firstProblem shortens an error of the decoder that lists several problems.
+func firstProblem(err error) error {
+	if list, ok := errors.AsType[*yaml.TypeError](err); ok {
+		return errors.New(list.Errors[0])
+	}
+	return err
 }
 
 // checkNode checks a value before it is decoded, which takes quadratic time for the keys of a mapping.
@@ -194,8 +213,8 @@ var serviceSections = []string{"services", "jobs"}
 
 // include returns the size of an item of the key include.
 func (r *projectReader) include(item any, in scope) (size, error) {
-	options, isLong := item.(map[string]any)
-	if !isLong {
+	options := mappingOf(item)
+	if options == nil {
 		options = map[string]any{"path": item}
 	}
 	paths := in.paths(options["path"])
@@ -226,8 +245,8 @@ func (r *projectReader) extend(file *composeFile, extends any, in scope, depth i
 	if extends == nil {
 		return size{}, nil
 	}
-	options, isLong := extends.(map[string]any)
-	if !isLong {
+	options := mappingOf(extends)
+	if options == nil {
 		options = map[string]any{"service": extends}
 	}
 	if depth == 0 {

@@ -1,10 +1,9 @@
 package convert
 
 import (
-	"bytes"
 	"regexp"
-	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/sirupsen/logrus"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -12,11 +11,8 @@ import (
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 
-var (
-	// unsetWarning is compose-go's warning for a variable that is not set. In an env file, the name may be the end of a password.
-	unsetWarning = regexp.MustCompile(`^The "(.*)" variable is not set`)
-	nameOfDollar = regexp.MustCompile(`\$\{?(\w+)`)
-)
+// unsetWarning is compose-go's warning for a variable that is not set. In an env file, the name may be the end of a password.
+var unsetWarning = regexp.MustCompile(`^The "(.*)" variable is not set`)
 
 // maxUnsetLines limits the line numbers in a warning.
 const maxUnsetLines = 10
@@ -48,10 +44,9 @@ func (n unsetNames) Fire(entry *logrus.Entry) error {
 
 // linesIn returns the numbers of the lines that refer to one of the names.
 func (n unsetNames) linesIn(text []byte) (numbers []string) {
-	isUnset := func(match [][]byte) bool { return n.Has(string(match[1])) }
-	for i, line := range bytes.Split(text, []byte("\n")) {
-		isComment := bytes.HasPrefix(bytes.TrimSpace(line), []byte("#"))
-		if isComment || !slices.ContainsFunc(nameOfDollar.FindAllSubmatch(line, -1), isUnset) {
+	for i, line := range strings.Split(string(text), "\n") {
+		isComment := strings.HasPrefix(strings.TrimSpace(line), "#")
+		if isComment || !n.HasAny(referencesIn(line)...) {
 			continue
 		}
 		numbers = append(numbers, strconv.Itoa(i+1))
