@@ -113,7 +113,7 @@ func TestOldFileOfAnotherRelease(t *testing.T) {
 				last(h)
 				h.otherDefaults()
 				before, _ := h.loop.Store.Get(webKey)
-				h.file("/m/late.yaml", webOf("busybox:1", ""))
+				h.lateFile("/m/late.yaml", webOf("busybox:1", ""))
 				if o, _ := h.loop.Store.Get(webKey); o.Version != before.Version || len(h.eventsOf("ManifestOutdated")) != 1 {
 					t.Errorf("an old manifest was taken for a new one; events: %v", h.eventsOf("ManifestOutdated"))
 				}

@@ -69,9 +69,11 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		told("the image is the file's again")
 
 		apply(path, webOf("busybox:3", ""))
+		h.forgetFiles()
 		apply(late, webOf("busybox:1", ""))
 		told("a file comes late", "late.yaml: daemonset/default/web was replaced by file:"+path)
 		apply(late, webOf("busybox:3", ""))
+		apply(path, webOf("busybox:3", ""))
 		told("it is corrected")
 
 		h.deleteWeb()
@@ -89,6 +91,7 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 		}
 		apply(path, large("a"))
 		apply(path, large("b"))
+		h.forgetFiles()
 		apply(late, large("a"))
 		told("a large file comes late", "late.yaml: configmap/default/large was replaced by ")
 	})

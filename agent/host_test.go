@@ -222,6 +222,25 @@ func (h *testHost) file(path, text string) {
 	}
 }
 
+// lateFile applies a file as a host does that has not had a file with its objects before.
+func (h *testHost) lateFile(path, text string) {
+	h.t.Helper()
+	h.forgetFiles()
+	h.file(path, text)
+}
+
+// forgetFiles makes the host forget that it has applied any file.
+func (h *testHost) forgetFiles() {
+	h.t.Helper()
+	records, err := h.loop.State.AppliedExcept(nil)
+	if err == nil {
+		err = h.loop.State.ForgetApplied(records)
+	}
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 func (h *testHost) objects(text string) []manifest.Object {
 	h.t.Helper()
 	file, err := manifest.Decode("test.yaml", []byte(text))

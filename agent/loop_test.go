@@ -391,7 +391,7 @@ func TestAnAvailableDaemonSetIsNotPlannedAgain(t *testing.T) {
 	})
 }
 
-// A path that is new here must not bring back what the fleet has left behind, whatever
+// A host that has had no file of an object must not bring back what the fleet has left behind, whatever
 // others have changed in the object meanwhile; the content that was applied last does nothing, and changes nothing back.
 func TestNewPathWithOldContent(t *testing.T) {
 	withHost(t, func(t *testing.T, h *testHost) {
@@ -417,7 +417,7 @@ func TestNewPathWithOldContent(t *testing.T) {
 		change(func(ds *appsv1.DaemonSet) { ds.Labels = map[string]string{"team": "x"} })
 		file("a.yaml", "busybox:1")
 		file("a.yaml", "busybox:2")
-		file("b.yaml", "busybox:1")
+		h.lateFile("b.yaml", webOf("busybox:1", ""))
 		image("busybox:2")
 		if len(h.eventsOf("ManifestOutdated")) != 1 {
 			t.Errorf("events: %v", h.eventsOf("ManifestOutdated"))
@@ -428,7 +428,7 @@ func TestNewPathWithOldContent(t *testing.T) {
 		if h.daemonSet("web").Labels["team"] != "x" {
 			t.Error("somebody else's label is gone")
 		}
-		file("a.yaml", "busybox:1") // git revert: a known path's change is a write
+		file("a.yaml", "busybox:1") // git revert: this host has had a later content
 		image("busybox:1")
 		if err := h.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
 			t.Fatal(err)

@@ -199,7 +199,7 @@ func TestAFileOlderThanTheHistory(t *testing.T) {
 			t.Errorf("the next file of a path is reported: %s", text)
 		}
 		h.apply(configOf("c", "by hand again"))
-		h.file("/m/late.yaml", configOf("c", "0"))
+		h.lateFile("/m/late.yaml", configOf("c", "0"))
 		for _, want := range []string{"configmap/default/c", "tester on ", "/m/late.yaml"} {
 			if text := h.overwritten(); !strings.Contains(text, want) {
 				t.Errorf("%q is not in the condition %q", want, text)

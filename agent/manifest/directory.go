@@ -39,7 +39,7 @@ type FileChange struct {
 type DirectoryConsumer interface {
 	// Applied returns the hash of the content that was last applied on this host from the path. It survives restarts.
 	Applied(path string) (hash [sha256.Size]byte, known bool)
-	// Keep drops the hashes of all files not in paths, which is sorted. A removed file that reappears counts as new.
+	// Keep drops the hashes of all files not in paths, which is sorted. A removed file that reappears is applied again.
 	Keep(paths []string)
 	// Apply writes the file's objects and persists its path and hash. After an error, which may be an Errors, it is retried at every scan.
 	Apply(ctx context.Context, change FileChange) error

@@ -110,6 +110,9 @@ func (f *Consumer) Apply(ctx context.Context, c manifest.FileChange) error {
 	if err := f.dropRemoved(c.Path, before.Older, older); err != nil {
 		return err
 	}
+	if err := f.sharePositions(c, older); err != nil {
+		return err
+	}
 	return f.manager.State.SetApplied(c.Path, state.AppliedFile{Format: state.AppliedFormat, Hash: c.Hash, Older: older})
 }
 

@@ -57,7 +57,7 @@ func (f *Consumer) forgetFiles(paths []string) (map[string]state.AppliedFile, er
 			files[key] = source{path, older}
 		}
 	}
-	if err := f.updateDropped(files); err != nil {
+	if err := f.noteRemovals(files); err != nil {
 		return nil, err
 	}
 	return gone, f.manager.State.ForgetApplied(gone)
@@ -73,6 +73,14 @@ func (f *Consumer) dropRemoved(path string, before, after state.Contents) error 
 	}
 	if len(files) == 0 {
 		return nil
+	}
+	return f.noteRemovals(files)
+}
+
+// noteRemovals saves what this host must remember of the objects that have left their files, by their store keys.
+func (f *Consumer) noteRemovals(files map[string]source) error {
+	if err := f.updateUnfiled(files); err != nil {
+		return err
 	}
 	return f.updateDropped(files)
 }

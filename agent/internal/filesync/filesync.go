@@ -53,9 +53,9 @@ func New(
 }
 
 // WriteFile applies one manifest file: all of its objects or none. All hosts get the same file, some of them late. A late file must not
-// restore content that the fleet has had and replaced since this host last applied a file from the path. Older content is written, because
-// that is a deliberate revert. So is content that was only applied by hand, because no late file can contain it. last is the record of the
-// previous file; it is empty for a new path.
+// restore content that the fleet has had and replaced since this host last applied the object, from whichever file. Older content is written,
+// because that is a deliberate revert. So is content that was only applied by hand, because no late file can contain it. last is the record
+// of the previous file; it is empty for a new path.
 func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manifest.Object) (older state.Contents, written []manifest.Ref, _ error) {
 	author := objects.FileAuthor + path
 	var changed, outdated []manifest.Object
@@ -77,18 +77,24 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 			previous, exists = cluster.Object{}, false
 		}
 		past := objects.HistoryOf(previous)
-		current, merged, err := m.mergeFile(author, object, previous, exists)
+		current, merged, mergeErr := m.mergeFile(author, object, previous, exists)
+		if merged == nil && mergeErr == nil { // nothing would change
+			if past.ByHand(object) && m.CheckWritable(core.AnyKey) == nil {
+				changed = append(changed, current) // marks the content as that of a file
+			}
+			continue
+		}
+		position, err := m.positionOf(previous, last)
 		switch {
-		case merged == nil && err == nil && past.ByHand(object) && m.CheckWritable(core.AnyKey) == nil:
-			changed = append(changed, current) // marks the content as that of a file
-		case merged == nil && err == nil: // nothing would change
-		case past.Since(last.Older[objects.Key(ref)], last.Format > 0).Has(object) && !past.ByHand(object):
-			outdated = append(outdated, object)
 		case err != nil:
-			return nil, nil, err
+			return nil, nil, fmt.Errorf("%s: cannot read the records of applied files: %w", ref, err)
+		case past.Since(position).Has(object) && !past.ByHand(object):
+			outdated = append(outdated, object)
+		case mergeErr != nil:
+			return nil, nil, mergeErr
 		default:
 			changed, replacements = append(changed, merged), append(replacements, replacement{current, merged})
-			if objects.MayBeLate(previous, object, last.Older[objects.Key(ref)]) {
+			if objects.MayBeLate(previous, object, position) {
 				doubtful = append(doubtful, previous)
 			}
 		}

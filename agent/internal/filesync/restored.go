@@ -63,13 +63,14 @@ func (m *Manager) retries(author string, applied state.AppliedFile, wanted []man
 	return retries
 }
 
-// repeatsLastFile reports whether this host has applied the same objects from the path before. A file that only arrives late does not.
+// repeatsLastFile reports whether this host has applied the same objects from the path before. A file that only arrives late, is
+// renamed or returns does not.
 func (m *Manager) repeatsLastFile(last state.AppliedFile, wanted []manifest.Object) bool {
 	return !slices.ContainsFunc(wanted, func(o manifest.Object) bool {
 		key := objects.Key(manifest.RefOf(o))
 		stored, _ := m.Store.Get(key)
 		older, known := last.Older[key]
-		return !known || objects.HistoryOf(stored).Since(older, true).Index(o) != 0
+		return !known || objects.HistoryOf(stored).Since(older).Index(o) != 0
 	})
 }
 

@@ -136,8 +136,9 @@ func (h history) HasFileContent() bool {
 	return false
 }
 
-// Since returns the part of the history that is newer than the older contents. marked reports whether older has their marks too.
-func (h history) Since(older []Content, marked bool) history {
+// Since returns the part of the history that is newer than the older contents. The first release recorded them without their marks.
+func (h history) Since(older []Content) history {
+	marked := slices.ContainsFunc(older, IsMark)
 	for _, c := range older {
 		rest := h
 		for !marked && len(rest) > 0 && IsMark(rest[0]) && !IsMark(c) {
@@ -151,7 +152,7 @@ func (h history) Since(older []Content, marked bool) history {
 }
 
 // MayBeLate reports whether a file's object may be a content that the history has dropped, and would undo a manual change. older are the
-// contents before this host's last file from that path; while the history has one of them, it has all contents since that file. A change
+// contents before this host's last file with the object; while the history has one of them, it has all contents since that file. A change
 // from a file needs no such check: the hosts with that file report it as outdated.
 func MayBeLate(current cluster.Object, object manifest.Object, older []Content) bool {
 	if !current.HistoryFull() || strings.HasPrefix(current.Author, FileAuthor) {

@@ -162,9 +162,9 @@ func (s *sequence) Next() uint64 {
 // AppliedFile records the manifest file that was last applied from a path on this host. Every release can read every format: later
 // formats have more fields, or more content in them.
 type AppliedFile struct {
-	// Format is 1 if Older's contents may include marks. The first release wrote no marks, and format 0.
+	// Format is 1 if Older's contents may include marks. The first release wrote no marks, and format 0. Releases up to 1.2.0 read it.
 	Format int               `json:",omitempty"`
-	Hash   [sha256.Size]byte // of its bytes
+	Hash   [sha256.Size]byte // of its bytes; zero if another file has changed one of its objects since
 	Older  Contents
 }
 
