@@ -124,6 +124,10 @@ func newPlan(c change, f *fleet) (plan, error) {
 
 func (p *planner) addWrite(ref manifest.Ref, d definition) error {
 	s, current := step{Object: ref.String(), File: d.file.Name}, p.fleet.objects[ref]
+	// The fleet has had this content from another door. A door that catches up undoes no rollback or manual change that has followed.
+	if current != nil && manifest.WrittenHash(current) == manifest.WrittenHash(d.object) {
+		return nil
+	}
 	merged, _, err := filemerge.Apply(current, d.object, filemerge.AuthorPrefix+s.File)
 	if err != nil {
 		s.Action, s.Warning, s.Message = actionRefuse, true, "will be refused, and with it all of "+s.File

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -85,6 +86,26 @@ func TestEffectsOfAChange(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// Another door has applied web:2, and the fleet has rolled it back.
+func TestADoorThatCatchesUpPlansNothing(t *testing.T) {
+	c := change{
+		before: definitionsOf([]file{{Content: []byte(web)}}),
+		after:  definitionsOf([]file{{Content: []byte(strings.Replace(web, "web:1", "web:2", 1))}}),
+	}
+	f := &fleet{objects: map[manifest.Ref]manifest.Object{}}
+	for ref, d := range c.after {
+		applied, _, err := manifest.Apply(nil, d.object)
+		if err != nil {
+			t.Fatal(err)
+		}
+		applied.(*appsv1.DaemonSet).Spec.Template.Spec.Containers[0].Image = "web:1"
+		f.objects[ref] = applied
+	}
+	if p, err := newPlan(c, f); err != nil || len(p.Steps) > 0 {
+		t.Errorf("got the steps %v and the error %v, want neither", p.Steps, err)
 	}
 }
 
