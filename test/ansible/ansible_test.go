@@ -380,7 +380,7 @@ func (f *fleet) lint() {
 }
 
 var (
-	changedHost = regexp.MustCompile(`(?m)^host-\d+ .* changed=[1-9]`)
+	changedHost = regexp.MustCompile(`(?m)^host-\d+\S* .* changed=[1-9]`)
 	removedLine = regexp.MustCompile(`(?m)^-.*`) // of --diff
 )
 

@@ -16,7 +16,8 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 )
 
-// The role takes no door away and makes no needless one, whatever the order of the inventory, unless the doors are named.
+// The role takes no door away and makes no needless one, whatever the order of the inventory, unless the doors are named. No host
+// answers here, so the certificates on the controller decide.
 func TestAFleetKeepsItsDoors(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := exec.Command("ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", dir).CombinedOutput(); err != nil {
@@ -55,7 +56,7 @@ func TestAFleetKeepsItsDoors(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			inventory := fmt.Sprintf("picket:\n  vars: {picket_pki_dir: %s/pki}\n  hosts: {a: , b: , c: , d: , e: , f: {picket_node: node-f}}\n%s\n", at, c.more)
+			inventory := fmt.Sprintf("picket:\n  vars: {picket_pki_dir: %s/pki, ansible_ssh_executable: /bin/false}\n  hosts: {a: , b: , c: , d: , e: , f: {picket_node: node-f}}\n%s\n", at, c.more)
 			play := `[{hosts: picket, gather_facts: false, tasks: [
 				{include_role: {name: picketd.picket.picket, tasks_from: doors, public: true}},
 				{debug: {msg: "doors={{ picket_door_list | join(',') }} removed={{ picket_removed_node }}"}, run_once: true}]}]`

@@ -9,7 +9,8 @@ import (
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
-// The everyday use of the collection: one run installs a fleet, and a later run pushes an edited manifest to all hosts.
+// The everyday use of the collection: one run installs a fleet, and a later run pushes an edited manifest to all hosts. That works on a
+// controller without keys, on which site does nothing.
 func TestInstallAndPush(t *testing.T) {
 	besideOthers(t)
 	if !labtest.OnController(t) {
@@ -26,7 +27,10 @@ func TestInstallAndPush(t *testing.T) {
 	f.checkRoles()
 	allPodsPrint("Hello")
 
+	const noKeys = "--extra-vars=picket_pki_dir=~/colleague"
+	f.failSite(`colleague\) has no CA`, noKeys)
+
 	f.write("prod/manifests/hello.yaml", strings.Replace(f.shell("cat prod/manifests/hello.yaml"), "Hello from", "Goodbye from", 1))
-	f.matchOutput(f.push(), "default/hello will restart on 3 hosts")
+	f.matchOutput(f.push(noKeys), "default/hello will restart on 3 hosts")
 	allPodsPrint("Goodbye")
 }

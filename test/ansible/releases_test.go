@@ -4,13 +4,8 @@ package ansible
 
 import (
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
@@ -52,46 +47,4 @@ func TestEarlierReleases(t *testing.T) {
 			f.uninstall()
 		}
 	}
-}
-
-// TestSpeed is a benchmark. It compares runs that change nothing with those of the last release that had no modules.
-func TestSpeed(t *testing.T) {
-	if !longtest.Soak() {
-		t.Skip("this benchmark needs PICKET_SOAK=1")
-	}
-	if !labtest.OnController(t) {
-		return
-	}
-	f := newFleet(t, 3)
-	t.Setenv("ANSIBLE_GATHERING", "implicit") // as by default
-	f.shell("git -C picket archive ab32eb48 deploy/ansible | tar -x && ansible-galaxy collection install --force ./deploy/ansible -p earlier")
-	fill := func(files int) {
-		for i := range files - 2 { // two are DaemonSets
-			f.write(fmt.Sprintf("prod/manifests/conf-%d.yaml", i), strings.Replace(parserConfig, "conf", fmt.Sprint("conf-", i), 1))
-		}
-	}
-	median := func(collections string, runs int, args ...string) float64 {
-		t.Setenv("ANSIBLE_COLLECTIONS_PATH", filepath.Join(f.dir, collections))
-		var seconds []float64
-		for range runs {
-			began := time.Now()
-			if out, err := f.try("site", args...); err != nil || f.changed(out) {
-				t.Fatalf("want a run without changes: %v\n%s", err, out)
-			}
-			seconds = append(seconds, time.Since(began).Seconds())
-		}
-		slices.Sort(seconds)
-		return seconds[runs/2]
-	}
-	const current = ".ansible/collections"
-	fill(20)
-	f.play("site")
-	site, earlierSite := median(current, 3), median("earlier", 1)
-	earlierPush, push := median("earlier", 1, onlyManifests), median(current, 3, onlyManifests)
-	fill(200)
-	f.push()
-	largePush := median(current, 3, onlyManifests)
-	t.Logf("site: %.1f s, earlier %.1f s, ratio %.2f", site, earlierSite, site/earlierSite)
-	t.Logf("20 manifests: %.1f s, earlier %.1f s, ratio %.2f", push, earlierPush, push/earlierPush)
-	t.Logf("200 manifests: %.1f s, ratio to 20 manifests %.2f", largePush, largePush/push)
 }

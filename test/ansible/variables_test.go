@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ const showVariables = `
   gather_facts: false
   roles: [picketd.picket.picket]
   tasks:
+    - import_role: {name: picketd.picket.picket, tasks_from: variables}
     - import_role: {name: picketd.picket.picket, tasks_from: doors}
       vars: {picket_add_doors: true}
       tags: show
@@ -71,6 +73,8 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_fleet": "37", "picket_node": "42", "picket_address": "fd00::1", "picket_doors": `["a", "c"]`,
 		"picket_certificate_days": "90", "picket_renew_days": "10",
 		"picket_repository": "https://localhost/picket", "picket_repository_key": "picket.asc", "picket_join_token": "",
+		"picket_overwrite_keys": "false", "picket_diff_templates": "true",
+		"picket_taints": "a=host:NoSchedule,b:NoExecute", "picket_group_taints": `{"ssd": ["a=group:NoSchedule", "c:NoSchedule"]}`,
 		"picket_firewall_ports": "9745/udp,9747/tcp", "picket_firewall_zone": "internal",
 		"picket_manifests_exclusive": "true", "picket_prune": "true", "picket_allow_empty": "false", "picket_wait": "false", "picket_settle_seconds": "1",
 		"picket_oidc_issuers": `[{"url": "https://sso"}]`, "picket_image_verifiers": "verifiers",
@@ -80,11 +84,11 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_reboot_if_required": "true", "picket_reboot_parallel": "2", "picket_reboot_timeout": "1h", "picket_reboot_via": "b",
 		"picket_reboot_window": "Sat 22:00-04:00 UTC", "picket_reboot_timer": "true",
 		"picket_reboot_settle": "5m", "picket_reboot_before": "is-drained", "picket_reboot_after": "is-current --max-lag=5",
-		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}}`,
+		"picket_labels": `{"rack": "7"}`, "picket_group_labels": `{"ssd": {"disktype": "ssd"}}`, "picket_config": `{"manifestsRecursive": true, "cluster": {"profile": "wan"}, "node": {"taints": ["d:NoSchedule"]}}`,
 	}
 	const want = `
 config:
-  node: {name: "42", labels: {rack: "7", disktype: ssd}}
+  node: {name: "42", labels: {rack: "7", disktype: ssd}, taints: ["a=host:NoSchedule", "c:NoSchedule", "b:NoExecute", "d:NoSchedule"]}
   cluster: {name: "37", join: ["[fd00::1]:9745", "[fd00::1]:9745"], profile: wan}
   manifestsRecursive: true
   oidc: {issuers: [{url: "https://sso"}]}
@@ -116,12 +120,14 @@ func TestVariablesWithBadValues(t *testing.T) {
 		{"show.yml", "picket_labels=disktype=ssd", "picket_labels must be a mapping"},
 		{"show.yml", "picket_config={log:{level:debug}}", "'picket_config'"},
 		{"show.yml", `picket_group_labels='{"ssd": "disktype"}'`, "picket_group_labels must have a mapping for each group"},
+		{"show.yml", "picket_taints=dedicated=db", "must list taints such as dedicated=db:NoSchedule"},
+		{"show.yml", `picket_group_taints='{"ssd": {"dedicated": "db"}}'`, "must list taints such as dedicated=db:NoSchedule"},
 		{"show.yml", "picket_reboot_timer=true", "picket_reboot_timer needs picket_reboot_window"},
 		{"show.yml", "picket_doors=a,typo", "picket_doors must list hosts of the group picket"},
 		{"show.yml", "picket_firewall_ports=9745", "picket_firewall_ports must list ports such as 9745/tcp"},
 		{"show.yml", "picket_repository=http://localhost/picket", "picket_repository needs https, or picket_repository_key"},
 		{"picketd.picket.rotate_certificates", "picket_renew_days=month", "picket_renew_days must be a number"},
-		{"picketd.picket.rotate_certificates", "picket_renew_days=10", "No door is known"},
+		{"picketd.picket.reboot", "picket_reboot_settle=1s", "No door is known"},
 		{"picketd.picket.kubeconfig", "picket_user_role=viewer", "-e picket_user=NAME"},
 		{"picketd.picket.uninstall", "picket_uninstall=no", "-e picket_uninstall=true"},
 		{"picketd.picket.remove_host", "picket_remove=a,b", "picket_remove must be the name of one host"},
@@ -136,6 +142,18 @@ func TestVariablesWithBadValues(t *testing.T) {
 				t.Errorf("want a failure with %q: %v\n%s", bad.message, err, out)
 			}
 		})
+	}
+}
+
+// ansible-doc lists every variable that the role defines or the manual names.
+func TestVariablesAreDocumented(t *testing.T) {
+	const role = "../../deploy/ansible/roles/picket/"
+	specification := labtest.Exec(t, "cat", role+"meta/argument_specs.yml")
+	used := labtest.Exec(t, "cat", role+"defaults/main.yml") + "\n" + labtest.Exec(t, "cat", "../../docs/ansible.md")
+	for _, match := range regexp.MustCompile("(?m)(?:^|`|-e |^ +)(picket_[a-z_]*[a-z])[:=`]").FindAllStringSubmatch(used, -1) {
+		if !strings.Contains(specification, "\n      "+match[1]+":\n") {
+			t.Errorf("argument_specs.yml lacks %s", match[1])
+		}
 	}
 }
 

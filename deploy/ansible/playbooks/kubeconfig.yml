@@ -1,6 +1,8 @@
 - name: Get a kubeconfig
   hosts: picket
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Create a kubeconfig for picket_user

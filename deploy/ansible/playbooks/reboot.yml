@@ -1,6 +1,8 @@
 - name: Reboot the hosts, and wait for their daemons
   hosts: picket
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:

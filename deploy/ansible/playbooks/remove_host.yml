@@ -1,6 +1,8 @@
 - name: Remove a host
   hosts: "{{ picket_remove | default('none') }}"
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Check that picket_remove is one host
@@ -18,6 +20,11 @@
       ansible.builtin.meta: end_host
       when: picket_answer.unreachable | default(false)
 
+    - name: Ask the hosts
+      ansible.builtin.include_role:
+        name: picketd.picket.picket
+        tasks_from: survey
+
     - name: Leave the fleet
       ansible.builtin.include_role:
         name: picketd.picket.picket
@@ -26,6 +33,8 @@
 - name: Delete the host from its fleet
   hosts: picket:!{{ picket_remove | default('none') }}
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Delete the Node through a door

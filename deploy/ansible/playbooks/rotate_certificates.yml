@@ -1,6 +1,8 @@
 - name: Give every host a new certificate and key
   hosts: picket
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Issue and copy the certificates

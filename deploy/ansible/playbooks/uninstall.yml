@@ -1,6 +1,8 @@
 - name: Uninstall picket
   hosts: picket
   become: true
+  become_user: root
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Remove picket and its data

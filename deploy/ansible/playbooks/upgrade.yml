@@ -1,7 +1,23 @@
+- name: Examine the fleet
+  hosts: picket
+  become: true
+  become_user: root
+  strategy: linear
+  gather_facts: false
+  tasks:
+    - name: Ask the hosts
+      ansible.builtin.include_role:
+        name: picketd.picket.picket
+        tasks_from: survey
+      vars:
+        picket_gathers_facts: true
+
 - name: Upgrade picket, one host at a time
   hosts: picket
   become: true
-  gather_subset: ["!all", pkg_mgr]
+  become_user: root
+  strategy: linear
+  gather_facts: false
   serial: "{{ picket_serial | default(1) }}"
   max_fail_percentage: 0
   tasks:

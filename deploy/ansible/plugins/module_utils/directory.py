@@ -1,6 +1,7 @@
 """The manifests directory of a host, and the records of what Ansible has copied into it."""
 
 import hashlib
+import json
 import os
 import stat
 import tempfile
@@ -12,6 +13,11 @@ DIRECTORY = Path("/etc/picket/manifests.d")
 COPIED = Path("/etc/picket/manifests.ansible")
 # The files that were vaulted or rendered. A plan hides their values also when a plain file replaces them.
 CONFIDENTIAL = Path("/etc/picket/manifests.confidential")
+# The confidential files whose ConfigMaps a plan may show, because their templates were not vaulted. Each line has a digest and a name.
+RENDERED = Path("/etc/picket/manifests.rendered")
+RECORDS = (COPIED, CONFIDENTIAL, RENDERED)
+# Who has copied each file, from which commit. picketd puts that into the history.
+ORIGIN = Path("/etc/picket/manifests.d.origin")
 # picketd ignores hidden files.
 TEMPORARY_PREFIX = ".picket-ansible-"
 
@@ -44,6 +50,31 @@ def list_files(root: Path, follow_links: bool) -> Set[str]:
 
 def read_record(path: Path) -> Set[str]:
     return {os.fsdecode(line) for line in path.read_bytes().splitlines() if line} if path.exists() else set()
+
+
+class State:
+    """The digests of the manifest files by their names, and the lines of each record."""
+
+    def __init__(self, digests: Dict[str, str], records: Dict[Path, Set[str]]) -> None:
+        self.digests, self.records = digests, records
+
+    def digest(self, salt: str) -> str:
+        """With a secret salt, the result does not help to guess the content of a file."""
+        return digest(json.dumps([salt, self.digests, [sorted(self.records[path]) for path in RECORDS]], sort_keys=True).encode())
+
+
+def rendered_line(name: str, file_digest: str) -> str:
+    return f"{file_digest} {name}"
+
+
+def wanted_state(digests: Dict[str, str], confidential: Set[str], rendered: Set[str]) -> State:
+    lines = {rendered_line(name, digests[name]) for name in rendered}
+    return State(digests, {COPIED: set(digests), CONFIDENTIAL: confidential, RENDERED: lines})
+
+
+def read_state() -> State:
+    names = list_files(DIRECTORY, follow_links=False) if DIRECTORY.exists() else set()
+    return State({name: private_digest(DIRECTORY / name) for name in names}, {path: read_record(path) for path in RECORDS})
 
 
 def write_record(path: Path, names: Set[str]) -> None:

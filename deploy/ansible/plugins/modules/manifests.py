@@ -8,7 +8,10 @@ description:
     C(/etc/picket/manifests.d). It removes the files that it has copied earlier and that are no longer in I(src).
   - The plan lists the objects that change, the daemons that restart with their canaries and the expected duration, the objects that are
     pruned or left running, and the end of protection. With C(--diff), it has the diff of each object.
-  - No output has a value of a Secret, of a vaulted file or of a template. The names of objects and fields are shown.
+  - No output has a value of a Secret, of a vaulted file or of a template, except with I(diff_templates). The names of objects and fields
+    are shown.
+  - All doors must get the same objects. The task fails before the copy if a template depends on the host.
+  - The history of the fleet names the controller's user and, if I(src) is in a Git checkout, the commit.
   - The module deletes no object, and waits for no rollout. See M(picketd.picket.prune) and M(picketd.picket.wait).
 author: The picket authors
 options:
@@ -17,6 +20,7 @@ options:
     description:
       - Directory on the controller. A relative path starts at the playbook's directory. I(state=present) requires I(src) or I(projects).
       - Files may be encrypted with Ansible Vault. A file such as C(db.yaml.j2) is a template for C(db.yaml).
+      - Hidden files and directories are not copied. If the directory also has a checkout, an inventory or keys, only manifests are copied.
   projects:
     type: list
     elements: path
@@ -41,6 +45,10 @@ options:
     type: bool
     default: true
     description: Whether to print the plan and the warnings of the manifests.
+  diff_templates:
+    type: bool
+    default: false
+    description: Whether C(--diff) shows the values of ConfigMaps from templates that are not vaulted. Vaulted variables in them are shown too.
   prune_follows:
     type: bool
     default: false
@@ -49,6 +57,9 @@ options:
     type: path
     default: picket
     description: The C(picket) command on the controller.
+  known:
+    type: dict
+    description: Only for the role.
 attributes:
   check_mode: {support: full, description: Prints the plan and changes nothing.}
   diff_mode: {support: full, description: Shows how each object of the fleet changes.}
@@ -83,78 +94,101 @@ import json
 import os
 import time
 from pathlib import Path
-from typing import Dict, Set
+from typing import Dict, List
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils import directory
-from ..module_utils.directory import CONFIDENTIAL, COPIED, DIRECTORY
+from ..module_utils import directory, keys
+from ..module_utils.directory import CONFIDENTIAL, COPIED, DIRECTORY, ORIGIN, RENDERED
 from ..module_utils.picket import Json, PicketError, find_program, has_command, picket, run_module, shortlist
 
-CERTIFICATE = Path("/etc/picket/pki/host.crt")
 # picketd reads a file when it has been unchanged for 0.2 seconds, and at the latest 2 seconds after the first change.
 QUIET_SECONDS = 0.3
 SCAN_SECONDS = 2.5
+
+
+def read_origins() -> Json:
+    """The record only adds to the history, so a damaged record is replaced."""
+    try:
+        return dict(json.loads(ORIGIN.read_bytes())["files"])
+    except (FileNotFoundError, KeyError, TypeError, ValueError):
+        return {}
+
+
+def remove_file(path: Path) -> None:
+    """Also removes the directories that become empty."""
+    path.unlink()
+    for parent in path.parents:
+        if parent == DIRECTORY or any(parent.iterdir()):
+            return
+        parent.rmdir()
 
 
 class Change:
     """The difference between the host's files and the controller's."""
 
     def __init__(self, payload: Json, exclusive: bool) -> None:
-        digests: Dict[str, str] = payload["digests"]
         self.contents = {name: base64.b64decode(text) for name, text in payload["contents"].items()}
-        self.wanted = set(digests)
-        self.present = directory.list_files(DIRECTORY, follow_links=False) if DIRECTORY.exists() else set()
-        self.old_records = {path: directory.read_record(path) for path in (COPIED, CONFIDENTIAL)}
-        self.new_records = {COPIED: self.wanted, CONFIDENTIAL: set(payload["confidential"])}
+        self.origins: Dict[str, Json] = payload["origins"]
+        self.old = directory.read_state()
+        self.new = directory.wanted_state(payload["digests"], set(payload["confidential"]), set(payload["rendered"]))
 
-        equal = {name for name in self.wanted & self.present if directory.private_digest(DIRECTORY / name) == digests[name]}
-        extra = self.present - self.wanted
+        extra = set(self.old.digests) - set(self.new.digests)
         leftovers = {name for name in extra if os.path.basename(name).startswith(directory.TEMPORARY_PREFIX)}
-        self.copied = self.wanted - equal
-        self.removed = extra if exclusive else (extra & self.old_records[COPIED]) | leftovers
+        self.copied = {name for name, digest in self.new.digests.items() if self.old.digests.get(name) != digest}
+        self.removed = extra if exclusive else (extra & self.old.records[COPIED]) | leftovers
         self.unmanaged = extra - self.removed
 
     def execute(self) -> None:
-        for path, names in self.new_records.items():
-            directory.write_record(path, names | self.old_records[path])
+        for path, lines in self.new.records.items():
+            directory.write_record(path, lines | self.old.records[path])
+        if self.copied or self.removed:
+            self.write_origins()
         directory.write_files({DIRECTORY / name: self.contents[name] for name in self.copied})
         for name in self.removed:
-            (DIRECTORY / name).unlink()
-        for path, names in self.new_records.items():
-            directory.write_record(path, names)
+            remove_file(DIRECTORY / name)
+        for path, lines in self.new.records.items():
+            directory.write_record(path, lines)
 
-    def plan_request(self, prune: bool) -> Json:
-        def encode(files: Dict[str, bytes], confidential: Set[str]) -> object:
+    def write_origins(self) -> None:
+        files = {name: origin for name, origin in read_origins().items() if name in self.new.digests}
+        files.update({name: {**self.origins[name], "sha256": self.new.digests[name]} for name in self.copied})
+        directory.write_files({ORIGIN: json.dumps({"files": files}, sort_keys=True).encode()})
+
+    def plan_request(self, options: Json) -> Json:
+        def encode(files: Dict[str, bytes], state: directory.State) -> List[Json]:
+            rendered = state.records[RENDERED] if options["diff_templates"] else set()
             return [
-                {"name": name, "content": base64.b64encode(content).decode(), "confidential": name in confidential}
+                {
+                    "name": name,
+                    "content": base64.b64encode(content).decode(),
+                    "confidential": name in state.records[CONFIDENTIAL],
+                    "showConfigMaps": directory.rendered_line(name, directory.digest(content)) in rendered,
+                }
                 for name, content in sorted(files.items())
                 if directory.is_manifest(name)
             ]
 
-        paths = {name: DIRECTORY / name for name in self.present if directory.is_manifest(name)}
+        paths = {name: DIRECTORY / name for name in self.old.digests if directory.is_manifest(name)}
         before = {name: path.read_bytes() for name, path in paths.items() if path.is_file()}
         after = {name: content for name, content in {**before, **self.contents}.items() if name not in self.removed}
-        return {
-            "before": encode(before, self.old_records[CONFIDENTIAL]),
-            "after": encode(after, self.new_records[CONFIDENTIAL]),
-            "prune": prune,
-        }
+        return {"before": encode(before, self.old), "after": encode(after, self.new), "prune": options["prune_follows"], "hosts": options["hosts"]}
 
 
-def add_plan(result: Json, change: Change, prune: bool) -> None:
+def add_plan(result: Json, change: Change, options: Json) -> None:
     """A missing plan fails nothing, because the run may be the one that installs or repairs picketd."""
     for verb, names in (("copy", result["copied"]), ("remove", result["removed"])):
         if names:
             result["lines"].append(f"Files to {verb}: {shortlist(names, 20)}")
     try:
-        answer = picket("plan", stdin=json.dumps(change.plan_request(prune)).encode())
+        answer = picket("plan", stdin=json.dumps(change.plan_request(options)).encode())
         if not answer.ok and not has_command("plan"):
             raise PicketError("this host's release of picket makes no plans")
         result["plan"] = answer.json()["steps"]
     except PicketError as error:
-        result["lines"].append(f"The effect on the fleet is unknown: {error}")
-        if change.removed and not prune:
+        if change.copied or change.removed or options["prune_follows"]:
+            result["lines"].append(f"The effect on the fleet is unknown: {error}")
+        if change.removed and not options["prune_follows"]:
             result["cautions"].append("The daemons of removed files keep running until you prune or delete them")
         return
     result["diff"] = []
@@ -166,12 +200,13 @@ def add_plan(result: Json, change: Change, prune: bool) -> None:
 
 
 def check_role(should_be_door: bool) -> None:
-    if not CERTIFICATE.exists():
+    path = keys.HOST_DIRECTORY / keys.CERTIFICATE
+    if not path.exists():
         return
     try:
-        is_door = b"picket:doors" in base64.b64decode(CERTIFICATE.read_bytes().split(b"-----")[2])
+        is_door = keys.is_door(keys.read_certificates(path)[0])
     except (IndexError, ValueError):
-        raise PicketError(f"{CERTIFICATE} is not a certificate. To see how to replace it, run: picketd check") from None
+        raise PicketError(f"{path} is not a certificate. To see how to replace it, run: picketd check") from None
     if is_door != should_be_door:
         fact = "a door, so it keeps its manifests" if is_door else "a plain host, so it gets no manifests"
         raise PicketError(f"By its certificate, this host is {fact}. Set picket_doors, or the hosts of this task, to the fleet's doors")
@@ -189,27 +224,30 @@ def await_scan() -> None:
 def synchronize(options: Json, check_mode: bool) -> Json:
     is_door = options["state"] == "present"
     change = Change(json.loads(base64.b64decode(options["payload"])), options["exclusive"])
-    is_emptied = change.removed and not any(map(directory.is_manifest, change.wanted))
+    is_emptied = change.removed and not any(map(directory.is_manifest, change.new.digests))
     if is_door and is_emptied and not options["allow_empty"]:
         raise PicketError(
             f"{options['src']} has no manifests, so nothing was removed. If that is intended, set picket_allow_empty=true (allow_empty)"
         )
     if not check_mode:
         check_role(is_door)
+    authority = keys.fingerprints(keys.HOST_DIRECTORY)[keys.AUTHORITIES]
     if not change.copied.issubset(change.contents) and (options["plan"] or not check_mode):
-        return {"missing": sorted(change.copied)}
+        return {"missing": sorted(change.copied), "authority": authority}
 
     changes_files = bool(change.copied or change.removed)
     result: Json = {
-        "changed": changes_files or change.old_records != change.new_records,
+        "changed": changes_files or change.old.records != change.new.records,
+        "authority": authority,
         "copied": sorted(change.copied),
         "removed": sorted(change.removed),
         "unmanaged": sorted(change.unmanaged),
         "lines": [],
         "cautions": [],
     }
-    if is_door and options["plan"] and (changes_files or options["prune_follows"]):
-        add_plan(result, change, options["prune_follows"])
+    affects_fleet = changes_files or options["prune_follows"] or options["hosts"]
+    if is_door and options["plan"] and affects_fleet:
+        add_plan(result, change, options)
     if not check_mode:
         change.execute()
         if is_door and changes_files:
@@ -218,8 +256,8 @@ def synchronize(options: Json, check_mode: bool) -> Json:
 
 
 def main() -> None:
-    spec: Json = {name: {"type": "bool"} for name in ("exclusive", "allow_empty", "plan", "prune_follows")}
-    spec.update(src={}, state={}, payload={"required": True, "no_log": True})
+    spec: Json = {name: {"type": "bool"} for name in ("exclusive", "allow_empty", "plan", "diff_templates", "prune_follows")}
+    spec.update(src={}, state={}, hosts={"type": "list", "elements": "dict"}, payload={"required": True, "no_log": True})
     run_module(AnsibleModule(spec, supports_check_mode=True), synchronize)
 
 

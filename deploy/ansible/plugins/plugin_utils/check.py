@@ -3,7 +3,8 @@
 from pathlib import Path
 from typing import Iterator, List, NamedTuple, Sequence, Tuple
 
-from ..module_utils.picket import Command, Json, PicketError
+from ..module_utils.picket import Json, PicketError
+from .controller import run_on_controller
 
 # Keeps a command line below the limit of the operating system.
 FILES_PER_COMMAND = 500
@@ -15,15 +16,13 @@ class Source(NamedTuple):
     path: Path
     content: bytes
     confidential: bool
+    from_open_template: bool = False  # it is confidential only because a variable could be a password
 
 
 def run_check(command: str, paths: Sequence[str], stdin: bytes = b"") -> List[Json]:
     # With --node-labels, picket does not contact the fleet of the controller's kubeconfig.
     argv = [command, "check", "--node-labels=kubernetes.io/os=linux", "--output=json", *paths]
-    try:
-        files = Command(argv, stdin).json()["files"]
-    except OSError as error:
-        raise PicketError(f"Cannot run {command} on the controller: {error.strerror}. Install picket, or set picket_command") from None
+    files = run_on_controller(argv, stdin).json()["files"]
     if files[0].get("converted"):
         raise PicketError(f"{files[0]['file']} is a compose file. Move its project, and list it in picket_compose_projects (projects)")
     return [{**finding, "file": file["file"]} for file in files for finding in file["findings"]]

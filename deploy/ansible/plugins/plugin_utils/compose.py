@@ -4,10 +4,11 @@ import json
 import os
 import tempfile
 from pathlib import Path
-from typing import Callable, List, NamedTuple, Optional
+from typing import Callable, List, NamedTuple, Optional, Tuple
 
 from ..module_utils.picket import Command, PicketError
 from .check import Source
+from .controller import run_on_controller
 
 VAULT_HEADER = b"$ANSIBLE_VAULT;"
 MEMORY = Path("/dev/shm")
@@ -17,7 +18,8 @@ HOW_TO_SEE = "To see them, decrypt a copy of the project, and run: picket check 
 class Project(NamedTuple):
     name: str
     manifest: Source
-    advice: List[str]
+    warnings: List[str]
+    notes: List[str]
 
 
 def is_vaulted(path: Path) -> bool:
@@ -47,10 +49,7 @@ def mirror(source: Path, target: Path, decrypt: Callable[[Path], bytes]) -> bool
 
 
 def run_conversion(command: str, directory: Path) -> Command:
-    try:
-        return Command([command, "create", "daemonset", f"--from-compose={directory}", "--for-ansible", "--dry-run=client", "--output=json"])
-    except OSError as error:
-        raise PicketError(f"Cannot run {command} on the controller: {error.strerror}. Install picket, or set picket_command") from None
+    return run_on_controller([command, "create", "daemonset", f"--from-compose={directory}", "--for-ansible", "--dry-run=client", "--output=json"])
 
 
 def project_name(manifests: str) -> Optional[str]:
@@ -58,10 +57,22 @@ def project_name(manifests: str) -> Optional[str]:
     return name
 
 
-def count_advice(lines: List[str]) -> List[str]:
-    """Gives only numbers, because a warning or a note can quote a value of a vaulted file."""
-    warnings, notes = (sum(line.startswith(prefix) for line in lines) for prefix in ("Warning:", "Note:"))
-    return [f"the conversion has {warnings} warning(s) and {notes} note(s). {HOW_TO_SEE}"] if lines else []
+def split_advice(lines: List[str]) -> Tuple[List[str], List[str]]:
+    """Returns the warnings and the notes. An indented line continues the line before it."""
+    warnings: List[str] = []
+    notes: List[str] = []
+    current = warnings
+    for line in lines:
+        if not line.startswith(" "):
+            current = notes if line.startswith("Note:") else warnings
+        current.append(line)
+    return warnings, notes
+
+
+def count_advice(lines: List[str], kind: str) -> List[str]:
+    """Gives only a number, because a warning or a note can quote a value of a vaulted file."""
+    count = sum(not line.startswith(" ") for line in lines)
+    return [f"the conversion has {count} {kind}(s). {HOW_TO_SEE}"] if lines else []
 
 
 def convert(command: str, directory: Path, decrypt: Callable[[Path], bytes]) -> Project:
@@ -78,5 +89,8 @@ def convert(command: str, directory: Path, decrypt: Callable[[Path], bytes]) -> 
     name = project_name(answer.stdout) if answer.ok else None
     if not name:
         raise PicketError(f"No manifest was copied, because {directory} cannot be converted. {(lines or ['Upgrade picket'])[0]}", lines)
-    advice = count_advice(lines) if has_vaulted else lines
-    return Project(name, Source(directory, answer.stdout.encode(), confidential=has_vaulted), [f"{name}: {line}" for line in advice])
+    warnings, notes = split_advice(lines)
+    if has_vaulted:
+        warnings, notes = count_advice(warnings, "warning"), count_advice(notes, "note")
+    manifest = Source(directory, answer.stdout.encode(), confidential=has_vaulted)
+    return Project(name, manifest, [f"{name}: {line}" for line in warnings], [f"{name}: {line}" for line in notes])

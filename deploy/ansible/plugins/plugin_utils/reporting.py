@@ -27,7 +27,7 @@ def escape_result(result: Json) -> Json:
 
 
 class ReportingAction(ActionBase):
-    """Runs the module with the name `module` until it has finished."""
+    """Runs the module with the name `module` until it has finished, unless a subclass replaces execute."""
 
     module: str
 
@@ -38,6 +38,8 @@ class ReportingAction(ActionBase):
         except PicketError as error:
             self.show(error.lines, constants.COLOR_ERROR)
             return escape_result({"failed": True, "msg": str(error)})
+        except OSError as error:
+            return escape_result({"failed": True, "msg": f"Cannot use {error.filename} on the controller: {error.strerror}"})
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
 
@@ -48,11 +50,15 @@ class ReportingAction(ActionBase):
         return result
 
     def call(self, options: Json, task_vars: Json) -> Json:
+        result = self.call_silently(options, task_vars)
+        self.show(result.pop("lines", []))
+        self.caution(result.pop("cautions", []))
+        return result
+
+    def call_silently(self, options: Json, task_vars: Json) -> Json:
         result: Json = self._execute_module(module_name="picketd.picket." + self.module, module_args=dict(options), task_vars=task_vars)
         if result.get("failed") and "lines" in result:
             raise PicketError(result["msg"], result["lines"])
-        self.show(result.pop("lines", []))
-        self.caution(result.pop("cautions", []))
         return result
 
     def caution(self, lines: Iterable[str]) -> None:

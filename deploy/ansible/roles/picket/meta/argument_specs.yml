@@ -8,7 +8,16 @@ argument_specs:
         type: path
         description:
           - Directory on the controller for the fleet's CA and keys. The first run creates it. Keep a copy in a safe place.
+          - Every playbook compares it with the keys of the hosts, and refuses a missing, stale or foreign directory.
+          - A run with C(--tags picket_manifests) does not need it.
           - Not needed for hosts that have run C(picket init) or C(picket join), or that have C(picket_join_token).
+      picket_overwrite_keys:
+        type: bool
+        default: false
+        description:
+          - Whether to continue although the hosts have other keys than C(picket_pki_dir), or another name than C(picket_fleet).
+          - C(site) then moves the hosts of the run into the fleet of that directory, which it creates if necessary. All kubeconfigs of their old
+            fleet stop working there, and they lose contact with its other hosts. Set it only on the command line.
       picket_package:
         type: str
         default: picket
@@ -37,7 +46,7 @@ argument_specs:
         description: Name of the fleet.
       picket_node:
         type: str
-        description: Name of the host in the fleet. The default is its name in the inventory.
+        description: Name of the host in the fleet. The default is its name in the inventory. A host keeps a name that differs from that only in the domain.
       picket_address:
         type: str
         description: Address or DNS name at which the other hosts reach this host. The default is C(ansible_host).
@@ -74,6 +83,13 @@ argument_specs:
       picket_group_labels:
         type: dict
         description: Mapping from the name of an inventory group to the labels of the hosts in that group.
+      picket_taints:
+        type: list
+        elements: str
+        description: Taints of the host, such as C(dedicated=db:NoSchedule).
+      picket_group_taints:
+        type: dict
+        description: Mapping from the name of an inventory group to the list of taints of the hosts in that group.
       picket_config:
         type: dict
         description: Settings for C(picketd.yaml), in the structure of that file. They override the settings of the role.
@@ -102,6 +118,12 @@ argument_specs:
         type: bool
         default: false
         description: Whether to remove all manifest files on the doors that are not in C(picket_manifests), including files that the role has no record of.
+      picket_diff_templates:
+        type: bool
+        default: false
+        description:
+          - Whether C(--diff) shows the values of ConfigMaps from templates. Secrets and vaulted files stay hidden.
+          - Leave it off if a template puts a password into a ConfigMap.
       picket_prune:
         type: bool
         default: false
@@ -122,6 +144,11 @@ argument_specs:
         type: bool
         default: true
         description: Whether to wait for the rollouts, and fail unless the fleet is healthy afterwards.
+      picket_patience:
+        type: int
+        description:
+          - A wait fails if no further pod is updated for twice this number of seconds. Soak times are added.
+          - The default is 150 for the rollouts of C(site), and 60 elsewhere.
       picket_settle_seconds:
         type: int
         default: 5
@@ -162,3 +189,27 @@ argument_specs:
         type: str
         default: ""
         description: The door on which the playbook C(reboot) runs C(picket reboot). By default, it is the first door outside the play, or else the last door.
+      picket_serial:
+        type: raw
+        description: Number or percentage of hosts that the playbook C(upgrade) upgrades at a time. The default is 1.
+      picket_finish:
+        type: raw
+        description: Whether the playbook C(rotate_authority) also removes the old CA.
+      picket_remove:
+        type: raw
+        description: The host that the playbook C(remove_host) removes, by its name in the inventory.
+      picket_uninstall:
+        type: raw
+        description: Must be true to confirm the playbook C(uninstall).
+      picket_user:
+        type: raw
+        description: The user for whom the playbook C(kubeconfig) creates a file.
+      picket_user_role:
+        type: raw
+        description: The role of that user. The default is C(admin).
+      picket_kubeconfig:
+        type: raw
+        description: The file on the controller that the playbook C(kubeconfig) writes. The default is C(USER.kubeconfig).
+      picket_init_dir:
+        type: raw
+        description: The directory of the CA on the host that ran C(picket init), for the playbook C(kubeconfig). The default is C(~/picket-fleet).

@@ -1,9 +1,7 @@
 # Each step reaches all hosts before the next step begins. An interrupted run continues where it stopped.
 - name: Create the new CA and add it to the CA bundle
-  ansible.builtin.command:
+  picketd.picket.controller:
     argv: ["{{ picket_command }}", pki, rotate-ca, "--dir={{ picket_authority_dir }}", --begin, --hosts-done=none, --output=json]
-  delegate_to: localhost
-  become: false
   run_once: true
   register: picket_change
   changed_when: (picket_change.stdout | from_json).changed
@@ -29,15 +27,12 @@
   vars:
     picket_others: >-
       {{ picket_nodes.stdout | split
-      | difference(ansible_play_hosts | select('in', picket_issued_hosts)
-      | map('extract', hostvars, ['picket_files', 'stdout']) | map('from_json') | map(attribute='host')) }}
+      | difference(ansible_play_hosts | select('in', picket_survey.issued) | map('extract', hostvars, ['picket_issued_files', 'node'])) }}
   run_once: true
 
 - name: Start signing with the new CA
-  ansible.builtin.command:
+  picketd.picket.controller:
     argv: ["{{ picket_command }}", pki, rotate-ca, "--dir={{ picket_authority_dir }}", --hosts-done=trust, --output=json]
-  delegate_to: localhost
-  become: false
   run_once: true
   register: picket_change
   changed_when: (picket_change.stdout | from_json).changed
@@ -52,7 +47,7 @@
   when: picket_finish | default(false) | bool
   block:
     - name: Remove the old CA, even if users still depend on it
-      ansible.builtin.command:
+      picketd.picket.controller:
         argv:
           - "{{ picket_command }}"
           - pki
@@ -62,8 +57,6 @@
           - --forget={{ (picket_change.stdout | from_json).users | join(',') }}
           - --forget-unknown
           - --output=json
-      delegate_to: localhost
-      become: false
       run_once: true
       register: picket_change
       changed_when: (picket_change.stdout | from_json).changed

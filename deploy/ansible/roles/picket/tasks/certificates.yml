@@ -1,11 +1,9 @@
 - name: Check the variables
   ansible.builtin.import_tasks: variables.yml
 
-- name: Find the doors
-  ansible.builtin.include_tasks: doors.yml
-
-- name: Find out who maintains the host's certificates
-  ansible.builtin.import_tasks: membership.yml
+- name: Ask the hosts
+  ansible.builtin.import_tasks: survey.yml
+  vars: {picket_needs_doors: true}
 
 - name: Issue and copy the certificates
   ansible.builtin.include_tasks: issue.yml

@@ -1,4 +1,4 @@
-# Every door renders its own templates. No door gets a file before the plan is made.
+# No door gets a file before all doors have made their plans, and have agreed on the objects.
 - name: Check the manifests, and show the plan
   picketd.picket.manifests:
     src: "{{ picket_manifests_dir }}"
@@ -6,8 +6,12 @@
     command: "{{ picket_command }}"
     exclusive: "{{ picket_manifests_exclusive }}"
     allow_empty: "{{ picket_allow_empty }}"
-    plan: "{{ inventory_hostname == picket_asked_host }}"
+    diff_templates: "{{ picket_diff_templates }}"
     prune_follows: "{{ picket_prune }}"
+    known:
+      digest: "{{ picket_host.manifests_digest }}"
+      hosts: >-
+        {{ ansible_play_batch | map('extract', hostvars, ['picket_changes', 'placements']) | flatten(levels=1) if picket_installs | default(false) else [] }}
   check_mode: true
   register: picket_plan
   any_errors_fatal: true

@@ -1,7 +1,6 @@
 - name: Find the doors
-  ansible.builtin.include_tasks: doors.yml
-  vars:
-    picket_add_doors: true # issues no certificate; only selects the door that deletes the Node
+  ansible.builtin.import_tasks: doors.yml
+  vars: {picket_needs_doors: true}
 
 - name: Delete the host from the fleet
   ansible.builtin.command:
@@ -11,10 +10,8 @@
   changed_when: true
 
 - name: Remove the host's keys from the controller
-  ansible.builtin.file:
-    path: "{{ picket_authority_dir }}/hosts/{{ picket_removed_node }}"
-    state: absent
-  delegate_to: localhost
-  become: false
+  picketd.picket.controller:
+    argv: [rm, -r, --, "{{ picket_authority_dir }}/hosts/{{ picket_removed_node }}"]
+    removes: "{{ picket_authority_dir }}/hosts/{{ picket_removed_node }}"
   run_once: true
-  when: picket_pki_dir is defined
+  when: picket_authority_dir | length > 0

@@ -1,14 +1,11 @@
 # One step of a rotation: picket_step is "", --switch or --drop.
 - name: Change the gossip keys
-  ansible.builtin.command:
+  picketd.picket.controller:
     argv: "{{ [picket_command, 'pki', 'gossip-key', '--dir=' ~ picket_authority_dir, '--output=json'] + picket_flags }}"
   vars:
     picket_flags: >-
       {{ ['--switch=' ~ (picket_keys.stdout | from_json)['keys'][-1]] if picket_step == '--switch' else [picket_step] | select }}
-  delegate_to: localhost
-  become: false
   run_once: true
-  changed_when: true
   register: picket_keys
 
 - name: Copy the gossip keys to the hosts

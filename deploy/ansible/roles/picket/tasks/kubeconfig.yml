@@ -8,16 +8,19 @@
   run_once: true
 
 - name: Create the kubeconfig with the CA on the controller
-  ansible.builtin.command:
-    argv: "{{ [picket_command] + picket_user_arguments + ['--dir=' ~ picket_authority_dir, '--out=' ~ picket_kubeconfig_path] }}"
-    creates: "{{ picket_kubeconfig_path }}"
-  delegate_to: localhost
-  become: false
-  run_once: true
-  when: picket_pki_dir is defined
+  when: picket_authority_dir | length > 0
+  block:
+    - name: Check the CA
+      ansible.builtin.import_tasks: doors.yml
+      vars: {picket_signs: true, picket_is_brief: true}
+
+    - name: Issue the user's certificate on the controller
+      picketd.picket.controller:
+        argv: "{{ [picket_command] + picket_user_arguments + ['--dir=' ~ picket_authority_dir, '--out=' ~ picket_kubeconfig_path] }}"
+      run_once: true
 
 - name: Create the kubeconfig on the host that ran picket init
-  when: picket_pki_dir is not defined
+  when: picket_authority_dir | length == 0
   vars:
     picket_host_ca: "{{ picket_init_dir | default('~/picket-fleet') }}"
     picket_signers: >-
@@ -59,13 +62,9 @@
           no_log: true
 
         - name: Save the kubeconfig on the controller
-          ansible.builtin.copy:
-            content: "{{ picket_issued.content | b64decode }}"
-            dest: "{{ picket_kubeconfig_path }}"
-            mode: "0600"
-          diff: false
-          delegate_to: localhost
-          become: false
+          picketd.picket.controller:
+            argv: [sh, -c, 'umask 077 && cat >"$0"', "{{ picket_kubeconfig_path }}"]
+            stdin: "{{ picket_issued.content | b64decode }}"
       always:
         - name: Remove the kubeconfig from the host
           ansible.builtin.file:

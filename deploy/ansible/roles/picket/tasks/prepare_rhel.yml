@@ -16,5 +16,14 @@
 
 - name: Install the modules of iptables for the running kernel
   ansible.builtin.dnf:
-    name: kernel-modules-extra-{{ ansible_facts.kernel }}
-  when: ansible_facts.distribution_major_version | int >= 10 and ansible_facts.kernel is search('[.]el[0-9_]+[.]')
+    name: "{{ picket_host.missing_kernel_package }}"
+  when: picket_host.missing_kernel_package | length > 0
+  register: picket_modules
+  failed_when: false # the next task explains
+
+- name: Check that the modules of iptables are installed
+  ansible.builtin.fail:
+    msg: >-
+      Cannot install {{ picket_host.missing_kernel_package }}: {{ picket_modules.msg | default('') }} {{ picket_modules.failures | default([]) | join(' ') }}.
+      The repositories keep it only for recent kernels. Run dnf upgrade kernel and dnf install kernel-modules-extra, reboot the host, and run the playbook again
+  when: picket_modules is not skipped and picket_modules.rc | default(0 if picket_modules is changed else 1) != 0

@@ -1,6 +1,7 @@
 # picket reboot runs on a door. That door reboots last, in a Job of its own that another host follows, so no task loses its connection.
 - name: Find the doors
-  ansible.builtin.include_tasks: doors.yml
+  ansible.builtin.import_tasks: doors.yml
+  vars: {picket_needs_doors: true}
 
 - name: Publish the host's name to the other hosts of this run
   ansible.builtin.set_fact:

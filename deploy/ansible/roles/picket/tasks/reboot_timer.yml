@@ -9,10 +9,7 @@
 
 - name: Configure the reboot timer
   ansible.builtin.copy:
-    content: |
-      # Managed by Ansible. The next run overwrites manual changes.
-      WINDOW={{ picket_reboot_window | to_json }}
-      OPTIONS={{ picket_timer_options | to_json(ensure_ascii=false) }}
+    content: "{{ picket_timer_settings }}"
     dest: /etc/picket/reboot.env
     mode: "0600"
   when: picket_has_timer | bool

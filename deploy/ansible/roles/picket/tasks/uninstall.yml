@@ -7,12 +7,8 @@
     quiet: true
   run_once: true
 
-- name: Find the package manager
-  ansible.builtin.setup:
-    gather_subset: ["!all", "!min", pkg_mgr]
-
-- name: Examine the host
-  ansible.builtin.import_tasks: examine.yml
+- name: Ask the hosts
+  ansible.builtin.import_tasks: survey.yml
 
 - name: Stop and disable the timers, which differ between releases
   ansible.builtin.shell: find /etc/systemd/system -type l -name 'picket-*.timer' -delete && systemctl stop 'picket-*.timer'
@@ -28,19 +24,17 @@
     name: picket
     state: absent
     purge: true
-  when: ansible_facts.pkg_mgr == 'apt'
+  when: picket_has_apt | bool
 
 - name: Remove the package
   ansible.builtin.package:
     name: picket
     state: absent
-  when: ansible_facts.pkg_mgr not in ['apt', 'unknown']
+  when: not picket_has_apt | bool and picket_host.version | length > 0
 
 - name: Find the files that the role has copied
   ansible.builtin.find:
-    paths: >-
-      {{ ['/etc', '/usr/local/bin', '/etc/systemd/system', picket_key_path | dirname,
-      '/etc/apt/sources.list.d' if ansible_facts.pkg_mgr == 'apt' else '/etc/yum.repos.d'] }}
+    paths: [/etc, /usr/local/bin, /etc/systemd/system, "{{ picket_key_path | dirname }}", "{{ picket_source_path | dirname }}"]
     patterns: ['picket(d|-logger|-[.]slice[.]d|[.](asc|list|repo|slice)|(d|-(backup|pull|reboot))[.](service|timer))?$']
     use_regex: true
     file_type: any

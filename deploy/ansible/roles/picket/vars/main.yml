@@ -1,5 +1,5 @@
 # Paths on the controller. Relative paths start at the working directory of ansible-playbook.
-picket_authority_dir: "{{ picket_pki_dir | expanduser | realpath }}"
+picket_authority_dir: "{{ picket_pki_dir | expanduser | realpath if picket_pki_dir | default('') else '' }}"
 picket_release_dir: "{{ picket_programs | expanduser | realpath }}"
 picket_manifests_dir: "{{ picket_manifests | expanduser | realpath if picket_manifests else '' }}"
 picket_project_dirs: >-
@@ -15,24 +15,48 @@ picket_environment:
   PATH: /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 picket_repository_url: "{{ picket_repository | regex_replace('/+$', '') }}"
-picket_key_path: "{{ '/usr/share/keyrings' if ansible_facts.pkg_mgr == 'apt' else '/etc/pki/rpm-gpg' }}/picket.asc"
+picket_key_path: "{{ '/usr/share/keyrings' if picket_has_apt | bool else '/etc/pki/rpm-gpg' }}/picket.asc"
+picket_has_apt: "{{ picket_host.package_manager == 'apt' }}"
+picket_source_path: "{{ '/etc/apt/sources.list.d/picket.list' if picket_has_apt | bool else '/etc/yum.repos.d/picket.repo' }}"
+picket_apt_source: |
+  deb [{{ 'signed-by=' ~ picket_key_path if picket_repository_key else 'trusted=yes' }}] {{ picket_repository_url }}/apt ./
+# The signed metadata has the checksums of the packages, which are not signed themselves.
+picket_dnf_source: |
+  # Managed by Ansible. The next run overwrites manual changes.
+  [picket]
+  name = picket
+  baseurl = {{ picket_repository_url }}/rpm
+  gpgcheck = 0
+  repo_gpgcheck = {{ 1 if picket_repository_key else 0 }}
+  gpgkey = {{ 'file://' ~ picket_key_path if picket_repository_key else '' }}
+  metadata_expire = 60
+picket_repository_files: >-
+  {{ {picket_source_path: picket_apt_source if picket_has_apt | bool else picket_dnf_source}
+  | combine({picket_key_path: lookup('ansible.builtin.file', picket_repository_key | expanduser | realpath, rstrip=false)} if picket_repository_key else {})
+  if picket_repository and picket_from == 'repository' else {} }}
 picket_from: "{{ 'programs' if picket_programs else 'file' if picket_package is search('[.](deb|rpm)$') else 'repository' }}"
 
 # With --extra-vars name=value a mapping or a list arrives as a string of JSON.
 picket_label_map: "{{ picket_labels | from_yaml if picket_labels is string else picket_labels }}"
 picket_group_label_map: "{{ picket_group_labels | from_yaml if picket_group_labels is string else picket_group_labels }}"
+picket_taint_list: "{{ picket_taints | regex_findall('[^][,\"\\s]+') if picket_taints is string else picket_taints }}"
+picket_group_taint_map: "{{ picket_group_taints | from_yaml if picket_group_taints is string else picket_group_taints }}"
 picket_config_map: "{{ picket_config | from_yaml if picket_config is string else picket_config }}"
 picket_issuer_list: "{{ picket_oidc_issuers | from_yaml if picket_oidc_issuers is string else picket_oidc_issuers }}"
 
 picket_problems: >-
   {%- set problems = [] -%}
-  {%- for name, value in [('picket_labels', picket_label_map), ('picket_group_labels', picket_group_label_map), ('picket_config', picket_config_map)]
-        if value is not mapping -%}
+  {%- for name, value in [('picket_labels', picket_label_map), ('picket_group_labels', picket_group_label_map),
+        ('picket_group_taints', picket_group_taint_map), ('picket_config', picket_config_map)] if value is not mapping -%}
   {%-   set _ = problems.append(name ~ ' must be a mapping: on the command line, write it in JSON') -%}
   {%- endfor -%}
   {%- if picket_group_label_map is mapping and picket_group_label_map.values() | reject('mapping') | list | length > 0 -%}
   {%-   set _ = problems.append('picket_group_labels must have a mapping for each group') -%}
   {%- endif -%}
+  {%- for taint in [picket_taint_list, picket_group_taint_map.values() | list if picket_group_taint_map is mapping else []] | flatten
+        if taint is not string or taint is not match('[^=:]+(=[^:]*)?:(NoSchedule|PreferNoSchedule|NoExecute)$') -%}
+  {%-   set _ = problems.append('picket_taints and picket_group_taints must list taints such as dedicated=db:NoSchedule, not ' ~ taint | to_json) -%}
+  {%- endfor -%}
   {%- for name, value in [('picket_certificate_days', picket_certificate_days), ('picket_renew_days', picket_renew_days)]
         if value | string is not match('[0-9]+$') -%}
   {%-   set _ = problems.append(name ~ ' must be a number of days, not ' ~ value) -%}
@@ -59,20 +83,20 @@ picket_all_labels: >-
   {{ [{}] | product(group_names | select('in', picket_group_label_map) | map('extract', picket_group_label_map)) | flatten
   | combine(picket_label_map) }}
 
-# The hosts with a door's certificate on the controller: it has the organization picket:doors, in clear text.
-picket_certified_doors: >-
-  {%- set doors = [] -%}
-  {%- for host in groups['picket'] if picket_pki_dir is defined -%}
-  {%-   set path = picket_authority_dir ~ '/hosts/' ~ hostvars[host].picket_node | default(host | lower) ~ '/host.crt' -%}
-  {%-   if path is file and 'picket:doors' in lookup('ansible.builtin.file', path).split('-----')[2] | b64decode(encoding='latin-1') -%}
-  {%-     set _ = doors.append(host) -%}
-  {%-   endif -%}
-  {%- endfor -%}
-  {{ doors }}
+# Taints are in the same order, followed by those of picket_config. Of those with the same key and effect, the last one counts.
+picket_given_taints: "{{ [group_names | select('in', picket_group_taint_map) | map('extract', picket_group_taint_map) | list, picket_taint_list] | flatten }}"
+picket_listed_taints: "{{ [picket_given_taints, (picket_config_map.node | default({})).taints | default([])] | flatten }}"
+picket_all_taints: "{{ dict(picket_listed_taints | map('regex_replace', '=[^:]*', '') | zip(picket_listed_taints)).values() | list }}"
+
+# What the hosts have reported. Before that, the doors are only those that the user has named.
+picket_findings: "{{ picket_survey | default({}) }}"
+picket_present_doors: "{{ picket_findings.doors | default([]) }}"
+picket_default_node: >-
+  {{ (picket_host | default({})).default_node | default((picket_findings.names | default({}))[inventory_hostname]) | default(inventory_hostname | lower) }}
 
 # As a string, picket_doors is a,b or ["a", "b"].
 picket_door_list: >-
-  {{ picket_doors if picket_doors is not string else picket_doors | regex_findall('[^][,"\s]+') }}
+  {{ (picket_doors if picket_doors is not string else picket_doors | regex_findall('[^][,"\s]+')) or picket_present_doors }}
 
 picket_port_list: >-
   {{ picket_firewall_ports | map('string') | list if picket_firewall_ports is not string else picket_firewall_ports | regex_findall('[^][,"\s]+') }}
@@ -81,27 +105,20 @@ picket_by_token: "{{ picket_join_token | length > 0 }}"
 picket_has_joined: "{{ 'managed' in picket_host.pki | default({}) }}" # it ran picket init or picket join
 picket_is_managed: "{{ picket_by_token | bool or picket_has_joined | bool }}" # picketd maintains its certificates
 
-# The hosts that the fleet names as its doors.
-picket_reported_doors: >-
-  {%- set doors = [] -%}
-  {%- set nodes = ansible_play_hosts | map('extract', hostvars, ['picket_door_nodes', 'stdout']) | select('defined') | join(' ') | split -%}
-  {%- for host in groups['picket'] if hostvars[host].picket_node | default(host | lower) in nodes -%}
-  {%-   set _ = doors.append(host) -%}
-  {%- endfor -%}
-  {{ doors }}
-
-# The hosts that get their certificates from the controller. A token that is not in hostvars is set by the play, for all hosts.
-picket_issued_hosts: >-
-  {%- set hosts = [] -%}
-  {%- set of_play = '' if hostvars[inventory_hostname].picket_join_token is defined else picket_join_token -%}
-  {%- for host in groups['picket'] if picket_pki_dir is defined and not hostvars[host].picket_join_token | default(of_play)
-        and 'managed' not in (hostvars[host].picket_host | default({})).pki | default({}) -%}
-  {%-   set _ = hosts.append(host) -%}
-  {%- endfor -%}
-  {{ hosts }}
+picket_certificate:
+  command: "{{ picket_command }}"
+  directory: "{{ picket_authority_dir }}"
+  node: "{{ picket_node }}"
+  address: "{{ picket_address }}"
+  door: "{{ inventory_hostname in picket_door_list }}"
+  days: "{{ picket_certificate_days }}"
+  renew_days: "{{ picket_renew_days }}"
+  force: "{{ picket_new_certificate | default(false) }}"
 
 picket_configured_node: "{{ (picket_config_map.node | default({})).name | default(picket_node) }}"
-picket_removed_node: "{{ (hostvars[picket_remove] | default({})).picket_node | default(picket_remove | lower) }}"
+picket_removed_node: >-
+  {{ ((hostvars[picket_remove] | default({})).picket_node | default((hostvars[picket_remove] | default({})).picket_host.default_node)
+  | default(picket_findings.names[picket_remove]) | default(picket_remove | lower)) }}
 
 # The doors are those that all hosts join.
 picket_join: >-
@@ -114,11 +131,22 @@ picket_join: >-
 
 picket_prunes: "{{ picket_prune | bool and not ansible_check_mode and picket_asked_host in picket_door_list }}"
 
+# The protection that the door has reported differs from the variables, or is unknown.
+picket_protection_differs: >-
+  {%- set now = hostvars[picket_asked_host].picket_host.protection | default({}) -%}
+  {%- set strict_differs = picket_protect_strict | string | length > 0 and (now.on_anomaly | default('') == 'hold') != picket_protect_strict | bool -%}
+  {{ strict_differs or now.protect | default('') != picket_protect | bool | string | lower or picket_protect | string | length == 0 }}
+picket_protects: "{{ (picket_protect ~ picket_protect_strict) | length > 0 }}"
+
+# What the tags of the run select, by the facts that main.yml sets.
+picket_on_all_hosts: "{{ picket_installs | default(false) or picket_opens_ports | default(false) }}"
+picket_is_selected: "{{ picket_on_all_hosts | bool or picket_pushes | default(false) }}"
+
 # The hosts of this run that are in the fleet at its end. A run that only updates the manifests adds no host.
-picket_batch_members: >-
-  {{ ansible_play_batch if picket_installs | default(false) else
-  ansible_play_batch | zip(ansible_play_batch | map('extract', hostvars, ['picket_host', 'pki'])) | selectattr(1) | map('first') | list }}
-picket_batch_nodes: "{{ picket_batch_members | map('extract', hostvars, 'picket_resolved_node') | list }}"
+picket_batch_members: "{{ ansible_play_batch if picket_installs | default(false) else picket_survey.members | select('in', ansible_play_batch) | list }}"
+picket_batch_nodes: >-
+  {{ ansible_play_batch | map('extract', hostvars, ['picket_changes', 'node']) | list if picket_installs | default(false)
+  else picket_survey.confirmed | select('in', ansible_play_batch) | map('extract', picket_survey.names) | list }}
 # The host that reports on the fleet: a door, if the run has one.
 picket_asked_host: "{{ (picket_batch_members | select('in', picket_door_list) | list or picket_batch_members or ansible_play_batch) | first }}"
 
@@ -133,9 +161,18 @@ picket_reboot_checks: # empty flags are left out, because earlier releases lack 
   - --after={{ picket_reboot_after }}
   - --window={{ picket_reboot_window }}
 picket_timer_options: "{{ picket_reboot_flags | reject('regex', '^--window=') | map('to_json', ensure_ascii=false) | join(' ') }}"
+picket_timer_settings: |
+  # Managed by Ansible. The next run overwrites manual changes.
+  WINDOW={{ picket_reboot_window | to_json }}
+  OPTIONS={{ picket_timer_options | to_json(ensure_ascii=false) }}
 picket_has_timer: "{{ picket_reboot_timer | bool and picket_door_list[:1] == [inventory_hostname] }}"
 picket_reboot_nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'picket_resolved_node') | list }}"
 # The door on which the playbook runs picket reboot: by default one that does not reboot, if there is any.
 picket_reboot_door: "{{ picket_reboot_via or (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
 picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_resolved_node if picket_reboot_door in ansible_play_hosts else '' }}"
 picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"
+
+picket_subjects: "{{ picket_changes.subjects if picket_installs | default(false) else [] }}"
+picket_has_new_manifests: "{{ picket_plan | default({}) is changed and not ansible_check_mode }}"
+# A host that is no longer a door loses the files that the role has copied.
+picket_has_old_manifests: "{{ picket_deploys | bool and inventory_hostname not in picket_door_list and picket_host.has_manifests }}"

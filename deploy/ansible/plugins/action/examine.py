@@ -1,0 +1,109 @@
+"""Only for the role: runs host_info, and gathers facts if a variable or a template may need them."""
+
+from pathlib import Path
+from typing import List, Set
+
+from ansible.errors import AnsibleError
+
+from ..module_utils import keys
+from ..module_utils.picket import Json, PicketError
+from ..plugin_utils import certificate, shared, sources
+from ..plugin_utils.inventory import is_same_name, variable_of
+from ..plugin_utils.mentions import may_use_facts, mentioned, texts_in
+from ..plugin_utils.rendering import Reader
+from ..plugin_utils.reporting import ReportingAction
+
+OPTIONS = {
+    "only_doors": {"type": "bool", "default": False},  # skips the hosts that are probably no doors
+    "doors": {"type": "list", "elements": "str", "default": []},  # those that the user has named
+    "directory": {"type": "str", "default": ""},
+    "as_witness": {"type": "bool", "default": False},  # the host is not in the run, so it need not answer
+    "protection": {"type": "bool", "default": False},
+    "may_gather_facts": {"type": "bool", "default": False},
+    "manifests": {"type": "str", "default": ""},
+}
+
+
+def default_node(name: str, info: Json) -> str:
+    """A host keeps its name in the fleet if only the domain differs. So does every host that has chosen its name itself."""
+    own = certificate.parse(info["certificate"])
+    if own and (is_same_name(name, own.node) or "managed" in info["pki"]):
+        return own.node
+    return name.lower()
+
+
+def certified_doors(directory: str, variables: Json) -> List[str]:
+    """Returns the hosts that have the certificate of a door on the controller."""
+    nodes = [path.parent.name for path in Path(directory).glob("hosts/*/" + keys.CERTIFICATE) if any(map(keys.is_door, keys.read_certificates(path)))]
+    hosts = variables["groups"]["picket"]
+    names = {host: str(variable_of(variables["hostvars"][host], "picket_node") or host) for host in hosts} if nodes else {}
+    return [host for host, name in names.items() if any(is_same_name(name, node) for node in nodes)]
+
+
+class ActionModule(ReportingAction):
+    module = "host_info"
+
+    def execute(self, task_vars: Json) -> Json:
+        _, options = self.validate_argument_spec(OPTIONS)
+        if options["as_witness"]:
+            return self.ask_witness(task_vars)
+        name = task_vars["inventory_hostname"]
+        words = self.words_of_templates(options["manifests"], task_vars) if options["may_gather_facts"] else set()
+        is_first = name == task_vars["ansible_play_batch"][0]
+        if options["only_doors"]:
+            doors = self.likely_doors(options, task_vars)
+            templates_need_all_hosts = "hostvars" in words and may_use_facts(words, task_vars)
+            if name not in doors and not templates_need_all_hosts:
+                return {"skipped": True, "msg": "A run that only updates the manifests connects only to doors"}
+            is_first = name in doors[:1]
+
+        is_partial = options["only_doors"] or len(task_vars["ansible_play_batch"]) < len(task_vars["groups"]["picket"])
+        arguments = {"nodes": is_first and is_partial, "protection": options["protection"], "salt": shared.salt()}
+        result = self.call(arguments, task_vars)
+        if result.get("failed"):
+            return result
+        result["default_node"] = default_node(name, result)
+        if options["may_gather_facts"] and may_use_facts(words | self.words_of_variables(task_vars), task_vars):
+            return self.with_facts(result, task_vars)
+        return result
+
+    def ask_witness(self, variables: Json) -> Json:
+        """With run_once, an unreachable host would end the play in spite of ignore_unreachable."""
+        try:
+            result = self.call({"nodes": True, "salt": shared.salt()}, variables)
+        except (AnsibleError, PicketError) as error:
+            result = {"failed": True, "msg": str(error)}
+        if result.get("failed"):
+            return {"skipped": True, "msg": result.get("msg", "")}
+        return {**result, "default_node": default_node(self._task.delegate_to, result)}
+
+    def likely_doors(self, options: Json, variables: Json) -> List[str]:
+        """Returns the probable doors of this run, or its first host."""
+
+        def guess() -> List[str]:
+            certified = certified_doors(options["directory"], variables) if options["directory"] else []
+            return certified or list(variables["groups"]["picket"][:1])
+
+        batch = variables["ansible_play_batch"]
+        doors = options["doors"] or shared.first_value([self._task._uuid, "doors"], guess)
+        return [host for host in doors if host in batch] or batch[:1]
+
+    def words_of_variables(self, variables: Json) -> Set[str]:
+        return mentioned(texts_in([value for name, value in variables.items() if name.startswith("picket_")]), variables)
+
+    def words_of_templates(self, manifests: str, variables: Json) -> Set[str]:
+        def read() -> List[str]:
+            reader, root = Reader(self, variables), Path(manifests)
+            try:
+                templates = [reader.read(root / name) for name in reader.names(root, []) if sources.is_template(name)]
+            except PicketError:  # the task that needs the manifests reports it
+                return []
+            return sorted(mentioned((template.content.decode(errors="replace") for template in templates), variables))
+
+        return set(shared.first_value([self._task._uuid, manifests], read)) if manifests else set()
+
+    def with_facts(self, result: Json, variables: Json) -> Json:
+        setup = self._execute_module(module_name="ansible.legacy.setup", module_args={"gather_subset": ["!all", "pkg_mgr"]}, task_vars=variables)
+        if setup.get("failed"):
+            return dict(setup)
+        return {**result, "ansible_facts": {**result.get("ansible_facts", {}), **setup["ansible_facts"]}}

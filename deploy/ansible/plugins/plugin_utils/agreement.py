@@ -1,0 +1,67 @@
+"""Checks that all doors get the same objects. The fleet has one version of each object, whichever door has written it last."""
+
+import json
+from typing import Dict, Optional
+
+import yaml
+
+from ..module_utils.directory import digest
+from ..module_utils.picket import Json, PicketError, object_name
+from . import shared
+
+REMEDY = (
+    "All hosts would get the version of one door. For values that differ between hosts, use the annotation picket.io/from-node, "
+    "or overrides. No manifest was copied"
+)
+# The variables and facts that tell hosts apart.
+HOST_VARIABLES = ("inventory_hostname", "inventory_hostname_short", "ansible_host", "picket_node", "picket_address")
+HOST_FACTS = ("hostname", "nodename", "fqdn", "machine_id")
+
+
+def object_digests(content: bytes) -> Dict[str, str]:
+    """Returns a digest for each object of a valid manifest file, which ignores comments and layout."""
+    try:
+        documents = list(yaml.load_all(content, Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader)))
+    except yaml.YAMLError:  # such as a stream of JSON objects
+        return {"the file": digest(content)}
+    digests = {}
+    for document in documents:
+        for item in document.get("items", [document]) if isinstance(document, dict) else []:
+            metadata = item.get("metadata") or {}
+            name = object_name({"kind": item.get("kind", ""), "name": metadata.get("name"), "namespace": metadata.get("namespace", "default")})
+            digests[name] = digest(json.dumps(item, sort_keys=True).encode())
+    return digests
+
+
+def differing_object(ours: Dict[str, str], theirs: Dict[str, str]) -> Optional[str]:
+    return next((name for name in sorted(ours) if theirs.get(name, ours[name]) != ours[name]), None)
+
+
+def as_another_host(variables: Json) -> Json:
+    """Returns the variables with the name of another host. Its other variables are unknown, because a play can override them."""
+    others = (host for host in variables["groups"]["all"] if host != variables["inventory_hostname"])
+    other = next(others, "another-host")
+    facts = dict.fromkeys(HOST_FACTS, other)
+    return {
+        **variables,
+        **dict.fromkeys(HOST_VARIABLES, other),
+        **{"ansible_" + name: value for name, value in facts.items()},
+        "ansible_facts": {**variables.get("ansible_facts", {}), **facts},
+    }
+
+
+def compare_with_first_door(scope: object, host: str, contents: Dict[str, bytes]) -> None:
+    """Raises an error if the first door of the scope has another version of an object."""
+
+    def describe() -> Json:
+        return {"host": host, "files": {name: object_digests(content) for name, content in contents.items()}}
+
+    all_files = digest(json.dumps({name: digest(content) for name, content in contents.items()}, sort_keys=True).encode())
+    first = shared.first_value([scope, "objects"], lambda: {**describe(), "digest": all_files})
+    if first["digest"] == all_files:
+        return
+    theirs = {name: value for objects in first["files"].values() for name, value in objects.items()}
+    for file, ours in describe()["files"].items():
+        name = differing_object(ours, theirs)
+        if name:
+            raise PicketError(f"In {file}, {name} differs between the doors {first['host']} and {host}. {REMEDY}")

@@ -1,0 +1,100 @@
+"""Reads, decrypts and renders the files of the controller."""
+
+import json
+from pathlib import Path
+from typing import Any, Dict, List
+
+from ansible.errors import AnsibleError
+from ansible.parsing.vault import is_encrypted
+from ansible.release import __version__ as ansible_version
+
+from ..module_utils.picket import Json, PicketError
+from . import agreement, sources
+from .check import Source
+from .mentions import mentioned
+
+# Before ansible-core 2.19, the template lookup turns JSON into data. Later versions deprecate the option that prevents it.
+RENDER_AS_TEXT = {"convert_data": False} if tuple(map(int, ansible_version.split(".")[:2])) < (2, 19) else {}
+
+
+class Reader:
+    """Reads files for the task of an action plugin."""
+
+    def __init__(self, action: Any, variables: Json) -> None:
+        self.action, self.variables = action, variables
+
+    def resolve(self, path: str) -> Path:
+        return Path(self.action._loader.get_basedir(), path).absolute()
+
+    def names(self, root: Path, projects: List[str]) -> List[str]:
+        """Returns the files of root that belong on the doors."""
+        others = [*self.variables.get("ansible_inventory_sources", []), *projects]
+        try:
+            return sources.select(root, [self.resolve(path) for path in others if path])
+        except OSError as error:
+            raise PicketError(f"Cannot read {error.filename} on the controller: {error.strerror}. Check picket_manifests (src)") from None
+
+    def read_all(self, root: Path, projects: List[str]) -> Dict[str, Source]:
+        """Returns the files by their names on the host."""
+        files = {}
+        names = self.names(root, projects)
+        for name in names:
+            stem = name[: -len(sources.TEMPLATE_SUFFIX)]
+            if not sources.is_template(name):
+                files[name] = self.read(root / name)
+            elif stem in names:
+                raise PicketError(f"{root / name} is a template for {stem}, which exists too. Remove one of these files")
+            else:
+                files[stem] = self.render_for_all_hosts(self.read(root / name))
+        return files
+
+    def read(self, path: Path) -> Source:
+        if not path.is_file():
+            raise PicketError(f"{path} is neither a regular file nor a link to one. Remove it")
+        content = path.read_bytes()
+        if not is_encrypted(content):
+            return Source(path, content, confidential=False)
+        try:
+            return Source(path, self.action._loader._get_file_contents(str(path))[0], confidential=True)  # get_real_file would write it to disk
+        except AnsibleError as error:
+            raise PicketError(f"Cannot decrypt {path}: {error}. Pass its password, for example with --ask-vault-pass") from None
+
+    def render_for_all_hosts(self, template: Source) -> Source:
+        """Refuses a template whose objects depend on the name of the host. That needs no second door."""
+        content = self.render(template, self.variables)
+        name = self.object_of_this_host(template, content)
+        if name:
+            raise PicketError(f"In {template.path}, {name} depends on the host that renders the template. {agreement.REMEDY}")
+        return Source(template.path, content, confidential=True, from_open_template=not template.confidential)
+
+    def object_of_this_host(self, template: Source, content: bytes) -> str:
+        words = mentioned([template.content.decode(errors="replace")], self.variables)
+        if not any(word.endswith(agreement.HOST_VARIABLES + agreement.HOST_FACTS) for word in words):
+            return ""
+        try:
+            for_another_host = self.render(template, agreement.as_another_host(self.variables))
+        except PicketError:  # the other host lacks a variable
+            return ""
+        ours = agreement.object_digests(content)
+        name = agreement.differing_object(ours, agreement.object_digests(for_another_host))
+        if name is None:
+            return ""
+        is_random = agreement.object_digests(self.render(template, self.variables)).get(name) != ours[name]
+        return "" if is_random else name
+
+    def lookup(self, path: Path, variables: Json) -> Any:
+        action = self.action
+        plugin = action._shared_loader_obj.lookup_loader.get("ansible.builtin.template", loader=action._loader, templar=action._templar)
+        return plugin.run([str(path)], variables=variables, **RENDER_AS_TEXT)[0]
+
+    def render(self, template: Source, variables: Json) -> bytes:
+        try:
+            text = self.lookup(template.path, variables)
+        except Exception as error:  # a filter can raise any error, whose text may quote the template
+            detail = ". Correct it with: ansible-vault edit" if template.confidential else f": {error}"
+            raise PicketError(f"{template.path} has a Jinja error{detail}") from None
+        if template.confidential and not text:
+            raise PicketError(f"{template.path} renders to nothing. Correct it with: ansible-vault edit")
+        if isinstance(text, (dict, list)):  # the template is a single expression
+            text = json.dumps(text)
+        return str(text or "").encode(errors="surrogateescape")

@@ -1,0 +1,107 @@
+//go:build ansible
+
+package ansible
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
+)
+
+// changingPlaybooks are all playbooks with the arguments with which they would change a host or use the keys.
+var changingPlaybooks = [][]string{
+	{"site", "--extra-vars=picket_taints=changed:PreferNoSchedule"},
+	{"upgrade", "--extra-vars=picket_programs=~/picket"},
+	{"reboot"},
+	{"rotate_certificates"},
+	{"rotate_gossip"},
+	{"rotate_authority"},
+	{"remove_host", "--extra-vars=picket_remove=host-03"},
+	{"kubeconfig", "--extra-vars=picket_user=ana"},
+	{"uninstall", "--extra-vars=picket_uninstall=true"},
+}
+
+// Several people manage one fleet, each with a copy of the keys. host-03 is new at first.
+func TestSecondController(t *testing.T) {
+	besideOthers(t)
+	if !labtest.OnController(t) {
+		return
+	}
+	f := newFleet(t, 3)
+	f.play("site", twoDoors, "--limit=host-01,host-02", noSettling)
+	f.shell("cp -a prod/pki stale && bin/picket pki init --dir=foreign --cluster=prod")
+	f.play("rotate_gossip", "--limit=host-01,host-02")
+
+	f.checkRefusals()
+	f.checkCopyOfTheKeys()
+	f.checkHostThatMissedAKey()
+	f.checkLostKeys()
+}
+
+// files returns the files of picket on all machines with their times, and the processes of picketd.
+func (f *fleet) files() string {
+	f.t.Helper()
+	var all strings.Builder
+	for _, m := range f.machines {
+		all.WriteString(m.Run(`find /etc/picket /etc/systemd/system /usr/bin/picket* /usr/local/bin /var/cache/picket* -printf '%p %T@\n' 2>&1 | sort; pidof picketd; true`))
+	}
+	return all.String()
+}
+
+func (f *fleet) checkRefusals() {
+	before, keys := f.files(), f.shell("cat stale/gossip.keys stale/ca.crt foreign/gossip.keys foreign/ca.crt")
+	for directory, message := range map[string]string{"missing": "has no CA", "stale": "is stale: the gossip keys", "foreign": "belongs to another fleet"} {
+		for _, playbook := range changingPlaybooks {
+			for _, limit := range []string{"all", "host-03"} {
+				out, err := f.try(playbook[0], append(playbook[1:], "--limit="+limit, "--extra-vars=picket_pki_dir=~/"+directory)...)
+				if err == nil || !strings.Contains(out, message) {
+					f.t.Errorf("%s with a %s directory and --limit=%s must fail with %q: %v\n%s", playbook[0], directory, limit, message, err, out)
+				}
+			}
+		}
+	}
+	f.failSite("set picket_fleet: prod", "--extra-vars=picket_fleet=staging")
+	f.failSite("set picket_fleet: prod", onlyManifests, "--extra-vars=picket_fleet=staging")
+
+	f.machines[0].Run("mv /root/.ssh /root/ssh") // the next host must answer
+	f.failSite("has no CA", "--limit=host-03", "--extra-vars=picket_pki_dir=~/missing ansible_ssh_args=-oControlPath=none")
+	f.shell("mv host-01/root/root/ssh host-01/root/root/.ssh")
+
+	if now := f.files(); now != before {
+		f.t.Errorf("the files were:\n%s\nand are:\n%s", before, now)
+	}
+	if f.shell("test ! -e missing && cat stale/gossip.keys stale/ca.crt foreign/gossip.keys foreign/ca.crt") != keys {
+		f.t.Error("a refused playbook has changed the keys on the controller")
+	}
+}
+
+// checkCopyOfTheKeys lets a colleague add a host and replace all certificates. The first directory must neither undo nor repeat that.
+func (f *fleet) checkCopyOfTheKeys() {
+	const colleague = "--extra-vars=picket_pki_dir=~/colleague"
+	f.shell("cp -a prod/pki colleague")
+	f.play("site", colleague, noSettling, "--limit=host-03", twoDoors)
+	f.play("rotate_certificates", colleague)
+	before := f.files()
+	if out := f.play("site", twoDoors); f.changed(out) || f.files() != before {
+		f.t.Errorf("a directory with older certificates changes the hosts:\n%s", out)
+	}
+}
+
+// checkHostThatMissedAKey changes the keys by hand while host-03 is left out. A host that is behind does not make the directory stale.
+func (f *fleet) checkHostThatMissedAKey() {
+	f.shell("bin/picket pki gossip-key --dir=prod/pki")
+	f.play("site", twoDoors, noSettling, "--limit=host-01,host-02", "--extra-vars=picket_wait=false")
+	f.play("site", twoDoors, noSettling)
+	f.shell("for host in host-0?; do cmp prod/pki/gossip.keys $host/root/etc/picket/pki/gossip.keys; done")
+	f.failSite("is stale", "--extra-vars=picket_pki_dir=~/colleague")
+}
+
+// checkLostKeys follows the manual: all hosts get the keys of a new directory.
+func (f *fleet) checkLostKeys() {
+	f.shell("rm -r prod/pki")
+	f.shell(printed(f.t, "ansible-playbook -i inventory.yml picketd.picket.site -e picket_overwrite_keys")[0] + " " + twoDoors)
+	f.shell("for host in host-0?; do cmp prod/pki/ca.crt $host/root/etc/picket/pki/ca.crt; done")
+	f.checkRoles()
+	f.healthy()
+}
