@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
+	"github.com/picketd/picket/test/recipes"
 )
 
 // changingPlaybooks are all playbooks with the arguments with which they would change a host or use the keys.
@@ -97,11 +98,22 @@ func (f *fleet) checkHostThatMissedAKey() {
 	f.failSite("is stale", "--extra-vars=picket_pki_dir=~/colleague")
 }
 
-// checkLostKeys follows the manual: all hosts get the keys of a new directory.
+// checkLostKeys follows the manual. Then it moves a host to another fleet.
 func (f *fleet) checkLostKeys() {
-	f.shell("rm -r prod/pki")
-	f.shell(printed(f.t, "ansible-playbook -i inventory.yml picketd.picket.site -e picket_overwrite_keys")[0] + " " + twoDoors)
+	recipe, err := recipes.Block("../../docs/certificates.md", "picket pki init --dir=next")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	before := f.containers()
+	f.shell("rm -r prod/pki && cd host-01/root/etc/picket/pki && cp ca.crt gossip.keys ~ && cd && " + recipe + "\nmv next prod/pki")
+	f.shell(printed(f.t, "ansible-playbook -i inventory.yml picketd.picket.rotate_authority")[0])
 	f.shell("for host in host-0?; do cmp prod/pki/ca.crt $host/root/etc/picket/pki/ca.crt; done")
 	f.checkRoles()
-	f.healthy()
+	if f.containers() != before {
+		f.t.Error("the new CA has restarted a container")
+	}
+
+	f.play("site", twoDoors, "--limit=host-03", "--extra-vars=picket_pki_dir=~/foreign picket_overwrite_keys=true picket_wait=false")
+	f.shell("cmp foreign/ca.crt host-03/root/etc/picket/pki/ca.crt")
+	f.failSite("of host-03 are not those in picket_pki_dir", twoDoors)
 }

@@ -26,7 +26,7 @@ OPTIONS = {
     "answers": {"type": "list", "elements": "dict", "default": []},  # of the witnesses of that round
 }
 SHARING = "Get the current directory from the controller that has last changed the fleet's keys"
-LAST_RESORT = "If no such directory exists any more, see picket_overwrite_keys in: ansible-doc -t role picketd.picket.picket"
+LAST_RESORT = "If all copies are lost, see the section on teams in the manual's page on Ansible"
 
 
 def fleet_of(host: Host) -> str:

@@ -63,6 +63,10 @@ def read(path: Path) -> Optional[Certificate]:
     return parse("".join(keys.read_certificates(path)[:1]))
 
 
+def created(pem: str) -> datetime:
+    return time_of(x509.load_pem_x509_certificate(pem.encode()), "not_valid_before")
+
+
 def signer_of(directory: Path) -> Optional[bytes]:
     """Returns the identifier of the CA whose key is in the directory, or None if picket could not use that key."""
     form = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)

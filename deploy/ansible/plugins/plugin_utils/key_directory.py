@@ -54,11 +54,21 @@ class KeyDirectory:
     def unknown_subjects(self, host: Json) -> List[str]:
         """Returns what a host has that this directory has never had. A host may be behind the directory, but not ahead of it."""
         differing = {name: value for name, value in host["fingerprints"].items() if value and value != self.current[name]}
+        if keys.AUTHORITIES in differing and self.succeeds(host["authorities"]):
+            del differing[keys.AUTHORITIES]
         unknown = [SUBJECTS[name] for name, value in sorted(differing.items()) if value not in self.earlier]
         own = certificate.parse(host["certificate"])
         if own and own.signer == self.next_signer:
             unknown.append("certificates")
         return unknown
+
+    def succeeds(self, authorities: List[str]) -> bool:
+        """Reports whether the directory has these CAs, and otherwise only newer ones. That is how a lost key of a CA is replaced."""
+        ours = keys.read_certificates(self.path / keys.AUTHORITIES)
+        if not set(authorities).issubset(ours):
+            return False
+        oldest = min(map(certificate.created, authorities))
+        return all(certificate.created(pem) > oldest for pem in ours if pem not in authorities)
 
     def remember(self, hosts: Iterable[Json]) -> None:
         """Records the keys of hosts that agree with the directory, so that they are recognized after its next change."""

@@ -16,8 +16,8 @@ argument_specs:
         default: false
         description:
           - Whether to continue although the hosts have other keys than C(picket_pki_dir), or another name than C(picket_fleet).
-          - C(site) then moves the hosts of the run into the fleet of that directory, which it creates if necessary. All kubeconfigs of their old
-            fleet stop working there, and they lose contact with its other hosts. Set it only on the command line.
+          - C(site) then moves the hosts of the run into the fleet of that directory. They archive their state, and kubeconfigs of their old fleet
+            stop working there. Set it only on the command line.
       picket_package:
         type: str
         default: picket
