@@ -46,17 +46,18 @@ func TestHabitsOfATeam(t *testing.T) {
 	f := newFleet(t, 3)
 	f.serveImages("registry.example", "parser:1", "parser:2")
 	f.write("ansible.cfg", usualSettings)
-	f.shell("git init --quiet repo && mkdir repo/group_vars && ln -sf repo/inventory.yml inventory.yml")
+	f.shell("git init --quiet repo && mkdir -p repo/staging/group_vars repo/roles && ln -sf repo/inventory.yml inventory.yml")
 	f.write("repo/inventory.yml", usualInventory)
 	f.write("repo/site.yml", "- import_playbook: picketd.picket.site\n")
-	f.write("repo/group_vars/picket.yml", "unused: 1\n")
+	f.write("repo/staging/group_vars/picket.yml", "unused: 1\n")
+	f.write("repo/roles/viewer.yaml", "{apiVersion: v1, kind: ServiceAccount, metadata: {name: viewer}}")
 	f.write("repo/README.md", "Our fleet\n")
 	f.write("repo/.gitignore", "pki\n")
 	f.write("repo/web.yaml", parser)
 	f.write("repo/conf.yaml", parserConfig)
 	f.commit()
 	f.play("site", noSettling, "--extra-vars=picket_doors=host-01.lan,host-02.lan")
-	f.expect("from the root of a checkout", "web", "conf.yaml web.yaml")
+	f.expect("from the root of a checkout", "web", "conf.yaml roles web.yaml")
 	f.machines[0].Run("test ! -e /etc/picket/manifests.d/.git")
 
 	// From here on, only the hosts know their names, and that host-03 is no door.
@@ -115,6 +116,7 @@ func (f *fleet) checkTemplates() {
 	f.failSite(remedy, onlyManifests, "--extra-vars=server={{inventory_hostname}}", "--limit=host-01.lan")
 	f.shell("mkdir host_vars && echo 'server: a' >host_vars/host-01.lan && echo 'server: b' >host_vars/host-02.lan")
 	f.failSite("differs between the doors", onlyManifests)
+	f.failSite(remedy, onlyManifests, "--limit=host-01.lan")
 	if f.files() != before {
 		f.t.Error("a refused template has changed a door")
 	}

@@ -62,6 +62,9 @@ func (f *fleet) checkRefusals() {
 			}
 		}
 	}
+	f.shell("mkdir host_vars && echo 'picket_pki_dir: ~/missing' >host_vars/host-03")
+	f.failSite("picket_pki_dir differs between")
+	f.shell("rm -r host_vars")
 	f.failSite("set picket_fleet: prod", "--extra-vars=picket_fleet=staging")
 	f.failSite("set picket_fleet: prod", onlyManifests, "--extra-vars=picket_fleet=staging")
 
@@ -113,7 +116,10 @@ func (f *fleet) checkLostKeys() {
 		f.t.Error("the new CA has restarted a container")
 	}
 
-	f.play("site", twoDoors, "--limit=host-03", "--extra-vars=picket_pki_dir=~/foreign picket_overwrite_keys=true picket_wait=false")
+	const move = "--extra-vars=picket_pki_dir=~/foreign picket_overwrite_keys=true picket_wait=false"
+	f.failSite("belongs to another fleet", "--limit=host-03", move) // the other hosts of the inventory still count
+	f.write("other.yml", "picket: {hosts: {host-03: {ansible_host: 10.0.0.3}}, vars: {picket_package: ~/prod/picket_*.deb, picket_fleet: prod}}")
+	f.shell("ansible-playbook -i other.yml picketd.picket.site '" + move + "'")
 	f.shell("cmp foreign/ca.crt host-03/root/etc/picket/pki/ca.crt")
 	f.failSite("of host-03 are not those in picket_pki_dir", twoDoors)
 }

@@ -4,6 +4,7 @@
   become_user: root
   strategy: linear
   gather_facts: false
+  any_errors_fatal: true
   tasks:
     - name: Ask the hosts
       ansible.builtin.include_role:

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import List, Set
 
-from ansible.errors import AnsibleError
+from ansible.errors import AnsibleConnectionFailure, AnsibleError
 
 from ..module_utils import keys
 from ..module_utils.picket import Json, PicketError
@@ -17,6 +17,7 @@ OPTIONS = {
     "only_doors": {"type": "bool", "default": False},  # skips the hosts that are probably no doors
     "doors": {"type": "list", "elements": "str", "default": []},  # those that the user has named
     "directory": {"type": "str", "default": ""},
+    "fleet": {"type": "str", "default": ""},
     "as_witness": {"type": "bool", "default": False},  # the host is not in the run, so it need not answer
     "protection": {"type": "bool", "default": False},
     "may_gather_facts": {"type": "bool", "default": False},
@@ -63,6 +64,7 @@ class ActionModule(ReportingAction):
         if result.get("failed"):
             return result
         result["default_node"] = default_node(name, result)
+        result["settings"] = {"picket_pki_dir": options["directory"], "picket_fleet": options["fleet"]}
         if options["may_gather_facts"] and may_use_facts(words | self.words_of_variables(task_vars), task_vars):
             return self.with_facts(result, task_vars)
         return result
@@ -71,10 +73,12 @@ class ActionModule(ReportingAction):
         """With run_once, an unreachable host would end the play in spite of ignore_unreachable."""
         try:
             result = self.call({"nodes": True, "salt": shared.salt()}, variables)
+        except AnsibleConnectionFailure as error:
+            return {"skipped": True, "msg": str(error)}
         except (AnsibleError, PicketError) as error:
             result = {"failed": True, "msg": str(error)}
         if result.get("failed"):
-            return {"skipped": True, "msg": result.get("msg", "")}
+            return {"skipped": True, "error": result.get("msg") or "it cannot run the module"}
         return {**result, "default_node": default_node(self._task.delegate_to, result)}
 
     def likely_doors(self, options: Json, variables: Json) -> List[str]:

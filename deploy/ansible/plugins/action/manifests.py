@@ -88,14 +88,14 @@ def gather(reader: Reader, options: Json) -> Delivery:
 
 
 class ActionModule(ReportingAction):
-    """The option known has what the role has learned: the digest of the door's files, and the hosts whose labels or taints will change."""
+    """The option known has what the role has learned: the digest of the door's files, the absent doors, and the hosts that will change."""
 
     module = "manifests"
 
     def execute(self, task_vars: Json) -> Json:
         _, options = self.validate_argument_spec(OPTIONS)
-        delivery = gather(Reader(self, task_vars), options)
         known = options["known"]
+        delivery = gather(Reader(self, task_vars, known.get("absent_doors", [])), options)
         arguments = {name: value for name, value in options.items() if name not in ("command", "projects", "known")}
         arguments["hosts"] = known.get("hosts", [])
 

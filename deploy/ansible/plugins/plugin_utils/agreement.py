@@ -1,7 +1,7 @@
 """Checks that all doors get the same objects. The fleet has one version of each object, whichever door has written it last."""
 
 import json
-from typing import Dict, Optional
+from typing import Dict, List, Optional, Set
 
 import yaml
 
@@ -37,13 +37,21 @@ def differing_object(ours: Dict[str, str], theirs: Dict[str, str]) -> Optional[s
     return next((name for name in sorted(ours) if theirs.get(name, ours[name]) != ours[name]), None)
 
 
-def as_another_host(variables: Json) -> Json:
-    """Returns the variables with the name of another host. Its other variables are unknown, because a play can override them."""
-    others = (host for host in variables["groups"]["all"] if host != variables["inventory_hostname"])
+def own_variables(variables: Json, other: str, words: Set[str]) -> Json:
+    """Returns the values that the inventory has for another host, of the variables that no play overrides."""
+    ours, theirs = (variables["hostvars"][host] for host in (variables["inventory_hostname"], other))
+    plain = [word for word in words if isinstance(variables.get(word), (str, int, list, dict)) and word in theirs]
+    return {word: theirs[word] for word in plain if word in ours and ours[word] == variables[word] != theirs[word]}
+
+
+def as_another_host(variables: Json, doors: List[str], words: Set[str]) -> Json:
+    """Returns the variables as another door has them. Without one, only the name of the host changes."""
+    others = (host for host in [*doors, *variables["groups"]["all"]] if host != variables["inventory_hostname"])
     other = next(others, "another-host")
     facts = dict.fromkeys(HOST_FACTS, other)
     return {
         **variables,
+        **(own_variables(variables, other, words) if other in doors else {}),
         **dict.fromkeys(HOST_VARIABLES, other),
         **{"ansible_" + name: value for name, value in facts.items()},
         "ansible_facts": {**variables.get("ansible_facts", {}), **facts},

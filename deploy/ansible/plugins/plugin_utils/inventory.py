@@ -51,6 +51,10 @@ class Host:
         return self.has_token or (self.info is not None and "managed" in self.info["pki"])
 
     @property
+    def is_running(self) -> bool:
+        return self.info is not None and bool(self.info["units"]["picketd.service"]["active"])
+
+    @property
     def own_certificate(self) -> Optional[certificate.Certificate]:
         return certificate.parse(self.info["certificate"]) if self.info else None
 
@@ -62,6 +66,7 @@ class Inventory:
         token_of_play = has_token and "picket_join_token" not in hostvars[variables["inventory_hostname"]]
         self.hosts = {name: Host(name, hostvars[name], token_of_play) for name in variables["groups"].get("picket", [])}
         self.keys = KeyDirectory(directory) if directory else None
+        self.trusts_directory = True  # false if the run does not compare the directory with the fleet
         self.nodes: Dict[str, bool] = {}  # for each host of the fleet whether it is a door, if a host has reported that
         self.nodes_by_short_name: Dict[str, List[str]] = {}
 
@@ -75,6 +80,8 @@ class Inventory:
 
     def node_of(self, host: Host) -> str:
         """Returns the name that a host has in the fleet, or will get."""
+        if host.own_certificate:
+            return host.own_certificate.node
         if host.given_node:
             return host.given_node
         if host.info:
@@ -91,7 +98,8 @@ class Inventory:
         if host.info is None and node in self.nodes:
             return self.nodes[node]
         own = host.own_certificate
-        newest = self.keys.newest_certificate(node, own) if self.keys else own
+        uses_directory = self.trusts_directory or host.info is None
+        newest = self.keys.newest_certificate(node, own) if self.keys and uses_directory else own
         return newest is not None and newest.is_door
 
     def doors(self, may_add: bool) -> List[str]:

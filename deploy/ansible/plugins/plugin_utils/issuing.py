@@ -54,6 +54,8 @@ def run_pki_host(wanted: Json, out: Path, force: bool, dry_run: bool) -> bool:
 
 def issue(wanted: Json, host: Json, dry_run: bool) -> Outcome:
     """A host keeps a newer certificate from another copy of the directory, if it fits. The fleet would reject an older one."""
+    if not wanted["directory"] and host["certificate"]:
+        raise PicketError("This host has offline certificates. Set picket_pki_dir to the directory of its CA, or add --tags picket_manifests")
     if not wanted["directory"]:
         raise PicketError(
             "This host has not run picket init or picket join. Do that, or set picket_join_token, or picket_pki_dir for offline certificates"
@@ -63,7 +65,7 @@ def issue(wanted: Json, host: Json, dry_run: bool) -> Outcome:
         return Outcome(True, {})
     own = certificate.parse(host["certificate"])
     is_newer = own is not None and ours.newest_certificate(wanted["node"], own) is own
-    is_intact = all(host["pki"].get(name) for name in (keys.PRIVATE_KEY, keys.CERTIFICATE))
+    is_intact = host["has_private_key"] and all(host["pki"].get(name) for name in (keys.PRIVATE_KEY, keys.CERTIFICATE))
     can_stay = is_newer and is_intact and not wanted["force"]
 
     if own and can_stay and fits(own, wanted, ours.signer) and not ours.has_issued(own):
@@ -71,8 +73,9 @@ def issue(wanted: Json, host: Json, dry_run: bool) -> Outcome:
         outdated = [name for name, value in ours.current.items() if host["fingerprints"][name] != value or not host["pki"].get(name)]
         files = {name: ours.path / name for name in outdated}
     else:
+        may_be_superseded = is_newer or own is None  # a reinstalled host may have had a newer certificate
         out = ours.host_directory(wanted["node"])
-        is_issued = run_pki_host(wanted, out, wanted["force"] or is_newer, dry_run)
+        is_issued = run_pki_host(wanted, out, wanted["force"] or may_be_superseded, dry_run)
         if is_issued and dry_run:
             return Outcome(True, {})
         files = {name: out / name for name in (keys.AUTHORITIES, keys.GOSSIP_KEYS, keys.PRIVATE_KEY, keys.CERTIFICATE)}  # host.crt needs the others

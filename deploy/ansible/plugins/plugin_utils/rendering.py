@@ -2,7 +2,7 @@
 
 import json
 from pathlib import Path
-from typing import Any, Dict, List
+from typing import Any, Dict, List, Sequence
 
 from ansible.errors import AnsibleError
 from ansible.parsing.vault import is_encrypted
@@ -20,8 +20,9 @@ RENDER_AS_TEXT = {"convert_data": False} if tuple(map(int, ansible_version.split
 class Reader:
     """Reads files for the task of an action plugin."""
 
-    def __init__(self, action: Any, variables: Json) -> None:
-        self.action, self.variables = action, variables
+    def __init__(self, action: Any, variables: Json, absent_doors: Sequence[str] = ()) -> None:
+        """absent_doors are the fleet's doors that do not run the task."""
+        self.action, self.variables, self.absent_doors = action, variables, list(absent_doors)
 
     def resolve(self, path: str) -> Path:
         return Path(self.action._loader.get_basedir(), path).absolute()
@@ -69,11 +70,12 @@ class Reader:
 
     def object_of_this_host(self, template: Source, content: bytes) -> str:
         words = mentioned([template.content.decode(errors="replace")], self.variables)
-        if not any(word.endswith(agreement.HOST_VARIABLES + agreement.HOST_FACTS) for word in words):
+        names_host = any(word.endswith(agreement.HOST_VARIABLES + agreement.HOST_FACTS) for word in words)
+        if not names_host and not self.absent_doors:
             return ""
         try:
-            for_another_host = self.render(template, agreement.as_another_host(self.variables))
-        except PicketError:  # the other host lacks a variable
+            for_another_host = self.render(template, agreement.as_another_host(self.variables, self.absent_doors, words))
+        except (AnsibleError, PicketError):  # the other host lacks a variable
             return ""
         ours = agreement.object_digests(content)
         name = agreement.differing_object(ours, agreement.object_digests(for_another_host))

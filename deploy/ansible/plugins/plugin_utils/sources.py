@@ -12,8 +12,6 @@ from ..module_utils import directory
 from ..module_utils.picket import Command, Json, PicketError
 
 TEMPLATE_SUFFIX = ".j2"
-# In a directory that the manifests share with a project of Ansible, these have no manifests.
-ANSIBLE_NAMES = ("ansible.cfg", "collections", "group_vars", "host_vars", "requirements.yml", "roles")
 PLAYBOOK = re.compile(rb"^(- |  )(hosts|(ansible[.]builtin[.])?import_playbook):", re.MULTILINE)
 MANIFEST = re.compile(rb"^(apiVersion|kind):", re.MULTILINE)
 
@@ -29,6 +27,15 @@ def holds_keys(path: Path) -> bool:
 def is_playbook(path: Path) -> bool:
     content = path.read_bytes() if path.is_file() else b""
     return bool(PLAYBOOK.search(content)) and not MANIFEST.search(content)
+
+
+def is_of_ansible(root: Path, name: str) -> bool:
+    """Reports whether a file is a part of a project of Ansible. A directory such as roles may also have manifests."""
+    parts = Path(name).parts
+    if not {"ansible_collections", "group_vars", "host_vars", "requirements.yml"}.isdisjoint(parts):
+        return True
+    is_in_role = parts[0] == "roles" and Path(root, *parts[:2], "tasks").is_dir()
+    return is_in_role or is_playbook(root / name)
 
 
 def walk(root: Path, prefix: str, skipped: Set[Path]) -> Iterator[str]:
@@ -51,16 +58,14 @@ def select(root: Path, others: List[Path]) -> List[str]:
     """
     real_root = root.resolve()
     skipped = {path.resolve() for path in others if real_root in path.resolve().parents}
-    is_project = bool(skipped) or holds_keys(root) or any((root / name).exists() for name in (".git", "ansible.cfg"))
-    if is_project:
-        skipped.update(real_root / name for name in ANSIBLE_NAMES)
     names = sorted(walk(root, "", skipped))
     for name in names:
         if "\n" in name or "\r" in name:
             raise PicketError(f"The name of {name!r} in {root} has a line break. Rename the file")
-    if not skipped:
+    is_shared = bool(skipped) or holds_keys(root) or any((root / name).exists() for name in (".git", "ansible.cfg"))
+    if not is_shared:
         return names
-    return [name for name in names if is_template(name) or (directory.is_manifest(name) and not is_playbook(root / name))]
+    return [name for name in names if (is_template(name) or directory.is_manifest(name)) and not is_of_ansible(root, name)]
 
 
 @lru_cache(maxsize=None)

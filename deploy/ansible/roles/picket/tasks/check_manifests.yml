@@ -10,6 +10,7 @@
     prune_follows: "{{ picket_prune }}"
     known:
       digest: "{{ picket_host.manifests_digest }}"
+      absent_doors: "{{ picket_door_list | reject('in', ansible_play_batch) | list }}"
       hosts: >-
         {{ ansible_play_batch | map('extract', hostvars, ['picket_changes', 'placements']) | flatten(levels=1) if picket_installs | default(false) else [] }}
   check_mode: true

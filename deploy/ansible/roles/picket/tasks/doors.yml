@@ -2,7 +2,7 @@
 - name: Compare the keys with those of the fleet, and find the doors
   picketd.picket.survey:
     directory: "{{ picket_authority_dir }}"
-    fleet: "{{ picket_fleet if picket_installs | default(false) or picket_fleet != 'picket' else '' }}"
+    fleet: "{{ picket_fleet }}"
     doors: "{{ picket_door_list }}"
     has_token: "{{ picket_by_token }}"
     only_doors: "{{ picket_only_doors | default(false) }}"

@@ -65,6 +65,7 @@
           picketd.picket.controller:
             argv: [sh, -c, 'umask 077 && cat >"$0"', "{{ picket_kubeconfig_path }}"]
             stdin: "{{ picket_issued.content | b64decode }}"
+          no_log: true
       always:
         - name: Remove the kubeconfig from the host
           ansible.builtin.file:

@@ -8,7 +8,7 @@ picket_project_dirs: >-
 picket_deploys: "{{ picket_manifests | length > 0 or picket_compose_projects | length > 0 }}"
 picket_verifier_files: "{{ query('ansible.builtin.fileglob', picket_image_verifiers | expanduser | realpath ~ '/*') }}"
 picket_package_matches: "{{ query('ansible.builtin.fileglob', picket_package | expanduser | realpath) }}"
-picket_package_file: "{{ picket_package_matches | first | default('') if '*' in picket_package else picket_package }}"
+picket_package_file: "{{ (picket_package_matches[0] if picket_package_matches | length == 1 else '') if '*' in picket_package else picket_package }}"
 
 # The directories in which systemd finds picketd. sudo's secure_path lacks /usr/local/bin on RHEL.
 picket_environment:
