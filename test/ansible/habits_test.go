@@ -32,6 +32,7 @@ picket:
     picket_package: ~/prod/picket_*.deb
     picket_pki_dir: ~/repo/pki
     picket_manifests: ~/repo
+    picket_config: {manifestsRecursive: true}
 `
 	templatedConfig = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: conf}\ndata: {MODE: good, SERVER: '{{ server }}'}\n"
 	maxQuietLines   = 80

@@ -134,8 +134,8 @@ picket_prunes: "{{ picket_prune | bool and not ansible_check_mode and picket_ask
 # The protection that the door has reported differs from the variables, or is unknown.
 picket_protection_differs: >-
   {%- set now = hostvars[picket_asked_host].picket_host.protection | default({}) -%}
-  {%- set strict_differs = picket_protect_strict | string | length > 0 and (now.on_anomaly | default('') == 'hold') != picket_protect_strict | bool -%}
-  {{ strict_differs or now.protect | default('') != picket_protect | bool | string | lower or picket_protect | string | length == 0 }}
+  {%- set strict_differs = picket_protect_strict != '' and (now.on_anomaly | default('') == 'hold') != picket_protect_strict | bool -%}
+  {{ picket_protect == '' or now.protect | default('') != picket_protect | bool | string | lower or strict_differs }}
 picket_protects: "{{ (picket_protect ~ picket_protect_strict) | length > 0 }}"
 
 # What the tags of the run select, by the facts that main.yml sets.
