@@ -64,6 +64,7 @@ func measureSpeed(t *testing.T, hosts int) {
 			times[i], lines[i] = append(times[i], seconds), strings.Count(output, "\n")
 		}
 	}
+	t.Logf("%d hosts, resident memory in KiB on a door:\n%s", hosts, f.machines[0].Run("ps -o comm=,rss= -C picketd,containerd"))
 	for i, run := range runs {
 		slices.Sort(times[i])
 		median := times[i][speedRounds/2]
