@@ -114,6 +114,36 @@ func TestPrometheusFindsDaemons(t *testing.T) {
 	})
 }
 
+// The labels of a compose service are labels of its pod, except for a value such as a path, which becomes an annotation.
+func TestPrometheusFindsDaemonsByTheirLabels(t *testing.T) {
+	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+		const manifest = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s, labels: {prometheus.io/scrape: "true"}},
+  spec: {selector: {matchLabels: {app: %[1]s}}, template: {metadata: {labels: {app: %[1]s, %s}, annotations: {%s}},
+  spec: {hostNetwork: %t, containers: [{name: main, image: busybox}]}}}}`
+		const labels = `prometheus.io/scrape: "true", prometheus.io/port: "9115"`
+		h := f.hosts[0]
+		h.apply(fmt.Sprintf(manifest, "open", labels, "prometheus.io/path: /stats", true))
+		h.apply(fmt.Sprintf(manifest, "closed", labels, "", false))
+		h.apply(fmt.Sprintf(manifest, "disabled", labels, `prometheus.io/scrape: "false"`, true))
+		h.apply(fmt.Sprintf(manifest, "misplaced", "a: b", "", true))
+		h.after(time.Minute)
+		list := h.get("/sd/daemons")
+		for want, n := range map[string]int{`"targets"`: 2, `:9115"]`: 2, `"daemonset":"open"`: 2, `"__metrics_path__":"/stats"`: 2, `"node":"host-02"`: 1} {
+			if strings.Count(list, want) != n {
+				t.Errorf("want %d times %s in %s", n, want, list)
+			}
+		}
+		skipped := strings.Join(strings.Fields(h.get("/sd/daemons/skipped")), " ")
+		for want, n := range map[string]int{
+			`"reason"`: 2, `"closed", "pods": 2, "reason": "port 9115 is reachable only`: 1, `"misplaced", "pods": 2, "reason": "prometheus.io/scrape is on`: 1,
+		} {
+			if strings.Count(skipped, want) != n {
+				t.Errorf("want %d times %s in %s", n, want, skipped)
+			}
+		}
+	})
+}
+
 // TestPrometheusFindsAHostByItself asks the agent as New makes it, on a host without certificates.
 func TestPrometheusFindsAHostByItself(t *testing.T) {
 	cfg := fleetConfig(t, "host-01")

@@ -21,7 +21,7 @@ import (
 // nodeLabelPrefix is the prefix of a host's labels in a target, as in Prometheus' own discovery of Kubernetes' nodes.
 const nodeLabelPrefix = "__meta_kubernetes_node_label_"
 
-// AnnotatedPods returns the DaemonSets' pods on all hosts that have an annotation, or an error if this host does not know them yet.
+// AnnotatedPods returns the DaemonSets' pods on all hosts that have an annotation or label, or an error if this host does not know them yet.
 type AnnotatedPods func(ctx context.Context, annotation string) ([]others.Summary, error)
 
 // daemonDiscovery serves the scrape targets of the DaemonSets' pods, and the reasons why annotated pods are not among them.
@@ -82,8 +82,8 @@ func (d daemonDiscovery) targets(ctx context.Context, selects func(namespace, na
 	})
 	var targets []daemonTarget
 	for _, pod := range pods {
-		if n := byName[pod.Host]; n != nil && pod.Annotations[annotationScrape] != "false" && selects(pod.Namespace, pod.DaemonSet) {
-			e, err := endpointOf(pod.Annotations, pod.Spec, nodes.InternalIP(n.Status.Addresses))
+		if n := byName[pod.Host]; n != nil && pod.Value(annotationScrape) != "false" && selects(pod.Namespace, pod.DaemonSet) {
+			e, err := endpointOf(pod, nodes.InternalIP(n.Status.Addresses))
 			targets = append(targets, daemonTarget{pod, n, e, err})
 		}
 	}
@@ -137,7 +137,9 @@ func (d daemonDiscovery) writeSkipped(out *bufio.Writer, targets []daemonTarget,
 		list[index[key]].Pods++
 	}
 	for _, ds := range d.Kubernetes.DaemonSets() {
-		if ds.Annotations[annotationScrape] == "true" && ds.Spec.Template.Annotations[annotationScrape] == "" && selects(ds.Namespace, ds.Name) {
+		onDaemonSet := cmp.Or(ds.Annotations[annotationScrape], ds.Labels[annotationScrape])
+		onPod := cmp.Or(ds.Spec.Template.Annotations[annotationScrape], ds.Spec.Template.Labels[annotationScrape])
+		if onDaemonSet == "true" && onPod == "" && selects(ds.Namespace, ds.Name) {
 			const reason = annotationScrape + " is on the DaemonSet: move the annotations to spec.template.metadata.annotations"
 			list = append(list, skippedDaemon{ds.Namespace, ds.Name, int(ds.Status.CurrentNumberScheduled), reason})
 		}

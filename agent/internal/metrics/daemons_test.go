@@ -46,13 +46,20 @@ func TestEndpointOf(t *testing.T) {
 			name, value, _ := strings.Cut(pair, "=")
 			annotations["prometheus.io/"+name] = value
 		}
-		e, err := endpointOf(annotations, &corev1.PodSpec{HostNetwork: c.hostNetwork, Containers: []corev1.Container{{Ports: c.ports}}}, "10.0.0.1")
-		got := fmt.Sprintln(e.ip, e.port, e.labels)
-		if err != nil {
-			got = err.Error()
-		}
-		if !strings.Contains(got, c.want) {
-			t.Errorf("%+v: got %s", c, got)
+		spec := &corev1.PodSpec{HostNetwork: c.hostNetwork, Containers: []corev1.Container{{Ports: c.ports}}}
+		for place, pod := range map[string]others.Summary{
+			"annotations":    {Annotations: annotations, Spec: spec},
+			"labels":         {Labels: annotations, Spec: spec},
+			"before a label": {Annotations: annotations, Labels: map[string]string{annotationScrape: "false"}, Spec: spec},
+		} {
+			e, err := endpointOf(pod, "10.0.0.1")
+			got := fmt.Sprintln(e.ip, e.port, e.labels)
+			if err != nil {
+				got = err.Error()
+			}
+			if !strings.Contains(got, c.want) {
+				t.Errorf("%s: %+v: got %s", place, c, got)
+			}
 		}
 	}
 }

@@ -12,10 +12,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/model/others"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
-// The annotations with which a pod asks to be scraped.
+// The annotations with which a pod asks to be scraped. They also work as labels, which is how a container of Docker asks.
 const (
 	annotationScrape = "prometheus.io/scrape"
 	annotationPort   = "prometheus.io/port"
@@ -31,19 +32,19 @@ type endpoint struct {
 }
 
 // endpointOf returns the endpoint of an annotated pod on the host with the address hostIP. Its errors include the fix.
-func endpointOf(annotations map[string]string, spec *corev1.PodSpec, hostIP string) (e endpoint, err error) {
-	if value := annotations[annotationScrape]; value != "true" {
+func endpointOf(pod others.Summary, hostIP string) (e endpoint, err error) {
+	if value := pod.Value(annotationScrape); value != "true" {
 		return e, fmt.Errorf("%s is %q: set it to \"true\" or \"false\"", annotationScrape, value)
 	}
-	if e.labels, err = urlLabels(annotations); err != nil {
+	if e.labels, err = urlLabels(pod); err != nil {
 		return e, err
 	}
-	port, err := metricsPort(annotations[annotationPort], spec)
+	port, err := metricsPort(pod.Value(annotationPort), pod.Spec)
 	if err != nil {
 		return e, err
 	}
 	e.ip, e.port = hostIP, port.HostPort
-	if spec.HostNetwork {
+	if pod.Spec.HostNetwork {
 		e.port = port.ContainerPort
 	}
 	switch ip := net.ParseIP(port.HostIP); {
@@ -60,14 +61,14 @@ func endpointOf(annotations map[string]string, spec *corev1.PodSpec, hostIP stri
 }
 
 // urlLabels returns the labels from which Prometheus builds the URL of a target.
-func urlLabels(annotations map[string]string) (map[string]string, error) {
+func urlLabels(pod others.Summary) (map[string]string, error) {
 	labels := map[string]string{}
-	if scheme := strings.ToLower(annotations[annotationScheme]); scheme == "http" || scheme == "https" {
+	if scheme := strings.ToLower(pod.Value(annotationScheme)); scheme == "http" || scheme == "https" {
 		labels["__scheme__"] = scheme
 	} else if scheme != "" {
-		return nil, fmt.Errorf("%s is %q: set it to http or https", annotationScheme, annotations[annotationScheme])
+		return nil, fmt.Errorf("%s is %q: set it to http or https", annotationScheme, pod.Value(annotationScheme))
 	}
-	path, query, _ := strings.Cut(annotations[annotationPath], "?")
+	path, query, _ := strings.Cut(pod.Value(annotationPath), "?")
 	if path != "" {
 		labels["__metrics_path__"] = "/" + strings.TrimPrefix(path, "/")
 	}
