@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -101,7 +102,7 @@ func TestBarePodOfAHostThatGoesDown(t *testing.T) {
 		h.quiet()
 		h.fake.SetDeaf("debugger-0")
 		done := h.shutDown()
-		h.after(shutdownGrace - time.Second)
+		h.after(priority.ShutdownGrace - time.Second)
 		if ended(done) || len(h.running()) != 2 {
 			t.Errorf("%d have their grace period", len(h.running()))
 		}

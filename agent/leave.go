@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -127,12 +128,7 @@ func remainingPods(l *loop) (list []string) {
 // stopping. So the next agent removes their remains and creates new pods, whose restart counts begin at 0.
 
 const (
-	// shutdownGrace is the longest time that a pod has to stop before the host shuts down: Kubernetes' default grace period. Critical pods
-	// get shutdownGraceCritical after that. Both values are from the kubelet's example (shutdownGracePeriod,
-	// shutdownGracePeriodCriticalPods).
-	shutdownGrace         = 30 * time.Second
-	shutdownGraceCritical = 10 * time.Second
-	// killTimeout is how long the agent waits for a pod after SIGKILL. The sum of all these times is below the unit's TimeoutStopSec.
+	// killTimeout is how long the agent waits for a pod after SIGKILL. With the grace periods, the sum is below the unit's TimeoutStopSec.
 	killTimeout      = 2 * time.Second
 	exitPollInterval = 50 * time.Millisecond
 )
@@ -146,7 +142,7 @@ func (a *Agent) ShutDown(ctx context.Context) {
 	for _, wave := range []struct {
 		critical bool
 		grace    time.Duration
-	}{{false, shutdownGrace}, {true, shutdownGraceCritical}} {
+	}{{false, priority.ShutdownGrace}, {true, priority.ShutdownGraceCritical}} {
 		if err := a.stopPods(ctx, wave.critical, wave.grace); err != nil {
 			a.log.Warn("some pods were still running when the host shut down", "error", err)
 		}

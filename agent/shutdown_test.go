@@ -8,6 +8,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/spec/priority"
 )
 
 // shutDown has the host go down; the channel is closed when its agent would end.
@@ -56,7 +58,7 @@ func TestShutdown(t *testing.T) {
 		if ready.Status != corev1.ConditionFalse || ready.Message != "node is shutting down" || h.eventsOf("Shutdown") == nil {
 			t.Errorf("%+v", ready)
 		}
-		h.after(shutdownGrace - time.Second)
+		h.after(priority.ShutdownGrace - time.Second)
 		calls := h.fake.Take()
 		for _, want := range []string{"signal web-0 ", "signal short-0 ", "signal short-0 SIGKILL", "signal long-0 "} {
 			if !slices.Contains(calls, want) {
@@ -68,7 +70,7 @@ func TestShutdown(t *testing.T) {
 				t.Errorf("too early: %s", call)
 			}
 		}
-		h.after(time.Second + shutdownGraceCritical - time.Millisecond)
+		h.after(time.Second + priority.ShutdownGraceCritical - time.Millisecond)
 		if calls := h.fake.Take(); !slices.Contains(calls, "signal long-0 SIGKILL") || !slices.Contains(calls, "signal critical-0 ") {
 			t.Errorf("%q", calls)
 		}
@@ -124,7 +126,7 @@ func TestShutdownIsShort(t *testing.T) {
 		h.apply(named("web", ""))
 		h.fake.SetHang("signal", true)
 		done := h.shutDown()
-		h.after(shutdownGrace + killTimeout + exitPollInterval)
+		h.after(priority.ShutdownGrace + killTimeout + exitPollInterval)
 		if !ended(done) {
 			t.Error("it goes on for ever")
 		}

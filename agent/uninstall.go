@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/runtime"
 )
@@ -28,7 +29,7 @@ var ErrInUse = errors.New("picketd is running")
 
 // Uninstall stops the pods of this host and removes everything that picket has created: containers, images, the pod network, logs, runDir,
 // and dataDir with all Secrets and the generated state key. It keeps the configuration, certificates, manifests, and unknown files in those
-// directories. Pods get their stop signal and at most shutdownGrace to exit; preStop hooks do not run.
+// directories. Pods get their stop signal and at most priority.ShutdownGrace to exit; preStop hooks do not run.
 //
 // If it fails, it can be called again.
 func Uninstall(ctx context.Context, cfg Config) error {
@@ -147,7 +148,7 @@ func (p podRemover) waitForExit(ctx context.Context) error {
 	}
 }
 
-// gracePeriod returns a pod's grace period, but at most shutdownGrace.
+// gracePeriod returns a pod's grace period, but at most priority.ShutdownGrace.
 func (p podRemover) gracePeriod(uid string) time.Duration {
 	data, err := os.ReadFile(filepath.Join(p.data.podsDir(), uid+".json"))
 	var r pods.Record
@@ -155,9 +156,9 @@ func (p podRemover) gracePeriod(uid string) time.Duration {
 		err = json.Unmarshal(data, &r)
 	}
 	if err != nil || r.Pod == nil || r.Pod.Spec.TerminationGracePeriodSeconds == nil {
-		return shutdownGrace
+		return priority.ShutdownGrace
 	}
-	return min(pod.Grace(*r.Pod.Spec.TerminationGracePeriodSeconds), shutdownGrace)
+	return min(pod.Grace(*r.Pod.Spec.TerminationGracePeriodSeconds), priority.ShutdownGrace)
 }
 
 // removeFiles removes the pods' logs, picket's files in dataDir and runDir, and the directories that are empty afterwards.

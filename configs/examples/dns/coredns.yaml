@@ -67,6 +67,7 @@ spec:
       serviceAccountName: coredns
       dnsPolicy: Default # otherwise CoreDNS would forward to itself
       priorityClassName: system-node-critical
+      terminationGracePeriodSeconds: 10 # a critical pod gets no more when its host shuts down
       tolerations:
         - operator: Exists
       securityContext:

@@ -33,6 +33,7 @@ spec:
       serviceAccountName: kube-proxy
       hostNetwork: true
       priorityClassName: system-node-critical
+      terminationGracePeriodSeconds: 10 # a critical pod gets no more when its host shuts down
       tolerations:
         - operator: Exists
       containers:

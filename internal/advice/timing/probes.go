@@ -26,17 +26,22 @@ type Warning struct{ Field, Text string }
 
 // LateProbes warns about the liveness probes that cannot fail before the soak time of the first wave ends. Startup and readiness probes
 // are never late, because the soak time begins when they have passed. defaults apply if the DaemonSet has no copy of the fleet's defaults.
-func LateProbes(ds *appsv1.DaemonSet, defaults protect.Values) (warnings []Warning) {
-	soak, template := firstSoak(ds, defaults), &ds.Spec.Template
+func LateProbes(ds *appsv1.DaemonSet, defaults protect.Values) []Warning {
+	soak := firstSoak(ds, defaults)
 	if soak == 0 {
 		return nil
 	}
-	warnings = lateProbesOf(ds, &template.Spec, soak)
+	return ofVariants(&ds.Spec.Template, func(spec *corev1.PodSpec) []Warning { return lateProbesOf(ds, spec, soak) })
+}
+
+// ofVariants returns the warnings about a template, and the further warnings about its overrides.
+func ofVariants(template *corev1.PodTemplateSpec, warningsOf func(*corev1.PodSpec) []Warning) []Warning {
+	warnings := warningsOf(&template.Spec)
 	if overrides.IsCostly(template) {
 		return warnings
 	}
 	for i, variant := range overrides.Of(template).Variants(template) {
-		for _, w := range lateProbesOf(ds, &variant.Spec, soak) {
+		for _, w := range warningsOf(&variant.Spec) {
 			if !slices.ContainsFunc(warnings, func(known Warning) bool { return known.Text == w.Text }) {
 				w.Field = fmt.Sprintf("spec.template.metadata.annotations[%s], override %d", overrides.Annotation, i)
 				warnings = append(warnings, w)

@@ -1,4 +1,4 @@
-// Package timing derives from a DaemonSet how long its updates take, and which probes are too slow for its soak time.
+// Package timing derives from a DaemonSet how long its updates take, and which of its probes and grace periods are too long.
 package timing
 
 import (

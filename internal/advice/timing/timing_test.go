@@ -54,6 +54,26 @@ func TestLateProbes(t *testing.T) {
 	}
 }
 
+func TestCutGracePeriods(t *testing.T) {
+	const override = "}, metadata: {annotations: {picket.io/overrides: '[{nodes: a=b, spec: {terminationGracePeriodSeconds: 45}}]'}"
+	for fields, want := range map[string]string{
+		"":                                  "",
+		"terminationGracePeriodSeconds: 30": "",
+		"terminationGracePeriodSeconds: 31": "31s is cut to 30s",
+		"terminationGracePeriodSeconds: 9223372036854775807":                            "is cut to 30s",
+		"priorityClassName: high":                                                       "",
+		"priorityClassName: system-node-critical":                                       "30s is cut to 10s",
+		"priorityClassName: system-node-critical, terminationGracePeriodSeconds: 10":    "",
+		"priorityClassName: system-cluster-critical, terminationGracePeriodSeconds: 13": "Without its priorityClassName, the pod gets up to 30s",
+		override: "override 1 the grace period of 45s",
+	} {
+		got := CutGracePeriods(daemonSet(t, "", "template: {spec: {containers: [{name: a}], "+fields+"}}"))
+		if len(got) != min(len(want), 1) || !strings.Contains(fmt.Sprint(got), want) {
+			t.Errorf("%s: %q, want %q", fields, got, want)
+		}
+	}
+}
+
 func TestOfUpdate(t *testing.T) {
 	for _, c := range []struct {
 		annotations, spec string

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -150,7 +151,7 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 		return nil
 	}
 	about := events.ReferenceTo("v1", "Pod", h.Pod)
-	if pods.IsCritical(h.Pod) && !critical {
+	if priority.IsCritical(&h.Pod.Spec) && !critical {
 		m.Events.Record(about, corev1.EventTypeWarning, reasons.NotEvicted, message+"A critical pod is not evicted.")
 		return nil
 	}

@@ -97,8 +97,3 @@ func (s *Set) Evict(h *Pod, why Eviction) error {
 	}
 	return nil
 }
-
-// IsCritical reports whether a pod has one of Kubernetes' two highest priorities.
-func IsCritical(p *corev1.Pod) bool {
-	return p.Spec.PriorityClassName == "system-node-critical" || p.Spec.PriorityClassName == "system-cluster-critical"
-}

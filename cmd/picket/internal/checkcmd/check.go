@@ -112,7 +112,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	}
 	report.addCNINeeds(files, target)
 	report.addUncoveredConfig(files)
-	report.addLateProbes(files)
+	report.addTimingWarnings(files)
 	if target != nil && target.client != nil {
 		level := sync.OnceValues(func() (*fleetlevel.Status, error) { return cli.FetchLevel(cmd.Context(), c.factory) })
 		if err := report.addUpgradeNeeds(files, level); err != nil {

@@ -10,15 +10,16 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-// addLateProbes warns about probes that are too slow for the soak time. Without a fleet, the built-in defaults apply.
-func (r *checkReport) addLateProbes(files []manifest.CheckedFile) {
+// addTimingWarnings warns about probes that are too slow for the soak time, for which the built-in defaults apply without a fleet, and about
+// grace periods that a shutdown cuts. A door does not warn about those, because apply --warnings-as-errors would fail for a working manifest.
+func (r *checkReport) addTimingWarnings(files []manifest.CheckedFile) {
 	for i, f := range files {
 		for _, obj := range f.File.Objects {
 			ds, ok := obj.(*appsv1.DaemonSet)
 			if !ok || isRefused(f.Errors, manifest.RefOf(ds)) {
 				continue
 			}
-			for _, w := range timing.LateProbes(ds, protect.OfConfigMap(nil)) {
+			for _, w := range append(timing.LateProbes(ds, protect.OfConfigMap(nil)), timing.CutGracePeriods(ds)...) {
 				r.addFinding(i, finding{Severity: severityWarning, Object: manifest.RefOf(ds).String(), Field: w.Field, Message: w.Text})
 			}
 		}
