@@ -178,7 +178,7 @@ func (c *converter) mountDeclared(key string, ref types.FileReferenceConfig, dec
 	}
 	store := c.store(c.name, isSecret || c.hasCredentials(declared, file))
 	mount := corev1.VolumeMount{MountPath: path.Join("/", target), SubPath: putFile(store, ref.Source, file.content)}
-	c.mount(mount, store.subject(), store.volume(nil, file.mode, c.numericID(key, ref.UID)))
+	c.mount(mount, store.subject(), store.volume(nil, file.mode, c.userID(key, ref.UID)))
 }
 
 // hasCredentials reports whether a config belongs in a Secret.

@@ -20,12 +20,12 @@ func (c *converter) convertSecurity() {
 	c.container.SecurityContext, c.pod.SecurityContext = own, pod
 	own.Privileged, own.ReadOnlyRootFilesystem = trueOrNil(s.Privileged), trueOrNil(s.ReadOnly)
 	user, group, _ := strings.Cut(s.User, ":")
-	own.RunAsUser, own.RunAsGroup = c.numericID("user", user), c.numericID("user", group)
+	own.RunAsUser, own.RunAsGroup = c.userID("user", user), c.groupID("user", group)
 	if group != "" { // Docker then leaves out the user's groups in the image
 		pod.SupplementalGroupsPolicy = new(corev1.SupplementalGroupsPolicyStrict)
 	}
 	for _, name := range s.GroupAdd {
-		pod.SupplementalGroups = append(pod.SupplementalGroups, ptr.Deref(c.numericID("group_add", name), 0))
+		pod.SupplementalGroups = append(pod.SupplementalGroups, ptr.Deref(c.groupID("group_add", name), 0))
 	}
 	c.checkCapabilities("cap_add", s.CapAdd)
 	c.checkCapabilities("cap_drop", s.CapDrop)
@@ -50,14 +50,30 @@ func trueOrNil(set bool) *bool {
 	return nil
 }
 
-// numericID returns nil for "". Only the image knows the number of any name but root.
-func (c *converter) numericID(key, name string) *int64 {
+func (c *converter) userID(key, name string) *int64 {
+	return c.numericID(key, name, "see /etc/passwd in the image")
+}
+
+// groupID is numericID for a group. Users mostly add a group for the host's files, so the number in the image would be the wrong one.
+func (c *converter) groupID(key, name string) *int64 {
+	hint := "for files of the host, use the number that getent group prints there, which can differ between hosts. Otherwise see /etc/group in the image"
+	switch {
+	case c.isOnHost():
+		hint = "remove it, because a program of the host runs as root. If setpriv changes its user, give setpriv the option --groups=" + name
+	case name == "systemd-journal":
+		hint = "that group's number differs between hosts, so use 4. It is the group adm, which can read the journal on Debian and Ubuntu"
+	}
+	return c.numericID(key, name, hint)
+}
+
+// numericID returns nil for "". The conversion knows the number of no name but root.
+func (c *converter) numericID(key, name, hint string) *int64 {
 	id, err := strconv.ParseInt(name, 10, 64)
 	switch {
 	case name == "":
 		return nil
 	case err != nil && name != "root":
-		c.refuse(key, "a pod needs a number in place of %q; see /etc/passwd or /etc/group in the image", name)
+		c.refuse(key, "a pod needs a number in place of %q; %s", name, hint)
 	}
 	return &id
 }
