@@ -1,11 +1,12 @@
-# Reads the logs of each host's pods, and prints a dot for each line: replace the output. See docs/reference/daemons.md.
+# Reads each host's log files and the logs of its pods, but not the journal. It prints a dot for each line: replace the output.
+# Logstash has not run with this file. See docs/reference/daemons.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: logstash
   namespace: kube-system
 data:
-  # The path includes rotated files. The links in /var/log/containers lose the lines that were unread at a rotation.
+  # The path of the pods' logs includes rotated files. The links in /var/log/containers lose the lines that were unread at a rotation.
   logstash.conf: |
     input {
       file {
@@ -14,10 +15,18 @@ data:
         start_position => "beginning"
         sincedb_path => "/state/sincedb"
       }
+      file {
+        path => ["/var/log/*.log", "/var/log/syslog", "/var/log/messages"]
+        start_position => "beginning"
+        sincedb_path => "/state/sincedb-host"
+      }
     }
     filter {
       if [log][file][path] =~ /^\/var\/log\/pods\/kube-system_logstash-/ {
         drop {}
+      }
+      mutate {
+        replace => { "[host][name]" => "${NODE_NAME}" }
       }
     }
     output {
@@ -48,6 +57,9 @@ spec:
       containers:
         - name: logstash
           image: logstash:8.19.4
+          env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
           resources:
             limits:
               memory: 2Gi
@@ -55,7 +67,7 @@ spec:
             - name: pipeline
               mountPath: /usr/share/logstash/pipeline
             - name: logs
-              mountPath: /var/log/pods
+              mountPath: /var/log
               readOnly: true
             - name: state
               mountPath: /state
@@ -65,7 +77,7 @@ spec:
             name: logstash
         - name: logs
           hostPath:
-            path: /var/log/pods
+            path: /var/log
         - name: state
           hostPath:
             path: /var/lib/logstash-pods
