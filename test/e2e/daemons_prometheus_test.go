@@ -30,7 +30,9 @@ func TestRealDaemonsPrometheus(t *testing.T) {
 	}
 	f, door, plain := newDaemonFleet(t)
 	f.pushImage("prometheus:1", prometheus)
-	f.Run(door, f.example("node-exporter.yaml", exporter), "apply", "-f", "-")
+	// The lab's hosts share this machine's /var/lib.
+	example := strings.ReplaceAll(f.example("node-exporter.yaml", exporter), "/var/lib/node_exporter", f.Dir+"/textfile")
+	f.Run(door, example, "apply", "-f", "-")
 	manifest, roles := readFile(t, "testdata/daemons/prometheus.yaml"), []string{"endpoints"}
 	if readsSlicesV1(t, os.Getenv("PICKET_PROMETHEUS")) {
 		manifest, roles = strings.Replace(manifest, "#slices: ", "", 1), append(roles, "endpointslice")
