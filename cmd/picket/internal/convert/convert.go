@@ -17,11 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -84,6 +82,8 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 	if len(c.data) > 0 { // neither variables nor single files change in a running container
 		ds.Annotations[protect.RestartOnConfig] = "true"
 	}
+	c.convertAnnotations()
+	c.warnOfNoScrape()
 	r.objects = append(append(r.objects, c.data...), ds)
 }
 
@@ -128,31 +128,6 @@ func dnsLabel(text string) string {
 	const maxLength = 50
 	label := strings.Trim(notInLabel.ReplaceAllString(strings.ToLower(text), "-"), "-")
 	return strings.Trim(label[max(0, len(label)-maxLength):], "-")
-}
-
-// convertLabels returns the selector. Docker's labels may have any value, so some become annotations.
-func (c *converter) convertLabels() map[string]string {
-	selector := map[string]string{"app": c.name}
-	if own, taken := c.service.Labels["app"]; taken && own != c.name {
-		selector = map[string]string{"app.kubernetes.io/instance": c.name}
-	}
-	c.template.Labels, c.template.Annotations = maps.Clone(selector), map[string]string{}
-	for _, key := range slices.Sorted(maps.Keys(c.service.Labels)) {
-		value := c.service.Labels[key]
-		c.warnOfIdentity("labels", key, value)
-		c.expose("labels", value, c.variablesOfPair(key, value))
-		switch {
-		case slices.Contains(dockerlike.Annotations, key):
-			c.refuse("labels", "remove %s, and use the setting devices, cgroup, tmpfs or volumes", key)
-		case len(validation.IsQualifiedName(key)) > 0:
-			c.refuse("labels", "rename %q: a key has at most 63 letters, digits, dots, hyphens and underscores", key)
-		case len(validation.IsValidLabelValue(value)) > 0:
-			c.template.Annotations[key] = value
-		default:
-			c.template.Labels[key] = value
-		}
-	}
-	return selector
 }
 
 func (c *converter) convertImage() {

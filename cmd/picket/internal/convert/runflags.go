@@ -187,6 +187,7 @@ func (l *RunLine) addProcessFlags() {
 	l.add("tty,t=", "tty", parsed(&s.Tty, strconv.ParseBool))
 	l.add("interactive,i=", "stdin_open", parsed(&s.StdinOpen, strconv.ParseBool))
 	l.add("label,l", "labels", mapped(&s.Labels, opts.ValidateLabel))
+	l.add("annotation", "annotations", mapped(&s.Annotations, verbatim))
 	l.add("restart", "restart", parsed(&s.Restart, verbatim))
 	l.add("stop-signal", "stop_signal", parsed(&s.StopSignal, verbatim))
 	l.add("stop-timeout", "stop_grace_period", parsed(&s.StopGracePeriod, func(seconds string) (*types.Duration, error) { return parseDuration(seconds + "s") }))

@@ -15,7 +15,7 @@ const (
 )
 
 // converted lists the keys that the converter reads. It has no key with further fields below it.
-var converted = strings.Fields(`image pull_policy platform runtime entrypoint command working_dir tty stdin_open environment labels
+var converted = strings.Fields(`image pull_policy platform runtime entrypoint command working_dir tty stdin_open environment labels annotations
 	env_file.path env_file.required env_file.format stop_signal stop_grace_period init restart deploy.restart_policy.condition
 	healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.start_interval
 	healthcheck.disable
@@ -87,8 +87,8 @@ var refusals = []report{
 	{"device_cgroup_rules", "device-cgroup-rule", "name each device, or their directory, with --device or devices"},
 	{"oom_score_adj oom_kill_disable", "oom-score-adj oom-kill-disable=", "remove it; priorityClassName: system-node-critical in the manifest protects a daemon"},
 	{"pids_limit deploy.resources.limits.pids", "pids-limit", "a pod has no limit of its own on processes; remove it"},
-	{"label_file annotations", "label-file annotation", "write the values as labels"},
-	{"deploy.update_config deploy.rollback_config", "", "remove it; picket protect gives every update a canary and a rollback"},
+	{"label_file", "label-file", "write the values as labels"},
+	{"deploy.update_config deploy.rollback_config", "", "remove it; picket protect gives every update a canary and a rollback, and annotations set the waves"},
 	{"pre_start post_start pre_stop", "", "remove it, and add lifecycle or initContainers to the manifest"},
 	{"use_api_socket", "use-api-socket=", "mount /var/run/docker.sock"},
 	{"umask", "", "remove it, and run umask in a shell before the program"},
