@@ -256,6 +256,9 @@ func (b *backend) runQuery(ctx context.Context, query string, targets []wavechec
 	if err := b.loop.Do(ctx, func() error { prometheus = b.loop.rollout.Prometheus; return nil }); err != nil {
 		return nil, err
 	}
+	if err := b.loop.rollout.WhyNotQuery(ctx, prometheus, query); err != nil {
+		return nil, err
+	}
 	return prometheus.Run(ctx, query, targets)
 }
 

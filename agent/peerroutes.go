@@ -39,6 +39,7 @@ func (a *Agent) peerRoutes() []peerRoute {
 		{"GET " + imageshare.PathBlob + "{digest}", anyHost, a.images.ServeBlob},
 		{"POST " + admission.PathClaim, doorsOnly, a.loop.admission.ServeClaim},
 		{"GET " + string(rollout.PathCause), doorsOnly, a.loop.rollout.ServeCause},
+		{"GET " + rollout.PathPrometheus, doorsOnly, a.loop.rollout.ServePrometheus},
 		{"POST " + pruner.PathInventory, doorsOnly, a.pruner.ServeInventory},
 	}
 }

@@ -163,6 +163,35 @@ func TestFailedCheckRollsBack(t *testing.T) {
 	})
 }
 
+func TestOptionalCheckIsSkippedOnlyWithoutAnyPrometheus(t *testing.T) {
+	longtest.SkipIfShort(t)
+	withChecks(t, func(t *testing.T, f *checkedFleet) {
+		f.report("", "1") // the other door never passes the check
+		f.door.cfg.Prometheus.URL = ""
+		f.door.kill()
+		f.door.boot()
+		f.within(time.Minute, "all are ready", f.allReady)
+		optional := strconv.Quote("# picket:optional\n" + checkQuery)
+		f.door.apply(strings.Replace(webChecked("busybox:2", "20s", ""), "'"+checkQuery+"'", optional, 1))
+		f.expectStay(2*time.Minute, reasons.CheckNotPassed, "leaves the check to host-02")
+
+		f.hosts[1].kill()
+		time.Sleep(2 * time.Minute)
+		if why := f.door.why(); f.door.runs("busybox:2") || !strings.Contains(why.Check.Message, "cannot ask the door host-02") {
+			t.Fatalf("without the door that has Prometheus: %s", why.Check.Message)
+		}
+		f.hosts[1].cfg.Prometheus.URL = ""
+		f.hosts[1].boot()
+		f.rollsOut(3*time.Minute, "busybox:2", 1)
+
+		f.update("busybox:3", "20s", "") // the user's own query
+		time.Sleep(3 * time.Minute)
+		if why := f.door.why(); f.door.runs("busybox:3") || !strings.Contains(why.Rollout.Message, "prometheus.url is not set") {
+			t.Fatalf("a required check has not waited for Prometheus: %s", why.Rollout.Message)
+		}
+	})
+}
+
 // The canary fails for 40 s of every minute. One door is restarted every minute, and the other door has no Prometheus.
 func TestFlappingCheckRollsBack(t *testing.T) {
 	longtest.SkipIfShort(t)

@@ -163,7 +163,11 @@ func (f Failure) String() string {
 	for i, r := range f.Check {
 		values[i] = r.Value + " on " + r.Host
 	}
-	return fmt.Sprintf("revision %d failed its check: the query returned %s", f.Revision, shortlist.Sentence.Join(values, maxNamed))
+	text := fmt.Sprintf("revision %d failed its check: the query returned %s", f.Revision, shortlist.Sentence.Join(values, maxNamed))
+	if f.Message != "" {
+		text += ": " + f.Message
+	}
+	return text
 }
 
 // OfCheck returns the failure that a round of a check shows, without its revision.
@@ -171,7 +175,7 @@ func OfCheck(round wavecheck.Round) Failure {
 	f := Failure{At: round.At, Cause: Cause{Reason: CheckFailed}}
 	for _, r := range round.Hosts {
 		if r.Failing {
-			f.Host = cmp.Or(f.Host, r.Host)
+			f.Host, f.Message = cmp.Or(f.Host, r.Host), cmp.Or(f.Message, r.Cause)
 			f.Check = append(f.Check, wavecheck.Result{Host: r.Host, Outcome: r.Outcome, Value: r.Value})
 		}
 	}

@@ -12,6 +12,9 @@ import (
 // Annotation, on a DaemonSet with waves, has a PromQL query.
 const Annotation = "picket.io/wave-check"
 
+// CauseLabel is a label with which a query can say what a sample of 0 means.
+const CauseLabel = "picket_cause"
+
 const maxQuery = 4096
 
 // Target is a pod for which the query runs.

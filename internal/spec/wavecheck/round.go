@@ -1,6 +1,7 @@
 package wavecheck
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -38,6 +39,8 @@ type Result struct {
 	// Value is the sample that decides, as Prometheus formats it. Message is an error or a warning.
 	Value   string `json:"value,omitempty"`
 	Message string `json:"message,omitempty"`
+	// Cause has the values of CauseLabel of the samples that are 0.
+	Cause string `json:"cause,omitempty"`
 	// Error is set if the query has failed, so that the host may have data.
 	Error bool `json:"error,omitempty"`
 	// Disruptions counts against picket.io/max-restarts. FailedRuns of them are runs of failed rounds; the host has counted the others.
@@ -71,7 +74,14 @@ func (r Result) String() string {
 	if r.Message != "" {
 		text += " (" + r.Message + ")"
 	}
-	return text
+	return r.withCause(text)
+}
+
+func (r Result) withCause(text string) string {
+	if r.Cause == "" {
+		return text
+	}
+	return text + ": " + r.Cause
 }
 
 // ResultOf judges the samples of a host. It passes if there are samples, and all are nonzero numbers.
@@ -98,6 +108,8 @@ type Round struct {
 	Hosts   []Result  `json:"hosts,omitempty"`
 	// Early is set while the pods are so new that the door expects their first result soon.
 	Early bool `json:"early,omitempty"`
+	// Skipped is set if the round has passed without a query: see ErrSkipped.
+	Skipped bool `json:"skipped,omitempty"`
 	// FailsRevision is set if enough hosts are failing.
 	FailsRevision bool `json:"-"`
 	// SilentSince is when a series of rounds began in which a canary had no samples, although Prometheus worked. It only delays a failure.
@@ -109,10 +121,12 @@ func Summarize(at time.Time, results []Result, err error) Round {
 	r := Round{At: at, Outcome: Unknown, Hosts: results}
 	failed, unknown, recovering := filter(results, Failed), filter(results, Unknown), filter(results, Recovering)
 	switch {
+	case errors.Is(err, ErrSkipped):
+		r.Outcome, r.Message, r.Skipped = Passed, err.Error(), true
 	case err != nil:
 		r.Message = "the check has no result: " + err.Error()
 	case len(failed) > 0:
-		r.Outcome, r.Message = Failed, "the check fails on "+named(failed)
+		r.Outcome, r.Message = Failed, failed[0].withCause("the check fails on "+named(failed))
 	case len(unknown) > 0:
 		r.Message = "the check has no result on " + named(unknown) + ": " + unknown[0].Message
 	case len(recovering) > 0:

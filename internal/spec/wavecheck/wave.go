@@ -159,7 +159,7 @@ func (w Wave) summarize(now time.Time, results []Result, old oldPods) Round {
 		}
 	}
 	if len(failing) > 0 && (w.First || len(failing)*failureShare >= len(w.Replaced)) {
-		message := "the check fails on " + named(failing) + ": " + failing[0].Message
+		message := failing[0].withCause("the check fails on " + named(failing) + ": " + failing[0].Message)
 		return Round{At: now, Outcome: Failed, Message: message, Hosts: results, FailsRevision: true}
 	}
 	r := Summarize(now, others, nil)
@@ -180,7 +180,7 @@ func (w Wave) judgePod(now time.Time, p Pod, a Answer, old oldPods) Result {
 	r := a.Result
 	r.Disruptions = p.Disruptions
 	if doubt := doubt(a, old); doubt != "" {
-		r.Outcome, r.Value, r.Message = Unknown, "", doubt
+		r.Outcome, r.Value, r.Cause, r.Message = Unknown, "", "", doubt
 	}
 	mayBeEarly := w.MaxSilence > 0 && len(w.Old) == 0 && now.Before(p.Started.Add(FirstScrape)) // as with a new protected DaemonSet
 	if mayBeEarly && r.Outcome == Passed && !a.Fresh {

@@ -39,6 +39,22 @@ func TestExpandEscapesNames(t *testing.T) {
 	}
 }
 
+func TestIsOptional(t *testing.T) {
+	const query = `up{node="$(NODE)"}`
+	for text, want := range map[string]bool{
+		"# picket:optional\n" + query:      true,
+		"# picket:optional \r\n" + query:   true,
+		query:                              false,
+		"# optional\n" + query:             false,
+		"# picket:optional? No.\n" + query: false,
+		query + "\n# picket:optional":      false,
+	} {
+		if got := IsOptional(text); got != want {
+			t.Errorf("IsOptional(%q) = %t, want %t", text, got, want)
+		}
+	}
+}
+
 func TestResultOf(t *testing.T) {
 	nan := math.NaN()
 	for want, cases := range map[Outcome][][]float64{

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -153,6 +154,7 @@ func (r *reader) answer(ctx context.Context, q wavecheck.Question) (a wavecheck.
 		return a, err
 	}
 	a.Result = wavecheck.ResultOf(q.Host, samples)
+	a.Cause = causeOf(value)
 	if a.Message == "" {
 		a.Message = clean(hints)
 	}
@@ -188,6 +190,20 @@ func samplesOf(value model.Value) (samples []float64, err error) {
 		return samples, nil
 	}
 	return nil, errResultType
+}
+
+// causeOf returns what the query says about its samples that are 0, in the order of the answer.
+func causeOf(value model.Value) string {
+	vector, _ := value.(model.Vector)
+	var causes []string
+	for _, s := range vector {
+		cause := string(s.Metric[wavecheck.CauseLabel])
+		isZero := s.Value == 0 && s.Histogram == nil
+		if isZero && cause != "" && !slices.Contains(causes, cause) {
+			causes = append(causes, cause)
+		}
+	}
+	return clean(strings.Join(causes, "; "))
 }
 
 // failedRounds returns the rounds since a time in which the query returned 0. Rounds are multiples of the step, and so the same for all doors.

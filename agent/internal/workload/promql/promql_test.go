@@ -60,6 +60,18 @@ func redirect(status int) http.HandlerFunc {
 	}
 }
 
+func TestCauseHasTheLabelsOfZeros(t *testing.T) {
+	got := run(t, "", answer(http.StatusOK, `{"status": "success", "data": {"resultType": "vector", "result": [
+		{"metric": {"picket_cause": "nothing was read"}, "value": [1, "1"]},
+		{"metric": {"picket_cause": "nothing\nwas sent", "output": "a"}, "value": [1, "0"]},
+		{"metric": {"picket_cause": "nothing\nwas sent", "output": "b"}, "value": [1, "0"]},
+		{"metric": {"cause": "the daemon's own label"}, "value": [1, "0"]},
+		{"metric": {"picket_cause": "records were refused"}, "value": [1, "0"]}]}}`))
+	if want := "[a: Failed, value 0: nothing was sent; records were refused] <nil>"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestAnswersAreInput(t *testing.T) {
 	oauth := func(url string) string {
 		return "oauth2: {client_id: door, client_secret: hunter2, token_url: '" + url + "'}"

@@ -101,7 +101,12 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wa
 	began, query, prometheus := d.Check, d.CheckQuery(), m.Prometheus
 	fleetNow := m.FleetNow() // the times of the pods are those of other hosts
 	go func() {
-		round := w.Judge(fleetNow, prometheus.Asker(ctx, query, fleetNow, w.Step()))
+		var round wavecheck.Round
+		if err := m.WhyNotQuery(ctx, prometheus, query); err != nil {
+			round = wavecheck.Summarize(now, nil, err)
+		} else {
+			round = w.Judge(fleetNow, prometheus.Asker(ctx, query, fleetNow, w.Step()))
+		}
 		round.At = now
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
 			c := &d.Check

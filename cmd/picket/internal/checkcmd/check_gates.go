@@ -2,6 +2,8 @@ package checkcmd
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -33,15 +35,39 @@ func (r *checkReport) addGates(ctx context.Context, file int, ds *appsv1.DaemonS
 	}
 	if t.client == nil {
 		p.Check = &wavecheck.Round{Outcome: wavecheck.Unknown, Message: "the check was not tried, because that needs a fleet"}
+		if wavecheck.IsOptional(query) {
+			p.Check.Message += "; unless a door has prometheus.url, picket skips it, and " + unproven(query)
+		}
 		return
 	}
 	round, err := cli.RunWaveCheck(ctx, t.client.Discovery().RESTClient(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}, query)
 	if err != nil {
 		round = wavecheck.Summarize(time.Now(), nil, err)
 	}
-	if p.Check = &round; round.Outcome != wavecheck.Passed {
+	p.Check = &round
+	switch {
+	case round.Skipped:
+		warn(round.Message + ", so " + unproven(query) + ". Set prometheus.url on each door, or picket_prometheus_url in Ansible")
+	case round.Outcome != wavecheck.Passed:
 		warn("with the current pods, " + round.Message + ". A wave ends only if the query returns nonzero values for its hosts")
 	}
+}
+
+// unproven says what a fleet does not know if it skips a query.
+func unproven(query string) string {
+	var metrics []string
+	for _, selector := range wavecheck.Selectors(query) {
+		name, _, _ := strings.Cut(selector.Text, "{")
+		isDaemons := name != "" && name != "up"
+		if isDaemons && !slices.Contains(metrics, name) {
+			metrics = append(metrics, name)
+		}
+	}
+	const text = "it is not proven that the daemon does its work: a pod that is ready passes its wave"
+	if len(metrics) == 0 {
+		return text
+	}
+	return text + " regardless of " + strings.Join(metrics, ", ")
 }
 
 func (p placement) formatGates() (text string) {
