@@ -79,6 +79,7 @@ func TestVariablesAsStrings(t *testing.T) {
 		"picket_manifests_exclusive": "true", "picket_prune": "true", "picket_allow_empty": "false", "picket_wait": "false", "picket_settle_seconds": "1",
 		"picket_oidc_issuers": `[{"url": "https://sso"}]`, "picket_image_verifiers": "verifiers",
 		"picket_compose_projects":   "a,b",
+		"picket_prometheus_url":     "http://prometheus.lan:9090",
 		"picket_protect":            "true",
 		"picket_protect_strict":     "true",
 		"picket_reboot_if_required": "true", "picket_reboot_parallel": "2", "picket_reboot_timeout": "1h", "picket_reboot_via": "b",
@@ -92,6 +93,7 @@ config:
   cluster: {name: "37", join: ["[fd00::1]:9745", "[fd00::1]:9745"], profile: wan}
   manifestsRecursive: true
   oidc: {issuers: [{url: "https://sso"}]}
+  prometheus: {url: "http://prometheus.lan:9090"}
   runtime: {imageVerifiers: /etc/picket/verifiers}
 doors: [a, c]
 from: file

@@ -8,6 +8,7 @@ from .directory import digest
 FILE = Path("/etc/picket/picketd.yaml")
 # The keys node.labels and node.taints, as the role writes them.
 LABELS_AND_TAINTS = re.compile(r"^  (labels|taints):.*\n(  [ -].*\n)*", re.MULTILINE)
+PROMETHEUS = re.compile(r"^prometheus:.*\n(  .*\n)*", re.MULTILINE)
 
 
 def section(text: str, key: str) -> str:
@@ -23,6 +24,7 @@ def fleet_name(text: str) -> str:
 
 
 def restart_digest(text: str) -> str:
-    """Returns a digest that is the same for files that differ only in the labels and taints of the host."""
+    """Returns a digest that is the same for files that differ only in the host's labels and taints, or in the key prometheus."""
+    text = PROMETHEUS.sub("", text)
     node = section(text, "node")
     return digest(text.replace(node, LABELS_AND_TAINTS.sub("", node), 1).encode())

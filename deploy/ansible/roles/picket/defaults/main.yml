@@ -23,6 +23,7 @@ picket_taints: []
 picket_group_taints: {}
 picket_config: {}
 picket_oidc_issuers: []
+picket_prometheus_url: ""
 picket_image_verifiers: ""
 picket_manifests: ""
 picket_compose_projects: []

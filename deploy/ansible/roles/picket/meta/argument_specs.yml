@@ -96,6 +96,11 @@ argument_specs:
       picket_oidc_issuers:
         type: raw
         description: The list C(oidc.issuers) for the doors, which then accept ID tokens of these issuers.
+      picket_prometheus_url:
+        type: str
+        description:
+          - The address at which the doors run the queries of wave checks, such as C(http://prometheus.lan:9090).
+          - A change does not restart picketd.
       picket_image_verifiers:
         type: path
         description:
