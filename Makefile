@@ -54,7 +54,7 @@ AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
 ##   fleet-test           the large simulations, and the tests named TestReal...
 ##   conformance-sample   some of Kubernetes' end-to-end specs
 ##   package-test         the packages and the tutorials, on hosts with systemd
-##   ansible-test         the playbooks, on three machines with systemd
+##   ansible-test         the playbooks and the log shippers, on three machines with systemd
 ##   upgrade-test         the data of every release, and mixed fleets with the oldest and the newest
 ##
 ## On request:
@@ -185,7 +185,7 @@ kubelogin-test: deps
 # daemons-test also runs kube-proxy, CoreDNS, stern and the OpenTelemetry collector, whose first build takes minutes. Further tests need charts
 # and programs that you provide (docs/design/testing.md).
 daemons-test: test-deps
-	prometheus=$$(scripts/conda prometheus) && collector=$$(scripts/collector/build) && proxy=$$(scripts/conda kube-proxy) && \
+	prometheus=$$(scripts/conda prometheus) && collector=$$(scripts/collector/build kubernetes) && proxy=$$(scripts/conda kube-proxy) && \
 		coredns=$$(scripts/conda coredns) && netdata=$$(scripts/netdata) && stern=$$(scripts/stern) && \
 		small=$$(scripts/small-daemons) && PICKET_SMALL_DAEMONS=$$small \
 		PICKET_COREDNS=$$coredns PICKET_NETDATA=$$netdata PICKET_STERN=$$stern \
@@ -214,7 +214,7 @@ upgrade-test: deps
 	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout 40m -v $(call gate_or,./test/upgrade)
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
-# and firewalls and tokens. It installs the package in dist, which it builds unless it is of this commit.
+# and firewalls and tokens. It also runs the log shippers of docs/host-logs.md. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: test-deps build
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
 	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
@@ -222,6 +222,7 @@ ifdef PICKET_GATE
 	$(GOTEST) -tags ansible -count 1 -timeout 20m -v $(call selected,$@)
 else
 	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 50m -v ./test/ansible
+	collector=$$(scripts/collector/build) && PICKET_COLLECTOR=$$collector $(GOTEST) -tags ansible -count 1 -timeout 60m -parallel $(AT_ONCE) -v ./test/shippers
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 endif
 

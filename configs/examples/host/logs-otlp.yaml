@@ -1,0 +1,132 @@
+# Sends each host's journal, its files /var/log/**/*.log and its pods' logs to an OTLP backend. Set the endpoint below, and create the
+# Secret logs-otlp with the keys username and password. See docs/host-logs.md.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: logs-otlp
+data:
+  config.yaml: |
+    exporters:
+      otlp_http:
+        endpoint: https://logs.example.com:4318 # your backend, without /v1/logs
+        auth: {authenticator: basicauth}
+        retry_on_failure: {max_elapsed_time: 0s} # for as long as the backend is down
+        sending_queue: {storage: file_storage, sizer: items, queue_size: 100000, block_on_overflow: true}
+    receivers:
+      journald:
+        journalctl_path: /conf/journalctl
+        priority: debug
+        all: true # otherwise a message of more than 4 KiB is empty
+        convert_message_bytes: true
+        storage: file_storage
+        resource: {host.name: "${env:NODE}"}
+      file_log:
+        include: [/var/log/**/*.log]
+        exclude: [/var/log/containers/*] # links to the pods' logs
+        include_file_path: true
+        storage: file_storage
+        resource: {host.name: "${env:NODE}"}
+        operators:
+          # The collector opens its own log, so that the check below finds a file on every host, but does not send it.
+          - {type: filter, expr: 'attributes["log.file.path"] matches "/pods/[^/]+_logs-otlp-"'}
+          - {type: container, if: 'attributes["log.file.path"] matches "^/var/log/(picket/)?pods/"'}
+    extensions:
+      basicauth:
+        client_auth: {username_file: /secret/username, password_file: /secret/password}
+      file_storage: {directory: /state/current}
+    service:
+      extensions: [basicauth, file_storage]
+      pipelines:
+        logs: {receivers: [journald, file_log], exporters: [otlp_http]}
+      telemetry:
+        metrics:
+          readers:
+            - pull: {exporter: {prometheus: {host: "", port: 8888, without_type_suffix: true, without_units: true}}}
+  journalctl: |
+    #!/usr/bin/sh
+    # Without a saved position, begin with the last lines, which picketd has written about this pod.
+    exec journalctl "$@" --lines=100
+  start: |
+    #!/usr/bin/sh -e
+    # The collector drops what the backend refuses, as with a wrong password. So each revision gets a copy of the positions and the queue,
+    # and a revision that returns within an hour continues where it has stopped.
+    cd /state
+    [ -e current ] || { mkdir -p "$REVISION"; ln -sfn "$REVISION" current; }
+    touch current/
+    find . -mindepth 1 -maxdepth 1 -type d -mmin +60 -exec rm -r {} +
+    [ -d "$REVISION" ] || { rm -rf copy; cp -r current/. copy; mv copy "$REVISION"; }
+    ln -sfn "$REVISION" current
+    exec /otelcol-contrib --config=/conf/config.yaml
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: logs-otlp
+  annotations:
+    picket.io/protect: "true"
+    # The proof of delivery. Because of its first line, picket skips it while no door has prometheus.url.
+    picket.io/wave-check: |
+      # picket:optional
+      label_replace(sum(up{pod="$(POD)"}) > bool 0,
+        "picket_cause", "up is 0 (Prometheus cannot scrape port 8888)", "", "")
+      or label_replace(sum(otelcol_receiver_accepted_log_records{pod="$(POD)", receiver="journald"} or 0 * up{pod="$(POD)"}) > bool 0,
+        "picket_cause", "otelcol_receiver_accepted_log_records is 0 (nothing was read from the journal)", "", "")
+      or label_replace(sum(otelcol_fileconsumer_open_files{pod="$(POD)"} or 0 * up{pod="$(POD)"}) > bool 0,
+        "picket_cause", "otelcol_fileconsumer_open_files is 0 (no log file was found)", "", "")
+      or label_replace(sum(otelcol_exporter_sent_log_records{pod="$(POD)"} or 0 * up{pod="$(POD)"}) > bool 0,
+        "picket_cause", "otelcol_exporter_sent_log_records is 0 (the backend has accepted nothing)", "", "")
+      or label_replace(sum(otelcol_exporter_send_failed_log_records{pod="$(POD)"})
+          <= bool (sum(otelcol_exporter_send_failed_log_records{pod="$(POD)"} offset 5m) or vector(0)),
+        "picket_cause", "otelcol_exporter_send_failed_log_records has grown (the backend refuses records)", "", "")
+spec:
+  selector:
+    matchLabels: {app: logs-otlp}
+  template:
+    metadata:
+      labels: {app: logs-otlp}
+      annotations: {prometheus.io/scrape: "true"}
+    spec:
+      automountServiceAccountToken: false
+      tolerations: [{operator: Exists}]
+      securityContext:
+        runAsUser: 0 # owns the journal and most logs, but has no capabilities
+        runAsGroup: 0
+        supplementalGroups: [4] # adm, for the logs of other users
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: collector
+          image: otel/opentelemetry-collector-contrib:0.149.0
+          command: [/conf/start]
+          env:
+            - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: REVISION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}}
+            - {name: GOMEMLIMIT, value: 200MiB}
+          ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
+          readinessProbe: {httpGet: {path: /metrics, port: metrics}}
+          resources:
+            limits: {memory: 300Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /conf}
+            - {name: secret, mountPath: /secret}
+            - {name: state, mountPath: /state}
+            - {name: logs, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
+            - {name: volatile-journal, mountPath: /run/log, readOnly: true}
+            - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
+            # The image has only the collector. The host's own journalctl can always read the host's journal.
+            - {name: usr, mountPath: /usr, readOnly: true}
+            - {name: lib, mountPath: /lib, readOnly: true}
+            - {name: lib64, mountPath: /lib64, readOnly: true}
+      volumes:
+        - {name: config, configMap: {name: logs-otlp, defaultMode: 0755}}
+        - {name: secret, secret: {secretName: logs-otlp}}
+        - {name: state, hostPath: {path: /var/lib/logs-otlp, type: DirectoryOrCreate}}
+        - {name: logs, hostPath: {path: /var/log, type: Directory}}
+        - {name: volatile-journal, hostPath: {path: /run/log, type: Directory}}
+        - {name: machine-id, hostPath: {path: /etc/machine-id, type: File}}
+        - {name: usr, hostPath: {path: /usr, type: Directory}}
+        - {name: lib, hostPath: {path: /lib, type: Directory}}
+        - {name: lib64, hostPath: {path: /lib64, type: DirectoryOrCreate}} # Debian on arm64 has none

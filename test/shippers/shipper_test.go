@@ -1,0 +1,194 @@
+//go:build ansible
+
+package shippers
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
+)
+
+// This file has what every shipper's recipe must do.
+
+const site = "ansible-playbook -i inventory.yml picketd.picket.site"
+
+// shipper is a recipe with its backend, which runs on the controller.
+type shipper struct {
+	name   string // of the DaemonSet, and of its file in configs/examples/host
+	secret string // the manifest of its Secret
+	// startBackend may be called again after stop.
+	startBackend func() (stop func())
+	// received returns all that the backend has accepted, with each message once for each time it has arrived.
+	received func() string
+	// bad are changes that the check must stop. The first is a wrong credential.
+	bad []badChange
+	// checkData tests what only this shipper promises. It runs while the shipper works on all hosts, and may be nil.
+	checkData func()
+}
+
+// badChange replaces a text of the recipe or the Secret.
+type badChange struct {
+	name, old, new string
+	cause          string // a part of the failure's message
+}
+
+// manifest returns the recipe with the backend's address, a short soak time, and the Secret.
+func (f *fleet) manifest(s shipper) string {
+	f.t.Helper()
+	const protect = `    picket.io/protect: "true"`
+	recipe, err := os.ReadFile("../../configs/examples/host/" + s.name + ".yaml")
+	f.must(err)
+	text := f.replace(string(recipe), "logs.example.com", labtest.ControllerAddress)
+	return f.replace(text, protect, "    picket.io/wave-soak: 10s\n"+protect) + "---\n" + s.secret
+}
+
+// testBadChanges deploys with Ansible. The installation already has a wrong credential, and each bad change follows a working revision.
+func (f *fleet) testBadChanges(s shipper) {
+	const file = "prod/manifests/shipper.yaml"
+	f.startPrometheus("2s")
+	s.startBackend()
+	good := f.manifest(s)
+	expectStop := func(change badChange, command string) {
+		before, began := f.containers(), time.Now()
+		f.write(file, f.replace(good, change.old, change.new))
+		out, err := f.try(command)
+		if err == nil {
+			f.t.Fatalf("%s has passed:\n%s", change.name, out)
+		}
+		f.expect(out, "failed its check", change.cause)
+		f.expectOneChanged(change.name, before)
+		f.t.Logf("%s was stopped after %s: %s", change.name, time.Since(began).Round(time.Second), causePattern.FindString(out))
+	}
+
+	expectStop(s.bad[0], site)
+	f.write(file, good)
+	f.shell(site + " --tags picket_manifests")
+	f.startNumbering()
+	for _, change := range s.bad {
+		expectStop(change, site+" --tags picket_manifests")
+		f.door().Eventually("picket rollout accept ds/" + s.name)
+		f.door().Run("picket rollout status ds/" + s.name)
+	}
+	f.expectAllNumbers(s)
+}
+
+var causePattern = regexp.MustCompile(`revision \d+ failed its check[^"\n]*`)
+
+// testDelivery deploys with picket apply, at first without Prometheus. No line may be lost afterwards.
+func (f *fleet) testDelivery(s shipper) {
+	const goodChanges, outage = 10, time.Minute
+	stopBackend := s.startBackend()
+	good := f.manifest(s)
+	f.shell(site + " -e picket_manifests= -e picket_prometheus_url=")
+	f.expect(f.withFile(good, "picket check FILE"), "it is not proven")
+	f.withFile(good, "picket apply -f FILE --wait")
+
+	f.startPrometheus("2s")
+	const process = "systemctl show --property=MainPID picketd"
+	before := f.door().Run(process)
+	f.shell(site + " -e picket_manifests=")
+	if f.door().Run(process) != before {
+		f.t.Error("picket_prometheus_url has restarted picketd")
+	}
+	f.door().Eventually("picket check /root/manifest.yaml | grep 'the check passes on host-01, host-02 and host-03'")
+
+	for change := 1; change <= goodChanges; change++ {
+		if change == 2 { // the first change finds the hosts idle
+			f.startNumbering()
+		}
+		began := time.Now()
+		f.door().Run("picket rollout restart ds/" + s.name + " && picket rollout status --timeout=5m ds/" + s.name)
+		f.t.Logf("good change %d took %s", change, time.Since(began).Round(time.Second))
+	}
+	for _, m := range f.machines {
+		m.Run("systemctl restart picketd")
+	}
+	stopBackend()
+	time.Sleep(outage)
+	s.startBackend()
+	f.expectAllNumbers(s)
+	if s.checkData != nil {
+		s.checkData()
+	}
+}
+
+// withFile runs a command on a door, with a manifest in FILE.
+func (f *fleet) withFile(manifest, command string) string {
+	f.t.Helper()
+	f.must(os.WriteFile(filepath.Join(f.door().Dir, "root/root/manifest.yaml"), []byte(manifest), 0o600))
+	return f.door().Run(strings.ReplaceAll(command, "FILE", "/root/manifest.yaml"))
+}
+
+// numbering logs five lines a second until /run/stop exists. It then writes their number to /run/numbered.
+const numbering = `n=0
+while [ ! -e /run/stop ]; do n=$((n + 1)); logger "numbered line $n of $1."; sleep 0.2; done
+echo $n >/run/numbered`
+
+var numberedPattern = regexp.MustCompile(`numbered line \d+ of host-\d+\.`)
+
+func (f *fleet) startNumbering() {
+	f.t.Helper()
+	for _, m := range f.machines {
+		f.must(os.WriteFile(filepath.Join(m.Dir, "root/root/numbering"), []byte(numbering), 0o600))
+		m.Run("systemd-run --unit=numbering sh /root/numbering " + m.Name)
+	}
+}
+
+// expectAllNumbers ends the numbering, waits until the backend has every line, and reports the duplicates.
+func (f *fleet) expectAllNumbers(s shipper) {
+	f.t.Helper()
+	var lines []string
+	for _, m := range f.machines {
+		last, err := strconv.Atoi(strings.TrimSpace(m.Eventually("touch /run/stop && grep . /run/numbered")))
+		f.must(err)
+		for n := 1; n <= last; n++ {
+			lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, m.Name))
+		}
+	}
+	var arrived []string
+	f.eventually("all numbered lines arrive", func() error {
+		arrived = numberedPattern.FindAllString(s.received(), -1)
+		seen := map[string]bool{}
+		for _, line := range arrived {
+			seen[line] = true
+		}
+		var lost []string
+		for _, line := range lines {
+			if !seen[line] {
+				lost = append(lost, line)
+			}
+		}
+		if len(lost) > 0 {
+			return fmt.Errorf("%d of %d are missing, from %q to %q", len(lost), len(lines), lost[0], lost[len(lost)-1])
+		}
+		return nil
+	})
+	f.t.Logf("%s: %d lines, none lost, %d duplicates", s.name, len(lines), len(arrived)-len(lines))
+}
+
+// eventually waits for a check that reads all that the backend has received, which is too slow for frequent polls.
+func (f *fleet) eventually(what string, check func() error) {
+	f.t.Helper()
+	labtest.Eventually(f.t, patience, what, func() error {
+		time.Sleep(time.Second)
+		return check()
+	})
+}
+
+// expectReceived waits until the backend has accepted something that matches a regular expression.
+func (f *fleet) expectReceived(s shipper, pattern string) {
+	f.t.Helper()
+	compiled := regexp.MustCompile(pattern)
+	f.eventually("the backend receives a record", func() error {
+		if !compiled.MatchString(s.received()) {
+			return fmt.Errorf("nothing matches %s", pattern)
+		}
+		return nil
+	})
+}
