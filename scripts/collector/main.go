@@ -1,22 +1,33 @@
 //go:build collector
 
-// Command collector is an OpenTelemetry collector with only the components that make daemons-test uses. It is a module of its own, with
+// Command collector is an OpenTelemetry collector with only the components that picket's tests use. It is a module of its own, with
 // the collector's versions of the Kubernetes libraries: it does not compile with picket's.
 package main
 
 import (
 	"os"
 
-	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/k8sattributesprocessor"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/basicauthextension"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/storage/filestorage"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver"
-	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/kubeletstatsreceiver"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/journaldreceiver"
 	"go.opentelemetry.io/collector/component"
 	"go.opentelemetry.io/collector/confmap"
 	"go.opentelemetry.io/collector/confmap/provider/envprovider"
 	"go.opentelemetry.io/collector/confmap/provider/fileprovider"
 	"go.opentelemetry.io/collector/exporter/debugexporter"
+	"go.opentelemetry.io/collector/exporter/otlphttpexporter"
 	"go.opentelemetry.io/collector/otelcol"
+	"go.opentelemetry.io/collector/processor"
+	"go.opentelemetry.io/collector/receiver"
+	"go.opentelemetry.io/collector/receiver/otlpreceiver"
 	"go.opentelemetry.io/collector/service/telemetry/otelconftelemetry"
+)
+
+// kubernetes.go adds to these.
+var (
+	receivers  = []receiver.Factory{filelogreceiver.NewFactory(), journaldreceiver.NewFactory(), otlpreceiver.NewFactory()}
+	processors []processor.Factory
 )
 
 func main() {
@@ -34,12 +45,15 @@ func main() {
 
 func factories() (f otelcol.Factories, err error) {
 	f.Telemetry = otelconftelemetry.NewFactory()
-	if f.Receivers, err = otelcol.MakeFactoryMap(filelogreceiver.NewFactory(), kubeletstatsreceiver.NewFactory()); err != nil {
+	if f.Receivers, err = otelcol.MakeFactoryMap(receivers...); err != nil {
 		return f, err
 	}
-	if f.Processors, err = otelcol.MakeFactoryMap(k8sattributesprocessor.NewFactory()); err != nil {
+	if f.Processors, err = otelcol.MakeFactoryMap(processors...); err != nil {
 		return f, err
 	}
-	f.Exporters, err = otelcol.MakeFactoryMap(debugexporter.NewFactory())
+	if f.Extensions, err = otelcol.MakeFactoryMap(basicauthextension.NewFactory(), filestorage.NewFactory()); err != nil {
+		return f, err
+	}
+	f.Exporters, err = otelcol.MakeFactoryMap(debugexporter.NewFactory(), otlphttpexporter.NewFactory())
 	return f, err
 }
