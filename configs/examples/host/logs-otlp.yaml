@@ -15,6 +15,7 @@ data:
     receivers:
       journald:
         journalctl_path: /conf/journalctl
+        merge: true # also the end of the previous boot
         priority: debug
         all: true # otherwise a message of more than 4 KiB is empty
         convert_message_bytes: true
@@ -115,7 +116,6 @@ spec:
             - {name: state, mountPath: /state}
             - {name: logs, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
             - {name: volatile-journal, mountPath: /run/log, readOnly: true}
-            - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
             # The image has only the collector. The host's own journalctl can always read the host's journal.
             - {name: usr, mountPath: /usr, readOnly: true}
             - {name: lib, mountPath: /lib, readOnly: true}
@@ -126,7 +126,6 @@ spec:
         - {name: state, hostPath: {path: /var/lib/logs-otlp, type: DirectoryOrCreate}}
         - {name: logs, hostPath: {path: /var/log, type: Directory}}
         - {name: volatile-journal, hostPath: {path: /run/log, type: Directory}}
-        - {name: machine-id, hostPath: {path: /etc/machine-id, type: File}}
         - {name: usr, hostPath: {path: /usr, type: Directory}}
         - {name: lib, hostPath: {path: /lib, type: Directory}}
         - {name: lib64, hostPath: {path: /lib64, type: DirectoryOrCreate}} # Debian on arm64 has none
