@@ -96,7 +96,7 @@ func (f *fleet) testDelivery(s shipper) {
 	if f.door().Run(process) != before {
 		f.t.Error("picket_prometheus_url has restarted picketd")
 	}
-	f.door().Eventually("picket check /root/manifest.yaml | grep 'the check passes on host-01, host-02 and host-03'")
+	f.door().Eventually("picket check /root/manifest.yaml | grep 'the check passes on host-01, host-02, host-03'")
 
 	for change := 1; change <= goodChanges; change++ {
 		if change == 2 { // the first change finds the hosts idle
