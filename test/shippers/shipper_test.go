@@ -125,9 +125,10 @@ func (f *fleet) withFile(manifest, command string) string {
 	return f.door().Run(strings.ReplaceAll(command, "FILE", "/root/manifest.yaml"))
 }
 
-// numbering logs five lines a second until /run/stop exists. It then writes their number to /run/numbered.
+// numbering logs five lines a second until /run/stop exists. It then writes their number to /run/numbered. A line is no argument of
+// logger, because the journal would have it in a second field.
 const numbering = `n=0
-while [ ! -e /run/stop ]; do n=$((n + 1)); logger "numbered line $n of $1."; sleep 0.2; done
+while [ ! -e /run/stop ]; do n=$((n + 1)); echo "numbered line $n of $1." | logger; sleep 0.2; done
 echo $n >/run/numbered`
 
 var numberedPattern = regexp.MustCompile(`numbered line \d+ of host-\d+\.`)
