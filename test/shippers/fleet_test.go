@@ -177,9 +177,10 @@ func (f *fleet) giveImage(name string, image runtimetest.Image) {
 	f.t.Helper()
 	built, err := image.Build()
 	f.must(err)
-	f.must(runtimetest.WriteArchive(f.path("image.tar"), name, built))
+	archive := f.path(filepath.Base(name) + ".tar")
+	f.must(runtimetest.WriteArchive(archive, name, built))
 	for _, m := range f.machines {
-		labtest.Exec(f.t, "install", "-D", "-t", filepath.Join(m.Dir, "root/var/lib/picket/images"), f.path("image.tar"))
+		labtest.Exec(f.t, "install", "-D", "-t", filepath.Join(m.Dir, "root/var/lib/picket/images"), archive)
 	}
 }
 

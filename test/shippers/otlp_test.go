@@ -48,7 +48,7 @@ spec:
   template:
     metadata: {labels: {app: talker}}
     spec:
-      containers: [{name: main, image: localhost/picket-host, command: [sh, -c, "echo a line of a pod; exec sleep infinity"]}]
+      containers: [{name: main, image: "busybox:1", command: [sh, -c, "echo a line of a pod; exec sleep 86400"]}]
 `
 
 func otlp(f *fleet) shipper {
@@ -67,6 +67,7 @@ func otlp(f *fleet) shipper {
 		Base:   map[string]runtimetest.File{"/otelcol-contrib": {Content: program, Mode: 0o755}},
 		Files:  map[string]runtimetest.File{"/etc/ssl/certs/ca-certificates.crt": {Content: []byte(f.read("backend.crt"))}},
 	})
+	f.giveImage("docker.io/library/busybox:1", runtimetest.Image{})
 	s := shipper{
 		name:         "logs-otlp",
 		secret:       otlpSecret,

@@ -98,13 +98,18 @@ func (f *fleet) testDelivery(s shipper) {
 	}
 	f.door().Eventually("picket check /root/manifest.yaml | grep 'the check passes on host-01, host-02, host-03'")
 
-	for change := 1; change <= goodChanges; change++ {
-		if change == 2 { // the first change finds the hosts idle
-			f.startNumbering()
-		}
+	update := func() {
 		began := time.Now()
 		f.door().Run("picket rollout restart ds/" + s.name + " && picket rollout status --timeout=5m ds/" + s.name)
-		f.t.Logf("good change %d took %s", change, time.Since(began).Round(time.Second))
+		f.t.Logf("a good change took %s", time.Since(began).Round(time.Second))
+	}
+	update() // the hosts are idle
+	f.startNumbering()
+	if s.checkData != nil {
+		s.checkData()
+	}
+	for range goodChanges - 1 {
+		update()
 	}
 	for _, m := range f.machines {
 		m.Run("systemctl restart picketd")
@@ -113,9 +118,6 @@ func (f *fleet) testDelivery(s shipper) {
 	time.Sleep(outage)
 	s.startBackend()
 	f.expectAllNumbers(s)
-	if s.checkData != nil {
-		s.checkData()
-	}
 }
 
 // withFile runs a command on a door, with a manifest in FILE.

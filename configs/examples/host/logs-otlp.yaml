@@ -103,7 +103,7 @@ spec:
             - {name: REVISION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}}
             - {name: GOMEMLIMIT, value: 200MiB}
           ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
-          readinessProbe: {httpGet: {path: /metrics, port: metrics}}
+          readinessProbe: {httpGet: {path: /metrics, port: metrics}, periodSeconds: 3}
           resources:
             limits: {memory: 300Mi}
           securityContext:
@@ -114,7 +114,7 @@ spec:
             - {name: config, mountPath: /conf}
             - {name: secret, mountPath: /secret}
             - {name: state, mountPath: /state}
-            - {name: logs, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
+            - {name: logs, mountPath: /var/log, readOnly: true}
             - {name: volatile-journal, mountPath: /run/log, readOnly: true}
             # The image has only the collector. The host's own journalctl can always read the host's journal.
             - {name: usr, mountPath: /usr, readOnly: true}
