@@ -172,7 +172,11 @@ func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
 	case waves && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
 		d.warn(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
 	}
-	soaks := slices.ContainsFunc(daemonset.WavesOf(ds), func(w daemonset.Wave) bool { return w.Hold || w.Soak > 0 })
+	timed := daemonset.WavesOf(ds)
+	if isProtected && !waves { // a door adds the default waves
+		timed, _ = daemonset.ParseWaveSoak(ds.Annotations[daemonset.AnnotationWaveSoak]) // validation reports an error
+	}
+	soaks := slices.ContainsFunc(timed, func(w daemonset.Wave) bool { return w.Hold || w.Soak > 0 })
 	if _, check := ds.Annotations[wavecheck.Annotation]; check && !soaks && (soak || !isProtected) {
 		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s%s", daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak,
 			orProtection)
