@@ -39,14 +39,15 @@ func NodeExporterImage() (Image, error) {
 	return Image{Config: v1.Config{Entrypoint: []string{program}}, Base: files}, nil
 }
 
-// SyslogNGImage returns an image with Debian's syslog-ng, and its modules for files and sockets.
+// SyslogNGImage returns an image with Debian's syslog-ng, its control program, and its modules for files, sockets and the journal.
 func SyslogNGImage() (Image, error) {
 	const modules = "/usr/lib/syslog-ng/*/"
 	dir, err := DebianDir()
 	if err != nil {
 		return Image{}, err
 	}
-	files, err := Programs(dir, "/usr/sbin/syslog-ng", modules+"libaffile.so", modules+"libafsocket.so", modules+"libsyslogformat.so")
+	files, err := Programs(dir, "/usr/sbin/syslog-ng", "/usr/sbin/syslog-ng-ctl",
+		modules+"libaffile.so", modules+"libafsocket.so", modules+"libsyslogformat.so", modules+"libsdjournal.so")
 	if err != nil {
 		return Image{}, err
 	}
