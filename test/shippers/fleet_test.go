@@ -179,8 +179,13 @@ func (f *fleet) giveImage(name string, image runtimetest.Image) {
 	f.must(err)
 	archive := f.path(filepath.Base(name) + ".tar")
 	f.must(runtimetest.WriteArchive(archive, name, built))
+	f.giveArchive(archive)
+}
+
+func (f *fleet) giveArchive(path string) {
+	f.t.Helper()
 	for _, m := range f.machines {
-		labtest.Exec(f.t, "install", "-D", "-t", filepath.Join(m.Dir, "root/var/lib/picket/images"), archive)
+		labtest.Exec(f.t, "install", "-D", "-t", filepath.Join(m.Dir, "root/var/lib/picket/images"), path)
 	}
 }
 

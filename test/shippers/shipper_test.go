@@ -30,6 +30,8 @@ type shipper struct {
 	bad []badChange
 	// checkData tests what only this shipper promises. It runs while the shipper works on all hosts, and may be nil.
 	checkData func()
+	// knownLoss is how many lines of each host the program loses in the test, as docs/host-logs.md says.
+	knownLoss int
 }
 
 // badChange replaces a text of the recipe or the Secret.
@@ -41,11 +43,16 @@ type badChange struct {
 // manifest returns the recipe with the backend's address, a short soak time, and the Secret.
 func (f *fleet) manifest(s shipper) string {
 	f.t.Helper()
-	const protect = `    picket.io/protect: "true"`
 	recipe, err := os.ReadFile("../../configs/examples/host/" + s.name + ".yaml")
 	f.must(err)
 	text := f.replace(string(recipe), "logs.example.com", labtest.ControllerAddress)
-	return f.replace(text, protect, "    picket.io/wave-soak: 10s\n"+protect) + "---\n" + s.secret
+	return f.withShortSoak(text) + "---\n" + s.secret
+}
+
+func (f *fleet) withShortSoak(recipe string) string {
+	f.t.Helper()
+	const protect = `    picket.io/protect: "true"`
+	return f.replace(recipe, protect, "    picket.io/wave-soak: 10s\n"+protect)
 }
 
 // testBadChanges deploys with Ansible. The installation already has a wrong credential, and each bad change follows a working revision.
@@ -154,25 +161,25 @@ func (f *fleet) expectAllNumbers(s shipper) {
 			lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, m.Name))
 		}
 	}
-	var arrived []string
+	var arrived, lost []string
 	f.eventually("all numbered lines arrive", func() error {
 		arrived = numberedPattern.FindAllString(s.received(), -1)
 		seen := map[string]bool{}
 		for _, line := range arrived {
 			seen[line] = true
 		}
-		var lost []string
+		lost = nil
 		for _, line := range lines {
 			if !seen[line] {
 				lost = append(lost, line)
 			}
 		}
-		if len(lost) > 0 {
+		if len(lost) > s.knownLoss*len(f.machines) {
 			return fmt.Errorf("%d of %d are missing, from %q to %q", len(lost), len(lines), lost[0], lost[len(lost)-1])
 		}
 		return nil
 	})
-	f.t.Logf("%s: %d lines, none lost, %d duplicates", s.name, len(lines), len(arrived)-len(lines))
+	f.t.Logf("%s: %d lines, %d lost, %d duplicates", s.name, len(lines), len(lost), len(arrived)+len(lost)-len(lines))
 }
 
 // eventually waits for a check that reads all that the backend has received, which is too slow for frequent polls.
