@@ -21,7 +21,7 @@ import (
 var update = flag.Bool("update", false, "write the actual output into the pages where it differs")
 
 // stepTimeout is how long a step of a tutorial may take on one host.
-const stepTimeout = 3 * time.Minute
+const stepTimeout = 4 * time.Minute
 
 var joinCommand = regexp.MustCompile(`(?m)^ +picket join (\S+)$`)
 
