@@ -33,4 +33,12 @@ func TestInstallAndPush(t *testing.T) {
 	f.write("prod/manifests/hello.yaml", strings.Replace(f.shell("cat prod/manifests/hello.yaml"), "Hello from", "Goodbye from", 1))
 	f.matchOutput(f.push(noKeys), "default/hello will restart on 3 hosts")
 	allPodsPrint("Goodbye")
+
+	// A host that is down does not keep the run from the others.
+	f.write("down.yml", "picket: {hosts: {host-04: {ansible_host: "+labtest.ControllerAddress+"}}}") // which has no sshd
+	out, _ := f.try("site", twoDoors, "--inventory=down.yml")
+	f.matchOutput(out, "host-04.*UNREACHABLE", "picket status finds no problem")
+	out, _ = f.try("site", "--check", "--inventory=down.yml")
+	f.matchOutput(out, "Ask another host about the fleet", "Wait for the rollouts")
+	f.refuseOutput(out, "FAILED")
 }

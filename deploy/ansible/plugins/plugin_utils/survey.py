@@ -31,7 +31,8 @@ class Survey:
         self.answers: Json = {**earlier.get("answers", {}), **{answer["item"]: answer for answer in options["answers"]}}
         for name, answer in self.answers.items():
             if is_examined(answer):
-                self.inventory.learn(name, self.as_it_will_be(answer) if name in results else answer)
+                info = {**examined.get(name, {}), **answer}
+                self.inventory.learn(name, self.as_it_will_be(info) if name in results else info)
 
         self.examined = [host for host in self.batch if host.name in examined]
         self.members = [host for host in hosts.values() if host.is_member]
