@@ -1,14 +1,17 @@
 package plancmd
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/filemerge"
@@ -84,8 +87,20 @@ func (c change) touched() []manifest.Ref {
 	all := maps.Clone(c.before)
 	maps.Copy(all, c.after)
 	return slices.DeleteFunc(sortedRefs(all), func(ref manifest.Ref) bool {
-		before, after := c.before[ref].object, c.after[ref].object
-		return before != nil && after != nil && manifest.WrittenHash(before) == manifest.WrittenHash(after)
+		return hasSameContent(c.before[ref].object, c.after[ref].object)
+	})
+}
+
+// hasSameContent compares objects as they were last applied. It is false if one of them does not exist.
+func hasSameContent(a, b manifest.Object) bool {
+	return a != nil && b != nil && manifest.WrittenHash(a) == manifest.WrittenHash(b)
+}
+
+// wasAppliedByFile is false if a client has applied or created the object's content. A door never takes such content for that of a late file.
+func wasAppliedByFile(object manifest.Object) bool {
+	return slices.ContainsFunc(object.GetManagedFields(), func(entry metav1.ManagedFieldsEntry) bool {
+		hasApplied := entry.FieldsV1 != nil && bytes.Contains(entry.FieldsV1.Raw, []byte(corev1.LastAppliedConfigAnnotation))
+		return hasApplied && strings.HasPrefix(entry.Manager, filemerge.AuthorPrefix)
 	})
 }
 
@@ -125,7 +140,7 @@ func newPlan(c change, f *fleet) (plan, error) {
 func (p *planner) addWrite(ref manifest.Ref, d definition) error {
 	s, current := step{Object: ref.String(), File: d.file.Name}, p.fleet.objects[ref]
 	// The fleet has had this content from another door. A door that catches up undoes no rollback or manual change that has followed.
-	if current != nil && manifest.WrittenHash(current) == manifest.WrittenHash(d.object) {
+	if hasSameContent(current, d.object) && wasAppliedByFile(current) {
 		return nil
 	}
 	merged, _, err := filemerge.Apply(current, d.object, filemerge.AuthorPrefix+s.File)
@@ -145,6 +160,12 @@ func (p *planner) addWrite(ref manifest.Ref, d definition) error {
 	s.Action, s.Message = actionChange, "will be changed by "+s.File
 	if current == nil {
 		s.Action, s.Message = actionCreate, "will be created from "+s.File
+	}
+	// Only the door knows whether the fleet has had this content since the door's last file.
+	last := p.before[ref].object
+	wasReplaced := last != nil && !hasSameContent(current, last) && !hasSameContent(current, d.object)
+	if wasReplaced {
+		s.Message += ", unless the fleet has had this version from another door and has replaced it"
 	}
 	p.steps = append(p.steps, s)
 	return nil

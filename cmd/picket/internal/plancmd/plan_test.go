@@ -89,23 +89,37 @@ func TestEffectsOfAChange(t *testing.T) {
 	}
 }
 
-// Another door has applied web:2, and the fleet has rolled it back.
+// The door's file changes from web:1 to web:2. The fleet runs web:0 after a rollback or a change by hand.
 func TestADoorThatCatchesUpPlansNothing(t *testing.T) {
-	c := change{
-		before: definitionsOf([]file{{Content: []byte(web)}}),
-		after:  definitionsOf([]file{{Content: []byte(strings.Replace(web, "web:1", "web:2", 1))}}),
+	definitions := func(image string) map[manifest.Ref]definition {
+		return definitionsOf([]file{{Name: "web.yaml", Content: []byte(strings.Replace(web, "web:1", image, 1))}})
 	}
-	f := &fleet{objects: map[manifest.Ref]manifest.Object{}}
-	for ref, d := range c.after {
-		applied, _, err := manifest.Apply(nil, d.object)
-		if err != nil {
-			t.Fatal(err)
+	const changed = "will be changed by web.yaml"
+	for name, c := range map[string]struct{ applied, manager, want string }{
+		"another door has applied the version": {"web:2", "file:/etc/picket/manifests.d/web.yaml", ""},
+		"a user has applied the version":       {"web:2", "kubectl-client-side-apply", changed},
+		"this door has applied the last one":   {"web:1", "file:/etc/picket/manifests.d/web.yaml", changed},
+		"a user has applied a third one":       {"web:3", "kubectl-client-side-apply", changed + ", unless the fleet has had this version from another door and has replaced it"},
+	} {
+		f := &fleet{objects: map[manifest.Ref]manifest.Object{}}
+		for ref, d := range definitions(c.applied) {
+			applied, _, err := manifest.Apply(nil, d.object)
+			if err != nil {
+				t.Fatal(err)
+			}
+			fields := &metav1.FieldsV1{Raw: []byte(`{"f:metadata":{"f:annotations":{"f:kubectl.kubernetes.io/last-applied-configuration":{}}}}`)}
+			applied.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: c.manager, Operation: metav1.ManagedFieldsOperationUpdate, FieldsV1: fields}})
+			applied.(*appsv1.DaemonSet).Spec.Template.Spec.Containers[0].Image = "web:0"
+			f.objects[ref] = applied
 		}
-		applied.(*appsv1.DaemonSet).Spec.Template.Spec.Containers[0].Image = "web:1"
-		f.objects[ref] = applied
-	}
-	if p, err := newPlan(c, f); err != nil || len(p.Steps) > 0 {
-		t.Errorf("got the steps %v and the error %v, want neither", p.Steps, err)
+		p, err := newPlan(change{before: definitions("web:1"), after: definitions("web:2")}, f)
+		got := ""
+		if len(p.Steps) > 0 {
+			got = p.Steps[0].Message
+		}
+		if err != nil || got != c.want {
+			t.Errorf("%s: got %q and the error %v, want %q", name, got, err, c.want)
+		}
 	}
 }
 
