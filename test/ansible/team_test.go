@@ -37,6 +37,7 @@ func TestSecondController(t *testing.T) {
 	f.checkRefusals()
 	f.checkCopyOfTheKeys()
 	f.checkHostThatMissedAKey()
+	f.checkInterruptedRotations()
 	f.checkLostKeys()
 }
 
@@ -99,6 +100,28 @@ func (f *fleet) checkHostThatMissedAKey() {
 	f.play("site", twoDoors, noSettling)
 	f.shell("for host in host-0?; do cmp prod/pki/gossip.keys $host/root/etc/picket/pki/gossip.keys; done")
 	f.failSite("is stale", "--extra-vars=picket_pki_dir=~/colleague")
+}
+
+// checkInterruptedRotations leaves the directory as a rotation of release 1.2.0 does that ends before it has copied a step to the hosts.
+// That release keeps no record of earlier keys. A copy from before the step must still be refused.
+func (f *fleet) checkInterruptedRotations() {
+	f.shell("bin/picket pki gossip-key --dir=prod/pki --drop && sed -i 's/made on .*/made on 2020-01-01/' prod/pki/gossip.keys")
+	f.play("site", twoDoors, noSettling)
+	const newestKey = `$(sed -n 's/^# \(.*\), made on.*/\1/p' prod/pki/gossip.keys | tail -n 1)`
+	for _, step := range []string{"", "--switch=" + newestKey, "--drop"} {
+		f.shell("rm -rf prod/pki/ansible.seen before && cp -a prod/pki before")
+		f.shell("bin/picket pki gossip-key --dir=prod/pki " + step)
+		f.shell("for host in prod/pki/hosts/*; do cp prod/pki/gossip.keys $host; done")
+		f.play("site", twoDoors, noSettling)
+		f.shell("for host in host-0?; do cmp prod/pki/gossip.keys $host/root/etc/picket/pki/gossip.keys; done")
+		f.failSite("is stale", "--extra-vars=picket_pki_dir=~/before")
+	}
+
+	f.play("rotate_authority")
+	f.shell("bin/picket pki rotate-ca --dir=prod/pki --hosts-done=hosts --forget-unknown && rm prod/pki/ansible.seen")
+	f.shell("for host in prod/pki/hosts/*; do cp prod/pki/ca.crt $host; done")
+	f.play("site", twoDoors, noSettling)
+	f.shell("for host in host-0?; do cmp prod/pki/ca.crt $host/root/etc/picket/pki/ca.crt; done")
 }
 
 // checkLostKeys follows the manual. Then it moves a host to another fleet.

@@ -12,6 +12,7 @@ CERTIFICATE, PRIVATE_KEY, RENEWAL_KEY = "host.crt", "host.key", "renew.key"
 
 PEM = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 GOSSIP_KEY = re.compile(r"^\s*([A-Za-z0-9+/]{43}=)\s*$", re.MULTILINE)
+MADE_ON = re.compile(r"^# \w+, made on ([0-9-]+)\s+([A-Za-z0-9+/]{43}=)", re.MULTILINE)
 
 
 def read_text(path: Path) -> str:
@@ -38,3 +39,10 @@ def fingerprints(directory: Path) -> Dict[str, str]:
         AUTHORITIES: fingerprint(sorted(read_certificates(directory / AUTHORITIES))),
         GOSSIP_KEYS: fingerprint(GOSSIP_KEY.findall(read_text(directory / GOSSIP_KEYS))),
     }
+
+
+def describe_gossip_keys(directory: Path) -> List[Dict[str, str]]:
+    """Returns the fingerprint and the date of each key. The date is empty for a key that picket has not made."""
+    text = read_text(directory / GOSSIP_KEYS)
+    dates = {key: date for date, key in MADE_ON.findall(text)}
+    return [{"id": fingerprint([key]), "date": dates.get(key, "")} for key in GOSSIP_KEY.findall(text)]

@@ -102,6 +102,7 @@ def read_keys() -> Json:
         "pki": {path.name: directory.private_digest(path) for path in files},
         "pki_is_private": pki.exists() and stat.S_IMODE(pki.stat().st_mode) == 0o700,
         "fingerprints": keys.fingerprints(pki),
+        "gossip_keys": keys.describe_gossip_keys(pki),
         "has_private_key": keys.read_text(pki / keys.PRIVATE_KEY).count("PRIVATE KEY-----") == 2,
         "authorities": keys.read_certificates(pki / keys.AUTHORITIES),
         "certificate": "".join(keys.read_certificates(pki / keys.CERTIFICATE)[:1]),

@@ -56,6 +56,8 @@ class KeyDirectory:
         differing = {name: value for name, value in host["fingerprints"].items() if value and value != self.current[name]}
         if keys.AUTHORITIES in differing and self.succeeds(host["authorities"]):
             del differing[keys.AUTHORITIES]
+        if keys.GOSSIP_KEYS in differing and self.is_next_step(host["gossip_keys"]):
+            del differing[keys.GOSSIP_KEYS]
         unknown = [SUBJECTS[name] for name, value in sorted(differing.items()) if value not in self.earlier]
         own = certificate.parse(host["certificate"])
         if own and own.signer == self.next_signer:
@@ -63,12 +65,25 @@ class KeyDirectory:
         return unknown
 
     def succeeds(self, authorities: List[str]) -> bool:
-        """Reports whether the directory has these CAs, and otherwise only newer ones. That is how a lost key of a CA is replaced."""
-        ours = keys.read_certificates(self.path / keys.AUTHORITIES)
-        if not set(authorities).issubset(ours):
+        """Reports whether the directory has only added newer CAs to these, or removed older ones, as a rotation does."""
+        ours = set(keys.read_certificates(self.path / keys.AUTHORITIES))
+        theirs = set(authorities)
+        shared = [certificate.created(pem) for pem in ours & theirs]
+        if not shared:
             return False
-        oldest = min(map(certificate.created, authorities))
-        return all(certificate.created(pem) > oldest for pem in ours if pem not in authorities)
+        has_added_newer = all(certificate.created(pem) > min(shared) for pem in ours - theirs)
+        has_removed_older = all(certificate.created(pem) < min(shared) for pem in theirs - ours)
+        return has_added_newer and has_removed_older
+
+    def is_next_step(self, theirs: List[Dict[str, str]]) -> bool:
+        """Reports whether one step of a rotation leads from these gossip keys to ours. Releases up to 1.2.0 kept no record of their steps."""
+        ours = keys.describe_gossip_keys(self.path)
+        if self.seen or not ours:
+            return False
+        has_added = ours[:-1] == theirs
+        has_switched = ours == theirs[-1:] + theirs[:-1] and ours[0]["date"] >= theirs[0]["date"]
+        has_dropped = ours == theirs[:1] and all(key["date"] < ours[0]["date"] for key in theirs[1:])
+        return has_added or has_switched or has_dropped
 
     def remember(self, hosts: Iterable[Json]) -> None:
         """Records the keys of hosts that agree with the directory, so that they are recognized after its next change."""
