@@ -66,6 +66,7 @@ func TestHabitsOfATeam(t *testing.T) {
 	if out := f.play("site"); f.changed(out) || strings.Count(out, "\n") > maxQuietLines {
 		f.t.Errorf("a run without changes must change nothing, and print at most %d lines:\n%s", maxQuietLines, out)
 	}
+	f.checkFacts()
 	f.checkPushWithoutKeys()
 	f.checkTemplates()
 	f.checkDoorsThatDiffer()
@@ -77,6 +78,26 @@ func TestHabitsOfATeam(t *testing.T) {
 func (f *fleet) commit() string {
 	f.t.Helper()
 	return strings.TrimSpace(f.shell("cd repo && git add . && git -c user.name=a -c user.email=a@localhost commit --quiet -m change && git rev-parse --short HEAD"))
+}
+
+// checkFacts uses facts in the variables that are needed before any host is examined, and in a later play.
+func (f *fleet) checkFacts() {
+	f.write("facts.yml", `
+picket_fleet: "{{ 'picket' if ansible_facts.system == 'Linux' }}"
+picket_pki_dir: "{{ '~/repo/pki' if ansible_facts.system == 'Linux' }}"
+picket_manifests: "{{ '~/repo' if ansible_facts.system == 'Linux' }}"
+picket_protect: "{{ ansible_facts.system != 'Linux' }}"
+picket_protect_strict: "{{ '' if ansible_facts.system == 'Linux' else true }}"
+picket_doors: "{{ groups.picket[:2] if hostvars['host-03.lan'].ansible_facts.system == 'Linux' }}"`)
+	f.play("site", noSettling, "--extra-vars=@facts.yml")
+	f.push("--extra-vars=@facts.yml")
+
+	for _, playbook := range []string{"site", "upgrade"} {
+		f.write("later.yml", `
+- import_playbook: picketd.picket.`+playbook+`
+- {hosts: picket, gather_facts: false, tasks: [assert: {that: ansible_facts.pkg_mgr == 'apt'}]}`)
+		f.shell("ansible-playbook -i inventory.yml later.yml --check")
+	}
 }
 
 // checkPushWithoutKeys has neither keys nor a list of doors. The second door comes last, and the plain host accepts no

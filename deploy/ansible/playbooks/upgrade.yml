@@ -3,15 +3,14 @@
   become: true
   become_user: root
   strategy: linear
-  gather_facts: false
+  gather_facts: true
+  gather_subset: ["!all", pkg_mgr]
   any_errors_fatal: true
   tasks:
     - name: Ask the hosts
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: survey
-      vars:
-        picket_gathers_facts: true
 
 - name: Upgrade picket, one host at a time
   hosts: picket

@@ -1,4 +1,4 @@
-"""Only for the role: runs host_info, and gathers facts if a variable or a template may need them."""
+"""Only for the role: runs host_info, and gathers the facts that facts.py has skipped, if a variable or a template may need them."""
 
 from pathlib import Path
 from typing import List, Set
@@ -107,7 +107,7 @@ class ActionModule(ReportingAction):
         return set(shared.first_value([self._task._uuid, manifests], read)) if manifests else set()
 
     def with_facts(self, result: Json, variables: Json) -> Json:
-        setup = self._execute_module(module_name="ansible.legacy.setup", module_args={"gather_subset": ["!all", "pkg_mgr"]}, task_vars=variables)
+        setup = self.gather_facts(variables)
         if setup.get("failed"):
-            return dict(setup)
+            return setup
         return {**result, "ansible_facts": {**result.get("ansible_facts", {}), **setup["ansible_facts"]}}

@@ -52,9 +52,13 @@ class ActionModule(ReportingAction):
 
     def configured_fleet(self, variables: Json) -> str:
         """Returns the name in picket_config, which overrides picket_fleet. The rest of that variable may need facts."""
-        try:
-            config = self._templar.template(variables["picket_config_map"])
-        except AnsibleError:
-            config = variables["picket_config"]
+        config = self.rendered(variables["picket_config_map"]) or variables["picket_config"]
         cluster = config.get("cluster") if isinstance(config, Mapping) else None
-        return str(self._templar.template(cluster.get("name", ""))) if isinstance(cluster, Mapping) else ""
+        return str(self.rendered(cluster.get("name")) or "") if isinstance(cluster, Mapping) else ""
+
+    def rendered(self, value: object) -> object:
+        """Returns None if the value needs facts, which a run that only updates the manifests has only for the doors."""
+        try:
+            return self._templar.template(value)
+        except AnsibleError:
+            return None

@@ -61,6 +61,9 @@ class ReportingAction(ActionBase):
             raise PicketError(result["msg"], result["lines"])
         return result
 
+    def gather_facts(self, task_vars: Json) -> Json:
+        return dict(self._execute_module(module_name="ansible.legacy.setup", module_args={"gather_subset": ["!all", "pkg_mgr"]}, task_vars=task_vars))
+
     def caution(self, lines: Iterable[str]) -> None:
         self.show(("Warning: " + line for line in lines), constants.COLOR_WARN)
 

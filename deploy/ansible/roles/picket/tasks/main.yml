@@ -16,6 +16,13 @@
   run_once: true
   tags: [picket_manifests]
 
+- name: Gather facts
+  picketd.picket.facts:
+    only_for: "{{ ['examine.yml', 'doors.yml'] if picket_only_pushes | bool else [] }}"
+  when: picket_gathers_facts | default(false)
+  register: picket_facts
+  tags: [always]
+
 # The next two tasks are needed with each of these tags, and also if it is skipped.
 - name: Ask the hosts
   ansible.builtin.import_tasks: survey.yml

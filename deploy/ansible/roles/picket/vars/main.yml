@@ -140,6 +140,7 @@ picket_protects: "{{ (picket_protect ~ picket_protect_strict) | length > 0 }}"
 
 # What the tags of the run select, by the facts that main.yml sets.
 picket_on_all_hosts: "{{ picket_installs | default(false) or picket_opens_ports | default(false) }}"
+picket_only_pushes: "{{ picket_pushes | default(false) and not picket_on_all_hosts | bool }}"
 picket_is_selected: "{{ picket_on_all_hosts | bool or picket_pushes | default(false) }}"
 
 # The hosts of this run that are in the fleet at its end. A run that only updates the manifests adds no host.
