@@ -222,7 +222,8 @@ ifdef PICKET_GATE
 	$(GOTEST) -tags ansible -count 1 -timeout 20m -v $(call selected,$@)
 else
 	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 50m -v ./test/ansible
-	collector=$$(scripts/collector/build) && PICKET_COLLECTOR=$$collector $(GOTEST) -tags ansible -count 1 -timeout 60m -parallel $(AT_ONCE) -v ./test/shippers
+	collector=$$(scripts/collector/build) && syslog=$$(scripts/syslog-ng-image) && PICKET_COLLECTOR=$$collector PICKET_SYSLOG_NG=$$syslog \
+		$(GOTEST) -tags ansible -count 1 -timeout 60m -parallel $(AT_ONCE) -v ./test/shippers
 	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
 endif
 

@@ -30,8 +30,6 @@ type shipper struct {
 	bad []badChange
 	// checkData tests what only this shipper promises. It runs while the shipper works on all hosts, and may be nil.
 	checkData func()
-	// knownLoss is how many lines of each host the program loses in the test, as docs/host-logs.md says.
-	knownLoss int
 }
 
 // badChange replaces a text of the recipe or the Secret.
@@ -161,25 +159,25 @@ func (f *fleet) expectAllNumbers(s shipper) {
 			lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, m.Name))
 		}
 	}
-	var arrived, lost []string
+	var arrived []string
 	f.eventually("all numbered lines arrive", func() error {
 		arrived = numberedPattern.FindAllString(s.received(), -1)
 		seen := map[string]bool{}
 		for _, line := range arrived {
 			seen[line] = true
 		}
-		lost = nil
+		var lost []string
 		for _, line := range lines {
 			if !seen[line] {
 				lost = append(lost, line)
 			}
 		}
-		if len(lost) > s.knownLoss*len(f.machines) {
+		if len(lost) > 0 {
 			return fmt.Errorf("%d of %d are missing, from %q to %q", len(lost), len(lines), lost[0], lost[len(lost)-1])
 		}
 		return nil
 	})
-	f.t.Logf("%s: %d lines, %d lost, %d duplicates", s.name, len(lines), len(lost), len(arrived)+len(lost)-len(lines))
+	f.t.Logf("%s: %d lines, none lost, %d duplicates", s.name, len(lines), len(arrived)-len(lines))
 }
 
 // eventually waits for a check that reads all that the backend has received, which is too slow for frequent polls.

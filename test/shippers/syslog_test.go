@@ -32,7 +32,7 @@ issue -subj /CN=server -keyout server.key -out server.crt $signed -addext subjec
 issue -subj /CN=hosts -keyout prod/tls.key -out prod/tls.crt $signed
 openssl req -x509 -subj /CN=hosts -key prod/tls.key -out stranger.crt`
 
-// syslogImage may name an archive of the recipe's image. Otherwise the tests make an image from Debian's syslog-ng.
+// syslogImage may name an archive of the recipe's image. Otherwise the tests make an image from Debian 12's syslog-ng.
 var syslogImage = os.Getenv("PICKET_SYSLOG_NG")
 
 // syslog returns the shipper, with the Secret that the page writes. It moves the page's two files to the directory page.
@@ -109,13 +109,10 @@ func TestSyslogShipperStopsBadChanges(t *testing.T) {
 }
 
 func TestSyslogShipperDelivers(t *testing.T) {
-	onFleet(t, func(f *fleet) {
-		s := syslog(f)
-		if syslogImage == "" {
-			s.knownLoss = 1 // syslog-ng 3.38 notices a closed TLS connection only when it has written a line to it
-		}
-		f.testDelivery(s)
-	})
+	if syslogImage == "" {
+		t.Fatal("this test needs the recipe's version of syslog-ng: set PICKET_SYSLOG_NG=$(scripts/syslog-ng-image)")
+	}
+	onFleet(t, func(f *fleet) { f.testDelivery(syslog(f)) })
 }
 
 // A server may reject a host after the handshake, as with TLS 1.3. The shipper then counts its lines as written, and on an idle host it has
