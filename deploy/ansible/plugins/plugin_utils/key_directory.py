@@ -78,9 +78,9 @@ class KeyDirectory:
     def is_next_step(self, theirs: List[Dict[str, str]]) -> bool:
         """Reports whether one step of a rotation leads from these gossip keys to ours. Releases up to 1.2.0 kept no record of their steps."""
         ours = keys.describe_gossip_keys(self.path)
-        if self.seen or not ours:
+        if self.seen or not ours or not theirs:
             return False
-        has_added = ours[:-1] == theirs
+        has_added = ours[:-1] == theirs and ours[-1]["date"] >= theirs[0]["date"]
         has_switched = ours == theirs[-1:] + theirs[:-1] and ours[0]["date"] >= theirs[0]["date"]
         has_dropped = ours == theirs[:1] and all(key["date"] < ours[0]["date"] for key in theirs[1:])
         return has_added or has_switched or has_dropped
