@@ -3,6 +3,7 @@
 package shippers
 
 import (
+	"encoding/base64"
 	"os"
 	"strings"
 	"testing"
@@ -33,6 +34,9 @@ service:
   telemetry: {metrics: {level: none}}
 `
 
+const backendCertificate = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=backend -keyout backend.key -out backend.crt " +
+	"-addext subjectAltName=IP:" + labtest.ControllerAddress
+
 const otlpSecret = `apiVersion: v1
 kind: Secret
 metadata: {name: logs-otlp}
@@ -58,8 +62,7 @@ func otlp(f *fleet) shipper {
 	if err != nil {
 		f.t.Fatalf("PICKET_COLLECTOR must be the path that scripts/collector/build prints: %v", err)
 	}
-	f.shell("openssl req -x509 -newkey ed25519 -nodes -subj /CN=backend -keyout backend.key -out backend.crt -addext subjectAltName=IP:" +
-		labtest.ControllerAddress)
+	f.shell(backendCertificate)
 	f.write("backend.yaml", otlpBackend)
 	// Like the official image, this one has only the program and the certificates of authorities.
 	f.giveImage("docker.io/otel/opentelemetry-collector-contrib:0.149.0", runtimetest.Image{
@@ -112,8 +115,14 @@ func TestOTLPShipperStopsBadChanges(t *testing.T) {
 	onFleet(t, func(f *fleet) { f.testBadChanges(otlp(f)) })
 }
 
+// The backend's certificate is that of a private CA, which only the Secret has.
 func TestOTLPShipperDelivers(t *testing.T) {
-	onFleet(t, func(f *fleet) { f.testDelivery(otlp(f)) })
+	onFleet(t, func(f *fleet) {
+		s := otlp(f)
+		f.shell(backendCertificate)
+		s.secret += "data: {ca.crt: " + base64.StdEncoding.EncodeToString([]byte(f.read("backend.crt"))) + "}\n"
+		f.testDelivery(s)
+	})
 }
 
 // The page runs as it is printed, with its soak time and intervals.

@@ -1,5 +1,5 @@
 # Sends each host's journal, its files /var/log/**/*.log and its pods' logs to an OTLP backend. Set the endpoint below, and create the
-# Secret logs-otlp with the keys username and password. See docs/host-logs.md.
+# Secret logs-otlp with the keys username and password, and ca.crt for a private CA. See docs/host-logs.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -101,6 +101,7 @@ spec:
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: REVISION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}}
+            - {name: SSL_CERT_DIR, value: /secret} # besides the image's public CAs
             - {name: GOMEMLIMIT, value: 200MiB}
           ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
           readinessProbe: {httpGet: {path: /metrics, port: metrics}, periodSeconds: 3}
