@@ -56,7 +56,7 @@ func (p *planner) isFix() bool {
 	lead := 0
 	for _, peer := range p.others {
 		switch s := &peer.Status; {
-		case s.Updated || !s.HasPod:
+		case s.Updated || !s.hasPlacedPod():
 		case s.Trial.Health.Has(trial.FailedBefore):
 			lead++
 		default:

@@ -63,6 +63,9 @@ func (a *attempt) onPlan(previous func() string) {
 func (a *attempt) onObserved() {
 	a.followOutage()
 	a.checkDeadline()
+	if a.m.Stuck && !a.placement.ShouldRun {
+		a.onTurnOver() // a misscheduled pod fails no revision, so nothing else would end the turn
+	}
 	a.recordProof()
 	a.updateWatch()
 	a.followHealth()
@@ -140,7 +143,7 @@ func (a *attempt) settleTurn() {
 // isStuck reports whether the attempt has failed in a way that halts the update.
 func (a *attempt) isStuck() bool {
 	switch {
-	case a.isPaused():
+	case a.isPaused(), !a.placement.ShouldRun:
 		return false
 	case a.m.Stuck && !a.isHostsFault():
 		return true

@@ -41,4 +41,4 @@ func (s *Status) isFailing() bool {
 	return s.Trial.Health.Has(trial.Failing) && s.Silent == "" && !s.HostRebooting
 }
 
-func (s *Status) works() bool { return s.Available && !s.isFailing() }
+func (s *Status) works() bool { return s.isAvailableWherePlaced() && !s.isFailing() }

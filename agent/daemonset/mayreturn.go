@@ -29,5 +29,5 @@ func MayReturnTo(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, sta
 // mayBeWatched reports whether a host may still watch its pod after an update has ended. A status does not show the watch of a healthy pod.
 func (s *Status) mayBeWatched(ds *appsv1.DaemonSet, now time.Time) bool {
 	length := max(progressDeadline(ds), minWatchTime, repeatTime) + time.Duration(ds.Spec.MinReadySeconds)*time.Second + watchSlack
-	return s.HasPod && (s.Verdict != verdictNone || now.Before(s.Since.Add(length)))
+	return s.hasPlacedPod() && (s.Verdict != verdictNone || now.Before(s.Since.Add(length)))
 }

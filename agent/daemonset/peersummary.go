@@ -103,14 +103,14 @@ func (s *peerSummary) addProof(v *View, peer *PeerStatus) {
 	switch status := &peer.Status; {
 	case !peer.Told:
 		s.mayRunElsewhere = true
-	case status.Available && !status.Kept:
+	case status.isAvailableWherePlaced() && !status.Kept:
 		s.mayRunElsewhere = s.mayRunElsewhere || status.Revision == v.Revision
 		s.runsElsewhere = s.runsElsewhere || v.isDone(status)
 	}
 }
 
 func (s *peerSummary) addNewPod(v *View, status *Status) {
-	if v.hasReached(status) && !status.Kept {
+	if v.hasReached(status) && status.hasNewPod() {
 		s.newPods.all++
 		s.newPods.failing += int(oneIf(status.Verdict.isFailure()))
 		s.newPods.disrupted += int(oneIf(status.Verdict != verdictNone && status.Trial.Disruptions > 1))
@@ -155,7 +155,7 @@ func (v *View) failsOwnTrial(s *Status) bool {
 }
 
 // keepsPod reports whether the host has a pod that is meant to stay.
-func (s *Status) keepsPod() bool { return s.Placed && s.HasPod && !s.Terminating }
+func (s *Status) keepsPod() bool { return s.hasPlacedPod() && !s.Terminating }
 
 // isPending reports whether the host is in its turn, or will get one.
 func (s *Status) isPending() bool { return s.Updating || s.isOld() && !s.cannotUpdate() }

@@ -113,7 +113,7 @@ func (p *planner) awaitFirstPod() {
 	if !p.isNewlyPlaced() {
 		return
 	}
-	updating := !p.view.Common.Stage.IsLast() || p.rule.hasOldPods(SelfState{}) // otherwise the host has joined later
+	updating := !p.view.Common.Stage.IsLast() || p.rule.othersNeedUpdate() // otherwise the host has joined later
 	switch {
 	case p.isWaveClosed():
 		p.firstPod = p.waveReason()

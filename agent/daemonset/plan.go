@@ -278,9 +278,9 @@ func (p *planner) createPod(message string) {
 	revision := p.revisionToCreate()
 	if revision == p.view.Revision {
 		isFirstPod := p.isNewlyPlaced() && !p.view.Common.Stage.IsLast()
-		p.attempt.onCreate(p.ruling.Pending || isFirstPod, isFirstPod)
+		p.attempt.onCreate(p.hasPendingUpdate() || isFirstPod, isFirstPod)
 	}
-	if p.isGated() && p.ruling.Pending && p.view.Config != "" {
+	if p.isGated() && p.hasPendingUpdate() && p.view.Config != "" {
 		unversioned := "Secrets"
 		if p.view.Common.Level < snapshotLevel {
 			unversioned = "ConfigMaps and Secrets"

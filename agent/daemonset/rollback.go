@@ -39,7 +39,7 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 		}
 	}
 	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
-	forConfig := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig && !s.Updated && s.Silent == "" })
+	forConfig := anyStatus(statuses, func(s *Status) bool { return s.isOld() && s.OnlyConfig && s.Silent == "" })
 	inWaves := !stage.IsReleased() && (stage.Number > 0 && !forConfig || missing > 0)
 	removedAll := stage.IsLast() && protect.IsOn(ds.Annotations) // no pod is left to prove the revision, but a user has promoted it
 	switch {
@@ -122,7 +122,7 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 	revision := RevisionHash(r)
 	for i := range statuses {
 		s := &statuses[i]
-		if !s.HasPod || s.Revision != revision || s.Silent != "" {
+		if !s.hasPlacedPod() || s.Revision != revision || s.Silent != "" {
 			continue
 		}
 		h.all++
@@ -236,7 +236,7 @@ func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
 	var working, others int
 	for i := range statuses {
 		switch s := &statuses[i]; {
-		case !s.Placed || !s.HasPod || s.Revision == RevisionHash(failed):
+		case !s.hasPlacedPod() || s.Revision == RevisionHash(failed):
 		case s.Revision != RevisionHash(r):
 			return false
 		case s.Available && !s.crashes() && s.Verdict < verdictFailing:
@@ -264,7 +264,7 @@ func oldPodsWorkBeside(failed *appsv1.ControllerRevision, statuses []Status) boo
 // these pods come from.
 func reliesOnPrevious(ds *appsv1.DaemonSet, statuses []Status) (available bool) {
 	for _, s := range statuses {
-		if !s.Kept || isBehind(ds, &s) {
+		if !s.Kept || !s.Placed || isBehind(ds, &s) {
 			continue
 		}
 		if isStuck(ds, &s) {

@@ -58,7 +58,7 @@ func (p *planner) beginMissedAttempt() {
 	if len(live) != 1 || isOnDelete(p.view.DaemonSet) || p.attempt.phase() != phaseIdle {
 		return
 	}
-	if p.view.isNew(live[0]) && p.rule.hasOldPods(SelfState{}) {
+	if p.view.isNew(live[0]) && p.rule.othersNeedUpdate() {
 		p.attempt.onFound(live[0])
 	}
 }
@@ -125,10 +125,11 @@ func (w PeerStatus) Peer(revision string) Peer {
 	absent := s.awaitsFirstPod()
 	return Peer{
 		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
-		Updating: s.Updating, Stuck: s.Stuck, Done: s.Updated && s.Available && !s.Updating,
+		Updating: s.Updating, Stuck: s.haltsUpdate(), Done: s.Updated && s.Available && !s.Updating,
 		Old: (s.HasPod && (!s.Updated || s.Revision != revision) || absent) && !w.Reaped, absent: absent, Soaking: s.Code.isSoak(),
 		Wave: w.awaitedWave(), Home: home, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
-		Kept: s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod), failing: s.Verdict >= verdictFailing && s.Updated,
+		Kept: s.Placed && s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod),
+		failing: s.Placed && s.Updated && s.Verdict.isFailure(),
 	}
 }
 
@@ -233,7 +234,7 @@ func (p *planner) hasStuckHost() bool {
 		s := p.others[node].Status
 		ignoresRoster := s.failedLate() || !p.ruling.Pending // once no old pod is left, hosts do not acknowledge its changes
 		current := s.View == p.view.Digest || ignoresRoster && p.rule.Peers[node].Version == p.view.Common.Version()
-		if !s.Stuck || !current || !s.allowsRollback() {
+		if !s.haltsUpdate() || !current || !s.allowsRollback() {
 			continue
 		}
 		at := s.Since.Add(rollbackDelay)
@@ -247,5 +248,5 @@ func (p *planner) hasStuckHost() bool {
 
 // hasFailedCheck reports whether a door has to roll back because the open wave has failed its check.
 func (p *planner) hasFailedCheck() bool {
-	return p.view.Common.Stage.Failed && p.ruling.Pending && !p.isPaused()
+	return p.view.Common.Stage.Failed && p.hasPendingUpdate() && !p.isPaused()
 }

@@ -107,7 +107,8 @@ func (p *planner) isUpdating() bool {
 			newStays, replaced = true, replaced || p.attempt.isAvailable(pod)
 		}
 	}
-	return oldLeaves && !replaced || oldStays && newStays
+	isSurging := oldStays && newStays && p.placement.ShouldRun // misscheduled pods may stay side by side forever
+	return (oldLeaves && !replaced) || isSurging
 }
 
 // statusCause returns why the host is not available or not up to date; zero if it is both.

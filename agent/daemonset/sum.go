@@ -201,7 +201,7 @@ func isComplete(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus) bool {
 }
 
 // isStuck reports whether the host missed the progress deadline in its turn, and has acted on the newest version.
-func isStuck(ds *appsv1.DaemonSet, s *Status) bool { return s.Stuck && !isBehind(ds, s) }
+func isStuck(ds *appsv1.DaemonSet, s *Status) bool { return s.haltsUpdate() && !isBehind(ds, s) }
 
 // isHeldByWave reports whether a host abstains because its wave is not open. A host that cannot create its next pod reports that instead.
 func (s *Status) isHeldByWave() bool {

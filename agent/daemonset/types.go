@@ -35,7 +35,7 @@ type View struct {
 	// Earlier are the earlier revisions that pods can be created from, oldest first. Ran: Revision has been available on all hosts.
 	Earlier []string
 	Ran     bool
-	// History has all revisions, oldest first. Plan reads it only for a protected DaemonSet.
+	// History has all revisions, oldest first. Plan reads their outcomes and, for a protected DaemonSet, their templates.
 	History []*appsv1.ControllerRevision
 	// Fallback is the result of the function Fallback.
 	Fallback string

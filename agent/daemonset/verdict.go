@@ -38,7 +38,9 @@ const (
 func (a *attempt) haltsUpdate() bool { return a.m.Watch.Verdict.Halts() && a.watchesCurrent() }
 
 // failedLate reports the same of the host that sent the status. A status without a pod has no verdict, only the code.
-func (s *Status) failedLate() bool { return s.Verdict.Halts() && s.Updated || s.Code == CodeFailedLate }
+func (s *Status) failedLate() bool {
+	return s.Placed && ((s.Verdict.Halts() && s.Updated) || s.Code == CodeFailedLate)
+}
 
 // allowsRollback reports whether a stuck host is known to blame the revision.
 func (s *Status) allowsRollback() bool {
@@ -85,6 +87,9 @@ func (a *attempt) enoughHaveFailed() bool {
 
 // setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
 func (a *attempt) setVerdictFields(s *Status) {
+	if !s.Placed {
+		return
+	}
 	w := a.m.Watch
 	if !s.HasPod && a.haltsUpdate() {
 		s.OnlyConfig, s.Since = w.OnlyConfig, w.Changed

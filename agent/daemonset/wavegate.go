@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file decides what a host does before its wave opens, and until the soak time of its wave is over. See stage.go.
@@ -120,14 +121,14 @@ func (p *planner) needsNoWaves() bool {
 		return p.view.Ran
 	}
 	found := false
-	for _, pod := range p.pods {
+	for _, pod := range p.placedPods() {
 		if !p.isCurrent(pod) && pod.Revision != failed {
 			return false
 		}
 		found = found || pod.Revision == failed
 	}
 	for _, w := range p.others {
-		old := w.Peer(p.view.Revision).Old
+		old := w.Peer(p.view.Revision).needsUpdate()
 		if old && w.Status.Revision != failed {
 			return false
 		}
@@ -138,7 +139,7 @@ func (p *planner) needsNoWaves() bool {
 
 // awaitsWave reports whether an update is in progress and the host's wave has not begun.
 func (p *planner) awaitsWave() bool {
-	return p.isGated() || p.ruling.Pending && p.placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave()) && !p.skipsWave()
+	return p.isGated() || p.hasPendingUpdate() && p.placement.ShouldRun && p.view.Common.Stage.isAhead(p.ownWave()) && !p.skipsWave()
 }
 
 // revisionToCreate returns the revision for a new pod. If the host's wave is next, an old pod that did not recover is replaced by the new
@@ -171,7 +172,7 @@ func (p *planner) gatedRevision() string {
 	if last == p.view.Revision {
 		return last
 	}
-	if !slices.Contains(p.view.Earlier, last) {
+	if !slices.Contains(p.view.sinceLastGood(), last) {
 		last = ""
 	}
 	return cmp.Or(p.mostCommonRevision(p.ownWave()), last, p.steadyRevision(), p.view.Fallback, p.view.Revision)
@@ -181,7 +182,7 @@ func (p *planner) gatedRevision() string {
 func (p *planner) steadyRevision() (revision string) {
 	for _, w := range p.others {
 		switch s := w.Status; {
-		case !s.HasPod || w.Reaped:
+		case !s.hasPlacedPod() || w.Reaped:
 		case s.Revision != p.view.Revision:
 			return ""
 		case s.Kept: // the revision may change only this host
@@ -192,20 +193,31 @@ func (p *planner) steadyRevision() (revision string) {
 	return revision
 }
 
-// mostCommonRevision returns the earlier revision that is available on most other hosts of this and later waves, or "".
+// mostCommonRevision returns the earlier revision that is available on most other hosts of this and later waves, or "". It is never
+// older than the last good revision, although a host that has missed an update may still run such a revision.
 func (p *planner) mostCommonRevision(wave uint) (most string) {
 	count := map[string]int{}
 	for _, w := range p.others {
-		if w.Status.Available && w.Wave >= wave && !w.Reaped {
+		if w.Status.isAvailableWherePlaced() && w.Wave >= wave && !w.Reaped {
 			count[w.Status.Revision]++
 		}
 	}
-	for _, revision := range p.view.Earlier { // the newest is the last
+	for _, revision := range p.view.sinceLastGood() { // the newest is the last
 		if count[revision] > 0 && count[revision] >= count[most] {
 			most = revision
 		}
 	}
 	return most
+}
+
+// sinceLastGood returns Earlier from the newest revision that was available on all hosts; all of Earlier if there is no such revision.
+func (v *View) sinceLastGood() []string {
+	for i, hash := range slices.Backward(v.Earlier) {
+		if r := v.revisionNamed(hash); r != nil && revisionmeta.WasAvailable(r) {
+			return v.Earlier[i:]
+		}
+	}
+	return v.Earlier
 }
 
 // awaitsRecovery reports whether an unavailable pod is kept so that it may recover: while the host is gated, the update is halted or the
@@ -309,7 +321,7 @@ func (p *planner) advanceStage() {
 		return
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
-	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.Updated && !p.Status.Kept, self.failing)
+	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.hasNewPod(), self.failing)
 	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
 	if p.mayHaveSkippedWaves() && p.rule.isFinished(self) && p.rule.othersFinished() {
 		p.Stage = stageOpening(s.Waves) // without old pods, no host acknowledges the present stage

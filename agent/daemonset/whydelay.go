@@ -36,4 +36,6 @@ func (s *Status) isOldAndDown() bool {
 func (s *Status) isDown() bool { return s.Silent == "" && !s.HostRebooting && !s.Ready }
 
 // hasBadNewPod reports whether the host shows that the change is no fix.
-func (s *Status) hasBadNewPod() bool { return s.Stuck || s.Updated && (s.crashes() || s.isFailing()) }
+func (s *Status) hasBadNewPod() bool {
+	return s.Placed && (s.Stuck || (s.Updated && (s.crashes() || s.isFailing())))
+}

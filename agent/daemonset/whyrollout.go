@@ -280,7 +280,7 @@ func hostsHave(names []string) string {
 // deleteOldPod returns the command that deletes the first old pod, which OnDelete waits for.
 func (b whyBuilder) deleteOldPod() string {
 	for _, w := range b.statuses {
-		if w.HasPod && !w.Updated && w.Silent == "" {
+		if w.hasPlacedPod() && !w.Updated && w.Silent == "" {
 			return "picket delete pod " + PodName(b.ds.Name, w.PodUID) + inNamespace(b.ds)
 		}
 	}

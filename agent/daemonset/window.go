@@ -31,7 +31,7 @@ func (p *planner) windowRevision() string {
 	}
 	if !slices.Contains(p.view.Earlier, revision) {
 		for _, w := range p.others {
-			if s := w.Status; s.Available && s.Revision == p.view.Revision && !s.Kept && !w.Reaped {
+			if s := w.Status; s.isAvailableWherePlaced() && s.Revision == p.view.Revision && !s.Kept && !w.Reaped {
 				return ""
 			}
 		}
@@ -49,7 +49,7 @@ func (p *planner) awaitsFleetRevision() bool {
 		return false
 	}
 	for _, w := range p.others {
-		if w.Status.Available {
+		if w.Status.isAvailableWherePlaced() {
 			return false
 		}
 	}

@@ -105,7 +105,10 @@ func (d *Entry) isRollingBack() bool {
 	}
 	remains, newSecret := false, false
 	note := func(s daemonset.Status) {
-		remains, newSecret = remains || s.HasPod && s.Revision == failed, newSecret || s.OnlyConfig && !s.Updated
+		if s.Placed {
+			remains = remains || (s.HasPod && s.Revision == failed)
+			newSecret = newSecret || (s.OnlyConfig && !s.Updated)
+		}
 	}
 	note(d.OwnStatus)
 	for _, peer := range d.Peers.ByHost {

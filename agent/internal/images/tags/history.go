@@ -117,7 +117,12 @@ func (h imageHistory) CannotPull() bool {
 // failsUpdate reports whether the new pod of an update does not start, or crashes. A pod that crashes after its update does not count: its
 // image has run.
 func failsUpdate(s daemonset.Status) bool {
-	return s.HasPod && s.Updated && !s.Ready && !s.OnlyConfig && (s.Stuck || s.Updating && (s.Restarts > 0 || s.Code == daemonset.CodeRunContainerError || s.Code == daemonset.CodeStartError))
+	hasNewPod := s.Placed && s.HasPod && s.Updated
+	if !hasNewPod || s.Ready || s.OnlyConfig {
+		return false
+	}
+	crashes := s.Restarts > 0 || s.Code == daemonset.CodeRunContainerError || s.Code == daemonset.CodeStartError
+	return s.Stuck || (s.Updating && crashes)
 }
 
 // untriedDigests returns the digests of the current revision that have worked on no host, by reference. Imported images are left out.
@@ -145,7 +150,8 @@ func (h imageHistory) untriedDigests() map[string]string {
 }
 
 func works(s daemonset.Status) bool {
-	return s.HasPod && s.Phase == corev1.PodRunning && !failsUpdate(s)
+	runs := s.HasPod && s.Phase == corev1.PodRunning
+	return s.Placed && runs && !failsUpdate(s)
 }
 
 // awaitedTags returns the tags that only overrides without a working pod use, as long as the revision does not work on all hosts.

@@ -100,7 +100,7 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 func troubleOf(name string, statuses []daemonset.Status) string {
 	for _, s := range statuses {
 		isTroubled := s.Code == daemonset.CodeAside || s.Updated && s.Unstable && !s.Available
-		if s.Silent == "" && isTroubled {
+		if s.Placed && s.Silent == "" && isTroubled {
 			return s.Node + ": " + s.Explain(name)
 		}
 	}

@@ -122,7 +122,7 @@ func (m *Manager) hostsAtLowRisk(d *specs.Entry) map[string]bool {
 	down, working := map[string]bool{}, map[string]bool{}
 	for _, s := range m.progress.StatusesOf(d) {
 		switch {
-		case s.Silent != "" || !s.HasPod:
+		case s.Silent != "", !s.HasPod, !s.Placed:
 		case s.Ready && !s.Trial.Health.Has(trial.Failing):
 			working[s.Node] = true
 		default:

@@ -82,7 +82,8 @@ func (m *Manager) describeRemoval(d *specs.Entry, after *appsv1.DaemonSet, isNew
 		if node == nil || isNew && (!s.Available || s.Unstable) {
 			continue
 		}
-		if !s.HasPod && (s.Generation > 0 || !daemonset.Place(d.Object, node).ShouldRun) { // its status may not have arrived
+		counts := s.Placed && s.HasPod
+		if !counts && (s.Generation > 0 || !daemonset.Place(d.Object, node).ShouldRun) { // its status may not have arrived
 			continue
 		}
 		pods++

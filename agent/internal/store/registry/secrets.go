@@ -65,7 +65,7 @@ func (m *Manager) isWatchOver(d *specs.Entry) bool {
 	if m.updateEnds[name].revision != current {
 		m.updateEnds[name] = updateEnd{current, m.Now()}
 	}
-	isExtended := func(s daemonset.Status) bool { return s.Silent == "" && s.Verdict != 0 } // only a watched pod has a verdict
+	isExtended := func(s daemonset.Status) bool { return s.Placed && s.Silent == "" && s.Verdict != 0 } // only a watched pod has a verdict
 	return m.Now().Sub(m.updateEnds[name].since) >= protect.WatchTime(d.Object.Annotations) && !slices.ContainsFunc(m.progress.StatusesOf(d), isExtended)
 }
 

@@ -46,11 +46,13 @@ func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedNa
 
 func runsHere(d *specs.Entry) bool { return d.Object != nil && d.Job == nil && d.OwnStatus.Placed }
 
+func hasPlacedPod(s daemonset.Status) bool { return s.Placed && s.HasPod }
+
 // appendNeighbor appends this host's pod of d, unless an update or a deletion explains its trouble.
 func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entry, hasFailed bool) []anomaly.Neighbor {
 	own, statuses := d.OwnStatus, m.progress.StatusesOf(d)
 	h := m.localPods.Pods.ByUID[own.PodUID]
-	isOld := func(s daemonset.Status) bool { return s.Silent == "" && s.HasPod && !s.Updated }
+	isOld := func(s daemonset.Status) bool { return s.Silent == "" && hasPlacedPod(s) && !s.Updated }
 	isExplained := h == nil || own.Terminating || slices.ContainsFunc(statuses, isOld)
 	if isExplained && !hasFailed {
 		return list
@@ -61,7 +63,7 @@ func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entr
 	}
 	for i, other := range m.progress.StatusesOf(changed) { // both lists have all hosts in the same order
 		hasChange := other.Updated && !other.Kept
-		if hasChange || !statuses[i].HasPod || statuses[i].Silent != "" {
+		if hasChange || !hasPlacedPod(statuses[i]) || statuses[i].Silent != "" {
 			continue
 		}
 		n.Elsewhere++

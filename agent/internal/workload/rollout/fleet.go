@@ -117,7 +117,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Stuck }); i >= 0 {
+	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Placed && s.Stuck }); i >= 0 {
 		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Explain(name.Name)) // the rollback removes the pod that shows it
 	}
 	m.Log.Warn(text, "daemonset", name)

@@ -53,12 +53,19 @@ func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Ob
 	if v.Config == "" {
 		return false
 	}
+	hasOldSecrets := func(s daemonset.Status) bool { return s.OnlyConfig && s.Revision == v.Revision && !s.Updated }
 	for _, other := range v.Others {
-		if s := other.Status; s.OnlyConfig && s.Revision == v.Revision && !s.Updated {
+		if s := other.Status; s.Placed && hasOldSecrets(s) {
 			return true
 		}
 	}
-	return m.specs.LastRestart(d) != "" || slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
+	if m.specs.LastRestart(d) != "" {
+		return true
+	}
+	if here := daemonset.Place(d.Object, m.Node.Current); here.ShouldContinue && !here.ShouldRun {
+		return false // no update replaces this host's pod
+	}
+	return slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
 }
 
 // WriteStage stores the stage of an update in waves, unless a later stage is stored.
