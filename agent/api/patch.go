@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/spec/directives"
 )
 
 // maxPatchOperations is Kubernetes' own limit of a JSON patch.
@@ -201,6 +203,9 @@ func applyStrategicPatch(doc, body []byte, like Object) ([]byte, error) {
 	out, err := recoverPatch(func() ([]byte, error) { return strategicpatch.StrategicMergePatch(doc, body, like) })
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())
+	}
+	if _, ok := like.(*appsv1.DaemonSet); ok {
+		return directives.Resolve(out)
 	}
 	return out, nil
 }

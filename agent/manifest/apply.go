@@ -14,6 +14,8 @@ import (
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	kjson "sigs.k8s.io/json"
+
+	"github.com/picketd/picket/internal/spec/directives"
 )
 
 // Apply does what kubectl apply does: it merges modified (as returned by Decode) into current by comparing both with the manifest
@@ -105,6 +107,11 @@ func threeWayMerge(current, modified Object) (Object, error) {
 	result, err := strategicpatch.StrategicMergePatchUsingLookupPatchMeta(now, patch, schema)
 	if err != nil {
 		return nil, err
+	}
+	if _, ok := current.(*appsv1.DaemonSet); ok {
+		if result, err = directives.Resolve(result); err != nil {
+			return nil, err
+		}
 	}
 	if result, err = restoreMergeKeys(result, schema); err != nil {
 		return nil, err
