@@ -41,6 +41,9 @@ func notesOf(status *report.Status) []note {
 	for _, c := range status.LabelsChanged {
 		notes = append(notes, note{c.DaemonSet + ": " + c.Message, c.Command})
 	}
+	for _, m := range status.Misscheduled {
+		notes = append(notes, note{m.DaemonSet + ": " + m.Message, m.Command})
+	}
 	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
 		notes = append(notes, note{"Doors: " + status.Doors.Advice, status.Doors.Command})
 	}

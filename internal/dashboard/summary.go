@@ -51,13 +51,15 @@ func (d detail) belongsTo(p report.Problem) bool {
 	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
 }
 
-// onlyFailingHosts returns a copy of why that has only the hosts with a problem or with changed labels. Unlike in `picket status`, a
-// starting pod is no problem.
+// onlyFailingHosts returns a copy of why that has only the hosts with a problem or a note. Unlike in `picket status`, a starting pod is
+// no problem.
 func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
 	failing := *why
 	failing.Hosts = nil
 	for _, h := range why.Hosts {
-		if bad := report.HasProblem(h); bad && cellOf(h, now) != cellChanging || !bad && h.LabelsChanged {
+		bad := report.HasProblem(h)
+		hasNote := h.LabelsChanged || (h.Pod != "" && !h.Placed)
+		if (bad && cellOf(h, now) != cellChanging) || (!bad && hasNote) {
 			failing.Hosts = append(failing.Hosts, h)
 		}
 	}

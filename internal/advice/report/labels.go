@@ -35,7 +35,8 @@ func (s *Status) addChangedLabels(ds DaemonSet) {
 	}
 	c := ChangedLabels{DaemonSet: ds.Namespace + "/" + ds.Name}
 	for _, h := range ds.Why.Hosts {
-		if h.LabelsChanged && h.Pod != "" && !slices.Contains([]string{daemonset.HostSilent, daemonset.HostRebooting, daemonset.HostTerminating}, h.State) {
+		isReplaceable := h.Placed && h.Pod != ""
+		if h.LabelsChanged && isReplaceable && !slices.Contains([]string{daemonset.HostSilent, daemonset.HostRebooting, daemonset.HostTerminating}, h.State) {
 			c.Hosts, c.Pods = append(c.Hosts, h.Host), append(c.Pods, h.Pod)
 		}
 	}

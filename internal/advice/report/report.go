@@ -30,8 +30,8 @@ type Input struct {
 // DaemonSet is a daemon set with the state of its hosts.
 type DaemonSet struct {
 	*appsv1.DaemonSet
-	// Why is worth requesting only if the daemon set is unsettled, has no hosts or DependsOnLabels. If it is nil, the daemon set is judged
-	// by its conditions.
+	// Why is worth requesting only if the daemon set is unsettled, has no hosts, DependsOnLabels or HasMisscheduled. If it is nil, the
+	// daemon set is judged by its conditions.
 	Why *daemonset.Why
 	// ValidOverrides saves Build the call of ValidateOverrides, if the caller knows that it succeeds.
 	ValidOverrides bool
@@ -60,6 +60,7 @@ func Build(in Input) *Status {
 		s.addUncheckedAnnotations(ds, in.Level)
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 		s.addChangedLabels(ds)
+		s.addMisscheduled(ds)
 	}
 	for i := range in.Jobs {
 		s.addJob(&in.Jobs[i])
@@ -86,6 +87,8 @@ type Status struct {
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
 	// LabelsChanged lists the pods that were created for other node labels. It does not affect OK.
 	LabelsChanged []ChangedLabels `json:"labelsChanged,omitempty"`
+	// Misscheduled lists the pods on hosts that their daemon set no longer selects. It does not affect OK.
+	Misscheduled []Misscheduled `json:"misscheduled,omitempty"`
 	// Unprotected is set if no DaemonSet has picket.io/protect, although the fleet could use it. It does not affect OK.
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strconv"
 
+	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -164,6 +165,22 @@ func RequestWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 // FetchWhy returns the state of a DaemonSet on each host.
 func FetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
 	return DecodeWhy(RequestWhy(ctx, f, name, false))
+}
+
+// FetchMisscheduled returns the hosts that keep a pod of a DaemonSet that no longer selects them. Most DaemonSets need no request.
+func FetchMisscheduled(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) ([]daemonset.WhyHost, error) {
+	if !report.HasMisscheduled(ds) {
+		return nil, nil
+	}
+	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+	switch why, err := DecodeWhy(RequestWhy(ctx, f, name, true)); {
+	case apierrors.IsNotFound(err): // the DaemonSet was deleted meanwhile
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("cannot find the pods of DaemonSet %s on tainted hosts: %w", name, err)
+	default:
+		return report.MisscheduledHosts(why), nil
+	}
 }
 
 // DecodeWhy decodes the result of RequestWhy.

@@ -168,8 +168,8 @@ func listJobs(ctx context.Context, client kubernetes.Interface, namespace string
 }
 
 // examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets
-// that depend on node labels, it requests only the hosts that need attention. It does the same while a host reboots, because the conditions
-// of a daemon set do not show whether the reboot explains its missing pods.
+// that depend on node labels or have misscheduled pods, it requests only the hosts that need attention. It does the same while a host
+// reboots, because the conditions of a daemon set do not show whether the reboot explains its missing pods.
 func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet, nodes []corev1.Node) ([]report.DaemonSet, error) {
 	rebooting := slices.ContainsFunc(nodes, func(n corev1.Node) bool { return report.IsRebooting(&n) })
 	examined := make([]report.DaemonSet, len(sets))
@@ -185,7 +185,7 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 		case (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0:
 			*budget--
 			examined[i].Why, err = cli.FetchWhy(ctx, f, name)
-		case report.DependsOnLabels(ds), rebooting && !report.IsSettled(ds):
+		case report.DependsOnLabels(ds), report.HasMisscheduled(ds), rebooting && !report.IsSettled(ds):
 			examined[i].Why, err = cli.DecodeWhy(cli.RequestWhy(ctx, f, name, true))
 		}
 		if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count

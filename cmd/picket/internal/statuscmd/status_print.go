@@ -54,6 +54,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 	}
 	printNotes(s, out)
 	printChangedLabels(s.LabelsChanged, out)
+	printMisscheduled(s.Misscheduled, out)
 	printFormats(s.Formats, out)
 	printDoors(s.Doors, out)
 	printImages(s.Images, out)
@@ -100,6 +101,15 @@ func printChangedLabels(list []report.ChangedLabels, out io.Writer) {
 	}
 	if more := len(list) - maxProblems; more > 0 {
 		fmt.Fprintf(out, "%d more DaemonSets have such pods. To list all, run: picket status -o yaml\n\n", more)
+	}
+}
+
+func printMisscheduled(list []report.Misscheduled, out io.Writer) {
+	for _, m := range list[:min(len(list), maxProblems)] {
+		fmt.Fprintf(out, "%s: %s\n    %s\n\n", m.DaemonSet, m.Message, m.Command)
+	}
+	if more := len(list) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more DaemonSets have pods on tainted hosts. To list all, run: picket status -o yaml\n\n", more)
 	}
 }
 
