@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/prune"
@@ -79,6 +80,8 @@ type fleet struct {
 	unconfigured map[string]*corev1.Node
 	// objects has all DaemonSets, the fleet's defaults, and the objects that the change touches.
 	objects map[manifest.Ref]manifest.Object
+	// misscheduled has the hosts that keep a pod of a DaemonSet in spite of a taint.
+	misscheduled map[manifest.Ref][]daemonset.WhyHost
 	// prunable are the objects whose files were removed earlier.
 	prunable []prune.Object
 }
@@ -104,7 +107,26 @@ func fetchFleet(ctx context.Context, f cmdutil.Factory, c change) (*fleet, error
 		}
 		state.prunable = result.Objects
 	}
-	return state, state.fetchObjects(ctx, f, c)
+	if err := state.fetchObjects(ctx, f, c); err != nil {
+		return nil, err
+	}
+	return state, state.fetchMisscheduled(ctx, f)
+}
+
+func (s *fleet) fetchMisscheduled(ctx context.Context, f cmdutil.Factory) error {
+	s.misscheduled = map[manifest.Ref][]daemonset.WhyHost{}
+	for ref, object := range s.objects {
+		ds, ok := object.(*appsv1.DaemonSet)
+		if !ok {
+			continue
+		}
+		hosts, err := cli.FetchMisscheduled(ctx, f, ds)
+		if err != nil {
+			return err
+		}
+		s.misscheduled[ref] = hosts
+	}
+	return nil
 }
 
 func (s *fleet) fetchObjects(ctx context.Context, f cmdutil.Factory, c change) error {

@@ -9,15 +9,18 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 )
 
@@ -99,6 +102,9 @@ func TestAPlanIsForTheHostsAsTheyWillBe(t *testing.T) {
 		"a label that moves with the selector": {
 			onWeb, on("role: www"), `{"name": "a", "labels": {"role": "www"}}`, "Change; Stop b; Restart a",
 		},
+		"an update and a new taint": {
+			web, strings.Replace(web, "web:1", "web:2", 1), `{"name": "a", "taints": ["gpu:NoSchedule"]}`, "Change; NoRestart a; Restart b",
+		},
 		"an update and a new host": {
 			onWeb, strings.Replace(onWeb, "web:1", "web:2", 1), `{"name": "new", "labels": {"role": "web"}}`, "Change; Start new; Restart a b",
 		},
@@ -107,11 +113,43 @@ func TestAPlanIsForTheHostsAsTheyWillBe(t *testing.T) {
 			"before": []sent{{"content": []byte(c.before)}}, "after": []sent{{"content": []byte(c.after)}},
 			"hosts": json.RawMessage("[" + c.hosts + "]"),
 		})
-		var got []string
-		for _, s := range p.Steps {
-			got = append(got, strings.Join(append([]string{s.Action}, s.Hosts...), " "))
+		if got := actionsAndHosts(p); err != nil || got != c.want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
-		if err != nil || strings.Join(got, "; ") != c.want {
+	}
+}
+
+func actionsAndHosts(p plan) string {
+	var steps []string
+	for _, s := range p.Steps {
+		steps = append(steps, strings.Join(append([]string{s.Action}, s.Hosts...), " "))
+	}
+	return strings.Join(steps, "; ")
+}
+
+// Host c has kept a pod of an earlier revision.
+func TestAPlanKnowsThePodsOnTaintedHosts(t *testing.T) {
+	updated := strings.Replace(web, "web:1", "web:2", 1)
+	narrowed := strings.Replace(web, "{containers", "{nodeSelector: {role: web}, containers", 1)
+	for name, c := range map[string]struct{ after, hosts, want string }{
+		"nothing changes":             {web, "", ""},
+		"an update":                   {updated, "", "Change; NoRestart c; Restart a b"},
+		"the taint is removed":        {web, `{"name": "c"}`, "Restart c"},
+		"an update without the taint": {updated, `{"name": "c"}`, "Change; Restart a b c"},
+		"a selector excludes it":      {narrowed, "", "Change; Stop c; Restart a b"},
+	} {
+		door := startDoor(t, web)
+		resource := manifest.Resources()[manifest.KindDaemonSet]
+		ds := door.Cache.List(resource, "", nil, nil)[0].(*appsv1.DaemonSet).DeepCopy()
+		ds.Status.NumberMisscheduled = 1
+		door.Cache.Set(resource, ds)
+		door.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+			return &daemonset.Why{Hosts: []daemonset.WhyHost{{Host: "c", Pod: "web-c", State: daemonset.HostAvailable}}}, nil
+		}
+		p, err := runPlan(t, door, "picket:admins", sent{
+			"before": []sent{{"content": []byte(web)}}, "after": []sent{{"content": []byte(c.after)}}, "hosts": json.RawMessage("[" + c.hosts + "]"),
+		})
+		if got := actionsAndHosts(p); err != nil || got != c.want {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
 	}

@@ -79,10 +79,10 @@ func (p *planner) addStart(ds *appsv1.DaemonSet) {
 
 // addStop adds the hosts that lose their pods. A taint with the effect NoSchedule does not stop a pod.
 func (p *planner) addStop(was, ds *appsv1.DaemonSet) {
-	placed := sets.New(hostsOf(was, p.fleet.nodes)...)
+	running := sets.New(p.hostsWithPods(was)...)
 	var lost []string
 	for _, node := range p.nextNodes {
-		if placed.Has(node.Name) && !daemonset.Place(ds, node).ShouldContinue {
+		if running.Has(node.Name) && !daemonset.Place(ds, node).ShouldContinue {
 			lost = append(lost, node.Name)
 		}
 	}
@@ -95,7 +95,7 @@ func (p *planner) addStop(was, ds *appsv1.DaemonSet) {
 
 // addNewHosts adds and returns the hosts that get a pod only because they join the fleet, or get other labels or taints.
 func (p *planner) addNewHosts(was, ds *appsv1.DaemonSet) []string {
-	started := without(hostsOf(ds, p.nextNodes), slices.Concat(hostsOf(was, p.fleet.nodes), hostsOf(ds, p.fleet.nodes)))
+	started := without(hostsOf(ds, p.nextNodes), slices.Concat(p.hostsWithPods(was), hostsOf(ds, p.fleet.nodes)))
 	if len(started) > 0 {
 		p.steps = append(p.steps, step{
 			Object: manifest.RefOf(ds).String(), Action: actionStart, Hosts: started, Message: "will start on " + daemonset.Named(started),
@@ -108,8 +108,10 @@ func (p *planner) addNewHosts(was, ds *appsv1.DaemonSet) []string {
 func (p *planner) addUpdate(was, ds *appsv1.DaemonSet, started []string) {
 	configs, sameTemplate := p.changedConfigs(ds), revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template)
 	if sameTemplate && configs == "" {
+		p.addCatchUp(ds)
 		return
 	}
+	p.addLeftBehind(was, ds)
 	s := step{Object: manifest.RefOf(ds).String(), Action: actionNoRestart}
 	hosts := without(hostsOf(ds, p.nextNodes), started)
 	switch {
@@ -130,6 +132,41 @@ func (p *planner) addUpdate(was, ds *appsv1.DaemonSet, started []string) {
 		p.addCourse(&s, ds)
 	}
 	p.steps = append(p.steps, s)
+}
+
+// addLeftBehind adds the hosts that keep their pods during an update, because of a taint.
+func (p *planner) addLeftBehind(was, ds *appsv1.DaemonSet) {
+	running := sets.New(p.hostsWithPods(was)...)
+	var tainted []string
+	for _, node := range p.nextNodes {
+		placement := daemonset.Place(ds, node)
+		if running.Has(node.Name) && placement.ShouldContinue && !placement.ShouldRun {
+			tainted = append(tainted, node.Name)
+		}
+	}
+	if len(tainted) > 0 {
+		p.steps = append(p.steps, step{
+			Object: manifest.RefOf(ds).String(), Action: actionNoRestart, Warning: true, Hosts: tainted,
+			Message: "will not be updated on " + daemonset.Named(tainted) + ", where it keeps running with a taint that it does not tolerate",
+		})
+	}
+}
+
+// addCatchUp adds the hosts that lose their taints, and then get the updates that they have missed.
+func (p *planner) addCatchUp(ds *appsv1.DaemonSet) {
+	missed := sets.New[string]()
+	for _, h := range p.fleet.misscheduled[manifest.RefOf(ds)] {
+		if !h.Current {
+			missed.Insert(h.Host)
+		}
+	}
+	hosts := sets.List(missed.Intersection(sets.New(hostsOf(ds, p.nextNodes)...)))
+	if len(hosts) > 0 && ds.Spec.UpdateStrategy.Type != appsv1.OnDeleteDaemonSetStrategyType {
+		p.steps = append(p.steps, step{
+			Object: manifest.RefOf(ds).String(), Action: actionRestart, Hosts: hosts,
+			Message: "will restart on " + daemonset.Named(hosts) + ", where a taint has kept an earlier revision",
+		})
+	}
 }
 
 // addCourse adds the canaries and the duration. A door chooses canaries with the update, and prefers the present ones.
@@ -162,6 +199,15 @@ func (p *planner) addCourse(s *step, ds *appsv1.DaemonSet) {
 
 func without(hosts, others []string) []string {
 	return slices.DeleteFunc(hosts, sets.New(others...).Has)
+}
+
+// hostsWithPods returns the hosts that run a DaemonSet of the fleet now.
+func (p *planner) hostsWithPods(was *appsv1.DaemonSet) []string {
+	hosts := hostsOf(was, p.fleet.nodes)
+	for _, h := range p.fleet.misscheduled[manifest.RefOf(was)] {
+		hosts = append(hosts, h.Host)
+	}
+	return hosts
 }
 
 func hostsOf(ds *appsv1.DaemonSet, nodes []*corev1.Node) (hosts []string) {
