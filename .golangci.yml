@@ -45,7 +45,7 @@ linters:
           list-mode: lax
           files: ["**/agent/daemonset/*.go", "**/internal/job/*.go", "!$test"]
           deny: *picket
-          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/agent/daemonset$]
+          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/agent/daemonset$, github.com/picketd/picket/internal/fleetinfo$]
         logger: # every container has one, so it stays small
           list-mode: lax
           files: ["**/cmd/picket-logger/*.go", "!$test"]

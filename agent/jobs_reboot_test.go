@@ -283,6 +283,9 @@ func TestRebootKeepsTheDaemonsOfATaintedHost(t *testing.T) {
 			if got := f.hosts[1].taskReport().Hosts[1].Message; !strings.Contains(got, "default/web would not start again") {
 				t.Errorf("the host reports %q", got)
 			}
+			if got := f.hosts[0].taskReport().Message; !strings.Contains(got, "remove the taint, or delete the pod") {
+				t.Errorf("the door reports %q", got)
+			}
 		})
 	})
 	for required, want := range map[bool]string{false: threeSucceeded, true: "Failed/BackoffLimitExceeded: Succeeded Failed Missed"} {

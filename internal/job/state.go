@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -137,6 +138,8 @@ func (c Cause) text(detail string) string {
 		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)
 	case c == causeSoaking, c == causeSettling, c == causeBusy, c == causeStayedBusy, c.listsDaemons():
 		return causes[c].text + " " + detail
+	case c == causeCannotReboot:
+		detail = cmp.Or(rebootObstacles[detail], detail)
 	}
 	return joinReason(causes[c].text, detail)
 }
@@ -144,7 +147,11 @@ func (c Cause) text(detail string) string {
 // shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason,
 // or for a list of daemons.
 func (c Cause) shortDetail(detail string) string {
-	if reason, _, _ := strings.Cut(detail, ": "); (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
+	reason, _, _ := strings.Cut(detail, ": ")
+	if c == causeCannotReboot {
+		return briefObstacle(detail, reason)
+	}
+	if (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
 		return reason
 	}
 	if c == causeUnitFailed || c == causeRelapsed {

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"cmp"
-	"fmt"
 	"reflect"
 	"slices"
 	"time"
@@ -143,9 +142,8 @@ func (b *reboots) addDaemons(machine *job.Machine, awaited []string) (obstacles 
 			machine.Ready = machine.Ready && own.Generation > 0 // otherwise it has not been planned since the agent's start
 		}
 		needed := own.Available || own.HasPod && slices.Contains(awaited, name.String())
-		if needed && placement.ShouldContinue && !placement.ShouldRun { // other hosts receive only the first words
-			obstacles = append(obstacles, fmt.Sprintf("a taint blocks %s: the DaemonSet %s would not start again, because %s; remove the taint, "+
-				"or delete the pod", name.Name, name, placement.Reason))
+		if needed && placement.ShouldContinue && !placement.ShouldRun {
+			obstacles = append(obstacles, job.TaintObstacle(name.String(), placement.Reason))
 		}
 	}
 	slices.Sort(machine.Unstable)

@@ -46,6 +46,7 @@ type rebootCommand struct {
 	output                                *genericclioptions.PrintFlags
 
 	streams   genericiooptions.IOStreams
+	factory   cmdutil.Factory
 	conn      *cli.Connection
 	client    kubernetes.Interface
 	namespace string
@@ -54,7 +55,7 @@ type rebootCommand struct {
 
 // NewRebootCommand returns `picket reboot`.
 func NewRebootCommand(f cmdutil.Factory, conn *cli.Connection, streams genericiooptions.IOStreams) *cobra.Command {
-	c := &rebootCommand{streams: streams, conn: conn, output: genericclioptions.NewPrintFlags("")}
+	c := &rebootCommand{streams: streams, factory: f, conn: conn, output: genericclioptions.NewPrintFlags("")}
 	cmd := &cobra.Command{
 		Use:                   "reboot (HOST... | -l SELECTOR | --all | --follow [job/NAME]) [--if-required] [--parallel=N] [--yes] [--dry-run]",
 		DisableFlagsInUseLine: true,
@@ -265,6 +266,14 @@ func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPl
 	}
 	plan := newRebootPlan(selected, all.Items, job.OptionsOf(j), c.localHost(info))
 	plan.addHalted(daemonSets.Items)
+	for i := range daemonSets.Items {
+		ds := &daemonSets.Items[i]
+		hosts, err := cli.FetchMisscheduled(ctx, c.factory, ds)
+		if err != nil {
+			return nil, err
+		}
+		plan.addMisscheduled(ds, hosts)
+	}
 	plan.window = window.Of(j.Annotations).At(time.Now())
 	return plan, nil
 }

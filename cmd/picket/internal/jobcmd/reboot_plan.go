@@ -31,6 +31,8 @@ type rebootPlan struct {
 	local   string        // the host on which the command runs
 	halted  []string      // the DaemonSets whose update has failed and was not rolled back
 	window  window.State
+	// warnings are about the hosts that would fail the Job if they required a reboot in their turn.
+	warnings []string
 }
 
 type plannedHost struct {
@@ -61,6 +63,26 @@ func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 	for i := range all {
 		if reason, _ := report.BlockedReason(&all[i]); slices.Contains(haltedReasons, reason) {
 			p.halted = append(p.halted, all[i].Namespace+"/"+all[i].Name)
+		}
+	}
+}
+
+// addMisscheduled adds the pods of a DaemonSet that a reboot would end for good. A host refuses to reboot while such a pod is available.
+func (p *rebootPlan) addMisscheduled(ds *appsv1.DaemonSet, hosts []daemonset.WhyHost) {
+	for _, m := range hosts {
+		i, isSelected := p.indexOf(m.Host)
+		if !isSelected || m.State != daemonset.HostAvailable {
+			continue
+		}
+		why := fmt.Sprintf("%s/%s would not start again, because %s; remove the taint, or run: picket delete pod %s%s",
+			ds.Namespace, ds.Name, m.By, m.Pod, report.NamespaceFlag(ds.Namespace))
+		switch h := &p.hosts[i]; {
+		case h.need != fleetinfo.RebootRequired:
+			p.warnings = append(p.warnings, "Warning: "+h.name+" fails the Job if it requires a reboot in its turn: "+why)
+		case h.unable == "":
+			h.unable = why
+		default:
+			h.unable += "; also, " + why
 		}
 	}
 }
@@ -100,8 +122,12 @@ func (h plannedHost) action() string {
 }
 
 func (p *rebootPlan) includes(name string) bool {
-	_, found := slices.BinarySearchFunc(p.hosts, name, func(h plannedHost, name string) int { return cmp.Compare(h.name, name) })
+	_, found := p.indexOf(name)
 	return found
+}
+
+func (p *rebootPlan) indexOf(name string) (i int, found bool) {
+	return slices.BinarySearchFunc(p.hosts, name, func(h plannedHost, name string) int { return cmp.Compare(h.name, name) })
 }
 
 func plannedNames(hosts []plannedHost, match func(plannedHost) bool) (names []string) {
@@ -156,6 +182,7 @@ func (p *rebootPlan) notes() (notes []string) {
 	if p.window.Message != "" {
 		notes = append(notes, "Hosts begin to reboot only within the window: "+p.window.Message+".")
 	}
+	notes = append(notes, p.warnings...)
 	if len(p.halted) > 0 {
 		notes = append(notes, "Warning: the update of "+daemonset.Named(p.halted)+" is halted. A reboot does not repair it, and does not wait for "+
 			"a daemon that is already down. Correct or undo the update first: picket status")

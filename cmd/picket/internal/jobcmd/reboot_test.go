@@ -80,6 +80,29 @@ func TestRebootPlan(t *testing.T) {
 	}
 }
 
+func TestRebootPlanHasThePodsThatATaintWouldEnd(t *testing.T) {
+	const remedy = "ops/web would not start again, because taint full:NoSchedule is not tolerated; remove the taint, or run: picket delete pod web-b -n ops\n"
+	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "ops", Name: "web"}}
+	for _, c := range []struct {
+		nodes, when, state, want string
+		refuses                  bool
+	}{
+		{"a, b", job.RebootAlways, daemonset.HostAvailable, "cannot reboot: " + remedy, true},
+		{"a, b need=Yes", job.RebootIfRequired, daemonset.HostAvailable, "cannot reboot: " + remedy, true},
+		{"a need=Yes, b", job.RebootIfRequired, daemonset.HostAvailable, "b fails the Job if it requires a reboot in its turn: " + remedy, false},
+		{"a, b", job.RebootAlways, daemonset.HostNotReady, "2 hosts will reboot", false},
+		{"a, b unselected", job.RebootAlways, daemonset.HostAvailable, "1 host will reboot", false},
+	} {
+		selected, all := rebootNodes(c.nodes)
+		plan := newRebootPlan(selected, all, job.Options{Reboot: c.when, Parallelism: 1}, "")
+		plan.addMisscheduled(ds, []daemonset.WhyHost{{Host: "b", Pod: "web-b", State: c.state, By: "taint full:NoSchedule is not tolerated"}})
+		var out strings.Builder
+		if err := plan.print(&out); err != nil || !strings.Contains(out.String(), c.want) || (plan.obstacle() != nil) != c.refuses {
+			t.Errorf("%+v: %v, %v\n%s", c, err, plan.obstacle(), &out)
+		}
+	}
+}
+
 func TestRebootPlanWarnsOfAHaltedUpdate(t *testing.T) {
 	selected, all := rebootNodes("a")
 	plan := newRebootPlan(selected, all, job.Options{Reboot: job.RebootAlways, Parallelism: 1}, "")
