@@ -119,6 +119,8 @@ type modelSequence struct {
 	rereads  bool // the daemon watches its configuration file
 	recovers bool // after a late crash, the daemon runs for another minute
 	slowJoin bool // a new host gets the DaemonSet some seconds before the statuses of the other hosts
+
+	outsiderIsCanary string // the value of the outsider's label; "" if there is no outsider
 }
 
 // modelStep is one change, with its correction if it is bad or was reverted.
@@ -156,7 +158,11 @@ func drawSequence(seed uint64) modelSequence {
 		q.installer = q.steps[0].owner
 	}
 	q.slowJoin = r.IntN(2) == 0
-	if slices.Contains(pinnedSeeds, seed) || q.policy.has(policyDefault) {
+	if seed >= firstTaintedSeed {
+		q.outsiderIsCanary = drawFrom(r, "false", "false", "true")
+	}
+	isPinnedBeforeGates := slices.Contains(pinnedSeeds, seed) && seed < firstTaintedSeed
+	if isPinnedBeforeGates || q.policy.has(policyDefault) {
 		return q
 	}
 	if r.IntN(4) == 0 {

@@ -46,11 +46,17 @@ func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
 	for _, door := range []bool{true, q.twoDoors, false} {
 		m.addHost(door)
 	}
+	if q.outsiderIsCanary != "" {
+		m.addOutsider()
+	}
 	m.await("the hosts are connected", m.allReady)
-	first := m.newVersion(q.firstApp(), failsNever)
-	first.released = true
-	m.submit(m.owner, first, 0)
-	m.complete()
+	if q.outsiderIsCanary != "" {
+		early := q.firstApp()
+		early.image = "web:early"
+		m.install(early)
+		m.excludeOutsider("canary", q.outsiderIsCanary)
+	}
+	m.install(q.firstApp())
 	for n := range q.steps {
 		m.executed = slices.Clone(q.policy)
 		m.runStep(n)
@@ -60,6 +66,14 @@ func runSequence(f *testFleet, q modelSequence) (executed []axisValues) {
 		m.runJob()
 	}
 	return executed
+}
+
+// install completes a version whose waves are not checked.
+func (m *modelRun) install(a modelApp) {
+	v := m.newVersion(a, failsNever)
+	v.released = true
+	m.submit(m.owner, v, 0)
+	m.complete()
 }
 
 func (m *modelRun) record(values ...axisValue) { m.executed = append(m.executed, values...) }

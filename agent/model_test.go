@@ -25,6 +25,7 @@ const soakSequences = 5000
 //	model_app_test.go      the user's manifests, and what their containers must see
 //	model_steps_test.go    what the user does
 //	model_fleet_test.go    the user's connection to the fleet
+//	model_nodes_test.go    taints, cordons and labels
 //	model_clients_test.go  the requests of kubectl and Helm, and manifest files
 //	model_hosts_test.go    the hosts, and the daemon in their containers
 //	model_checks_test.go   invariants 1, 2, 4 and 5
@@ -113,6 +114,8 @@ var pinnedSeeds = []uint64{
 	3679, // a partition begins while a revision is tentative
 	3682, // a promoted change with a new Secret fails late
 	3850, // a Secret begins waves just before the last good revision is replaced
+
+	200006, // a tainted host has an outdated revision
 }
 
 // sampleSeeds greedily adds seeds of the soak to pinnedSeeds until they have all of its combinations.
@@ -129,6 +132,9 @@ func sampleSeeds() []uint64 {
 	}
 	covered := make([]bool, len(ids))
 	for _, seed := range seeds {
+		if seed > soakSequences {
+			continue
+		}
 		for _, id := range bySeed[seed] {
 			covered[id] = true
 		}
@@ -146,6 +152,7 @@ func sampleSeeds() []uint64 {
 		}
 		seeds = append(seeds, uint64(best))
 	}
+	seeds = append(seeds, taintedSeeds(10)...)
 	slices.Sort(seeds)
 	return slices.Compact(seeds)
 }

@@ -14,14 +14,17 @@ import (
 )
 
 // TestProtectionModel tests that no write to a protected DaemonSet, or to what its pods read, changes a pod outside the canaries before
-// they have passed. See docs/design/testing.md. This file draws a sequence, and protection_run_test.go runs it.
+// they have passed. See docs/design/testing.md. This file draws a sequence, protection_run_test.go runs it, and
+// protection_nodes_test.go changes its Nodes.
 func TestProtectionModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	seeds, _ := modelSeeds(t, pinnedProtections, func() (seeds []uint64) {
 		for seed := range uint64(20) {
 			seeds = append(seeds, seed+1)
 		}
-		return append(seeds, pinnedProtections...)
+		seeds = slices.Concat(seeds, taintedSeeds(10), pinnedProtections)
+		slices.Sort(seeds)
+		return slices.Compact(seeds)
 	})
 	simtest.ParallelHosts(t)
 	for _, seed := range seeds {
@@ -40,6 +43,9 @@ var pinnedProtections = []uint64{
 	24,  // a revision that only the canary runs is replaced during its soak time
 	169, // a canary without contact must not pass its soak time
 	278, // the placement changes during the soak time of a new DaemonSet
+
+	200002, // the canary is tainted during its soak time
+	200009, // a pod is deleted beside a tainted host, which later loses its taint
 }
 
 // These values add to those of TestChangeModel and TestTrialModel.
@@ -53,6 +59,14 @@ const (
 
 	amidCutLink axisValue = "the link of a canary is cut"
 	amidJoin    axisValue = "a host joins"
+	amidDeleted axisValue = "a pod is deleted"
+
+	// What a user does to a Node.
+	nodeTainted   axisValue = "a host is tainted"
+	nodeOfCanary  axisValue = "the canary is tainted"
+	nodeUntainted axisValue = "the taints are removed"
+	nodeCordoned  axisValue = "a host is cordoned"
+	nodeRelabeled axisValue = "a host gets another group"
 )
 
 const (
@@ -76,6 +90,10 @@ type protectedChange struct {
 	groups                  string // for editPlacement
 	eventAt                 time.Duration
 	pick                    int // selects a host or an earlier version
+
+	// nodeBefore precedes the write, and nodeAmid precedes the event. nodePick selects their host.
+	nodeBefore, nodeAmid axisValue
+	nodePick             int
 }
 
 type protectionSequence struct {
@@ -110,5 +128,22 @@ func drawProtectionSequence(seed uint64) protectionSequence {
 	for range 2 + r.IntN(2) {
 		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
 	}
+	if seed >= firstTaintedSeed {
+		q.addNodeEdits(r)
+	}
 	return q
+}
+
+// addNodeEdits lets a tainted host miss a good update, before the other changes.
+func (q *protectionSequence) addNodeEdits(r *rand.Rand) {
+	q.first.groups, q.first.flaw = "abc", ""
+	for i := range q.changes {
+		c := &q.changes[i]
+		c.event = drawFrom(r, c.event, amidDeleted, amidReboot)
+		c.nodeBefore = drawFrom(r, "", "", nodeTainted, nodeCordoned, nodeRelabeled)
+		c.nodeAmid = drawFrom(r, "", "", nodeOfCanary, nodeUntainted, nodeCordoned, nodeRelabeled)
+		c.nodePick = r.IntN(60)
+	}
+	missed := protectedChange{edit: drawFrom(r, editImage, editConfigMap, editSecret), nodeBefore: nodeTainted, nodePick: r.IntN(60)}
+	q.changes = slices.Insert(q.changes, 0, missed)
 }

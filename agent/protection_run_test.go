@@ -26,6 +26,7 @@ type protectionRun struct {
 	machines []*protectedHost
 	good     []protectedVersion // those that have completed, in that order
 	goodName string             // the ControllerRevision of the last one
+	written  []protectedPod     // the last good version, and those that the user has written since
 	flaws    map[protectedPod]axisValue
 	attempt  *protectedAttempt // nil while any pod may change
 	serial   int
@@ -41,6 +42,11 @@ type protectedHost struct {
 	id    string // of the running container; "" if there is none
 	sees  protectedPod
 	since time.Time
+
+	tainted bool
+	pod     string // the UID of the pod whose container ran last; a power failure restarts the same pod
+	// excused is the pod at the last change of the host's taint or group. It may stay, although it is not of the last good version.
+	excused string
 }
 
 // protectedAttempt is an update whose canaries have not passed.
@@ -127,6 +133,7 @@ func (m *protectionRun) observe(h *protectedHost) {
 		p.readFiles()
 		id = running[0].ID
 		sees = protectedPod{p.view.image, strings.TrimPrefix(p.view.configFiles, "value="), strings.TrimPrefix(p.view.secretFiles, "value=")}
+		m.checkForward(h, string(p.config.Pod.UID), sees)
 	}
 	if id != h.id || sees != h.sees {
 		m.logf("%s runs %v", h.name, sees)
@@ -134,7 +141,17 @@ func (m *protectionRun) observe(h *protectedHost) {
 	}
 }
 
-// checkProtected is the invariant. A host that has rebooted or joined may start a container, but only of the last good version.
+// checkForward checks that no new pod has a version that is older than the last good version, unless the user has written it again.
+func (m *protectionRun) checkForward(h *protectedHost, uid string, sees protectedPod) {
+	hasCompleted := slices.ContainsFunc(m.good, func(v protectedVersion) bool { return v.protectedPod == sees })
+	isOutdated := hasCompleted && !slices.Contains(m.written, sees)
+	if uid != h.pod && isOutdated {
+		m.failf("Forward: %s has started %v, which is older than the last good version", h.name, sees)
+	}
+	h.pod = uid
+}
+
+// checkProtected is the main invariant. A host that has rebooted or joined may start a container, but only of the last good version.
 func (m *protectionRun) checkProtected() {
 	a := m.attempt
 	if a == nil {
@@ -142,7 +159,7 @@ func (m *protectionRun) checkProtected() {
 	}
 	if m.hosts[0].end != nil && len(a.canaries) == 0 {
 		for _, h := range m.hosts[0].why().Hosts {
-			if h.Wave == 1 {
+			if h.Wave == 1 && !m.isTainted(h.Host) {
 				a.canaries[h.Host] = true
 			}
 		}
@@ -162,7 +179,8 @@ func (m *protectionRun) checkProtected() {
 	for _, h := range m.machines {
 		id, mustStay := a.ids[h.name]
 		isGood := len(m.good) > 0 && h.sees == m.lastGood().protectedPod && m.lastGood().places(h.group)
-		if !a.canaries[h.name] && (mustStay && id != h.id || h.id != "" && !isGood) {
+		isAllowed := isGood || h.id == "" || h.pod == h.excused
+		if !a.canaries[h.name] && ((mustStay && id != h.id) || !isAllowed) {
 			m.failf("Protected: the pod of %s has changed before the canaries %v have passed", h.name, a.canaries)
 		}
 	}
@@ -202,6 +220,7 @@ func (m *protectionRun) await(limit time.Duration, what string, ok func() bool) 
 // apply writes a version in Helm's order, which deletes a renamed Secret last. It returns the error of the DaemonSet's write.
 func (m *protectionRun) apply(v protectedVersion) error {
 	m.logf("apply %v", v)
+	m.written = append(m.written, v.protectedPod)
 	m.must(m.applyObject(m.writer, "Secret/"+v.secretName, jsonMap{}, jsonMap{"apiVersion": "v1", "stringData": jsonMap{"value": v.secret}}))
 	m.must(m.applyObject(m.writer, "ConfigMap/conf", jsonMap{}, jsonMap{"apiVersion": "v1", "data": jsonMap{"value": v.config}}))
 	labels, selector := jsonMap{"app": "web"}, jsonMap{"key": "group", "operator": "In", "values": strings.Split(v.groups, "")}
@@ -229,10 +248,13 @@ func (m *protectionRun) daemonSet() *appsv1.DaemonSet {
 	return m.stored("DaemonSet/web").(*appsv1.DaemonSet)
 }
 
-// allRun reports whether exactly the selected hosts run a version.
+// allRun reports whether exactly the selected hosts run a version. A tainted host may keep any pod, unless the version excludes its group.
 func (m *protectionRun) allRun(v protectedVersion) bool {
 	return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool {
-		return v.places(h.group) && h.sees != v.protectedPod || !v.places(h.group) && h.id != ""
+		if !v.places(h.group) {
+			return h.id != ""
+		}
+		return !h.tainted && h.sees != v.protectedPod
 	})
 }
 
@@ -241,10 +263,8 @@ func (m *protectionRun) awaitCompletion(limit time.Duration, v protectedVersion)
 		return m.allRun(v) && m.hosts[0].rolledOut() && m.hosts[0].fleetStatus().OK && m.allReady() && m.statusesArrived()
 	})
 	m.attempt, m.good, m.goodName = nil, append(m.good, v), m.newestRevision()
-	m.groups = nil
-	for _, h := range m.machines {
-		m.groups = append(m.groups, h.group)
-	}
+	m.written = []protectedPod{v.protectedPod}
+	m.noteGroups()
 	m.pass(20 * time.Second)
 }
 
@@ -255,24 +275,36 @@ func (m *protectionRun) begin(v protectedVersion, c protectedChange) {
 		m.attempt.ids[h.name] = h.id
 	}
 	m.must(m.apply(v))
+	if c.event == "" && c.nodeAmid == "" {
+		return
+	}
+	m.pass(c.eventAt)
+	if c.nodeAmid != "" && v.groups == m.lastGood().groups {
+		m.editNode(c.nodeAmid, c)
+	}
 	if c.event != "" {
-		m.pass(c.eventAt)
 		m.disturb(c)
 	}
 }
 
 func (m *protectionRun) disturb(c protectedChange) {
-	h, canaries := m.machines[c.pick%len(m.machines)], slices.Sorted(maps.Keys(m.attempt.canaries))
+	a := m.attempt
+	h, canaries := m.machines[c.pick%len(m.machines)], slices.Sorted(maps.Keys(a.canaries))
 	m.logf("event: %s, %s", c.event, h.name)
 	switch c.event {
 	case amidAgentRestart, amidReboot:
 		h.kill()
 		if c.event == amidReboot {
 			h.fake.Reboot()
-			delete(m.attempt.ids, h.name)
+			delete(a.ids, h.name)
 		}
 		m.pass(3 * time.Second)
 		m.startAgent(h)
+	case amidDeleted:
+		if len(m.isolated) == 0 && h.id != "" && !a.canaries[h.name] {
+			delete(a.ids, h.name)
+			m.deletePodOn(h)
+		}
 	case amidJoin:
 		if len(m.isolated) == 0 {
 			m.addHost(h.group)
@@ -330,9 +362,14 @@ func (m *protectionRun) next(c protectedChange) protectedVersion {
 
 func (m *protectionRun) change(c protectedChange) {
 	m.logf("change %+v", c)
+	m.editNode(c.nodeBefore, c)
 	good, v := m.lastGood(), m.next(c)
+	if !slices.ContainsFunc(m.groups, v.places) {
+		m.editNode(nodeUntainted, c)
+	}
 	hasCanary := slices.ContainsFunc(m.groups, v.places)
-	if !hasCanary {
+	isStillRunning := slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return h.tainted && h.sees == v.protectedPod })
+	if !hasCanary || isStillRunning {
 		c.flaw = ""
 	}
 	if !hasCanary && !m.removesMost(v) { // no pod is left to protect

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/filemerge"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // patchedTemplates have what makes kubectl send $retainKeys, $setElementOrder, $deleteFromPrimitiveList, $patch: delete and null.
@@ -50,6 +51,7 @@ func patchedManifest(t *testing.T, template string) (sent *appsv1.DaemonSet, tex
 
 // kubectl and manifest files compute their deletions from the failed manifest, but apply them to the restored template.
 func TestEveryPatchDirectiveAppliesToARestoredTemplate(t *testing.T) {
+	longtest.SkipIfShort(t)
 	withNewFleet(t, fleetlevel.Known, func(t *testing.T, f *testFleet) {
 		m := newModelFleet(f)
 		door := m.prepare(modelHostName(0), true)

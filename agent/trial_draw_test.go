@@ -113,6 +113,8 @@ type trialChange struct {
 
 // trialSequence is a fleet, the settings of its DaemonSet, and the changes that follow the installation.
 type trialSequence struct {
+	outsiderWave string // the value of the outsider's label; "" if there is no outsider
+
 	waveOf   []int // by host, from 0; the last wave is len(soaks)
 	twoDoors bool
 	writer   axisValue
@@ -146,7 +148,11 @@ func drawTrialSequence(seed uint64) trialSequence {
 		configFrom: drawFrom(r, -1, -1, 0, 1, 9, 9),
 	}
 	q.drawWaves(r)
-	if seed >= firstProtectedTrial {
+	if seed >= firstTaintedSeed {
+		q.outsiderWave = fmt.Sprint(drawFrom(r, q.waveOf...))
+	}
+	isUnprotectedTaint := seed >= firstTaintedSeed && seed%2 == 0
+	if seed >= firstProtectedTrial && !isUnprotectedTaint {
 		q.protect(r)
 	}
 	// A good change before a bad one gives the rollback a choice.

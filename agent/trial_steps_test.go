@@ -64,7 +64,14 @@ func runTrials(f *testFleet, q trialSequence) *trialRun {
 	for range q.waveOf {
 		m.addHost(prometheus)
 	}
+	if q.outsiderWave != "" {
+		m.addOutsider()
+	}
 	m.await(time.Minute, "the hosts are connected", m.allReady)
+	if q.outsiderWave != "" {
+		m.try(m.newTrial(trialVersion{"web:early", "0"}, trialChange{}))
+		m.excludeOutsider("wave", q.outsiderWave)
+	}
 	m.try(m.newTrial(trialVersion{"web:0", "0"}, trialChange{}))
 	for n, c := range q.changes {
 		m.step = n

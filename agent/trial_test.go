@@ -70,6 +70,8 @@ var pinnedTrials = []uint64{
 	832,      // an outage begins while one of two old hosts has no agent
 	1235,     // a broken pod is replaced just before its wave opens
 	73, 1061, // one apply adds restart-on-config and a bad ConfigMap
+
+	200001, // a tainted host has an outdated revision
 }
 
 func trialSample() []uint64 {
@@ -80,5 +82,7 @@ func trialSample() []uint64 {
 	for seed := range uint64(10) {
 		seeds = append(seeds, firstProtectedTrial+seed)
 	}
-	return seeds
+	seeds = append(seeds, taintedSeeds(10)...)
+	slices.Sort(seeds)
+	return slices.Compact(seeds)
 }
