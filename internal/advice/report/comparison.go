@@ -80,6 +80,29 @@ func (c Comparison) String() string {
 		lines = append(lines, strings.TrimRight(fmt.Sprintf("  %-15s %-12s %-12s %s", title, old, current, verdict), " "))
 	}
 	add("SIGNAL", "OLD POD", "NEW POD", "RESULT")
+	for _, row := range c.Rows() {
+		add(row.Signal, row.Old, row.New, row.Result)
+	}
+	for _, line := range c.ErrorLines() {
+		lines = append(lines, "  | "+line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// ComparisonRow is one signal of a comparison, as text.
+type ComparisonRow struct {
+	Signal    string `json:"signal"`
+	Old       string `json:"old"`
+	New       string `json:"new"`
+	Result    string `json:"result"`
+	IsAnomaly bool   `json:"isAnomaly,omitempty"`
+}
+
+// Rows returns the signals of the comparison.
+func (c Comparison) Rows() (rows []ComparisonRow) {
+	add := func(title, old, current string, s anomaly.Signal) {
+		rows = append(rows, ComparisonRow{Signal: title, Old: old, New: current, Result: describeVerdict(s), IsAnomaly: s.Verdict == anomaly.Anomaly})
+	}
 	for _, row := range []struct {
 		title, format string
 		unit          float64
@@ -96,13 +119,18 @@ func (c Comparison) String() string {
 			}
 			return fmt.Sprintf(row.format, *value/row.unit)
 		}
-		add(row.title, cell(row.Old), cell(row.New), describeVerdict(row.Signal))
+		add(row.title, cell(row.Old), cell(row.New), row.Signal)
 	}
-	add("Other daemons", "", "", describeVerdict(c.Neighbors))
+	add("Other daemons", "", "", c.Neighbors)
+	return rows
+}
+
+// ErrorLines returns the last error lines of the new pod, without control characters.
+func (c Comparison) ErrorLines() (lines []string) {
 	for _, line := range c.Lines {
-		lines = append(lines, "  | "+oneLine(colorCodes.ReplaceAllString(line, "")))
+		lines = append(lines, oneLine(colorCodes.ReplaceAllString(line, "")))
 	}
-	return strings.Join(lines, "\n")
+	return lines
 }
 
 func describeVerdict(s anomaly.Signal) string {

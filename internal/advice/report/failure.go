@@ -64,16 +64,26 @@ func DescribeFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx co
 	if f == nil && IsHeldByAnomaly(why) {
 		return "\n" + DescribeComparisons(FetchComparisons(ctx, why, get))
 	}
-	if f == nil || f.Pod == "" && f.Reason != failure.CheckFailed {
+	log, err := FetchFailureLog(ctx, why, get)
+	if err != nil {
+		return "\nCannot read the log of the failed pod: " + err.Error()
+	}
+	if len(log) == 0 {
 		return ""
+	}
+	return quoteLog(f.Host, log)
+}
+
+// FetchFailureLog requests the end of the failed pod's log from its host, and removes the colors. It is empty if no pod has failed.
+func FetchFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) ([]byte, error) {
+	f := why.Failure
+	if f == nil || (f.Pod == "" && f.Reason != failure.CheckFailed) {
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, failureLogTimeout)
 	defer cancel()
 	log, err := get(ctx, route.FailureLog.Path(f.Host, why.Namespace, why.Name, strconv.FormatInt(f.Revision, 10)))
-	if err != nil {
-		return "\nCannot read the log of the failed pod: " + err.Error()
-	}
-	return quoteLog(f.Host, log)
+	return colorCodes.ReplaceAll(log, nil), err
 }
 
 // quoteLog returns further lines with the end of a log; "" if it is empty.
