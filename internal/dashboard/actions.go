@@ -83,6 +83,10 @@ var actions = map[string]action{
 		title: "Roll back %s to the previous revision", text: "A rolling update replaces the pods with pods of the previous revision.",
 		command: "picket rollout undo ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planUndo,
 	},
+	"accept": {
+		title: "Accept the restored revision of %s", text: "The update is no longer reported as failed, and you can apply the failed change again. No pod restarts.",
+		command: "picket rollout accept ds/%s", group: "apps", resource: "daemonsets", verb: "patch", plan: planAccept,
+	},
 	"cordon": {
 		title: "Cordon %s", text: "The host is marked as unschedulable, and its pods keep running. DaemonSets tolerate the cordon, so they still create and update pods on the host.",
 		command: "picket cordon %s", resource: "nodes", verb: "patch", plan: planCordon(true),
@@ -130,6 +134,9 @@ func planPromote(ctx context.Context, u user, namespace, name string) (plan, err
 		return plan{}, &Refusal{http.StatusConflict, "cannot promote the rollout: no wave is in progress, or the current wave is the last wave"}
 	}
 	exactly := fmt.Sprintf("This ends wave %d of %d (%s) of the rollout of revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision)
+	if hosts := anomalousHosts(why); len(hosts) > 0 {
+		exactly += " It accepts the anomaly on " + daemonset.Named(hosts) + "."
+	}
 	if warning := why.PromotionWarning(); warning != "" {
 		exactly += " Warning: " + warning + ". Promote anyway?"
 	}
@@ -164,6 +171,28 @@ func planUndo(ctx context.Context, u user, namespace, name string) (plan, error)
 	}
 	p.diff = u.diffRevisions(ctx, ds, revisions[len(revisions)-1], to)
 	return p, nil
+}
+
+// planAccept ends the failure of an update that was rolled back. The confirmation names the revision, so it does not cover a later failure.
+func planAccept(ctx context.Context, u user, namespace, name string) (plan, error) {
+	ds := &appsv1.DaemonSet{}
+	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
+		return plan{}, err
+	}
+	revisions, err := u.listRevisions(ctx, ds)
+	if err != nil {
+		return plan{}, err
+	}
+	if !revisionmeta.HasFailed(ds) || len(revisions) == 0 {
+		return plan{}, &Refusal{http.StatusConflict, name + " has no rollback to accept"}
+	}
+	p, err := planAnnotate(revisionmeta.AnnotationFailed, "null")(ctx, u, namespace, name)
+	current := revisions[len(revisions)-1]
+	p.exactly = fmt.Sprintf("This keeps revision %d (%s).", current.Revision, strings.Join(imagesOf(current), ", "))
+	if outdated, found := report.OutdatedConfig(ds); found {
+		p.exactly += " Warning: " + outdated.Message + "."
+	}
+	return p, err
 }
 
 const maxActionBytes = 4096

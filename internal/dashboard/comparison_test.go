@@ -29,7 +29,8 @@ func TestTheOldPodBesideTheNewPod(t *testing.T) {
 
 	b := open(t, s.Config(t, "bob", "picket:viewers"))
 	b.look("#/daemonset/default/web")
-	for _, text := range []string{"5210 B/s", "ANOMALY: it has stopped", "not compared: no log", "<b>connection refused</b>"} {
-		b.reads(text)
-	}
+	b.hasText(".comparison tbody tr:first-child td", "5210 B/s|0 B/s|ANOMALY: it has stopped")
+	b.hasText(".comparison .bad", "ANOMALY: it has stopped")
+	b.hasText(".comparison pre", "<b>connection refused</b>")
+	b.reads("not compared: no log")
 }

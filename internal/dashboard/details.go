@@ -122,14 +122,15 @@ type daemonSetPage struct {
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
 	Overrides map[string]string `json:"overrides,omitempty"`
 	// Outlook is what happens next while a new pod is in trouble.
-	Outlook string `json:"outlook,omitempty"`
-	// Comparisons shows the old pods beside the new pods, as picket why prints them.
-	Comparisons string `json:"comparisons,omitempty"`
-	// Failure has the cause of a failed update and the end of its log, as picket why prints them.
-	Failure   string          `json:"failure,omitempty"`
-	Paused    bool            `json:"paused"`
-	Revisions []revision      `json:"revisions"` // the newest first
-	Events    json.RawMessage `json:"events"`
+	Outlook     string           `json:"outlook,omitempty"`
+	Comparisons []comparisonView `json:"comparisons,omitempty"`
+	// MoreComparisons counts the hosts whose comparison is omitted.
+	MoreComparisons int             `json:"moreComparisons,omitempty"`
+	Failure         *failureView    `json:"failure,omitempty"`
+	HeldByAnomaly   bool            `json:"heldByAnomaly"`
+	Paused          bool            `json:"paused"`
+	Revisions       []revision      `json:"revisions"` // the newest first
+	Events          json.RawMessage `json:"events"`
 }
 
 // group holds hosts with the same state and reason.
@@ -174,11 +175,12 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 		return nil, err
 	}
 	report.DiagnoseHosts(podReader(u), page.Why)
-	page.Comparisons = report.DescribeComparisons(report.FetchComparisons(ctx, page.Why, u.api.getText))
+	page.Comparisons, page.MoreComparisons = u.api.describeComparisons(ctx, page.Why)
+	page.HeldByAnomaly = isHeldByAnomaly(ds, page.Why)
 	page.describeHosts()
 	page.Paused, page.Outlook = daemonset.Paused(ds), report.ConditionOf(ds, failure.ConditionAtRisk).Message
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
-		page.Failure = failed.Message + report.DescribeFailureLog(ctx, page.Why, u.api.getText)
+		page.Failure = u.api.describeFailure(ctx, failed.Message, page.Why)
 	}
 	revisions, err := u.listRevisions(ctx, ds)
 	if err != nil {

@@ -122,7 +122,7 @@ func TestEveryViewFitsAPhone(t *testing.T) {
 	fits("dialog")
 }
 
-func TestRevisionDiffIsBesideUndo(t *testing.T) {
+func TestRevisionsAndUndoShowTheDiff(t *testing.T) {
 	s := simulate(t, 3, 1, []string{"web"})
 	s.update(t, "web", "topology.kubernetes.io/zone=a", 1)
 	b := open(t, s.Config(t, "bob", "picket:operators"))
@@ -132,7 +132,7 @@ func TestRevisionDiffIsBesideUndo(t *testing.T) {
 		b.until(`[...document.querySelectorAll(` + quote(in+" :is(del, ins)") + `)].map((e) => e.innerText.replaceAll(/\s+/g, " ")).join("") === ` + quote(want))
 	}
 	b.reads("Revision 2 (current)", "Changes from revision 1")
-	changes(`.revisions li:has([data-action="undo"])`, "- - image: web:1 + - image: web:2 ")
+	changes(".revisions li:first-child", "- - image: web:1 + - image: web:2 ")
 	b.picture("revisions", 1280, 900)
 	b.press("Undo")
 	changes("dialog", "- - image: web:2 + - image: web:1 ")

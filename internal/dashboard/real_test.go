@@ -27,7 +27,7 @@ spec:
       - {name: web, image: busybox, imagePullPolicy: IfNotPresent, command: [sh, -c, "trap 'exit 0' TERM; echo version VERSION; while true; do sleep 0.1; done"]}
 `
 
-// Real hosts: an update is followed through its waves, a user lets it go on, and a host is lost.
+// Real hosts: an update is followed through its waves, a user lets it go on, another update is rolled back, and a host is lost.
 func TestRealDashboard(t *testing.T) {
 	fleetlimit.Hold(t)
 	l, err := lab.New("", 4, lab.Options{})
@@ -45,14 +45,15 @@ func TestRealDashboard(t *testing.T) {
 	if err := l.Meet(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	apply := func(version string) {
+	applyText := func(manifest string) {
 		t.Helper()
 		command := l.Hosts[1].Picket(t.Context(), "apply", "-f", "-")
-		command.Stdin = strings.NewReader(strings.ReplaceAll(waves, "VERSION", version))
+		command.Stdin = strings.NewReader(manifest)
 		if out, err := command.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
+	apply := func(version string) { applyText(strings.ReplaceAll(waves, "VERSION", version)) }
 	command := l.Hosts[0].Picket(t.Context(), "dashboard")
 	out, err := command.StdoutPipe()
 	if err != nil {
@@ -90,6 +91,18 @@ func TestRealDashboard(t *testing.T) {
 			t.Errorf("the update of %s was not shown: %s", host.Name, b.script(`[...seen].join("; ")`))
 		}
 	}
+
+	broken := strings.NewReplacer("picket.io/wave-soak: Hold", `picket.io/on-failure: Rollback, picket.io/max-restarts: "1"`, "echo version VERSION", "echo no such file; exit 78")
+	applyText(broken.Replace(waves))
+	b.reads("Update was rolled back", "Last log line: no such file", "4 of 4 pods run the restored revision")
+	b.holds("the problem says once that the update was rolled back", `document.querySelector(".problems").innerText.match(/rolled ?back/gi).length === 1`)
+	b.look("#/daemonset/default/web")
+	b.reads("Revision 3 (failed)", "restored from revision 2")
+	b.press("Accept")
+	b.confirm()
+	b.hasText(".badge", "Complete")
+	b.look("#/")
+	b.reads("Nothing is wrong")
 
 	began := time.Now()
 	if err := l.Hosts[3].Crash(); err != nil {

@@ -23,11 +23,15 @@ import (
 )
 
 type revision struct {
-	Number  int64       `json:"number"`
-	Created metav1.Time `json:"created"`
-	Cause   string      `json:"cause,omitempty"`
-	Images  []string    `json:"images"`
-	Diff    *diff       `json:"diff,omitempty"` // from the previous revision; nil for the oldest
+	Number int64 `json:"number"`
+	// Created is omitted for a restored revision, which has the time of its first use. RestoredFrom is its first number, if that is known.
+	Created      metav1.Time `json:"created,omitzero"`
+	Restored     bool        `json:"restored,omitempty"`
+	RestoredFrom int64       `json:"restoredFrom,omitempty"`
+	Failed       bool        `json:"failed,omitempty"`
+	Cause        string      `json:"cause,omitempty"`
+	Images       []string    `json:"images"`
+	Diff         *diff       `json:"diff,omitempty"` // from the previous revision; nil for the oldest
 }
 
 // diff is the difference between the pod templates of two revisions, and between the contents of their ConfigMaps.
@@ -44,7 +48,16 @@ type diff struct {
 func (u user) describeRevisions(ctx context.Context, ds *appsv1.DaemonSet, history []appsv1.ControllerRevision) []revision {
 	list := []revision{}
 	for i, r := range slices.Backward(history) {
-		v := revision{Number: r.Revision, Created: r.CreationTimestamp, Cause: r.Annotations["kubernetes.io/change-cause"], Images: imagesOf(r)}
+		v := revision{Number: r.Revision, Cause: r.Annotations["kubernetes.io/change-cause"], Images: imagesOf(r)}
+		v.Failed = i < len(history)-1 && revisionmeta.IsFailedRevision(ds, &r)
+		v.RestoredFrom, v.Restored = revisionmeta.FirstNumber(&r)
+		isNewer := func(earlier appsv1.ControllerRevision) bool {
+			return r.CreationTimestamp.Before(&earlier.CreationTimestamp)
+		}
+		v.Restored = v.Restored || slices.ContainsFunc(history[:i], isNewer) // earlier releases do not record the first number
+		if !v.Restored {
+			v.Created = r.CreationTimestamp
+		}
 		if i > 0 {
 			v.Diff = u.diffRevisions(ctx, ds, history[i-1], r)
 		}

@@ -3,6 +3,7 @@
 package dashboard_test
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -19,6 +20,9 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // simulated is a fleet without hosts behind a real API. What hosts would tell of their pods is kept here; sums and reasons come from the
@@ -36,6 +40,7 @@ type simulatedSet struct {
 	history []*appsv1.ControllerRevision
 	course  daemonset.WaveProgress
 	told    []daemonset.Status // in the order of simulated.names
+	failure *failure.Failure   // of an update that was rolled back
 }
 
 // simulate serves a fleet whose hosts are in zones of equal size and all run the daemon sets.
@@ -81,7 +86,18 @@ func (s *simulated) tell(name string) {
 	ds := set.object.DeepCopy()
 	ds.Status, _ = daemonset.SumWith(ds, set.told, daemonset.Rest{Course: set.course})
 	set.object = ds
-	s.Cache.Set(apitest.DaemonSets, ds.DeepCopy())
+	shown := ds.DeepCopy()
+	if set.failure != nil { // as an agent publishes it
+		shown.Status.UpdatedNumberScheduled = 0
+		message := fmt.Sprintf("revision %d failed and was rolled back", set.failure.Revision)
+		shown.Status.Conditions = []appsv1.DaemonSetCondition{
+			statusof.DaemonSet(ds.Status, daemonset.ConditionAvailable),
+			{Type: daemonset.ConditionProgressing, Status: corev1.ConditionFalse, Reason: failure.RolledBack, Message: message},
+			{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: failure.RolledBack, Message: message},
+			{Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: failure.RolledBack, Message: set.failure.String()},
+		}
+	}
+	s.Cache.Set(apitest.DaemonSets, shown)
 }
 
 // change changes what hosts, by their numbers from 0, tell of their pods.
@@ -103,7 +119,9 @@ func (s *simulated) why(name types.NamespacedName) (*daemonset.Why, error) {
 	}
 	ds, told := set.object, append([]daemonset.Status(nil), set.told...)
 	s.mu.Unlock()
-	return daemonset.NewWhyInWaves(ds, set.history, told, s.nodes, set.course), nil
+	why := daemonset.NewWhyInWaves(ds, set.history, told, s.nodes, set.course)
+	why.Failure = set.failure
+	return why, nil
 }
 
 // update gives a daemon set a new template, of which no host has told yet that it runs it. stage is how far the update has come through its
@@ -144,6 +162,47 @@ func (s *simulated) updated(name string) func(*daemonset.Status) {
 	current := daemonset.RevisionHash(s.sets[name].history[len(s.sets[name].history)-1])
 	return func(told *daemonset.Status) {
 		told.Revision, told.Updated, told.Code, told.Detail = current, true, 0, ""
+	}
+}
+
+// soaking makes a pod one of the current revision, whose wave lasts until a time.
+func (s *simulated) soaking(name string, until time.Time) func(*daemonset.Status) {
+	updated := s.updated(name)
+	return func(told *daemonset.Status) {
+		updated(told)
+		told.Code, told.Detail = daemonset.CodeSoaking, until.UTC().Format(time.RFC3339)
+	}
+}
+
+// rollBack makes the update of a daemon set fail on the first host. All hosts then run the first revision again.
+func (s *simulated) rollBack(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	set := s.sets[name]
+	failed, ds := set.history[1], set.object.DeepCopy()
+	set.failure = &failure.Failure{Revision: failed.Revision, Host: s.names[0], Cause: failure.Cause{Reason: failure.Exited, Pod: name + "-gone", Container: name}}
+	set.failure.SetExit(78)
+	ds.Generation++
+	ds.Annotations[revisionmeta.AnnotationFailed] = daemonset.RevisionHash(failed)
+	ds.Spec.Template.Spec.Containers[0].Image = name + ":1"
+	set.object, set.history = ds, daemonset.NextHistory(set.history, ds, nil)
+	set.course.Stage = daemonset.Stage{}
+	metav1.SetMetaDataAnnotation(&set.history[1].ObjectMeta, revisionmeta.AnnotationFirstNumber, "1")
+	for i := range set.told {
+		s.updated(name)(&set.told[i])
+		set.told[i].Generation = ds.Generation
+	}
+	for _, r := range set.history {
+		s.Cache.Set(apitest.ControllerRevisions, r.DeepCopy())
+	}
+	s.tell(name)
+}
+
+// withFailureLog makes the first host the one that responds, and gives it the log of a failed pod.
+func withFailureLog(log string) func(*api.Options) {
+	return func(o *api.Options) {
+		o.NodeName = "host-0001"
+		o.FailureLog = func(context.Context, types.NamespacedName, int64) (string, error) { return log, nil }
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -66,8 +67,22 @@ type daemonSetRow struct {
 	Waves   []daemonset.WhyWave  `json:"waves,omitempty"`
 	// Next lists the first hosts that wait for their update.
 	Next []string `json:"next,omitempty"`
+	// Canaries are the hosts of the first wave, until it has ended. Anomalies are the hosts whose new pod has an anomaly.
+	Canaries      *hostList `json:"canaries,omitempty"`
+	Anomalies     *hostList `json:"anomalies,omitempty"`
+	HeldByAnomaly bool      `json:"heldByAnomaly,omitempty"`
 	// Keeping has the positions of the hosts whose old pod is available while their update fails.
 	Keeping []int `json:"keeping,omitempty"`
+}
+
+// changesSilently reports whether the row can change without a watch event: a pod may fail to start in time, and an anomaly that only
+// warns may begin or end. The row may be nil.
+func (r *daemonSetRow) changesSilently() bool {
+	if r == nil {
+		return false
+	}
+	soaks := slices.ContainsFunc(r.Waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
+	return soaks || r.Anomalies != nil || strings.ContainsRune(r.Cells, cellChanging)
 }
 
 // States of a daemon set's pod on a host.

@@ -34,6 +34,7 @@ type problem struct {
 	Count   int      `json:"count"` // of hosts
 	Pod     string   `json:"pod,omitempty"`
 	Details []string `json:"details,omitempty"`
+	LogLine string   `json:"logLine,omitempty"` // of the pod that has stopped an update
 }
 
 // details caches the full diagnoses from the pods' own hosts. Hosts send each other only a truncated reason.
@@ -51,15 +52,18 @@ func (d detail) belongsTo(p report.Problem) bool {
 	return d.problem.Reason == p.Reason && d.problem.Message == p.Message
 }
 
-// onlyFailingHosts returns a copy of why that has only the hosts with a problem or a note. Unlike in `picket status`, a starting pod is
-// no problem.
+// onlyFailingHosts returns a copy of why that has only the hosts with a problem, an anomaly or a note. Unlike in `picket status`, a
+// starting pod is no problem.
 func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
 	failing := *why
 	failing.Hosts = nil
 	for _, h := range why.Hosts {
-		bad := report.HasProblem(h)
-		hasNote := h.LabelsChanged || (h.Pod != "" && !h.Placed)
-		if (bad && cellOf(h, now) != cellChanging) || (!bad && hasNote) {
+		isMisscheduled := h.Pod != "" && !h.Placed
+		isKept := h.LabelsChanged || h.Anomaly || isMisscheduled
+		if report.HasProblem(h) {
+			isKept = cellOf(h, now) != cellChanging
+		}
+		if isKept {
 			failing.Hosts = append(failing.Hosts, h)
 		}
 	}
@@ -81,7 +85,11 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 	problems := w.appendProblems(ctx, []problem{}, byDaemonSet[""], &w.details)
 	for _, line := range status.DaemonSets {
 		key := line.Namespace + "/" + line.Name
-		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &w.sets[key].details)
+		f, first := w.sets[key], len(problems)
+		problems = w.appendProblems(ctx, problems, byDaemonSet[key], &f.details)
+		for i := first; i < len(problems); i++ {
+			f.leadWithCause(&problems[i])
+		}
 	}
 	sum := &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs), Notes: notesOf(status)}
 	if w.level != nil {

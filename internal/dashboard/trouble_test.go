@@ -76,7 +76,7 @@ func TestNotConnected(t *testing.T) {
 	b.reads("Nothing is wrong")
 	server.Listener.Close()
 	server.CloseClientConnections()
-	b.reads("Not connected since")
+	b.reads("Not connected for")
 	b.until(`!document.body.innerText.includes("Nothing is wrong")`)
 }
 

@@ -27,8 +27,7 @@ import (
 )
 
 const (
-	// resyncInterval is how often daemon sets with changing pods are fetched again: a pod that fails to start in time causes no watch
-	// event.
+	// resyncInterval is how often the daemon sets that can change without a watch event are fetched again.
 	resyncInterval = 5 * time.Second
 	// maxWhyRequests limits concurrent requests for the state of a daemon set's hosts.
 	maxWhyRequests = 2
@@ -80,6 +79,9 @@ type watchedSet struct {
 	hosts    []string         // the hosts of the row's cells
 	input    report.DaemonSet // for the health report; as old as row
 	details  details
+	evidence evidence
+	// awaitsEvidence is set while a request for the evidence is in progress.
+	awaitsEvidence bool
 	// validated is the last version whose overrides were valid.
 	validated *appsv1.DaemonSet
 	// firstSeen has, by host, when the watcher first saw a starting pod for which the host reports no time.
@@ -138,7 +140,8 @@ func (w *watcher) run(ctx context.Context) {
 		case <-resync.C:
 			for _, f := range w.sets {
 				// Changed node labels do not show in the status of a daemon set.
-				f.stale = f.stale || report.DependsOnLabels(f.ds) || f.row != nil && strings.ContainsRune(f.row.Cells, cellChanging)
+				f.stale = f.stale || report.DependsOnLabels(f.ds) || f.row.changesSilently()
+				w.refreshEvidence(ctx, f)
 			}
 		}
 		w.refreshStale(ctx)
@@ -323,6 +326,7 @@ func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name s
 		case err == nil:
 			w.apiError = ""
 			w.applyWhy(f, why)
+			w.refreshEvidence(ctx, f)
 		case !hasCode(err, http.StatusNotFound): // 404: the daemon set was just deleted
 			w.apiError, f.stale, f.pacer.next = err.Error(), true, time.Now().Add(resyncInterval)
 		}
@@ -342,6 +346,8 @@ func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 	now := time.Now()
 	f.fillSince(why, now)
 	f.row = newRow(why, index, now)
+	f.row.Canaries = newHostList(canariesOf(f.ds, f.row, w.currentHosts().nodes))
+	f.row.Anomalies, f.row.HeldByAnomaly = newHostList(anomalousHosts(why)), isHeldByAnomaly(f.ds, why)
 	f.input = f.newInput(onlyFailingHosts(why, now))
 	f.details.stale = true
 }

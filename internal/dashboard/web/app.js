@@ -7,6 +7,7 @@ import { historyView } from "./history.js";
 import { jobView } from "./jobs.js";
 import { daemonSetView, hostView, onHostView, podView } from "./object.js";
 import { question } from "./question.js";
+import { updateTimes } from "./time.js";
 
 const main = document.getElementById("main");
 const search = document.getElementById("search");
@@ -107,6 +108,7 @@ addEventListener("hashchange", () => arrive(true));
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
 document.addEventListener("visibilitychange", draw);
 onChange(draw);
+setInterval(() => document.hidden || updateTimes(), 1000);
 arrive(false);
 connect();
 

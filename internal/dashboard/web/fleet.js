@@ -8,6 +8,8 @@ import { cellLink, cellSize, follow, paint, readColors } from "./field.js";
 import { jobList } from "./jobs.js";
 import { command, problemList } from "./problems.js";
 import { table } from "./table.js";
+import { age, withTimes } from "./time.js";
+import { waveSummary } from "./update.js";
 import { count, hostCells, hostLink, hostStates, many, setLink, stateOf, states } from "./words.js";
 import { bar, nameOf, toneOf } from "./workload.js";
 
@@ -70,7 +72,7 @@ function verdict() {
 // headline returns the class and the text of the heading. Like picket status, it does not say "Nothing is wrong" during a rollout.
 function headline() {
   const busy = fleet.sets.filter((s) => s.rollout.state === "Progressing" || s.cells.includes("u")).length;
-  if (fleet.old) return ["old", `Not connected since ${fleet.old.toLocaleTimeString()}`];
+  if (fleet.old) return ["old", ["Not connected for ", age(fleet.old.toISOString())]];
   if (!fleet.sum.ok) return ["wrong", count(fleet.sum.problems.length, "problem")];
   if (fleet.sets.some((s) => s.cells.includes(" "))) return ["", "Loading…"];
   return busy > 0 ? ["busy", `${count(busy, "rollout")} in progress`] : ["well", "Nothing is wrong"];
@@ -82,11 +84,13 @@ function daemonSets(sets, hosts) {
     const placed = hosts.length - (n["-"] ?? 0) - (n[" "] ?? 0);
     const keeping = new Set(s.keeping);
     const tone = toneOf(s.rollout, cells);
+    const available = (n.a ?? 0) + (n.o ?? 0) + hosts.filter((i) => keeping.has(i)).length;
+    const lacksPods = available + (n.s ?? 0) < placed || available === 0; // an unreachable host is a problem of its own
     return {
       key: s.key,
       cells: [
         h("a", { href: setLink(s.key), title: s.key }, nameOf(s.key)),
-        h("div", { class: "available" }, bar(n), h("span", { class: `number ${tone}` }, `${many((n.a ?? 0) + (n.o ?? 0) + hosts.filter((i) => keeping.has(i)).length)}/${many(placed)}`)),
+        h("div", { class: "available" }, bar(n), h("span", { class: `number ${lacksPods ? tone : ""}` }, `${many(available)}/${many(placed)}`)),
         h("div", { class: `rollout ${tone}` }, rollout(s)),
       ],
     };
@@ -101,22 +105,12 @@ function rollout(s) {
   if (r.state === "Complete") return s.cells.includes("f") ? "complete, but pods are unstable" : h("span", { class: "quiet" }, "complete");
   if (r.state === "Progressing" && !/[ouf]/.test(s.cells) && s.cells.includes("s")) return h("span", { class: "quiet" }, "complete on all reachable hosts");
   const counted = `${many(r.updated)} of ${many(r.desired)} updated`;
-  if (r.state === "Blocked") return [waves(s.waves), `blocked: ${counted}`]; // the cause and the command are among the problems
+  if (r.state === "Blocked") return [waveSummary(s), `${s.heldByAnomaly ? "held by an anomaly" : "blocked"}: ${counted}`]; // the cause and the command are among the problems
   if (r.state === "RolledBack") return "failed and rolled back";
   const next = s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`);
   if (r.state === "Progressing" && r.updated === r.desired) return "updated, but not available on all hosts";
-  if (r.state === "Progressing") return [waves(s.waves), `in progress: ${counted}`, next];
-  return [waves(s.waves), r.message, next, r.command && command(r.command)];
-}
-
-const waveMarks = { Done: "✓", Open: "↻", Soaking: "◔", Held: "‖", Stuck: "✕", Waiting: "◦" };
-
-function waves(all) {
-  if (!all?.length) return null;
-  return h("ol", { class: "waves", "aria-label": "Waves" }, all.slice(0, 15).map((w, i) =>
-    h("li", { class: w.state, title: `${w.selector || "all other hosts"}: ${w.updated} of ${w.hosts} updated` },
-      `${waveMarks[w.state] ?? ""} ${w.selector.replaceAll(/[^\s,]+\//g, "") || "other hosts"} `, h("span", { class: "quiet" }, `${many(w.updated)}/${many(w.hosts)}`),
-      h("span", { class: "unseen" }, ` wave ${i + 1}: ${w.state}`))));
+  if (r.state === "Progressing") return [waveSummary(s), `in progress: ${counted}`, next];
+  return [waveSummary(s), withTimes(r.message), next, r.command && command(r.command)];
 }
 
 const isSmall = (hosts, sets) => hosts.length <= maxHosts && hosts.length * sets.length <= maxCells;

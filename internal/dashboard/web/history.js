@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { fleet } from "./live.js";
 import { page, top } from "./object.js";
 import { table } from "./table.js";
+import { dateOf } from "./time.js";
 import { setLink } from "./words.js";
 import { nameOf } from "./workload.js";
 
@@ -41,7 +42,7 @@ function row(c) {
   const key = `${c.namespace}/${c.daemonSet}`;
   return {
     cells: [
-      new Date(c.time).toLocaleString(), h("a", { href: setLink(key) }, nameOf(key)), c.revision,
+      h("span", { class: "number" }, dateOf(c.time)), h("a", { href: setLink(key) }, nameOf(key)), c.revision,
       [c.file ?? c.user, c.clientClaim && claimLine(c.clientClaim)],
       h("span", { class: c.cause && "bad" }, c.outcome), [c.changed.join("; "), c.cause && h("div", {}, `Cause: ${c.cause}`)],
     ],

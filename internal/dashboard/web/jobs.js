@@ -2,11 +2,13 @@
 
 import { h } from "./dom.js";
 import { fleet } from "./live.js";
-import { events, facts, mark, page, top, waveTable, yaml } from "./object.js";
+import { events, facts, mark, page, top, yaml } from "./object.js";
 import { command } from "./problems.js";
 import { table } from "./table.js";
-import { age, count, hostLink, jobLink, many, podLink } from "./words.js";
-import { bar, nameOf } from "./workload.js";
+import { age, ago, withTimes } from "./time.js";
+import { waveTable } from "./update.js";
+import { count, hostLink, jobLink, many, podLink } from "./words.js";
+import { badge, bar, hostLinks, nameOf } from "./workload.js";
 
 /** @typedef {{desired: number, running: number, succeeded: number, failed: number, missed: number}} Counts */
 /** @typedef {Counts & {namespace: string, name: string, created: string, state: string}} JobLine */
@@ -30,7 +32,7 @@ import { bar, nameOf } from "./workload.js";
  * @property {string} started
  * @property {string} [finished]
  * @property {Counts} counts
- * @property {object[]} [waves]
+ * @property {import("./update.js").Wave[]} [waves]
  * @property {JobHost[] | null} hosts null if there are many
  */
 
@@ -92,10 +94,10 @@ export function jobList(jobs) {
 export function jobView(main, namespace, name) {
   /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
   const build = ({ report: r, groups, events: happened }) => [
-    top(name, h("p", { class: `badge ${toneOf(r.state, r.counts)}` }, r.message), [], [namespace]),
+    top(name, badge(toneOf(r.state, r.counts), r.state, r.message), [], [namespace]),
     r.command && command(r.command),
     h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
-    facts([["State", r.state], ["Started", `${age(r.started)} ago`], ["Finished", r.finished && `${age(r.finished)} ago`], ["Reboot", r.reboot]]),
+    facts([["Started", ago(r.started)], ["Finished", r.finished && ago(r.finished)], ["Reboot", r.reboot]]),
     r.waves && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
     h("section", {}, h("h2", {}, groups ? "Hosts by state" : "Hosts"), groups ? groupTable(groups) : hostTable(r.hosts ?? [], namespace)),
     events(happened),
@@ -109,7 +111,7 @@ export function jobView(main, namespace, name) {
 }
 
 /** @param {JobHost} host */
-const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), host.message];
+const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), withTimes(host.message)];
 const resultColumns = ["Exit code", "Attempts", "Since", "Message"];
 
 /**
@@ -132,7 +134,7 @@ function groupTable(groups) {
   return table(["State", "Hosts", "Names", ...resultColumns], groups.slice(0, maxGroups).map((g) => ({
     cells: [
       [mark(letters[g.first.state] ?? " "), " ", g.first.state], many(g.count),
-      [g.names.slice(0, maxNames).map((host, i) => [i > 0 && ", ", h("a", { href: hostLink(host) }, host)]), g.count > maxNames && ` and ${many(g.count - maxNames)} more`],
+      hostLinks(g.names, g.count, maxNames),
       ...resultCells(g.first),
     ],
   })));

@@ -6,8 +6,10 @@ import { LogView } from "./log.js";
 import { command } from "./problems.js";
 import { revisionList } from "./revisions.js";
 import { table } from "./table.js";
-import { age, bytes, cores, hostLink, hostStates, jobLink, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
-import { bar, nameOf, toneOf } from "./workload.js";
+import { age, ago, withTimes } from "./time.js";
+import { comparisonSection, failureSection, rolloutLabel, settingsSection, waveSection } from "./update.js";
+import { bytes, cores, hostLink, hostStates, jobLink, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
+import { badge, bar, hostLinks, nameOf, toneOf } from "./workload.js";
 
 // looksAgain is after how many milliseconds a page asks again though nothing has changed in the picture, for events and usage.
 const looksAgain = 5000;
@@ -80,14 +82,14 @@ function apiTable(title, list, empty, columns, cell) {
 }
 
 export const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
-  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
+  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : withTimes(text)));
 
 /** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
 function conditions(all, good, daemons) {
   return h("section", {}, h("h2", {}, "Conditions"), table(["Type", "Status", "Age", "Message"], (all ?? []).map((c) => ({
     cells: [
       c.type, h("span", { class: good(c) ? "" : "bad" }, c.status), c.lastTransitionTime && age(c.lastTransitionTime),
-      [c.message || c.reason, daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
+      [withTimes(c.message || c.reason), daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
     ],
   }))));
 }
@@ -118,7 +120,7 @@ export function hostView(main, name) {
     const info = node.status.nodeInfo ?? {};
     const address = node.status.addresses?.filter((a) => a.type === "InternalIP").map((a) => a.address).join(", ");
     return [
-      top(name, h("p", { class: `badge ${tone}` }, state, tone === "bad" && `: ${ready.message}`, node.spec.unschedulable && ", cordoned"),
+      top(name, badge(tone, node.spec.unschedulable ? `${state}, cordoned` : state, tone === "bad" && ready.message),
         node.spec.unschedulable ? button("uncordon", "Uncordon", "", name) : button("cordon", "Cordon", "", name)),
       facts([
         ["IP address", address], ["CPU", used(usage?.usage?.cpu, node.status.capacity?.cpu, cores)], ["Memory", used(usage?.usage?.memory, node.status.capacity?.memory, bytes)],
@@ -138,28 +140,31 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, outlook, failure, comparisons, paused, revisions, events: happened }) => {
+  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
     for (const letter of cells) n[letter] = (n[letter] ?? 0) + 1;
     const act = (action, text) => button(action, text, namespace, name);
+    const update = { rollout: r, waves: why.waves, heldByAnomaly };
+    const canUndo = revisions.length > 1 && !revisions[1].failed;
     return [
-      top(name, h("p", { class: `badge ${toneOf(r, cells)}` }, r.message), [
+      top(name, badge(toneOf(r, cells), rolloutLabel(update), r.message), [
+        r.state === "RolledBack" && act("accept", "Accept"),
         paused ? act("resume", "Resume") : act("pause", "Pause"), why.waves?.slice(0, -1).some((w) => ["Open", "Soaking", "Held", "Stuck"].includes(w.state)) && act("promote", "Promote"),
-        act("restart", "Restart"), revisions.length > 1 && act("undo", "Undo"),
+        act("restart", "Restart"), canUndo && act("undo", "Undo"),
       ], [namespace]),
       r.command && command(r.command),
-      outlook && h("p", {}, h("strong", {}, "At risk: "), outlook),
-      failure && h("section", {}, h("h2", {}, "Cause of the failure"), h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": "Cause of the failure" }, failure)),
+      outlook && h("p", {}, h("strong", {}, "At risk: "), withTimes(outlook)),
+      failure && failureSection(failure),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
-      why.settings && h("p", { class: "quiet" }, `Protected: ${describeSettings(why.settings)}`),
-      why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, `Window: ${why.window.message}`),
-      why.waves?.length > 0 && h("section", {}, h("h2", {}, "Waves"), waveTable(why.waves)),
+      why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, "Window: ", withTimes(why.window.message)),
+      waveSection(update),
       why.check && checkResults(why.check),
-      comparisons && h("section", {}, h("h2", {}, "Old and new pods"), h("pre", { class: "diff", tabindex: 0, role: "region", "aria-label": "Old and new pods" }, comparisons)),
+      comparisons && comparisonSection(comparisons, moreComparisons),
       h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, overrides, namespace, key) : groupTable(groups)),
-      revisionList(revisions, revisions.length > 1 && act("undo", "Undo")),
+      why.settings && settingsSection(why.settings),
+      revisionList(revisions),
       events(happened),
       yaml("daemonset", namespace, name),
     ];
@@ -167,31 +172,12 @@ export function daemonSetView(main, namespace, name) {
 }
 
 /**
- * describeSettings lists the settings of a protected DaemonSet, and marks the defaults.
- * @param {{annotation: string, value: string, source: string}[]} settings
- */
-function describeSettings(settings) {
-  return settings.filter((s) => s.annotation !== "picket.io/protect")
-    .map((s) => `${s.annotation.replace("picket.io/", "")} "${s.value}"${s.source === "Default" ? " (default)" : ""}`).join(", ");
-}
-
-/**
  * checkResults shows the last values of a wave's check.
  * @param {{message: string, hosts?: {host: string, outcome: string, value?: string, message?: string}[]}} check
  */
 function checkResults({ message, hosts }) {
-  return h("section", {}, h("h2", {}, "Check"), h("p", {}, message),
+  return h("section", {}, h("h2", {}, "Check"), h("p", {}, withTimes(message)),
     hosts && table(["Host", "Result", "Value", "Message"], hosts.map((r) => ({ cells: [r.host, r.outcome, r.value, r.message] }))));
-}
-
-export function waveTable(all, counted = ["Updated", "Available"]) {
-  return table(["Wave", "Hosts", ...counted, "State", "Until"], all.map((w, i) => ({
-    class: w.state === "Waiting" ? "quiet" : "",
-    cells: [
-      `${i + 1}: ${w.selector || "all other hosts"}`, many(w.hosts), many(w.updated), many(w.available), w.state,
-      w.until ? new Date(w.until).toLocaleTimeString() : w.hold && w.state !== "Done" && "promoted",
-    ],
-  })));
 }
 
 // letterAt returns the state of a daemon set on a host.
@@ -208,7 +194,7 @@ function hostTable(hosts, overrides, namespace, key) {
     cells: [
       [mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)], w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod),
       w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, ...(overrides ? [overrides[w.host]] : []),
-      stateName(w), w.since && age(w.since), w.message || (!w.placed && w.by),
+      stateName(w), w.since && age(w.since), withTimes(w.message) || (!w.placed && w.by),
     ],
   })));
 }
@@ -219,8 +205,8 @@ function groupTable(groups) {
     class: troubled ? "bad" : "",
     cells: [
       [stateName(first), first.pod && !first.current && ", old revision"], many(count), ...(override ? [override] : []), first.since && age(first.since),
-      [names.slice(0, 5).map((name, i) => [i > 0 && ", ", h("a", { href: hostLink(name) }, name)]), count > 5 && ` and ${many(count - 5)} more`],
-      first.message || (!first.placed && first.by),
+      hostLinks(names, count, 5),
+      withTimes(first.message) || (!first.placed && first.by),
     ],
   })));
 }
@@ -243,13 +229,13 @@ export function podView(main, namespace, name) {
     const host = pod.spec.nodeName;
     const all = [...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])];
     const ready = pod.status.conditions?.find((c) => c.type === "Ready")?.status === "True";
-    const state = pod.metadata.deletionTimestamp ? "terminating" : ready ? "ready" : pod.status.phase.toLowerCase();
+    const state = pod.metadata.deletionTimestamp ? "terminating" : ready ? (why ? "unstable" : "ready") : pod.status.phase === "Running" ? "not ready" : pod.status.phase.toLowerCase();
     log ??= new LogView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
     log.update(all);
     return [
-      top(name, h("p", { class: `badge ${(ready || succeeded) && !why ? "good" : "bad"}` }, why || state), button("delete", "Delete", namespace, name),
+      top(name, badge((ready || succeeded) && !why ? "good" : "bad", state, why), button("delete", "Delete", namespace, name),
         [owner ? h("a", { href: (owner.kind === "Job" ? jobLink : setLink)(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
-      facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && `${age(pod.status.startTime)} ago`], ["Usage", usageOf(usage)]]),
+      facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && ago(pod.status.startTime)], ["Usage", usageOf(usage)]]),
       h("section", {}, h("h2", {}, "Containers"), table(["Name", "State", "Restarts", "Image", "Last exit"], all.map((c) => ({
         cells: [c.name, h("span", { class: c.ready || c.state?.terminated?.exitCode === 0 ? "" : "bad" }, containerState(c)), c.restartCount, c.image, ended(c.lastState?.terminated)],
       })))),
@@ -279,4 +265,4 @@ function containerState({ state = {}, ready }) {
   return [state.waiting?.reason, state.waiting?.message].filter(Boolean).join(": ") || "waiting";
 }
 
-const ended = (t) => t && `${t.reason ?? "Exited"}, exit code ${t.reason || t.exitCode ? t.exitCode : "unknown"}${t.finishedAt ? `, ${age(t.finishedAt)} ago` : ""}`;
+const ended = (t) => t && [`${t.reason ?? "Exited"}, exit code ${t.reason || t.exitCode ? t.exitCode : "unknown"}`, t.finishedAt && [", ", ago(t.finishedAt)]];

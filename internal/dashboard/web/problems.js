@@ -1,7 +1,9 @@
 // The problems and notes of the fleet. The style sheet limits the height of the list, so that the hosts stay on the first screen.
 
 import { h } from "./dom.js";
-import { age, count, hostLink, jobLink, many, podLink, setLink } from "./words.js";
+import { age, withTimes } from "./time.js";
+import { count, jobLink, many, podLink, setLink } from "./words.js";
+import { hostLinks } from "./workload.js";
 
 /**
  * @typedef {object} Problem
@@ -11,6 +13,7 @@ import { age, count, hostLink, jobLink, many, podLink, setLink } from "./words.j
  * @property {number} count the number of hosts, which may be more than are listed
  * @property {string[]} [hosts]
  * @property {string[]} [details]
+ * @property {string} [logLine]
  * @property {string} [daemonSet]
  * @property {string} [job]
  * @property {string} [pod]
@@ -34,7 +37,7 @@ export function problemList({ problems, notes, warning }, expanded) {
       warning && h("li", { class: "warning" }, h("strong", {}, "Warning: "), warning),
       problems.slice(0, maxProblems).map(problem),
       problems.length > maxProblems && h("li", {}, `${many(problems.length - maxProblems)} more problems are not shown.`, command("picket status -o yaml")),
-      notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), n.message), n.command && command(n.command)))),
+      notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), withTimes(n.message)), n.command && command(n.command)))),
     h("button", { type: "button", id: "expand", "aria-expanded": String(expanded) }, expanded ? "Show less" : `Show all${all && ` (${all})`}`));
 }
 
@@ -45,12 +48,12 @@ function problem(p) {
       h("strong", { class: "title" }, p.title), " ",
       p.job && h("a", { href: jobLink(p.job) }, p.job),
       p.daemonSet && h("a", { href: setLink(p.daemonSet) }, p.daemonSet), p.daemonSet && p.count > 0 && " on ",
-      (p.hosts ?? []).slice(0, maxHosts).map((host, i) => [i > 0 && ", ", h("a", { href: hostLink(host) }, host)]),
-      p.count > maxHosts && ` and ${many(p.count - maxHosts)} more`,
-      p.since && h("span", { class: "quiet" }, Date.now() - Date.parse(p.since) < 15000 ? " just now" : ` for ${age(p.since)}`),
+      hostLinks(p.hosts ?? [], p.count, maxHosts),
+      p.since && h("span", { class: "quiet" }, " for ", age(p.since)),
       addsToTitle(p) && h("span", { class: "quiet" }, " · ", p.reason)),
-    h("p", {}, p.message, p.pod && p.daemonSet && [" ", h("a", { href: podLink(p.daemonSet.split("/")[0], p.pod) }, "View pod")]),
-    p.details?.map((text) => h("p", {}, text)),
+    h("p", {}, withTimes(p.message), p.pod && p.daemonSet && [" ", h("a", { href: podLink(p.daemonSet.split("/")[0], p.pod) }, "View pod")]),
+    p.logLine && h("p", {}, "Last log line: ", h("samp", {}, p.logLine)),
+    p.details?.map((text) => h("p", {}, withTimes(text))),
     p.command && command(p.command));
 }
 
@@ -58,7 +61,7 @@ function problem(p) {
  * addsToTitle reports whether the reason adds information to the title. Users look up reasons in the manual.
  * @param {Problem} p
  */
-const addsToTitle = ({ reason, title }) => !["", "other", title.replaceAll(" ", "").toLowerCase()].includes(reason.toLowerCase());
+const addsToTitle = ({ reason, title }) => reason !== "Other" && !title.replaceAll(" ", "").toLowerCase().includes(reason.toLowerCase());
 
 /**
  * command shows a command with a button that copies it.

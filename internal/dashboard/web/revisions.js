@@ -1,22 +1,32 @@
 // The revisions of a DaemonSet, and their differences.
 
 import { h } from "./dom.js";
-import { age } from "./words.js";
+import { ago } from "./time.js";
 
 /** @typedef {{configMap: string, key?: string, lines?: string[], note?: string}} Change */
 /** @typedef {{from: number, to: number, lines: string[], error?: string, contents?: Change[]}} Diff */
-/** @typedef {{number: number, created?: string, cause?: string, images: string[], diff?: Diff}} Revision */
+/**
+ * @typedef {object} Revision
+ * @property {number} number
+ * @property {string} [created]
+ * @property {boolean} [restored]
+ * @property {number} [restoredFrom]
+ * @property {boolean} [failed]
+ * @property {string} [cause]
+ * @property {string[]} images
+ * @property {Diff} [diff]
+ */
 
 /**
- * revisionList shows the revisions, the newest first. The changes of the newest revision are expanded, beside the button that undoes them.
+ * revisionList shows the revisions, the newest first. The changes of the newest revision are expanded.
  * @param {Revision[]} revisions
- * @param {HTMLElement | false} undo
  */
-export function revisionList(revisions, undo) {
+export function revisionList(revisions) {
   return h("section", {}, h("h2", {}, "Revisions"), h("ol", { class: "revisions" }, revisions.map((r, i) => h("li", { "data-key": r.number },
     h("div", { class: "tools" },
-      h("h3", {}, `Revision ${r.number}`, i === 0 && " (current)"), h("span", {}, r.images.join(", ")),
-      r.created && h("span", { class: "quiet" }, `created ${age(r.created)} ago`), r.cause && h("span", { class: "quiet" }, r.cause), i === 0 && undo),
+      h("h3", {}, `Revision ${r.number}`, i === 0 && " (current)", r.failed && h("span", { class: "bad" }, " (failed)")), h("span", {}, r.images.join(", ")),
+      r.restored && h("span", { class: "quiet" }, "restored", r.restoredFrom && ` from revision ${r.restoredFrom}`),
+      r.created && h("span", { class: "quiet" }, "created ", ago(r.created)), r.cause && h("span", { class: "quiet" }, r.cause)),
     r.diff && h("details", { open: i === 0 }, h("summary", {}, `Changes from revision ${r.diff.from}`), diffView(r.diff))))));
 }
 

@@ -1,4 +1,4 @@
-// The names and formats of states, times and amounts.
+// The names and formats of states and amounts.
 
 // states are those of a pod on a host, the worst first. The marks tell them apart without colors.
 export const states = [
@@ -22,15 +22,6 @@ export const hostCells = (nodes) => nodes.replaceAll("r", "a").replaceAll("R", "
 export const many = new Intl.NumberFormat("en").format;
 export const count = (n, one) => `${many(n)} ${one}${n === 1 ? "" : "s"}`;
 export const inOrder = new Intl.Collator("en", { numeric: true }).compare;
-
-// age is short, as in kubectl: 12s, 5m, 3h, 7d.
-export function age(time) {
-  const s = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
-  if (s < 120) return `${Math.floor(s)}s`;
-  if (s < 7200) return `${Math.floor(s / 60)}m`;
-  if (s < 172800) return `${Math.floor(s / 3600)}h`;
-  return `${Math.floor(s / 86400)}d`;
-}
 
 const units = { n: 1e-9, u: 1e-6, m: 1e-3, "": 1, k: 1e3, M: 1e6, G: 1e9, T: 1e12, Ki: 2 ** 10, Mi: 2 ** 20, Gi: 2 ** 30, Ti: 2 ** 40 };
 

@@ -1,13 +1,32 @@
-// What the lists and the pages of DaemonSets and Jobs share: names, colors and bars.
+// What the lists and the pages of DaemonSets and Jobs share: names, states, colors and bars.
 
 import { h } from "./dom.js";
-import { many, stateOf } from "./words.js";
+import { withTimes } from "./time.js";
+import { hostLink, many, stateOf } from "./words.js";
 
 /**
  * nameOf leaves out the namespace default, as kubectl does.
  * @param {string} key "namespace/name"
  */
 export const nameOf = (key) => key.replace(/^default\//, "");
+
+/**
+ * hostLinks returns links to the first hosts, and the number of the others.
+ * @param {string[]} names
+ * @param {number} total the number of hosts, which may be more than are named
+ * @param {number} limit
+ */
+export function hostLinks(names, total, limit) {
+  return [names.slice(0, limit).map((name, i) => [i > 0 && ", ", h("a", { href: hostLink(name) }, name)]), total > limit && ` and ${many(total - limit)} more`];
+}
+
+/**
+ * badge shows a state in a few words, and its explanation beside it.
+ * @param {string} tone the class for its color
+ * @param {string} state
+ * @param {string} [message]
+ */
+export const badge = (tone, state, message) => [h("p", { class: `badge ${tone}` }, state), message && h("p", {}, withTimes(message))];
 
 /**
  * toneOf returns the class for the color of a DaemonSet.
