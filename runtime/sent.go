@@ -6,7 +6,7 @@ import (
 	"github.com/picketd/picket/runtime/internal/egress"
 )
 
-// SentCounter counts the TCP payload that a pod sends, in any network and on accepted connections too.
+// SentCounter counts the TCP and UDP payload that a pod sends, on accepted connections too, but not over a loopback interface.
 type SentCounter interface {
 	// Bytes returns the total since the counter was created.
 	Bytes() (uint64, error)

@@ -23,6 +23,13 @@ func TestCountSent(t *testing.T) {
 		return
 	}
 	n := newNetHost(t)
+	loopbacks, gateways := []string{"127.0.0.1"}, []string{"10.91.7.1"}
+	if addresses, _ := os.ReadFile("/proc/net/if_inet6"); len(addresses) > 0 {
+		n.config.PodCIDR += ",fd91:7::/64"
+		loopbacks, gateways = append(loopbacks, "::1"), append(gateways, "fd91:7::1")
+	} else {
+		t.Log("this machine has no IPv6")
+	}
 	h := newHostOn(t, runtimetest.StartContainerd(t))
 	h.config.RunDir, h.config.DataDir, h.config.CNIBin, h.config.PodCIDR = n.config.RunDir, n.config.DataDir, n.config.CNIBin, n.config.PodCIDR
 	h.reopen()
@@ -33,20 +40,17 @@ func TestCountSent(t *testing.T) {
 		t.Skip("this machine has no cgroup v2 hierarchy")
 	}
 
-	h.checkSent(h.newPod(), "127.0.0.1", "127.0.0.1")
-	if addresses, _ := os.ReadFile("/proc/net/if_inet6"); len(addresses) > 0 {
-		h.checkSent(h.newPod(), "::1", "::1")
-	} else {
-		t.Log("this machine has no IPv6")
-	}
-	p := aPod()
-	h.checkSent(p, must(h.SetUpPod(t.Context(), p)).IPs[0], "10.91.7.1")
-	if err := h.TearDownPod(t.Context(), p); err != nil {
-		t.Error(err)
+	for family, loopback := range loopbacks {
+		h.checkSent(h.newPod(), loopback, loopback)
+		p := aPod()
+		h.checkSent(p, must(h.SetUpPod(t.Context(), p)).IPs[family], gateways[family])
+		if err := h.TearDownPod(t.Context(), p); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
-// checkSent lets a pod and this process exchange data. Only the TCP payload of the pod may count.
+// checkSent lets a pod and this process exchange data. Only the payload of the pod may count, and nothing over loopback.
 func (h *host) checkSent(p runtime.PodConfig, podIP, hostIP string) {
 	defer h.removeContainers(context.Background(), p.UID)
 	h.start(h.shell(p, "echo", "exec nc -ll -p 7 -e cat"))
@@ -61,6 +65,9 @@ func (h *host) checkSent(p runtime.PodConfig, podIP, hostIP string) {
 	defer func() { want(h.t, counter.Close(), nil) }()
 	var before uint64
 	expectSent := func(what string, bytes uint64) {
+		if net.ParseIP(podIP).IsLoopback() {
+			bytes = 0
+		}
 		total := must(counter.Bytes())
 		if total-before != bytes {
 			h.t.Errorf("pod at %s, %s: counted %d bytes, want %d", podIP, what, total-before, bytes)
@@ -84,14 +91,26 @@ func (h *host) checkSent(p runtime.PodConfig, podIP, hostIP string) {
 
 	resolver := must(net.ListenPacket("udp", net.JoinHostPort(hostIP, "53")))
 	defer resolver.Close()
-	h.start(h.shell(p, "udp", "exec nslookup a-name-that-is-longer-than-any-header.of-a-segment.of-tcp.test "+hostIP))
-	want(h.t, resolver.SetDeadline(time.Now().Add(time.Minute)), nil)
-	_, _, err = resolver.ReadFrom(make([]byte, batchBytes))
-	want(h.t, err, nil)
-	expectSent("UDP", 0)
+	h.output(h.shell(p, "udp", "nslookup -timeout=1 unanswered.test "+hostIP+" || true"))
+	expectSent("UDP", h.drain(resolver))
 
 	h.output(h.shell(h.newPod(), "other", fmt.Sprintf("head -c %d /dev/zero | nc %s 9", batchBytes, hostIP)))
 	expectSent("another pod", 0)
+}
+
+// drain returns the size of the datagrams that have arrived, which must be at least one.
+func (h *host) drain(conn net.PacketConn) (total uint64) {
+	for {
+		want(h.t, conn.SetDeadline(time.Now().Add(time.Second)), nil)
+		n, _, err := conn.ReadFrom(make([]byte, batchBytes))
+		if err != nil && total == 0 {
+			h.t.Fatalf("no datagram has arrived: %v", err)
+		}
+		if err != nil {
+			return total
+		}
+		total += uint64(n)
+	}
 }
 
 func (h *host) dialEcho(ip string) (conn net.Conn) {

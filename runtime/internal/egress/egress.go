@@ -1,4 +1,4 @@
-// Package egress counts the TCP payload that the processes of a cgroup send.
+// Package egress counts the TCP and UDP payload that the processes of a cgroup send, except over a loopback interface.
 //
 // The kernel has no such counter. Those of an interface include other processes if a pod uses the host's network, and those of a socket
 // vanish with the socket. So a BPF program on the cgroup adds up the packets. The kernel detaches it when picketd exits.
@@ -60,7 +60,7 @@ func attachProgram(dir string, totals *ebpf.Map) (io.Closer, error) {
 	return link.AttachRawLink(link.RawLinkOptions{Target: int(cgroup.Fd()), Program: program, Attach: ebpf.AttachCGroupInetEgress})
 }
 
-// instructions returns a program that passes every packet, and adds the length of a TCP packet without its headers to totals.
+// instructions returns a program that passes every packet, and adds the length of a TCP or UDP packet without its headers to totals.
 func instructions(totals *ebpf.Map) (program asm.Instructions) {
 	const (
 		packet, headers, payload = asm.R6, asm.R7, asm.R8 // calls preserve these registers
@@ -68,6 +68,8 @@ func instructions(totals *ebpf.Map) (program asm.Instructions) {
 		ipv4Protocol             = buffer + 9
 		ipv6Protocol, ipv6Size   = buffer + 6, 40
 		tcpDataOffset            = buffer + 12
+		udpSize                  = 8
+		interfaceIndex, loopback = 40, 1 // the field ifindex of __sk_buff, and its value for lo in every network namespace
 	)
 	add := func(more ...asm.Instruction) { program = append(program, more...) }
 	loadNextHeader := func() {
@@ -75,16 +77,19 @@ func instructions(totals *ebpf.Map) (program asm.Instructions) {
 		add(asm.Mov.Imm(asm.R4, bufferSize), asm.FnSkbLoadBytes.Call(), asm.JNE.Imm(asm.R0, 0, "pass"))
 	}
 	add(asm.Mov.Reg(packet, asm.R1), asm.Mov.Imm(headers, 0))
+	add(asm.LoadMem(asm.R1, packet, interfaceIndex, asm.Word), asm.JEq.Imm(asm.R1, loopback, "pass"))
 
 	loadNextHeader() // its first byte has the version of IP, and for version 4 the header's length in words
 	add(asm.LoadMem(asm.R1, asm.RFP, ipv6Protocol, asm.Byte), asm.Mov.Imm(headers, ipv6Size))
 	add(asm.LoadMem(asm.R2, asm.RFP, buffer, asm.Byte), asm.JGE.Imm(asm.R2, 6<<4, "protocol"))
 	add(asm.LoadMem(asm.R1, asm.RFP, ipv4Protocol, asm.Byte), asm.Mov.Reg(headers, asm.R2), asm.And.Imm(headers, 0xf), asm.Mul.Imm(headers, 4))
-	add(asm.JNE.Imm(asm.R1, unix.IPPROTO_TCP, "pass").WithSymbol("protocol"))
+	add(asm.JNE.Imm(asm.R1, unix.IPPROTO_UDP, "tcp").WithSymbol("protocol"), asm.Add.Imm(headers, udpSize), asm.Ja.Label("payload"))
 
+	add(asm.JNE.Imm(asm.R1, unix.IPPROTO_TCP, "pass").WithSymbol("tcp"))
 	loadNextHeader()
 	add(asm.LoadMem(asm.R1, asm.RFP, tcpDataOffset, asm.Byte), asm.RSh.Imm(asm.R1, 4), asm.Mul.Imm(asm.R1, 4), asm.Add.Reg(headers, asm.R1))
-	add(asm.LoadMem(payload, packet, 0, asm.Word), asm.JLE.Reg(payload, headers, "pass"), asm.Sub.Reg(payload, headers))
+
+	add(asm.LoadMem(payload, packet, 0, asm.Word).WithSymbol("payload"), asm.JLE.Reg(payload, headers, "pass"), asm.Sub.Reg(payload, headers))
 
 	add(asm.StoreImm(asm.RFP, buffer, 0, asm.Word), asm.LoadMapPtr(asm.R1, totals.FD()), asm.Mov.Reg(asm.R2, asm.RFP), asm.Add.Imm(asm.R2, buffer))
 	add(asm.FnMapLookupElem.Call(), asm.JEq.Imm(asm.R0, 0, "pass"), asm.StoreXAdd(asm.R0, payload, asm.DWord))
