@@ -18,9 +18,11 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// shipperFleet runs a daemon that sends and logs every second. A tag with "mute" sends nothing, and a tag with "noisy" logs errors.
+// shipperFleet runs a daemon that sends and logs every second. A tag with "mute" sends nothing, a tag with "flood" sends 15 times
+// as much, a tag with "noisy" logs errors, and a tag with "warning" logs warnings.
 type shipperFleet struct {
 	*protectedFleet
 	canary   *fleetHost
@@ -59,6 +61,12 @@ func (f *shipperFleet) work(h *fleetHost, p *corev1.Pod) {
 	c, line := p.Spec.Containers[0], "level=info msg=sent"
 	if f.repaired || !strings.Contains(c.Image, "mute") {
 		h.fake.AddSent(string(p.UID), 1000)
+	}
+	if strings.Contains(c.Image, "flood") {
+		h.fake.AddSent(string(p.UID), 14000)
+	}
+	if strings.Contains(c.Image, "warning") {
+		line = "level=warn msg=deprecated"
 	}
 	if !f.repaired && strings.Contains(c.Image, "noisy") {
 		line = "level=error msg=\"wrong password\""
@@ -114,6 +122,9 @@ func (f *shipperFleet) expectEverywhere(tag string) {
 // bothSoaks is the time that an update takes with the default soak times.
 const bothSoaks = 3*time.Minute + 5*time.Second
 
+// untilClientsFail is the default soak time of the canary, and one more for the hold.
+const untilClientsFail = 4*time.Minute + 15*time.Second
+
 func TestAnAnomalyHoldsUntilItEnds(t *testing.T) {
 	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
 		f.update("mute", 20*time.Second)
@@ -128,9 +139,9 @@ func TestAnAnomalyHoldsUntilItEnds(t *testing.T) {
 			f.canary.kill()
 			f.canary.boot()
 			f.run(6 * time.Minute)
-			f.expectHeld("mute", "Sent over TCP 1000 B/s 0 B/s ANOMALY")
+			f.expectHeld("mute", "Sent 1000 B/s 0 B/s ANOMALY")
 		}
-		f.update("mute-too", 135*time.Second)
+		f.update("mute-too", untilClientsFail)
 		f.expectHeld("mute-too", "1000 B/s 0 B/s ANOMALY")
 		f.repaired = true
 		f.run(100 * time.Second)
@@ -144,7 +155,7 @@ func TestAnUnreachableHostDoesNotHideAHold(t *testing.T) {
 		f.settings = `picket.io/waves: "kubernetes.io/hostname in (host-02,host-03)", picket.io/on-anomaly: Hold`
 		f.update("mute", 30*time.Second)
 		f.hosts[1].kill()
-		f.run(bothSoaks)
+		f.run(untilClientsFail)
 		f.blockedBy(f.door, reasons.AnomalyHeld)
 		if report.RolloutError(f.door.daemonSet("web")) == nil {
 			t.Error("clients keep waiting")
@@ -154,21 +165,81 @@ func TestAnUnreachableHostDoesNotHideAHold(t *testing.T) {
 
 func TestAnAnomalyIsUndoneOrAccepted(t *testing.T) {
 	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
-		f.update("noisy", 135*time.Second)
+		f.update("noisy", untilClientsFail)
 		f.expectHeld("noisy", "has been logging errors", `| level=error msg="wrong password"`)
 		f.undoByAPI(f.door)
 		f.run(15 * time.Second)
 		f.expectEverywhere("1")
-		if list, _ := f.door.loop.changelog.List(t.Context()); !strings.Contains(fmt.Sprint(list), "Held") {
-			t.Errorf("the history is %v", list.Changes)
-		}
+		f.expectInHistory("Held anomaly on host-03: the new pod runs, but keeps logging errors")
 
-		f.update("mute", 135*time.Second)
-		f.expectHeld("mute", "stopped sending")
+		f.update("mute", untilClientsFail)
+		f.expectHeld("mute", "sends 100 % less")
+		const named = "host-03: the new pod runs, but sends 100 % less"
+		forHelm := report.ConditionOf(f.door.daemonSet("web"), reasons.Stalled).Message
+		for _, message := range []string{forHelm, f.door.fleetStatus().Problems[0].Message} {
+			if !strings.Contains(message, named) || !strings.Contains(message, "ends by itself") {
+				t.Errorf("the message is %q", message)
+			}
+		}
 		_, err := f.door.promote(false)
 		f.must(err)
 		f.run(70 * time.Second)
 		f.expectEverywhere("mute")
+		list, err := f.door.loop.changelog.List(t.Context())
+		f.must(err)
+		last := list.Changes[len(list.Changes)-1]
+		if last.User == "" || last.User == "picketd" || last.Changed[0] != "promoted revision 4 past the anomaly on "+named {
+			t.Errorf("the last change is %+v", last)
+		}
+	})
+}
+
+func (f *shipperFleet) expectInHistory(text string) {
+	f.t.Helper()
+	list, err := f.door.loop.changelog.List(f.t.Context())
+	f.must(err)
+	if !strings.Contains(fmt.Sprint(list), text) {
+		f.t.Errorf("the history lacks %q: %v", text, list.Changes)
+	}
+}
+
+func TestClientsOutwaitAShortHold(t *testing.T) {
+	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+		f.update("mute", 220*time.Second)
+		f.blockedBy(f.door, reasons.AnomalyHeld)
+		ds := f.door.daemonSet("web")
+		if err := report.RolloutError(ds); err != nil || report.IsStalled(ds) || f.door.fleetStatus().Problems[0].Final {
+			t.Errorf("clients stop waiting: %v; %+v", err, ds.Status.Conditions)
+		}
+		f.repaired = true
+		f.run(100 * time.Second)
+		f.expectEverywhere("mute")
+	})
+}
+
+func TestWarningsHoldNoUpdate(t *testing.T) {
+	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+		f.update("warning", time.Minute)
+		f.expectShown("warning, holds no update", "| level=warn msg=deprecated")
+		f.run(bothSoaks - time.Minute)
+		f.expectEverywhere("warning")
+		if events := f.canary.eventsOf(reasons.Anomaly); len(events) != 1 {
+			t.Errorf("the events are %q", events)
+		}
+	})
+}
+
+func TestAReturnToAProvenRevisionIsNotHeld(t *testing.T) {
+	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+		f.update("flood", bothSoaks+time.Minute)
+		f.expectEverywhere("flood")
+		f.update("1", 20*time.Second)
+		f.canary.kill()
+		f.canary.boot()
+		f.run(70 * time.Second)
+		f.expectShown("warning, holds no update: the new pod sends 93 % less")
+		f.run(bothSoaks)
+		f.expectEverywhere("1")
 	})
 }
 
@@ -176,7 +247,7 @@ func TestAnAnomalyOnlyWarnsByDefault(t *testing.T) {
 	withShippers(t, "", func(t *testing.T, f *shipperFleet) {
 		f.update("mute", bothSoaks)
 		f.expectEverywhere("mute")
-		f.expectShown("host-03", "stopped sending")
+		f.expectShown("host-03", "sends 100 % less")
 		if events := f.canary.eventsOf(reasons.Anomaly); len(events) != 1 {
 			t.Errorf("the events are %q", events)
 		}
@@ -247,6 +318,41 @@ func TestAFailingNeighborIsAnAnomaly(t *testing.T) {
 			t.Errorf("after the recovery: %s", r.Message)
 		}
 	})
+}
+
+// One file changes web and other, and the new pod of other fails on web's canary, but only after the soak time.
+func TestANeighborThatStillFailsAfterItsRollbackIsAnAnomaly(t *testing.T) {
+	for name, isCausedByWeb := range map[string]bool{"web breaks it": true, "its own change breaks it": false} {
+		t.Run(name, func(t *testing.T) {
+			withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+				other := func(tag string) string {
+					return strings.ReplaceAll(webUpdating("busybox:other-"+tag, "1", `picket.io/waves: "kubernetes.io/hostname=host-03"`), "web", "other")
+				}
+				f.door.apply(other("1"))
+				f.run(bothSoaks)
+				f.door.apply(other("2"))
+				f.update("2", 100*time.Second)
+				for range 14 {
+					f.crash(f.canary, "busybox:other-2")
+					if isCausedByWeb {
+						f.crash(f.canary, "busybox:other-1")
+					}
+					f.run(25 * time.Second)
+				}
+				if !revisionmeta.HasFailed(f.door.daemonSet("other")) {
+					t.Fatalf("other was not rolled back:\n%s", f.report())
+				}
+				if isCausedByWeb {
+					f.expectShown("ANOMALY: default/other began to fail here")
+					f.blockedBy(f.door, reasons.AnomalyHeld)
+				}
+				want := map[bool]int32{true: 1, false: 4}[isCausedByWeb]
+				if r := f.door.why().Rollout; r.Updated != want {
+					t.Errorf("want %d updated pods: %s", want, r.Message)
+				}
+			})
+		})
+	}
 }
 
 func TestEachArchitectureHasACanaryForAnImage(t *testing.T) {

@@ -1,6 +1,8 @@
 package daemonset
 
 import (
+	"cmp"
+
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -96,9 +98,16 @@ func (c Code) prolongsSoak() bool { return c == codeComparing || c == codeAnomal
 // isSoak reports whether the host's pod is updated and available, but has not passed yet.
 func (c Code) isSoak() bool { return c == CodeSoaking || c.prolongsSoak() }
 
+const anomalyHoldMessage = "an anomaly holds the wave, and the hold ends by itself if the anomaly ends"
+
+// anomalyText is the message of codeAnomaly. The agent adds the detail to the planner's status; release 1.2.0 does not.
+func anomalyText(w messageArgs) string {
+	return "the new pod runs, but " + cmp.Or(w.detail, "has an anomaly")
+}
+
 // describeAnomalyHold explains a wave that an anomaly holds.
 func (b whyBuilder) describeAnomalyHold() (why, command string) {
-	why = "the wave waits until the anomaly has ended"
+	why = anomalyHoldMessage + describeHosts(b.statuses, (*Status).holdsWave, func(s *Status) string { return s.Explain(b.ds.Name) })
 	if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
 		return why, undo + "  # if the new pod is the cause; to accept the anomaly, run: " + promoteCommand(b.ds)
 	}

@@ -190,7 +190,7 @@ var codeInfos = [...]codeInfo{
 	}},
 	CodeSoaking:   {reasons.Soaking, detailText("this host's wave lasts at least until ", "")},
 	codeComparing: {reasons.Comparing, fixedText("this host's wave lasts until the new pod has been compared with the old pod")},
-	codeAnomaly:   {reasons.Anomaly, fixedText("the new pod runs, but has an anomaly")},
+	codeAnomaly:   {reasons.Anomaly, anomalyText},
 	CodeWindow:    {reasons.Window, func(w messageArgs) string { return w.delayedMessage(w.detail) }},
 
 	CodeContainerCreating:          containerCode(reasons.ContainerCreating),

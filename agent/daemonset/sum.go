@@ -278,7 +278,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
 		{reasons.CheckFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
 		{reasons.RemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
-		{reasons.AnomalyHeld, "the wave waits until an anomaly has ended, or until an undo or a promotion", holdsWave, false},
+		{reasons.AnomalyHeld, anomalyHoldMessage, holdsWave, false},
 		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
 		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
 		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},

@@ -56,7 +56,9 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	if unstable := b.matchingHosts((*Status).isUnstable); len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
-	r.Message += withPrefix("; anomaly on ", Named(b.matchingHosts((*Status).isAnomalous)))
+	if reasonOf(s, ConditionBlocked) != reasons.AnomalyHeld { // otherwise the message has the hosts already
+		r.Message += withPrefix("; anomaly on ", Named(b.matchingHosts((*Status).isAnomalous)))
+	}
 	if revisionmeta.HasFailed(b.ds) {
 		return b.describeFailure(r)
 	}

@@ -108,7 +108,7 @@ func (c Comparison) Rows() (rows []ComparisonRow) {
 		unit          float64
 		anomaly.Signal
 	}{
-		{"Sent over TCP", "%.0f B/s", 1, c.Sent},
+		{"Sent", "%.0f B/s", 1, c.Sent},
 		{"Error lines", "%.1f/min", 1, c.Errors},
 		{"CPU", "%.0fm", 0.001, c.CPU},
 		{"Memory", "%.0fMi", 1 << 20, c.Memory},
@@ -140,6 +140,9 @@ func describeVerdict(s anomaly.Signal) string {
 	case anomaly.Normal:
 		return "no anomaly"
 	case anomaly.Anomaly:
+		if s.WarnsOnly {
+			return "warning, holds no update: " + oneLine(s.Message)
+		}
 		return "ANOMALY: " + oneLine(s.Message)
 	case anomaly.NotCompared:
 	}

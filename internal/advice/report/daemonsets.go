@@ -111,6 +111,9 @@ func whyCommand(ds *appsv1.DaemonSet) string {
 func (s *Status) addWhy(why *daemonset.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
+	if IsHeldByAnomaly(why) {
+		rollout.SoakSeconds = soakAhead(why.Waves) // clients wait for one more soak time
+	}
 	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == reasons.RolledBack {
 		s.add(rollout)
 	}

@@ -133,7 +133,8 @@ type Problem struct {
 	Since *metav1.Time `json:"since,omitempty"`
 	// Command solves the problem or shows details. A comment in it names conditions that only the user can judge.
 	Command string `json:"command,omitempty"`
-	// SoakSeconds is the sum of the soak times that a progressing rollout has not completed, up to a wave that needs a promotion.
+	// SoakSeconds is the sum of the soak times that a progressing rollout has not completed, up to a wave that needs a promotion. While an
+	// anomaly holds a wave, that wave counts again.
 	SoakSeconds int64 `json:"soakSeconds,omitempty"`
 	// Final is true if the problem needs a user, so that a program should stop waiting. Conclude finds more such problems than Build.
 	Final bool `json:"final,omitempty"`

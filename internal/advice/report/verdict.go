@@ -37,8 +37,12 @@ func verdictError(ds *appsv1.DaemonSet) error {
 			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
 		}
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave, reasons.CheckFailed, reasons.RemovalHeld, reasons.AnomalyHeld:
+	case daemonset.BlockedByStuckWave, reasons.CheckFailed, reasons.RemovalHeld:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
+	case reasons.AnomalyHeld:
+		if IsStalled(ds) { // the hold has outlasted a further soak time
+			return fmt.Errorf("the rollout of daemon set %q is still blocked: %s", ds.Name, message)
+		}
 	}
 	return nil
 }

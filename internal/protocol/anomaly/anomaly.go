@@ -4,6 +4,7 @@ package anomaly
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -21,6 +22,9 @@ const (
 	maxWindow = Retention / 2
 )
 
+// SoakOf returns the time for which the pods of a wave are compared. A wave that lasts until its promotion has no soak time of its own.
+func SoakOf(waveSoak time.Duration) time.Duration { return cmp.Or(waveSoak, 2*time.Minute) }
+
 // State is all that the planner knows of a comparison.
 type State uint8
 
@@ -28,7 +32,7 @@ type State uint8
 const (
 	Ignored   State = iota // the host does not compare its pod
 	Pending                // the pod has not been observed for long enough
-	Unnoticed              // no signal shows an anomaly, which does not prove that the daemon works
+	Unnoticed              // no signal shows an anomaly that can hold, which does not prove that the daemon works
 	Anomalous
 )
 
@@ -48,10 +52,20 @@ type Signal struct {
 	New     *float64 `json:"new,omitempty"`
 	Verdict Verdict  `json:"verdict,omitempty"`
 	Message string   `json:"message,omitempty"`
+	// WarnsOnly is set for an anomaly that cannot hold an update. Brief says in a few words what the new pod does, such as "sends 93 % less".
+	WarnsOnly bool   `json:"warnsOnly,omitempty"`
+	Brief     string `json:"brief,omitempty"`
 }
 
+func (s Signal) canHold() bool { return s.Verdict == Anomaly && !s.WarnsOnly }
+
 func (s Signal) with(v Verdict, message string) Signal {
-	s.Verdict, s.Message = v, message
+	return Signal{Old: s.Old, New: s.New, Verdict: v, Message: message}
+}
+
+func (s Signal) withAnomaly(message, brief string) Signal {
+	s = s.with(Anomaly, message)
+	s.Brief = brief
 	return s
 }
 
@@ -70,9 +84,22 @@ type Result struct {
 	Lines []string `json:"lines,omitempty"`
 }
 
-// Findings returns the messages of the signals that show an anomaly.
+// judged returns the signals that can show an anomaly.
+func (r *Result) judged() []*Signal { return []*Signal{&r.Sent, &r.Errors, &r.Neighbors} }
+
+// Brief returns that of the first anomaly that can hold an update; "" if there is none.
+func (r Result) Brief() string {
+	for _, s := range r.judged() {
+		if s.canHold() {
+			return s.Brief
+		}
+	}
+	return ""
+}
+
+// Findings returns the messages of the signals that show an anomaly, including those that only warn.
 func (r Result) Findings() (messages []string) {
-	for _, s := range []Signal{r.Sent, r.Errors, r.Neighbors} {
+	for _, s := range r.judged() {
 		if s.Verdict == Anomaly {
 			messages = append(messages, s.Message)
 		}
@@ -83,7 +110,7 @@ func (r Result) Findings() (messages []string) {
 // State summarizes the result.
 func (r Result) State() State {
 	switch {
-	case len(r.Findings()) > 0:
+	case slices.ContainsFunc(r.judged(), (*Signal).canHold):
 		return Anomalous
 	case r.Pending, r.At.IsZero():
 		return Pending
@@ -108,6 +135,8 @@ type Input struct {
 	Began, Started, Observed time.Time
 	Soak                     time.Duration
 	Neighbors                []Neighbor
+	// IsReturn is set if the new pod's revision has run on all hosts before. The old pod may then be the one that was wrong.
+	IsReturn bool
 }
 
 // Compare judges the new pod.
@@ -128,7 +157,14 @@ func Compare(in Input, now time.Time) Result {
 		observed := min(now.Sub(in.Started)-trafficGrace, now.Sub(in.Observed))
 		r.Pending = observed < max(window-Interval, minErrorSpan) // the last measurement precedes the end of the soak time
 	}
-	if r.State() == Anomalous {
+	r.Pending = r.Pending || len(awaitedNeighbors(in.Neighbors, in.Began, now)) > 0
+	if in.IsReturn {
+		r.Pending = false
+		for _, s := range r.judged() {
+			s.WarnsOnly = s.Verdict == Anomaly
+		}
+	}
+	if len(r.Findings()) > 0 {
 		r.Lines = in.New.Log.LastErrors
 	}
 	return r

@@ -1,6 +1,7 @@
 package anomaly
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 )
@@ -32,7 +33,11 @@ func (d daemon) between(from, to int) daemon {
 
 var silent = every(1, 0)
 
-func observe(sends, fails daemon, from, to int) (a Activity) {
+func observe(sends, fails daemon, from, to int) Activity {
+	return observeLine("error: no", sends, fails, from, to)
+}
+
+func observeLine(line string, sends, fails daemon, from, to int) (a Activity) {
 	a.Log.From, a.Log.To = at(from), at(to)
 	total := 0
 	for s := from; s <= to; s++ {
@@ -41,7 +46,7 @@ func observe(sends, fails daemon, from, to int) (a Activity) {
 			a.Traffic.Add(Sample{at(s), uint64(total)})
 		}
 		for range fails(s) {
-			a.Log.Add(at(s), "error: no")
+			a.Log.Add(at(s), line)
 		}
 	}
 	return a
@@ -67,7 +72,7 @@ func TestTraffic(t *testing.T) {
 		"end of a backlog":         {backlog, steady, Normal},
 		"flush every five minutes": {every(300, 1e6), silent, NotCompared},
 		"quiet since a while":      {steady.between(-600, -120), silent, NotCompared},
-		"no TCP":                   {silent, silent, NotCompared},
+		"no traffic":               {silent, silent, NotCompared},
 	} {
 		if got := afterSoak(observe(tt.old, silent, -600, 0), observe(tt.current, silent, 0, 120)); got.Sent.Verdict != tt.want || got.Pending {
 			t.Errorf("%s: got %+v, want %s", name, got, tt.want)
@@ -110,20 +115,104 @@ func TestErrors(t *testing.T) {
 }
 
 func TestErrorLines(t *testing.T) {
-	for line, want := range map[string]bool{
-		`ts=2027-01-01T00:00:00Z caller=trace.go:1 level=warn msg="retrying"`:   true,
-		`ts=2027-01-01T00:00:00Z level=debug msg="collector failed" err="none"`: false,
-		`{"msg":"request failed","level":"debug"}`:                              false,
-		`{"severity":"ERROR","message":"no"}`:                                   true,
-		`E0101 10:00:00.000000 1 list.go:5] watch ended`:                        true,
-		`I0101 10:00:00.000000 1 list.go:5] 0 failed`:                           false,
-		`2027-01-01T00:00:00Z W! [agent] slow`:                                  true,
-		"[\x1b[91merror\x1b[0m] no upstream":                                    true,
-		`connect to 10.0.0.1: Connection refused`:                               true,
-		`GET /error 200, error_count=0`:                                         false,
+	for line, want := range map[string]level{
+		`ts=2027-01-01T00:00:00Z caller=trace.go:1 level=warn msg="retrying"`:   levelWarning,
+		`ts=2027-01-01T00:00:00Z level=debug msg="collector failed" err="none"`: levelDebug,
+		`{"msg":"request failed","level":"debug"}`:                              levelDebug,
+		`{"severity":"ERROR","message":"no"}`:                                   levelError,
+		`E0101 10:00:00.000000 1 list.go:5] watch ended`:                        levelError,
+		`I0101 10:00:00.000000 1 list.go:5] 0 failed`:                           levelInfo,
+		`2027-01-01T00:00:00Z W! [agent] slow`:                                  levelWarning,
+		"[\x1b[91merror\x1b[0m] no upstream":                                    levelError,
+		`connect to 10.0.0.1: Connection refused`:                               levelWarning,
+		`GET /error 200, error_count=0`:                                         levelUnknown,
+
+		`ts=2027-01-01T00:00:00Z caller=textfile.go:2 level=error msg="no"`: levelError,
+		`{"@level": "error", "@message": "no"}`:                             levelError,
+		`2027/01/01 00:00:00 [emerg] 1#1: bind() failed`:                    levelError,
+		`[2027/01/01 00:00:00] [error] [output] no upstream`:                levelError,
+		`[2027/01/01 00:00:00] [ warn] [engine] failed to flush`:            levelWarning,
+		"2027-01-01T00:00:00Z\terror\texporter/queue.go:1\tDropping data":   levelError,
+		`2027-01-01 00:00:00 UTC | CORE | ERROR | no`:                       levelError,
+		`2027-01-01 00:00:00,000 - app - CRITICAL - no`:                     levelError,
+		`00:00:00.000 [main] ERROR c.e.App - no`:                            levelError,
+		`ERROR:root:no`:                                                     levelError,
+		`ERRO[0012] no`:                                                     levelError,
+		`app: fatal: no`:                                                    levelError,
+
+		`W0101 10:00:00.000000 1 list.go:5] error: no`:                        levelWarning,
+		`WARN request failed: ERROR: no`:                                      levelWarning,
+		`INFO forwarded level=error`:                                          levelInfo,
+		`{"msg":"the level error is set","level":"info"}`:                     levelInfo,
+		`{"body":"{\"level\":\"error\"}","level":"info"}`:                     levelInfo,
+		`level=info msg="got: ERROR no"`:                                      levelInfo,
+		`{"error":null,"msg":"flushed"}`:                                      levelWarning,
+		`  "error": null,`:                                                    levelWarning,
+		`error=nil flushed`:                                                   levelWarning,
+		`2027/01/01 00:00:00 http: TLS handshake error from 192.0.2.1:1: EOF`: levelWarning,
+		`http: proxy error: context canceled`:                                 levelWarning,
+		`Error reading a file`:                                                levelWarning,
+		`using log_level=error`:                                               levelWarning,
+		`ERROR_COUNT 0`:                                                       levelUnknown,
 	} {
-		if got := levelOf(line) == levelError; got != want {
-			t.Errorf("%s: got %v", line, got)
+		if got := levelOf(line); got != want {
+			t.Errorf("%s: got the level %d, want %d", line, got, want)
+		}
+	}
+}
+
+func TestOnlyStatedErrorsHold(t *testing.T) {
+	quiet := observe(silent, silent, -600, 0)
+	for line, want := range map[string]State{
+		`level=error msg="wrong password"`:                    Anomalous,
+		`level=warn msg="the setting workers is deprecated"`:  Unnoticed,
+		`{"msg":"flushed","error":null}`:                      Unnoticed,
+		`http: TLS handshake error from 192.0.2.1:50000: EOF`: Unnoticed,
+	} {
+		got := afterSoak(quiet, observeLine(line, silent, every(10, 1), 0, 120))
+		if got.State() != want || len(got.Findings()) != 1 || len(got.Lines) == 0 {
+			t.Errorf("%s: got %+v, want the state %d, a finding and its lines", line, got, want)
+		}
+	}
+	warns := observeLine("level=warn", silent, every(1, 1), -600, 0)
+	if got := afterSoak(warns, observe(silent, every(10, 1), 0, 120)); got.State() != Anomalous {
+		t.Errorf("the warnings of the old pod hide new errors: %+v", got.Errors)
+	}
+}
+
+func TestAnAnomalyOfTheTrafficSaysHowMuchLess(t *testing.T) {
+	old := observe(every(1, 1000), silent, -600, 0)
+	held := afterSoak(old, observe(every(1, 70), silent, 0, 120))
+	later := afterSoak(old, observe(every(1, 50), silent, 0, 120)).Sustaining(held)
+	if held.Brief() != "sends 93 % less" || later.Brief() != held.Brief() || later.Sent.Message != "the new pod sends 95 % less" {
+		t.Errorf("first %+v, then %+v", held.Sent, later.Sent)
+	}
+}
+
+// That release has counted loopback, so a daemon with a local backend would seem to have stopped.
+func TestTheBytesThatRelease120HasCountedAreNoBaseline(t *testing.T) {
+	var old Activity
+	stored := `{"Traffic":{"Samples":[{"At":"2026-12-31T23:58:00Z","Bytes":0},{"At":"2026-12-31T23:59:00Z","Bytes":60000},
+		{"At":"2027-01-01T00:00:00Z","Bytes":120000}]}}`
+	if err := json.Unmarshal([]byte(stored), &old); err != nil {
+		t.Fatal(err)
+	}
+	if got := afterSoak(old, observe(silent, silent, 0, 120)); got.Sent.Verdict != NotCompared {
+		t.Errorf("got %+v", got.Sent)
+	}
+	held := Result{Sent: Signal{Old: new(1000.0), Verdict: Anomaly}}
+	for sends, want := range map[int]State{0: Anomalous, 1000: Unnoticed} {
+		if got := afterSoak(old, observe(every(1, sends), silent, 0, 120)).Sustaining(held); got.State() != want {
+			t.Errorf("after a hold of that release, with %d B/s: %+v", sends, got.Sent)
+		}
+	}
+}
+
+func TestTheWaitForTheRollbackOfANeighborEnds(t *testing.T) {
+	onTrial := Neighbor{Created: at(-1), Since: at(5), Crashes: true, OnTrial: true, Elsewhere: 3, Working: 3}
+	for second, want := range map[int]State{600: Pending, 900: Unnoticed} {
+		if got := Compare(Input{NoBaseline: "none", Began: start, Neighbors: []Neighbor{onTrial}}, at(second)); got.State() != want {
+			t.Errorf("after %d seconds: %+v", second, got)
 		}
 	}
 }
@@ -133,13 +222,17 @@ func TestNeighbors(t *testing.T) {
 		Neighbor
 		want Verdict
 	}{
-		"crashes only here":   {Neighbor{Since: at(100), Crashes: true, Elsewhere: 3, Working: 2}, Anomaly},
-		"not ready only here": {Neighbor{Since: at(20), Elsewhere: 3, Working: 3}, Anomaly},
-		"briefly not ready":   {Neighbor{Since: at(110), Elsewhere: 3, Working: 3}, Normal},
-		"crashed before":      {Neighbor{Since: at(-5), Crashes: true, Elsewhere: 3, Working: 3}, Normal},
-		"created later":       {Neighbor{Created: at(5), Since: at(5), Elsewhere: 3, Working: 3}, Normal},
-		"fails everywhere":    {Neighbor{Since: at(20), Crashes: true, Elsewhere: 3, Working: 1}, NotCompared},
-		"runs only here":      {Neighbor{Since: at(20), Crashes: true}, NotCompared},
+		"crashes only here":         {Neighbor{Since: at(100), Crashes: true, Elsewhere: 3, Working: 2}, Anomaly},
+		"not ready only here":       {Neighbor{Since: at(20), Elsewhere: 3, Working: 3}, Anomaly},
+		"briefly not ready":         {Neighbor{Since: at(110), Elsewhere: 3, Working: 3}, Normal},
+		"crashed before":            {Neighbor{Since: at(-5), Crashes: true, Elsewhere: 3, Working: 3}, Normal},
+		"created later":             {Neighbor{Created: at(5), Since: at(5), Elsewhere: 3, Working: 3}, Normal},
+		"fails everywhere":          {Neighbor{Since: at(20), Crashes: true, Elsewhere: 3, Working: 1}, NotCompared},
+		"fails after its rollback":  {Neighbor{Created: at(60), Since: at(70), Restored: true, Elsewhere: 3, Working: 3}, Anomaly},
+		"starts after its rollback": {Neighbor{Created: at(110), Since: at(110), Restored: true, Elsewhere: 3, Working: 3}, NotCompared},
+		"rolled back long ago":      {Neighbor{Created: at(-99), Since: at(-5), Restored: true, Elsewhere: 3, Working: 3}, Normal},
+		"has recovered":             {Neighbor{Since: at(70), Works: true, Elsewhere: 3, Working: 3}, Normal},
+		"runs only here":            {Neighbor{Since: at(20), Crashes: true}, NotCompared},
 	} {
 		if got, _ := judgeNeighbors([]Neighbor{tt.Neighbor}, start, at(120)); got.Verdict != tt.want {
 			t.Errorf("%s: got %+v, want %s", name, got, tt.want)

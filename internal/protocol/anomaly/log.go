@@ -22,6 +22,8 @@ const (
 type Second struct {
 	Unix           int64
 	Errors, Others int `json:",omitempty"`
+	// Warnings counts those of the Errors whose own level is not error or worse.
+	Warnings int `json:",omitempty"`
 }
 
 // Log summarizes the output of a pod between two times, or says why it cannot be read.
@@ -43,9 +45,12 @@ func (l *Log) Add(at time.Time, line string) {
 	if !found {
 		l.Seconds = slices.Insert(l.Seconds, i, Second{Unix: at.Unix()})
 	}
-	if kind != levelError {
+	if kind < levelWarning {
 		l.Seconds[i].Others++
 		return
+	}
+	if kind == levelWarning {
+		l.Seconds[i].Warnings++
 	}
 	l.Seconds[i].Errors++
 	kept := l.LastErrors[max(0, len(l.LastErrors)-keptLines+1):]
@@ -68,6 +73,15 @@ func (l Log) since(start time.Time) Log {
 	}
 	first, _ := l.search(l.From)
 	l.Seconds = l.Seconds[first:]
+	return l
+}
+
+// withoutWarnings returns the log with only the errors whose own level is error or worse.
+func (l Log) withoutWarnings() Log {
+	l.Seconds = slices.Clone(l.Seconds)
+	for i, s := range l.Seconds {
+		l.Seconds[i] = Second{Unix: s.Unix, Errors: s.Errors - s.Warnings, Others: s.Others}
+	}
 	return l
 }
 
@@ -113,7 +127,18 @@ func (t *tally) hasEnded(now time.Time) bool {
 	return now.Sub(t.last) > max(minErrorSpan, 2*t.longestGap+Interval)
 }
 
+// compareLogs lets only lines hold whose own level is error or worse. Healthy daemons log warnings and words such as "error" all the time.
 func compareLogs(oldLog, newLog Log) Signal {
+	all := compareErrors(oldLog, newLog, "warnings or lines that look like errors")
+	if stated := compareErrors(oldLog.withoutWarnings(), newLog.withoutWarnings(), "errors"); stated.Verdict == Anomaly {
+		return all.withAnomaly(stated.Message, "keeps logging errors")
+	}
+	all.WarnsOnly = all.Verdict == Anomaly
+	return all
+}
+
+// compareErrors compares the Errors of two logs. what names these lines.
+func compareErrors(oldLog, newLog Log, what string) Signal {
 	old, recent := oldLog.tally(), newLog.tally()
 	s := Signal{Old: old.rate(), New: recent.rate()}
 	switch problem := problemOf(oldLog.Problem, newLog.Problem); {
@@ -132,6 +157,6 @@ func compareLogs(oldLog, newLog Log) Signal {
 	case recent.otherRate > verboseFactor*max(old.otherRate, recent.errorRate):
 		return s.with(NotCompared, "the new pod logs much more of everything, as with debug output")
 	default:
-		return s.with(Anomaly, fmt.Sprintf("the new pod has been logging errors for %s", span))
+		return s.with(Anomaly, fmt.Sprintf("the new pod has been logging %s for %s", what, span))
 	}
 }

@@ -11,13 +11,13 @@ import (
 const Retention = 15 * time.Minute
 
 const (
-	// A pod has stopped sending if it sends less than one part in trafficFactor.
+	// It is an anomaly if a pod sends less than one part in trafficFactor.
 	trafficFactor = 10
 	// minBytes is more than the keepalives of an idle connection.
 	minBytes = 256
 )
 
-// Sample is a reading of the counter of a pod's TCP payload.
+// Sample is a reading of the counter of a pod's payload.
 type Sample struct {
 	At    time.Time
 	Bytes uint64
@@ -25,7 +25,8 @@ type Sample struct {
 
 // Traffic has the samples of a pod, oldest first, or why they cannot be taken.
 type Traffic struct {
-	Samples []Sample `json:",omitempty"`
+	// Release 1.2.0 counts other packets, and stores them as "Samples". Neither release may compare its count with that of the other.
+	Samples []Sample `json:"Payload,omitempty"`
 	Problem string   `json:",omitempty"`
 }
 
@@ -85,7 +86,7 @@ func compareTraffic(old, recent Traffic) Signal {
 	case old.Span() < 2*minWindow:
 		return s.with(NotCompared, oldTooShort)
 	case *s.Old == 0:
-		return s.with(NotCompared, "the old pod sent nothing over TCP")
+		return s.with(NotCompared, "the old pod sent nothing, except over loopback")
 	case recent.Span() < minWindow:
 		return s.with(NotCompared, newTooShort)
 	}
@@ -94,7 +95,8 @@ func compareTraffic(old, recent Traffic) Signal {
 	case least < minBytes:
 		return s.with(NotCompared, fmt.Sprintf("the old pod had pauses of %.0f seconds", period.Seconds()))
 	case *s.New*trafficFactor < min(float64(least)/period.Seconds(), *s.Old):
-		return s.with(Anomaly, "the new pod has stopped sending")
+		brief := fmt.Sprintf("sends %.0f %% less", math.Floor(100*(*s.Old-*s.New) / *s.Old))
+		return s.withAnomaly("the new pod "+brief, brief)
 	}
 	return s.with(Normal, "")
 }

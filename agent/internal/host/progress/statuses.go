@@ -103,6 +103,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	status, at := daemonset.SumWith(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
+	doubts.StaysHeld = d.FollowHold(status, m.Now())
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
 	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided && !m.mayRollBack(d)
 	if !recheck.IsZero() {

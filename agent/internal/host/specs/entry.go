@@ -57,6 +57,7 @@ type Entry struct {
 	Inquiry        Inquiry
 	LoadedVersion  daemonset.Version // the version when the agent started
 	ReturnedSince  time.Time         // since when excluded hosts are back; zero if there are none
+	heldSince      time.Time         // since when this host sees that an anomaly holds the wave; zero if none does
 	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not
 	MostFailSince  time.Time         // since when most pods fail after a rollback; zero if they do not
 	NoRollback     string            // the last reported reason against a rollback

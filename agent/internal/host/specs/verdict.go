@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -32,6 +33,27 @@ type Doubts struct {
 	Outlook failure.Outlook
 	// StaysHalted is set if the revision has failed, and no rollback follows.
 	StaysHalted bool
+	// StaysHeld is set if an anomaly has held the wave for a further soak time. Many holds end by themselves before that.
+	StaysHeld bool
+}
+
+// FollowHold times the hold by an anomaly that a new status shows, and returns Doubts.StaysHeld.
+func (d *Entry) FollowHold(s appsv1.DaemonSetStatus, now time.Time) (staysHeld bool) {
+	wave := int(d.Common.Stage.OpenWave())
+	isHeld := statusof.DaemonSet(s, daemonset.ConditionBlocked).Reason == reasons.AnomalyHeld
+	if !isHeld || wave == 0 || wave > len(d.Waves) {
+		d.heldSince = time.Time{}
+		return false
+	}
+	if d.heldSince.IsZero() {
+		d.heldSince = now
+	}
+	end := d.heldSince.Add(anomaly.SoakOf(d.Waves[wave-1].Soak))
+	if now.Before(end) {
+		d.WakeUpBy(end)
+		return false
+	}
+	return true
 }
 
 // DoubtsOf returns the Doubts about the notable statuses.
@@ -71,7 +93,7 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 		})
 	}
 	blocked := statusof.DaemonSet(*s, daemonset.ConditionBlocked)
-	needsUser := d.Doubts.StaysHalted || blocked.Reason == reasons.AnomalyHeld
+	needsUser := d.Doubts.StaysHalted || d.Doubts.StaysHeld
 	switch {
 	case failed:
 		s.UpdatedNumberScheduled = 0

@@ -20,6 +20,8 @@ type Comparison struct {
 	NoBaseline     string `json:",omitempty"`
 	Began, Started time.Time
 	Result         anomaly.Result
+	// Ran has the hashes of earlier revisions that have run on all hosts, oldest first.
+	Ran []string `json:",omitempty"`
 }
 
 const prefixComparison = "comparison/"

@@ -64,6 +64,9 @@ func (m *Manager) AddRecords(writes []cluster.Write) []cluster.Write {
 
 // recordsOf returns the records of one write of a transaction.
 func (m *Manager) recordsOf(w cluster.Write, all []cluster.Write) []history.Record {
+	if name, isStage := objects.ParseStageKey(w.Key); isStage {
+		return m.recordsOfStage(name, w)
+	}
 	ref, _ := objects.RefOf(w.Key) // other keys have no kind
 	if objects.ConfigKinds[ref.Kind] {
 		return m.recordsOfConfig(ref, w, all)

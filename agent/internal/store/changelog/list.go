@@ -78,7 +78,7 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 	isObserved := s.ObservedGeneration >= d.ShownGeneration
 	switch blocked := statusof.DaemonSet(s, daemonset.ConditionBlocked); {
 	case isObserved && blocked.Reason == reasons.AnomalyHeld:
-		v.Outcome, v.Cause = history.Held, blocked.Message
+		v.Outcome, v.Cause = history.Held, cmp.Or(anomalyOf(d.Object.Name, m.StatusesOf(d)), blocked.Message)
 	case isObserved && statusof.IsHalted(s):
 		v.Outcome = history.Halted
 	case !isObserved, s.UpdatedNumberScheduled < s.DesiredNumberScheduled:

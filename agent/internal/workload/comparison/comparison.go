@@ -3,7 +3,6 @@
 package comparison
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -18,17 +17,14 @@ import (
 	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/internal/protocol/anomaly"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
-const (
-	// maxAge is how long a result without an anomaly lets a wave end.
-	maxAge = 3 * anomaly.Interval
-	// holdSoak stands for the soak time of a wave that lasts until its promotion.
-	holdSoak = 2 * time.Minute
-)
+// maxAge is how long a result without an anomaly lets a wave end.
+const maxAge = 3 * anomaly.Interval
 
 // Manager connects the loop and Measure.
 type Manager struct {
@@ -65,6 +61,7 @@ type subject struct {
 	kept              bool // see daemonset.Pod
 	phase             phase
 	soak              time.Duration
+	ran               string // see ranEverywhere
 }
 
 type result struct {
@@ -102,7 +99,7 @@ func (m *Manager) Follow(name types.NamespacedName, d *specs.Entry) {
 }
 
 func (m *Manager) subjectOf(d *specs.Entry) subject {
-	s, own := subject{owner: d.Reference()}, d.OwnStatus
+	s, own := subject{owner: d.Reference(), ran: ranEverywhere(d.Revisions)}, d.OwnStatus
 	h := m.localPods.Pods.ByUID[own.PodUID]
 	if h == nil || own.Terminating {
 		return s
@@ -111,7 +108,7 @@ func (m *Manager) subjectOf(d *specs.Entry) subject {
 	s.kept = own.Kept
 	switch wave, stage := daemonset.WaveOf(d.Waves, m.Node.Current.Labels), d.Common.Stage; {
 	case own.Trial.Health.Has(trial.Compared):
-		s.phase, s.soak = phaseCompared, cmp.Or(d.Waves[wave-1].Soak, holdSoak)
+		s.phase, s.soak = phaseCompared, anomaly.SoakOf(d.Waves[wave-1].Soak)
 	case own.Updated && (stage.HasEnded(wave) || stage.IsReleased()):
 		s.phase = phasePassed
 	}
@@ -132,8 +129,27 @@ func (m *Manager) StateOf(name types.NamespacedName, d *specs.Entry, pods []daem
 		return anomaly.Ignored
 	case !hasResult:
 		return anomaly.Pending
+	case r.hasFindings() && protect.AnomalyPolicy(d.Object.Annotations) == protect.AnomalyWarn:
+		// With Hold, only an anomaly that can hold is reported, because later waves take a reported anomaly for one that a user has accepted.
+		return anomaly.Anomalous
 	}
 	return r.stateAt(m.Now())
+}
+
+// NameAnomaly adds to this host's status which anomaly holds its wave, if one does. It runs in the loop.
+func (m *Manager) NameAnomaly(name types.NamespacedName, s *daemonset.Status) {
+	if s.Code.String() != reasons.Anomaly {
+		return
+	}
+	s.Detail, s.Reason = m.resultOf(name).Brief(), ""
+	s.Reason = s.Explain(name.Name)
+}
+
+func (r result) hasFindings() bool { return len(r.Findings()) > 0 }
+
+// plansLike reports whether the loop derives the same status from both results.
+func (r result) plansLike(other result, now time.Time) bool {
+	return r.stateAt(now) == other.stateAt(now) && r.hasFindings() == other.hasFindings() && r.Brief() == other.Brief()
 }
 
 func (r result) stateAt(now time.Time) anomaly.State {

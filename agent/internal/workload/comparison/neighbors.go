@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -20,8 +21,8 @@ const recoveryTime = time.Minute
 func crashes(s daemonset.Status) bool { return s.Unstable && !s.Trial.Health.Has(trial.Routine) }
 func works(s daemonset.Status) bool   { return s.Ready && !crashes(s) }
 
-// troubledNeighbors asks the loop for the pods of other DaemonSets that do not work on this host. Those of the last result have to
-// work for recoveryTime, because a new pod or container is ready before it fails again.
+// troubledNeighbors asks the loop for the pods of other DaemonSets that have not worked on this host for recoveryTime. A new pod or
+// container is ready before it fails again.
 func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedName, failed []string) ([]anomaly.Neighbor, error) {
 	var list []anomaly.Neighbor
 	err := m.Do(ctx, func() error {
@@ -30,10 +31,10 @@ func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedNa
 			return nil
 		}
 		for _, d := range m.specs.Entries {
-			hasFailed, own := slices.Contains(failed, d.StatusUnit), d.OwnStatus
-			isRecovering := hasFailed && m.Now().Sub(instant.Max(own.Since, own.LastRestart)) < recoveryTime
-			if d != changed && runsHere(d) && (!works(own) || isRecovering) {
-				list = m.appendNeighbor(list, d, changed, hasFailed)
+			own := d.OwnStatus
+			isSettled := works(own) && m.Now().Sub(instant.Max(own.Since, own.LastRestart)) >= recoveryTime
+			if d != changed && runsHere(d) && !isSettled {
+				list = m.appendNeighbor(list, d, changed, slices.Contains(failed, d.StatusUnit))
 			}
 		}
 		return nil
@@ -48,16 +49,32 @@ func runsHere(d *specs.Entry) bool { return d.Object != nil && d.Job == nil && d
 
 func hasPlacedPod(s daemonset.Status) bool { return s.Placed && s.HasPod }
 
-// appendNeighbor appends this host's pod of d, unless an update or a deletion explains its trouble.
+// mayBeRolledBack reports whether this host's pod of the current revision has had trouble that can still lead to a rollback.
+func mayBeRolledBack(d *specs.Entry) bool {
+	own := d.OwnStatus
+	hasHadTrouble := !works(own) || own.Restarts > 0
+	isStopped := daemonset.Paused(d.Object) || d.Doubts.StaysHalted
+	canRollBack := protect.RollsBack(d.Object.Annotations) && !isStopped
+	return own.Updated && hasHadTrouble && canRollBack
+}
+
+// appendNeighbor appends this host's pod of d, unless a deletion explains its trouble, or an update that no rollback can follow.
 func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entry, hasFailed bool) []anomaly.Neighbor {
 	own, statuses := d.OwnStatus, m.progress.StatusesOf(d)
 	h := m.localPods.Pods.ByUID[own.PodUID]
 	isOld := func(s daemonset.Status) bool { return s.Silent == "" && hasPlacedPod(s) && !s.Updated }
-	isExplained := h == nil || own.Terminating || slices.ContainsFunc(statuses, isOld)
+	isGone, isUpdating := h == nil || own.Terminating, slices.ContainsFunc(statuses, isOld)
+	n := anomaly.Neighbor{Name: d.StatusUnit, Created: own.Created, Since: own.Since, Crashes: crashes(own), Works: works(own), HasFailed: hasFailed}
+	if daemonset.RolledBackFrom(d.Object, d.Revisions) != "" {
+		n.Restored = !isGone && own.Updated
+		n.OnTrial = !n.Restored
+	} else {
+		n.OnTrial = isUpdating && mayBeRolledBack(d)
+	}
+	isExplained := (isGone || isUpdating) && !n.OnTrial && !n.Restored
 	if isExplained && !hasFailed {
 		return list
 	}
-	n := anomaly.Neighbor{Name: d.StatusUnit, Created: own.Created, Since: own.Since, Crashes: crashes(own), HasFailed: hasFailed}
 	if h != nil && n.Crashes {
 		n.Since = statusof.Pod(h.APIPod(), daemonset.PodUnstable).LastTransitionTime.Time
 	}

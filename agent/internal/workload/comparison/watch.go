@@ -3,6 +3,7 @@ package comparison
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +68,7 @@ func (m *Manager) forget(w *watch) {
 	m.mu.Lock()
 	delete(m.results, w.name)
 	m.mu.Unlock()
-	if w.Pod == "" {
+	if w.Pod == "" && w.Ran == nil {
 		return // nothing was saved
 	}
 	if err := m.State.DeleteComparison(w.name.String()); err != nil {
@@ -77,6 +78,7 @@ func (m *Manager) forget(w *watch) {
 
 // advance takes one step of a watch.
 func (m *Manager) advance(ctx context.Context, w *watch, s subject) {
+	w.rememberRevisions(s)
 	if w.current != nil && w.current.subject.pod != s.pod {
 		w.current.close()
 		w.previous, w.current = w.current, nil
@@ -148,13 +150,16 @@ func (m *Manager) compare(ctx context.Context, w *watch, s subject) {
 	r := anomaly.Compare(anomaly.Input{
 		Old: w.Old, New: w.current.Activity, NoBaseline: w.NoBaseline,
 		Began: w.Began, Started: w.Started, Observed: w.current.since, Soak: s.soak, Neighbors: neighbors,
+		IsReturn: slices.Contains(w.Ran, s.revision),
 	}, now).Sustaining(w.Result)
 	was, is := w.Result.State(), r.State()
 	if was == anomaly.Anomalous && is == anomaly.Pending && w.Result.At.Before(w.current.since) {
 		return // a restarted agent cannot tell yet whether the anomaly has ended
 	}
-	w.Result, w.unsaved = r, w.unsaved || was != is
-	if is == anomaly.Anomalous && was != is {
+	beginsToWarn := len(r.Findings()) > 0 && len(w.Result.Findings()) == 0
+	beginsToHold := is == anomaly.Anomalous && was != is
+	w.Result, w.unsaved = r, w.unsaved || was != is || beginsToWarn
+	if beginsToWarn || beginsToHold {
 		text := "pod " + s.podName + " has an anomaly: " + strings.Join(r.Findings(), "; ")
 		m.Log.Warn(text, "daemonset", w.name)
 		m.Events.Record(s.owner, corev1.EventTypeWarning, reasons.Anomaly, text)
@@ -174,7 +179,7 @@ func (m *Manager) publish(ctx context.Context, w *watch) {
 	before, after := m.results[w.name], result{pod: w.Pod, loaded: true, unproven: w.Unproven, Result: w.Result}
 	m.results[w.name] = after
 	m.mu.Unlock()
-	if before.loaded && before.stateAt(m.Now()) == after.stateAt(m.Now()) {
+	if before.loaded && before.plansLike(after, m.Now()) {
 		return
 	}
 	_ = m.Do(ctx, func() error { // fails only when the agent stops

@@ -123,6 +123,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	}
 	view.Ran = view.Ran && !m.hasNewSecrets(d, view, observed)
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
+	m.Comparison.NameAnomaly(name, &decision.Status)
 	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
 	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {
 		d.PlanPace = d.PlanPace.AtLeast(core.BatchPause(len(m.hosts.Roster))) // no status lets this host start a turn or a wave

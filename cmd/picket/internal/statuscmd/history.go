@@ -90,7 +90,7 @@ func printHistory(list history.List, out io.Writer) error {
 			revision = strconv.FormatInt(c.Number, 10)
 		}
 		rows = append(rows, strings.Join([]string{
-			c.Time.UTC().Format(time.RFC3339), c.Namespace + "/" + c.DaemonSet, cli.OrNone(revision), cmp.Or(c.File, c.User), string(c.Outcome),
+			c.Time.UTC().Format(time.RFC3339), c.Namespace + "/" + c.DaemonSet, cli.OrNone(revision), cmp.Or(c.File, c.User), describeOutcome(c.Outcome),
 			strings.Join(c.Changed, "; "),
 		}, "\t"))
 		if c.Claim.User != "" {
@@ -101,6 +101,14 @@ func printHistory(list history.List, out io.Writer) error {
 		}
 	}
 	return cli.PrintTable(out, rows...)
+}
+
+// describeOutcome distinguishes history.Held from the state Held of a rollout, which waits for an approval.
+func describeOutcome(o history.Outcome) string {
+	if o == history.Held {
+		return "Held by an anomaly"
+	}
+	return string(o)
 }
 
 func describeClaim(c history.Claim) string {

@@ -23,3 +23,14 @@ func TestHistoryMarksAClaimAsTheClients(t *testing.T) {
 		}
 	}
 }
+
+// In picket status, Held alone means that an update waits for an approval.
+func TestHistorySaysWhatHasHeldAnUpdate(t *testing.T) {
+	var out strings.Builder
+	if err := printHistory(history.List{Changes: []history.Change{{Result: history.Result{Outcome: history.Held}}}}, &out); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(out.String(), " Held by an anomaly") {
+		t.Errorf("the history is:\n%s", &out)
+	}
+}

@@ -165,7 +165,8 @@ class Wait:
         for daemon in status["daemonSets"]:
             name = "{namespace}/{name}".format(**daemon)
             soak = soaks.get(name, 0)
-            milestone = f"{name} {daemon['updated']} {soak}"
+            soaks_again = soak > 0 and daemon.get("rollout") == "Blocked"  # an anomaly holds the wave
+            milestone = f"{name} {daemon['updated']} {soak} {soaks_again}"
             if milestone not in self.milestones:
                 self.milestones.append(milestone)
                 self.deadline = max(self.deadline, time.monotonic() + timeout + soak)
