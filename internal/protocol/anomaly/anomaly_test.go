@@ -187,6 +187,11 @@ func TestAnAnomalyOfTheTrafficSaysHowMuchLess(t *testing.T) {
 	if held.Brief() != "sends 93 % less" || later.Brief() != held.Brief() || later.Sent.Message != "the new pod sends 95 % less" {
 		t.Errorf("first %+v, then %+v", held.Sent, later.Sent)
 	}
+	for bytes := 1000; bytes < 1100; bytes++ { // no rounding error may leave 99 %
+		if got := afterSoak(observe(every(7, bytes), silent, -600, 0), observe(silent, silent, 0, 120)).Brief(); got != "sends 100 % less" {
+			t.Fatalf("a silent pod %s", got)
+		}
+	}
 }
 
 // That release has counted loopback, so a daemon with a local backend would seem to have stopped.

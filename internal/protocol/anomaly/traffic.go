@@ -95,7 +95,8 @@ func compareTraffic(old, recent Traffic) Signal {
 	case least < minBytes:
 		return s.with(NotCompared, fmt.Sprintf("the old pod had pauses of %.0f seconds", period.Seconds()))
 	case *s.New*trafficFactor < min(float64(least)/period.Seconds(), *s.Old):
-		brief := fmt.Sprintf("sends %.0f %% less", math.Floor(100*(*s.Old-*s.New) / *s.Old))
+		share := *s.New * 100 / *s.Old
+		brief := fmt.Sprintf("sends %.0f %% less", 100-math.Ceil(share))
 		return s.withAnomaly("the new pod "+brief, brief)
 	}
 	return s.with(Normal, "")
