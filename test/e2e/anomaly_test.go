@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// syslogShipper returns a syslog-ng that sends a line per second to a port of its host.
-func syslogShipper(port int) string {
+// syslogShipper returns a syslog-ng that sends a line per second to a port of a host.
+func syslogShipper(backend *lab.Host, port int) string {
 	return fmt.Sprintf(`apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: shipper}
@@ -38,9 +38,9 @@ spec:
         - |
           while seq -s ' ' 100; do sleep 1; done >/input &
           echo '@version: 3.38
-          log { source { file("/input" flags(no-parse)); }; destination { network("127.0.0.1" port(%d)); }; };' >/config
+          log { source { file("/input" flags(no-parse)); }; destination { network("%s" port(%d)); }; };' >/config
           exec /usr/sbin/syslog-ng --foreground --stderr --no-caps --cfgfile=/config --persist-file=/persist --pidfile=/pid --control=/control
-`, port)
+`, backend.Address, port)
 }
 
 // A shipper with a wrong port keeps running. The canary holds the change, also after a restart of its agent, until the printed undo.
@@ -52,15 +52,14 @@ func TestRealShipperWithAWrongPort(t *testing.T) {
 	image, err := runtimetest.SyslogNGImage()
 	f.Must(err)
 	f.pushImage("syslog-ng:1", image)
-	f.countSenders(door, port)
-	senders := f.countSenders(canary, port)
+	senders := f.countSenders(canary, door, port)
 	f.protect("--strict")
 	f.setDefaults(`"wave-soak": "1m, 0s"`)
-	f.Run(door, syslogShipper(port), "apply", "--wait", "-f", "-") // its soak time is the baseline
+	f.Run(door, syslogShipper(door, port), "apply", "--wait", "-f", "-") // its soak time is the baseline
 	f.Until("the canary ships", func() bool { return senders.Load() > 0 })
 	spared := f.awaitRunningPod(door, "shipper").UID
 
-	out, err := f.Try(door, syslogShipper(wrongPort), "apply", "--wait", "-f", "-")
+	out, err := f.Try(door, syslogShipper(door, wrongPort), "apply", "--wait", "-f", "-")
 	if err == nil {
 		t.Fatalf("apply --wait has accepted the wrong port:\n%s", out)
 	}
@@ -100,7 +99,9 @@ func (f *realFleet) protect(flags ...string) {
 func (f *realFleet) expectEvidence(command, output string) {
 	f.T.Helper()
 	f.T.Logf("%s:\n%s", command, output)
-	for _, pattern := range []string{`Sent over TCP +[1-9]\d* B/s +0 B/s +ANOMALY`, "picket rollout undo ds/shipper", "picket rollout promote ds/shipper"} {
+	for _, pattern := range []string{
+		`Sent +[1-9]\d* B/s +0 B/s +ANOMALY`, "runs, but sends 100 % less", "picket rollout undo ds/shipper", "picket rollout promote ds/shipper",
+	} {
 		if !regexp.MustCompile(pattern).MatchString(output) {
 			f.T.Errorf("the output of %s does not match %q", command, pattern)
 		}
@@ -122,17 +123,18 @@ func (f *realFleet) awaitNewComparison(h *lab.Host, daemon string) {
 	})
 }
 
-// countSenders listens on a port of a host, and counts the connections that deliver data.
-func (f *realFleet) countSenders(h *lab.Host, port int) *atomic.Int64 {
+// countSenders listens on a port of a backend, and counts the connections on which a sender delivers data.
+func (f *realFleet) countSenders(sender, backend *lab.Host, port int) *atomic.Int64 {
 	var listener net.Listener
-	f.Must(h.Inside(func() (err error) {
-		listener, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	f.Must(backend.Inside(func() (err error) {
+		listener, err = net.Listen("tcp", fmt.Sprint(backend.Address, ":", port))
 		return err
 	}))
 	f.T.Cleanup(func() { listener.Close() })
 	var senders atomic.Int64
 	go serveConnections(listener, func(conn net.Conn) {
-		if _, err := conn.Read(make([]byte, 1)); err == nil {
+		from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
+		if _, err := conn.Read(make([]byte, 1)); err == nil && from == sender.Address.String() {
 			senders.Add(1)
 		}
 		_, _ = io.Copy(io.Discard, conn)

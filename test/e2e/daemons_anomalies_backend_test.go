@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -32,34 +33,41 @@ import (
 // These texts mark the data of an input.
 const fromFile, fromNetwork = "fromfile", "fromnetwork"
 
-// daemonBackend has the files, the clients and the servers of one daemon, and records what the daemon delivers.
-type daemonBackend struct {
-	t       *testing.T
-	host    *lab.Host
-	daemon  *comparedDaemon
-	ip, dir string
+// Each case has an address of each network. Its daemon runs on the canary. Its clients and servers run on the door, because picketd does
+// not count what a pod sends to its own host.
+const daemonNetwork, backendNetwork = "198.18.1.", "198.18.2."
 
-	servers   []io.Closer
-	down      atomic.Bool
-	current   atomic.Pointer[daemonSettings]
-	delivered sync.Map // the last time of each marker
+// addNetwork makes all addresses of a network local to a host, and reachable from the other host.
+func addNetwork(network string, owner, other *lab.Host) error {
+	return errors.Join(
+		owner.Run("ip", "route", "add", "local", network+"0/24", "dev", "lo"),
+		other.Run("ip", "route", "add", network+"0/24", "via", owner.Address.String()))
 }
 
-func newDaemonBackend(t *testing.T, host *lab.Host, daemon *comparedDaemon, number int) *daemonBackend {
+// daemonBackend has the files, the clients and the servers of one daemon, and records what the daemon delivers.
+type daemonBackend struct {
+	t                 *testing.T
+	host, remote      *lab.Host
+	daemon            *comparedDaemon
+	ip, remoteIP, dir string
+
+	servers    []io.Closer
+	down, idle atomic.Bool
+	current    atomic.Pointer[daemonSettings]
+	delivered  sync.Map // the last time of each marker
+}
+
+func newDaemonBackend(t *testing.T, host, remote *lab.Host, daemon *comparedDaemon, number int) *daemonBackend {
 	dir := filepath.Join(host.Dir, fmt.Sprint("case-", number)) // it outlives the pod, and is short enough for a socket
-	b := &daemonBackend{t: t, host: host, daemon: daemon, ip: fmt.Sprintf("127.1.%d.1", number), dir: dir}
+	b := &daemonBackend{t: t, host: host, remote: remote, daemon: daemon, dir: dir}
+	b.ip, b.remoteIP = fmt.Sprint(daemonNetwork, number+1), fmt.Sprint(backendNetwork, number+1)
 	b.must(os.MkdirAll(filepath.Join(dir, "input"), 0o755))
 	b.appendFile("input/lines", "")
 	b.appendFile("input/values.prom", fromFile+" 1\n")
 	b.appendFile("input/hosts", "127.0.0.2 "+fromFile+".test\n")
 	b.appendFile("keys", "1 SHA1 a-key-that-the-server-lacks\n")
-	b.must(host.Inside(func() error {
-		target, err := startHTTP(b.address(targetPort), serveTarget)
-		if err == nil {
-			t.Cleanup(func() { target.Close() })
-		}
-		return err
-	}))
+	target := b.listen(host, func() (io.Closer, error) { return startHTTP(b.address(targetPort), serveTarget) })
+	t.Cleanup(func() { target.Close() })
 	t.Cleanup(b.stop)
 	b.start()
 	return b
@@ -73,6 +81,19 @@ func (b *daemonBackend) must(err error) {
 }
 
 func (b *daemonBackend) address(port int) string { return net.JoinHostPort(b.ip, fmt.Sprint(port)) }
+
+func (b *daemonBackend) remoteAddress(port int) string {
+	return net.JoinHostPort(b.remoteIP, fmt.Sprint(port))
+}
+
+// listen starts a server on a host.
+func (b *daemonBackend) listen(h *lab.Host, start func() (io.Closer, error)) (server io.Closer) {
+	b.must(h.Inside(func() (err error) {
+		server, err = start()
+		return err
+	}))
+	return server
+}
 
 func (b *daemonBackend) appendFile(name, text string) {
 	file, err := os.OpenFile(filepath.Join(b.dir, name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
@@ -88,8 +109,8 @@ func (b *daemonBackend) appendFile(name, text string) {
 // changeNamed returns a change from settings that work.
 func (b *daemonBackend) changeNamed(name string) silentChange {
 	s := daemonSettings{
-		IP: b.ip, Dir: b.dir, Host: b.ip, Password: backendPassword, Path: "input",
-		Port: backendPort, Listen: listenPort, inputPort: listenPort, Interval: b.daemon.interval,
+		IP: b.ip, Dir: b.dir, Host: b.remoteIP, Password: backendPassword, Path: "input",
+		Port: backendPort, Listen: listenPort, inputPort: listenPort, Interval: b.daemon.interval, Copies: 1,
 	}
 	change := silentChange{old: s, new: s}
 	for kind := range strings.SplitSeq(name, "+") {
@@ -115,14 +136,18 @@ func (b *daemonBackend) configure(version string, s daemonSettings) []string {
 		b.must(template.Must(template.New("").Parse(text)).Execute(&out, s))
 		return out.String()
 	}
-	b.appendFile(version, render(b.daemon.config))
+	b.must(os.WriteFile(s.Config, []byte(render(b.daemon.config)), 0o600))
 	if s.TLS {
 		certificate, key, err := cert.GenerateSelfSignedCertKey(b.ip, nil, nil)
 		b.must(err)
 		b.appendFile("tls.pem", string(certificate)+string(key))
 	}
 	b.current.Store(&s)
-	return strings.Fields(b.daemon.files[0] + " " + render(b.daemon.command))
+	command := strings.Fields(b.daemon.files[0] + " " + render(b.daemon.command))
+	if s.Line == "" {
+		return command
+	}
+	return append([]string{"sh", "-c", `while sleep 10; do echo "$0"; done & exec "$@"`, s.Line}, command...)
 }
 
 func (b *daemonBackend) start() {
@@ -131,14 +156,9 @@ func (b *daemonBackend) start() {
 		return
 	}
 	for _, port := range []int{backendPort, movedBackendPort} {
-		b.must(b.host.Inside(func() error {
-			server, err := b.daemon.serve(b, b.address(port))
-			if err == nil {
-				b.servers = append(b.servers, server)
-			}
-			return err
-		}))
+		b.servers = append(b.servers, b.listen(b.remote, func() (io.Closer, error) { return b.daemon.serve(b, b.remoteAddress(port)) }))
 	}
+	b.servers = append(b.servers, b.listen(b.remote, func() (io.Closer, error) { return b.serveDatagrams(b.remoteAddress(udpBackendPort)) }))
 }
 
 func (b *daemonBackend) stop() {
@@ -184,7 +204,9 @@ func (b *daemonBackend) startFeeding(bursts bool, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		for pause := 5 * time.Second; chans.Sleep(b.t.Context(), pause); {
 			s := b.current.Load()
-			b.daemon.feed(b, s.inputPort, pause)
+			if !b.idle.Load() {
+				b.daemon.feed(b, s.inputPort, pause)
+			}
 			pause = s.Interval
 			if bursts {
 				pause = time.Duration(5+random.IntN(86)) * time.Second
@@ -205,7 +227,7 @@ func inputLines(marker string, n int) string {
 func (b *daemonBackend) feedLines(port int, pause time.Duration) {
 	n := 2 * int(pause/(3*time.Second))
 	b.appendFile("input/lines", inputLines(fromFile, n))
-	conn, err := b.host.Dial(b.t.Context(), "udp", b.address(port))
+	conn, err := b.remote.Dial(b.t.Context(), "udp", b.address(port))
 	if err != nil {
 		return
 	}
@@ -219,7 +241,7 @@ func (b *daemonBackend) feedScrape(port int, _ time.Duration) {
 	if b.down.Load() {
 		return
 	}
-	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: b.host.Dial, DisableKeepAlives: true}}
+	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: b.remote.Dial, DisableKeepAlives: true}}
 	if text, err := fetch(client, "http://daemon:"+backendPassword+"@"+b.address(port)+"/metrics"); err == nil {
 		b.receive(string(text))
 	}
@@ -227,7 +249,7 @@ func (b *daemonBackend) feedScrape(port int, _ time.Duration) {
 
 func (b *daemonBackend) feedQueries(port int, _ time.Duration) {
 	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return b.host.Dial(ctx, "udp", b.address(port))
+		return b.remote.Dial(ctx, "udp", b.address(port))
 	}}
 	ctx, cancel := context.WithTimeout(b.t.Context(), 3*time.Second)
 	defer cancel()
@@ -249,6 +271,13 @@ func (b *daemonBackend) serveLines(address string) (io.Closer, error) {
 		}
 	})
 	return listener, nil
+}
+
+func (b *daemonBackend) serveDatagrams(address string) (io.Closer, error) {
+	return startUDP(address, func(request []byte) []byte {
+		b.receive(string(request))
+		return nil
+	})
 }
 
 func (b *daemonBackend) serveWrites(address string) (io.Closer, error) {

@@ -9,9 +9,10 @@ import (
 
 // This file has the daemons and the changes of TestRealDaemonsAnomalies.
 
-// Each case has its own loopback address, with these ports.
+// Each case has its own addresses, with these ports.
 const (
 	backendPort, movedBackendPort = 2000, 2001
+	udpBackendPort                = 2002
 	listenPort, movedListenPort   = 3000, 3001
 	targetPort                    = 4000 // has metrics to scrape
 	unusedPort                    = 5000
@@ -27,6 +28,8 @@ type daemonSettings struct {
 	Interval                      time.Duration // between flushes, scrapes or batches of input
 	TLS, UDP                      bool
 	Debug, Added, DropHalf, Empty bool
+	Copies                        int    // how often a shipper sends each line
+	Line                          string // the pod also prints it every ten seconds
 
 	inputPort int // where clients expect the daemon
 }
@@ -37,6 +40,10 @@ type silentChange struct {
 	outageAt            time.Duration // after the start of the new pod; zero for no outage
 	bursts              bool
 	backlog, oldBacklog bool
+	isRevert            bool // the new version has run on all hosts before the old version
+
+	// These circumstances last for as long as the new pod is judged.
+	idle, longOutage, neighborFails bool
 }
 
 // changeKinds has the parts of the names of changes, which "+" combines.
@@ -64,13 +71,31 @@ var changeKinds = map[string]func(*silentChange){
 	"moved-listen":  func(c *silentChange) { c.new.Listen, c.new.inputPort = movedListenPort, movedListenPort },
 	"early-outage":  func(c *silentChange) { c.outageAt = 40 * time.Second },
 	"late-outage":   func(c *silentChange) { c.outageAt = 105 * time.Second },
+
+	"deprecation":    func(c *silentChange) { c.new.Line = `level=warn msg="the setting workers is deprecated"` },
+	"error-null":     func(c *silentChange) { c.new.Line = `{"msg":"flushed","error":null}` },
+	"tls-probe":      func(c *silentChange) { c.new.Line = `http: TLS handshake error from 192.0.2.1:50000: EOF` },
+	"moved-to-udp":   func(c *silentChange) { c.new.UDP, c.new.Port = true, udpBackendPort },
+	"reverted-flood": func(c *silentChange) { c.old.Copies, c.isRevert = 15, true },
+
+	"idle-canary":      func(c *silentChange) { c.idle = true },
+	"long-outage":      func(c *silentChange) { c.longOutage = true },
+	"failing-neighbor": func(c *silentChange) { c.neighborFails = true },
+	"slowed-to-5m":     func(c *silentChange) { c.new.Interval = 5 * time.Minute },
 }
 
+// Among the good changes, neverHeld resemble bad ones, but must not be held at any time. knownFalseAlarms cannot be told from bad ones.
 const (
-	goodForAll = "restart added-input early-outage late-outage "
+	neverHeld        = "deprecation error-null tls-probe moved-to-udp reverted-flood"
+	knownFalseAlarms = "idle-canary long-outage failing-neighbor slowed-to-5m"
+)
+
+const (
+	goodForAll = "restart added-input early-outage late-outage long-outage "
 	goodForTCP = goodForAll + "debug drop-half every-60s every-5m slowed-to-60s debug+early-outage debug+every-60s " +
-		"drop-half+late-outage drop-half+every-60s every-60s+late-outage "
-	goodForShippers = goodForTCP + "moved-backend moved-listen backlog old-backlog bursts drop-half+bursts"
+		"drop-half+late-outage drop-half+every-60s every-60s+late-outage slowed-to-5m "
+	goodForShippers = goodForTCP + "moved-backend moved-listen backlog old-backlog bursts drop-half+bursts idle-canary " +
+		"deprecation error-null tls-probe moved-to-udp "
 )
 
 // comparedDaemon is a program from Debian, with its surroundings.
@@ -93,7 +118,7 @@ var comparedDaemons = []*comparedDaemon{
 		name: "syslog-ng", usesTCP: true, interval: 3 * time.Second,
 		markers: []string{fromFile, fromNetwork}, serve: (*daemonBackend).serveLines, feed: (*daemonBackend).feedLines,
 		bad:   "drop-all tls-mismatch wrong-listen wrong-name wrong-path wrong-port",
-		good:  goodForShippers,
+		good:  goodForShippers + "failing-neighbor",
 		files: []string{"/usr/sbin/syslog-ng", "/usr/lib/syslog-ng/*/libaf[fs]*.so", "/usr/lib/syslog-ng/*/libsyslogformat.so"},
 		command: `--foreground --stderr --no-caps --cfgfile={{.Config}} --persist-file={{.Dir}}/persist --pidfile={{.Config}}.pid
 			--control={{.Config}}.ctl {{if .Debug}}--debug --verbose{{end}}`,
@@ -107,7 +132,8 @@ log {
   };
   {{if .DropHalf}}filter { message("parity=0"); };{{end}}
   {{if .Empty}}filter { message("mistyped"); };{{end}}
-  destination { network("{{.Host}}" port({{.Port}}) {{if .TLS}}transport(tls) tls(peer-verify(optional-untrusted)){{end}}); };
+  destination { network("{{.Host}}" port({{.Port}}) {{if .UDP}}transport(udp){{end}}
+    {{if .TLS}}transport(tls) tls(peer-verify(optional-untrusted)){{end}}); };
 };
 `,
 	},
@@ -115,7 +141,7 @@ log {
 		name: "rsyslog", usesTCP: true, interval: 3 * time.Second,
 		markers: []string{fromFile, fromNetwork}, serve: (*daemonBackend).serveLines, feed: (*daemonBackend).feedLines,
 		bad:     "drop-all wrong-listen wrong-name wrong-path wrong-port wrong-protocol",
-		good:    goodForShippers,
+		good:    goodForShippers + "reverted-flood",
 		files:   []string{"/usr/sbin/rsyslogd", "/usr/lib/*/rsyslog/im[fu]*.so", "/usr/lib/*/rsyslog/lm*.so"},
 		command: `-n -i NONE -f {{.Config}} {{if .Debug}}-d{{end}}`,
 		config: `global(workDirectory="{{.Dir}}" net.enableDNS="off")
@@ -126,9 +152,9 @@ input(type="imudp" address="{{.IP}}" port="{{.Listen}}")
 {{if .Added}}input(type="imfile" file="{{.Dir}}/input/hosts" tag="hosts"){{end}}
 {{if .DropHalf}}if not ($rawmsg contains "parity=0") then stop{{end}}
 {{if .Empty}}if not ($rawmsg contains "mistyped") then stop{{end}}
-action(type="omfwd" target="{{.Host}}" port="{{.Port}}" protocol="{{if .UDP}}udp{{else}}tcp{{end}}"
+{{range .Copies}}action(type="omfwd" target="{{$.Host}}" port="{{$.Port}}" protocol="{{if $.UDP}}udp{{else}}tcp{{end}}"
   queue.type="LinkedList" action.resumeRetryCount="-1")
-`,
+{{end}}`,
 	},
 	{
 		name: "collectd", usesTCP: true, interval: 10 * time.Second,
@@ -188,7 +214,7 @@ LoadPlugin table
 		name: "node-exporter", usesTCP: true, interval: 15 * time.Second,
 		markers: []string{fromFile, "node_load1"}, feed: (*daemonBackend).feedScrape,
 		bad:   "drop-all tls-mismatch wrong-listen wrong-password wrong-path",
-		good:  goodForTCP + "moved-listen bursts drop-half+bursts",
+		good:  goodForTCP + "moved-listen bursts drop-half+bursts idle-canary",
 		files: []string{"/usr/bin/prometheus-node-exporter"},
 		command: `--web.listen-address={{.IP}}:{{.Listen}} --web.config.file={{.Config}} --collector.disable-defaults
 			{{if not .Empty}}
@@ -223,7 +249,7 @@ remote_write:
 		name: "dnsmasq", interval: 3 * time.Second,
 		markers: []string{fromFile, fromNetwork}, serve: (*daemonBackend).serveDNS, feed: (*daemonBackend).feedQueries,
 		bad:     "drop-all wrong-listen wrong-path wrong-port",
-		good:    goodForAll + "debug debug+early-outage moved-backend moved-listen bursts",
+		good:    goodForAll + "debug debug+early-outage moved-backend moved-listen bursts idle-canary",
 		files:   []string{"/usr/sbin/dnsmasq"},
 		command: `--no-daemon --conf-file={{.Config}}`,
 		config: `no-resolv

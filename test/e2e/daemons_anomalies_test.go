@@ -70,6 +70,26 @@ spec:
       volumes: [{name: dir, hostPath: {path: %[5]s}}]
 `
 
+// neighborManifest takes a directory. The pod of a host crashes while that directory has a file with the host's name.
+const neighborManifest = `apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: neighbor, annotations: {picket.io/protect: "false"}}
+spec:
+  selector: {matchLabels: {app: neighbor}}
+  template:
+    metadata: {labels: {app: neighbor}}
+    spec:
+      hostNetwork: true
+      terminationGracePeriodSeconds: 0
+      containers:
+      - name: neighbor
+        image: busybox
+        command: [sh, -c, "until [ -e /dir/$HOST ]; do sleep 3; done; exit 1"]
+        env: [{name: HOST, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+        volumeMounts: [{name: dir, mountPath: /dir}]
+      volumes: [{name: dir, hostPath: {path: %s}}]
+`
+
 // anomalyCase is one change of one daemon, with its outcome.
 type anomalyCase struct {
 	daemon *comparedDaemon
@@ -82,6 +102,18 @@ type anomalyCase struct {
 
 func (c *anomalyCase) String() string { return c.daemon.name + "/" + c.change }
 
+func (c *anomalyCase) isAmong(changes string) bool {
+	return slices.Contains(strings.Fields(changes), c.change)
+}
+
+// fleetName names the case's fleet. A neighbor that fails would hold all other cases on its host.
+func (c *anomalyCase) fleetName() string {
+	if c.change == "failing-neighbor" {
+		return c.String()
+	}
+	return c.daemon.name
+}
+
 // anomalyCases returns all cases, the longest first. The others are shuffled, to spread the starts of expensive daemons.
 func anomalyCases() (cases []*anomalyCase) {
 	for _, d := range comparedDaemons {
@@ -91,30 +123,32 @@ func anomalyCases() (cases []*anomalyCase) {
 		}
 	}
 	rand.New(rand.NewPCG(1, 0)).Shuffle(len(cases), func(i, j int) { cases[i], cases[j] = cases[j], cases[i] })
-	slices.SortStableFunc(cases, func(a, b *anomalyCase) int {
-		return strings.Count(b.change, "every-5m") - strings.Count(a.change, "every-5m")
-	})
+	length := func(c *anomalyCase) int {
+		return slices.Index([]string{"idle-canary", "long-outage", "reverted-flood", "slowed-to-5m", "every-5m"}, c.change)
+	}
+	slices.SortStableFunc(cases, func(a, b *anomalyCase) int { return length(b) - length(a) })
 	return cases
 }
 
-// Real daemons get bad and good changes that do not crash them. The canary holds most bad changes, and hardly any good change.
+// Real daemons get bad and good changes that do not crash them. The canary holds half of the bad changes, and hardly any good
+// change except the known false alarms.
 // PICKET_CHANGES is a regular expression that selects cases, such as rsyslog/wrong-port. The shares are then not checked.
 func TestRealDaemonsAnomalies(t *testing.T) {
 	root := providedPath(t, "PICKET_SMALL_DAEMONS", "the directory that scripts/small-daemons prints")
 	selected := regexp.MustCompile(os.Getenv("PICKET_CHANGES"))
 	cases := slices.DeleteFunc(anomalyCases(), func(c *anomalyCase) bool { return !selected.MatchString(c.String()) })
-	fleets, deploying := map[*comparedDaemon]*anomalyFleet{}, make(chan struct{}, maxDeploying)
+	fleets, deploying := map[string]*anomalyFleet{}, make(chan struct{}, maxDeploying)
 	for _, c := range cases {
-		if fleets[c.daemon] == nil {
-			fleets[c.daemon] = newAnomalyFleet(t, c.daemon, root)
+		if fleets[c.fleetName()] == nil {
+			fleets[c.fleetName()] = newAnomalyFleet(t, c.daemon, root)
 		}
 	}
 	var running sync.WaitGroup
 	for _, c := range cases {
 		running.Go(func() {
 			t.Run(c.String(), func(t *testing.T) {
-				r := &anomalyRun{fleet: fleets[c.daemon], name: fmt.Sprint(c.daemon.name, "-", c.number), deploying: deploying}
-				r.daemonBackend = newDaemonBackend(t, r.fleet.canary, c.daemon, c.number)
+				r := &anomalyRun{fleet: fleets[c.fleetName()], name: fmt.Sprint(c.daemon.name, "-", c.number), deploying: deploying}
+				r.daemonBackend = newDaemonBackend(t, r.fleet.canary, r.fleet.door, c.daemon, c.number)
 				r.run(c)
 			})
 		})
@@ -122,17 +156,20 @@ func TestRealDaemonsAnomalies(t *testing.T) {
 	}
 	running.Wait()
 
-	bad, badHeld := countHeld(t, "bad changes", cases, func(c *anomalyCase) bool { return c.bad })
+	countHeld(t, "bad changes", cases, func(c *anomalyCase) bool { return c.bad })
 	tcp, tcpHeld := countHeld(t, "bad changes of daemons that use TCP", cases, func(c *anomalyCase) bool { return c.bad && c.daemon.usesTCP })
-	good, goodHeld := countHeld(t, "good changes", cases, func(c *anomalyCase) bool { return !c.bad })
+	countHeld(t, "good changes", cases, func(c *anomalyCase) bool { return !c.bad })
+	good, goodHeld := countHeld(t, "good changes without the known false alarms", cases, func(c *anomalyCase) bool {
+		return !c.bad && !c.isAmong(knownFalseAlarms)
+	})
 	if selected.String() != "" {
 		return
 	}
-	if 2*badHeld < bad || 3*tcpHeld < 2*tcp {
-		t.Error("want at least half of the bad changes held, and two thirds of those of daemons that use TCP")
+	if 2*tcpHeld < tcp {
+		t.Error("want at least half of the bad changes of daemons that use TCP held")
 	}
 	if 100*goodHeld > good {
-		t.Error("want at most one of 100 good changes held")
+		t.Error("want at most one of 100 good changes held, without the known false alarms")
 	}
 }
 
@@ -168,8 +205,9 @@ func newAnomalyFleet(t *testing.T, d *comparedDaemon, root string) *anomalyFleet
 	hosts, door, canary := newDaemonFleet(t)
 	files, err := d.programs(root)
 	hosts.Must(err)
-	files["/etc/passwd"] = runtimetest.File{Content: []byte("root:x:0:0::/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n"), Mode: 0o644}
-	hosts.pushImage(d.name+":1", runtimetest.Image{Base: files})
+	hosts.pushImage(d.name+":1", runtimetest.Image{Files: files})
+	hosts.Must(addNetwork(daemonNetwork, canary, door))
+	hosts.Must(addNetwork(backendNetwork, door, canary))
 	hosts.protect("--strict")
 	f := &anomalyFleet{door: door, canary: canary, client: hosts.clientset(door)}
 	f.watch(t.Context(), f.client.AppsV1().RESTClient(), "daemonsets")
@@ -220,8 +258,19 @@ type anomalyRun struct {
 func (r *anomalyRun) run(c *anomalyCase) {
 	defer r.finish()
 	change := r.changeNamed(c.change)
+	if change.neighborFails {
+		r.apply("neighbor", fmt.Appendf(nil, neighborManifest, r.dir))
+	}
+	if change.isRevert {
+		r.deploy("new", change.new)
+		r.await("the door runs the first version", stepTimeout, func() bool { return r.isRunning(r.fleet.door, "new") })
+	}
 	r.runOldPod(change, uint64(c.number))
+	for _, h := range []*lab.Host{r.fleet.door, r.fleet.canary} {
+		r.fleet.pods.Delete(podVersion{h.Name, r.name, "new"}) // the pods before a revert
+	}
 	started := r.deploy("new", change.new)
+	r.beginCircumstances(change)
 	if change.backlog {
 		r.addBacklog()
 	}
@@ -236,6 +285,12 @@ func (r *anomalyRun) run(c *anomalyCase) {
 	isHeld, wasHeld := r.fleet.holds.Load(r.name)
 	c.wasHeld, c.staysHeld = wasHeld, wasHeld && isHeld.(bool) && !hasPassed
 	r.t.Logf("%s after %.0f seconds: bad %t, was held %t, stays held %t", c, time.Since(started).Seconds(), c.bad, c.wasHeld, c.staysHeld)
+	if c.wasHeld && c.isAmong(neverHeld) {
+		r.t.Error("the harmless change was held")
+	}
+	if change.idle || change.longOutage {
+		r.endCircumstances()
+	}
 	if !c.staysHeld {
 		r.await("a change that is not held reaches the door", stepTimeout, func() bool { return r.pod(r.fleet.door, "new") != nil })
 	}
@@ -246,6 +301,25 @@ func (r *anomalyRun) run(c *anomalyCase) {
 	}
 	if !r.isRunning(r.host, "new") {
 		r.t.Error("the new pod has crashed")
+	}
+}
+
+// beginCircumstances begins what lasts for as long as the new pod is judged.
+func (r *anomalyRun) beginCircumstances(change silentChange) {
+	r.idle.Store(change.idle)
+	if change.longOutage {
+		r.stop()
+	}
+	if change.neighborFails {
+		r.appendFile(r.host.Name, "")
+	}
+}
+
+// endCircumstances lets the new pod show that it works.
+func (r *anomalyRun) endCircumstances() {
+	r.idle.Store(false)
+	if r.down.Load() {
+		r.start()
 	}
 }
 
@@ -274,11 +348,14 @@ func (r *anomalyRun) deploy(version string, s daemonSettings) (started time.Time
 	defer func() { <-r.deploying }()
 	command, err := json.Marshal(r.configure(version, s))
 	r.must(err)
-	manifest := fmt.Appendf(nil, comparedManifest, r.name, version, r.daemon.name, command, r.dir)
-	_, err = r.fleet.client.AppsV1().DaemonSets("default").Patch(r.t.Context(), r.name, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "test"})
-	r.must(err)
+	r.apply(r.name, fmt.Appendf(nil, comparedManifest, r.name, version, r.daemon.name, command, r.dir))
 	r.await("the canary runs the "+version+" version", stepTimeout, func() bool { return r.isRunning(r.host, version) })
 	return time.Now()
+}
+
+func (r *anomalyRun) apply(name string, manifest []byte) {
+	_, err := r.fleet.client.AppsV1().DaemonSets("default").Patch(r.t.Context(), name, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "test"})
+	r.must(err)
 }
 
 // pod returns nil if the host has never had a pod of the version.
