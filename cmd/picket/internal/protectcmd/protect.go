@@ -42,8 +42,9 @@ func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			rolled back. That applies to the pod template, its placement, its ConfigMaps and its Opaque Secrets. A new DaemonSet
 			starts in the same order. A DaemonSet's own annotations take precedence, and ` + protect.Annotation + `="false" exempts it.
 
-			Each canary compares its new pod with the old pod, and warns if the daemon has stopped sending, keeps logging errors or makes
+			Each canary compares its new pod with the old pod, and warns if the daemon sends much less, keeps logging errors or makes
 			another daemon fail. With --strict, such an anomaly holds the update until it has ended, or until you undo or promote the update.
+			Warnings in a log hold no update, and a return to a revision that has run on all hosts is never held.
 
 			The command sets the key protect of the ConfigMap ` + protect.Namespace + `/` + protect.ConfigMap + `, and restarts no container.
 			Only admins can run it.`),
