@@ -156,7 +156,7 @@ func TestRealDaemonsAnomalies(t *testing.T) {
 	}
 	running.Wait()
 
-	countHeld(t, "bad changes", cases, func(c *anomalyCase) bool { return c.bad })
+	bad, badHeld := countHeld(t, "bad changes", cases, func(c *anomalyCase) bool { return c.bad })
 	tcp, tcpHeld := countHeld(t, "bad changes of daemons that use TCP", cases, func(c *anomalyCase) bool { return c.bad && c.daemon.usesTCP })
 	countHeld(t, "good changes", cases, func(c *anomalyCase) bool { return !c.bad })
 	good, goodHeld := countHeld(t, "good changes without the known false alarms", cases, func(c *anomalyCase) bool {
@@ -165,8 +165,8 @@ func TestRealDaemonsAnomalies(t *testing.T) {
 	if selected.String() != "" {
 		return
 	}
-	if 2*tcpHeld < tcp {
-		t.Error("want at least half of the bad changes of daemons that use TCP held")
+	if 2*badHeld < bad || 2*tcpHeld < tcp {
+		t.Error("want at least half of the bad changes held, and half of those of daemons that use TCP")
 	}
 	if 100*goodHeld > good {
 		t.Error("want at most one of 100 good changes held, without the known false alarms")

@@ -101,7 +101,8 @@ type ComparisonRow struct {
 // Rows returns the signals of the comparison.
 func (c Comparison) Rows() (rows []ComparisonRow) {
 	add := func(title, old, current string, s anomaly.Signal) {
-		rows = append(rows, ComparisonRow{Signal: title, Old: old, New: current, Result: describeVerdict(s), IsAnomaly: s.Verdict == anomaly.Anomaly})
+		canHold := s.Verdict == anomaly.Anomaly && !s.WarnsOnly
+		rows = append(rows, ComparisonRow{Signal: title, Old: old, New: current, Result: describeVerdict(s), IsAnomaly: canHold})
 	}
 	for _, row := range []struct {
 		title, format string
