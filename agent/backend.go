@@ -35,6 +35,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/prunedlog"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -234,6 +235,9 @@ func (b *backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	}
 	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
 	why.Generation, why.Failure = d.ShownGeneration, d.Failure()
+	if why.Failure != nil && why.Failure.MayBeHostFault() {
+		why.Rollout.Message = strings.Replace(why.Rollout.Message, revisionmeta.CorrectFiles(why.Rollout.Files), failure.HostAdvice, 1)
+	}
 	tags.ImagesOfRevision(b.loop.tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
 }

@@ -36,9 +36,6 @@ func (d Digest) rosterTag() uint32 {
 // rosterTagLevel is fleetlevel.Level7. Clauses 6 and 7 of docs/design/rollouts.md changed with it, and clause 13 was added.
 const rosterTagLevel = 7
 
-// snapshotLevel is fleetlevel.Level8. From it on, a revision includes the contents of its ConfigMaps.
-const snapshotLevel = 8
-
 // unresponsiveLevel is fleetlevel.Level8. Clauses 16 and s of docs/design/rollouts.md were added with it.
 const unresponsiveLevel = 8
 

@@ -281,11 +281,7 @@ func (p *planner) createPod(message string) {
 		p.attempt.onCreate(p.hasPendingUpdate() || isFirstPod, isFirstPod)
 	}
 	if p.isGated() && p.hasPendingUpdate() && p.view.Config != "" {
-		unversioned := "Secrets"
-		if p.view.Common.Level < snapshotLevel {
-			unversioned = "ConfigMaps and Secrets"
-		}
-		message += "; the pod gets the current " + unversioned + " before its wave begins, because earlier contents are not stored"
+		message += p.describeUnversioned(revision)
 	}
 	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
 }

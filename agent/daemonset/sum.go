@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -326,6 +327,8 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 	switch {
 	case isOutage(ds, statuses):
 		return halted + ", and old pods fail too. Check the services that the pods depend on"
+	case !anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && !s.cannotSetUpPod() }):
+		return halted + ". " + failure.HostAdvice
 	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
 	case rollsBack(ds) && !protect.PlacementOf(ds.Annotations).New:

@@ -89,8 +89,16 @@ func CauseOfPod(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time) fa
 	if c.Reason == "" {
 		c = containerCause(ds, s, p, now)
 	}
+	if c.Reason == "" && s.cannotSetUpPod() {
+		c = failure.Cause{Reason: reasons.ContainerCreating, Message: p.Status.Message}
+	}
 	c.Pod = p.Name
 	return c
+}
+
+// cannotSetUpPod reports whether no container of the host's pod has started, because its network, its ports or its volumes fail.
+func (s *Status) cannotSetUpPod() bool {
+	return s.Code == CodeOther && s.Phase == corev1.PodPending && s.Trial.Cause.Reason == trial.None
 }
 
 func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time) (c failure.Cause) {

@@ -76,7 +76,7 @@ func (s *Status) describeTrouble(ds *appsv1.DaemonSet) string {
 	text := "the new pod on " + s.Node + " is not ready"
 	if t.Cause.Reason != trial.None {
 		text = fmt.Sprintf("the new pod on %s was disrupted (%s)", s.Node, t.Cause)
-	} else if s.Code.isError() {
+	} else if s.Code.isError() && s.Code.isContainerReason() { // the names of the other codes mean nothing to users
 		text += " (" + CauseOfTrouble(s.Code.String()).Reason + ")"
 	}
 	var limits []string

@@ -26,6 +26,9 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	r.RevisionHash, r.Revision = b.currentRevision()
 	r.Files = revisionmeta.FilesOfChange(b.ds, b.history)
 	counted := fmt.Sprintf("%d of %d pods are updated", r.Updated, r.Desired)
+	if revisionmeta.HasFailed(b.ds) {
+		counted = fmt.Sprintf("%d of %d pods have the restored revision", r.Updated, r.Desired)
+	}
 	wave := b.course.describePosition(b.wavePosition())
 	why, command := b.describeBlocker(wave)
 	switch reason := reasonOf(s, ConditionProgressing); {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
@@ -65,11 +67,20 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 }
 
 func TestTheCauseOfACrashLoopNamesItsLimit(t *testing.T) {
-	for reason, want := range map[string]bool{failure.Exited: true, "OOMKilled": false} {
-		host := startHost(t)
+	for _, c := range []struct {
+		reason, log string
+		want        bool
+	}{
+		{failure.Exited, "dial tcp 10.0.0.9:5432: connection refused", true},
+		{failure.Exited, `sh: syntax error: unexpected "do"`, false},
+		{"OOMKilled", "connecting", false},
+	} {
+		host := startHost(t, func(o *api.Options) {
+			o.FailureLog = func(context.Context, types.NamespacedName, int64) (string, error) { return c.log, nil }
+		})
 		host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
 			answer, err := why(name)
-			answer.Failure = &failure.Failure{Cause: failure.Cause{Reason: reason}}
+			answer.Failure = &failure.Failure{Revision: 2, Host: "host-01", Cause: failure.Cause{Reason: c.reason, Pod: "web-x2z4k"}}
 			return answer, err
 		}
 		run := func(command string) string {
@@ -87,8 +98,8 @@ func TestTheCauseOfACrashLoopNamesItsLimit(t *testing.T) {
 		}}
 		host.Cache.Set(apitest.DaemonSets, ds)
 		for _, command := range []string{"why ds/web", "apply --wait --timeout=1m -f -"} {
-			if out := run(command); !strings.Contains(out, "it crashed") || strings.Contains(out, "picket.io/max-restarts (now 3)") != want {
-				t.Errorf("%s after %s:\n%s", command, reason, out)
+			if out := run(command); !strings.Contains(out, c.log) || strings.Contains(out, "picket.io/max-restarts (now 3)") != c.want {
+				t.Errorf("%s after %s:\n%s", command, c.reason, out)
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -35,6 +36,31 @@ func TestTroubleOfAnotherHostsPodInFull(t *testing.T) {
 		out, _ := process(t, host, args...).Output() // status fails: something is wrong
 		if !strings.Contains(string(out), "pod nope-x is pending: ErrImagePull: docker.io/library/nope: not found\n") {
 			t.Errorf("%s:\n%s", args, out)
+		}
+	}
+}
+
+// In a fleet without a registry, every lookup fails.
+func TestTheCauseStandsAboveAFailedLookup(t *testing.T) {
+	const cause, lookup = "the pod has crashed", "its lookup failed"
+	host := startHost(t)
+	for _, reason := range []string{daemonset.ImagesImported, daemonset.ImagesLocal, daemonset.ImagesUnreachable} {
+		web := clitest.SetOf("default", "web", 1, 1, 0, "WaitingForAvailability")
+		web.Spec.Template.Spec.Containers = []corev1.Container{{Image: "web:latest", ImagePullPolicy: corev1.PullAlways}}
+		web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reason, Message: lookup})
+		host.Cache.Set(apitest.DaemonSets, web)
+		host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+			answer := clitest.WhyOf(web, daemonset.RolloutProgressing, "",
+				daemonset.WhyHost{Host: "host-01", Placed: true, Pod: "gone", State: daemonset.HostNotReady, Reason: "Error", Message: cause})
+			answer.Images = []daemonset.WhyImage{{Reference: "web:latest", Reason: reason, Message: lookup}}
+			return answer, nil
+		}
+		for _, command := range []string{"status", "why web"} {
+			out, _ := outputOf(t, host, strings.Fields(command)...)
+			above, _, found := strings.Cut(out, lookup)
+			if !found || !strings.Contains(above, cause) {
+				t.Errorf("%s with %s:\n%s", command, reason, out)
+			}
 		}
 	}
 }

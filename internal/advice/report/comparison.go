@@ -128,7 +128,7 @@ func (c Comparison) Rows() (rows []ComparisonRow) {
 
 // ErrorLines returns the last error lines of the new pod, without control characters.
 func (c Comparison) ErrorLines() (lines []string) {
-	for _, line := range c.Lines {
+	for _, line := range slices.Compact(slices.Clone(c.Lines)) {
 		lines = append(lines, oneLine(colorCodes.ReplaceAllString(line, "")))
 	}
 	return lines

@@ -2,7 +2,6 @@ package report
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,7 +46,7 @@ func (s *Status) Conclude(ctx context.Context, sets []DaemonSet, e Evidence, now
 	for i, ds := range sets {
 		s.DaemonSets[i].Progress = countedProgress(s.DaemonSets[i])
 		if ds.Why != nil {
-			s.DaemonSets[i].Progress = Progress(ds.Why)
+			s.DaemonSets[i].Progress = Progress(ds.Why) + s.describeErrors(ds.Why, now)
 		}
 		if p := s.mainProblem(ds); p != nil {
 			j.conclude(ctx, ds, p)
@@ -160,7 +159,7 @@ func (j judge) examineCrash(ctx context.Context, ds DaemonSet, p *Problem) {
 		hadTime := !j.othersStart && j.now.Sub(pod.CreationTimestamp.Time) >= crashPatience
 		if applies && hadTime && int(c.RestartCount) >= limit {
 			p.Final = true
-			p.Evidence += fmt.Sprintf("\nIf the daemon needs more than %d restarts, raise the annotation %s", limit, protect.MaxRestarts)
+			p.Evidence += adviseMoreRestarts(p.Evidence, limit)
 		}
 		return
 	}

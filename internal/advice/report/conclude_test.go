@@ -97,3 +97,22 @@ func TestALongLineDoesNotHideTheLastLine(t *testing.T) {
 		t.Errorf("got %.200q", got)
 	}
 }
+
+func TestProgressHasTheCauseOfAnError(t *testing.T) {
+	for reason, want := range map[string]string{
+		"Other": "; a: the range overlaps eth0", "Error": "; a: a container has failed", "CrashLoopBackOff": "; a: a container has failed", "ContainerCreating": "",
+	} {
+		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
+		sets := []DaemonSet{{DaemonSet: &appsv1.DaemonSet{ObjectMeta: meta}, Why: &daemonset.Why{
+			ObjectMeta: meta, Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "counts"},
+			Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: daemonset.HostNotReady, Reason: reason, Message: "cannot set up the pod…"}},
+		}}}
+		pods := crashedPod{pod: &corev1.Pod{}}
+		s := Build(Input{DaemonSets: sets})
+		s.Problems[0].ApplyDiagnosis(Diagnosis{Message: "the range overlaps eth0"})
+		s.Conclude(t.Context(), sets, pods, time.Now())
+		if got := s.DaemonSets[0].Progress; got != "shop/web: counts"+want {
+			t.Errorf("%s: got %q", reason, got)
+		}
+	}
+}

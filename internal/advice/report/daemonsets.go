@@ -43,7 +43,11 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 	}
-	s.addTagLookup(ds, why, &line)
+	// A fleet without a registry has this failure all the time, so it follows the other problems.
+	lacksRegistry := ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesUnreachable
+	if !lacksRegistry {
+		s.addTagLookup(ds, why, &line)
+	}
 	switch {
 	case why != nil:
 		// The answer is newer than ds: the line must not show the counts of one and the state of the other.
@@ -56,6 +60,9 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "this DaemonSet matches no host", whyCommand(ds)
 	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
+	}
+	if lacksRegistry {
+		s.addTagLookup(ds, why, &line)
 	}
 	s.addOutlook(ds)
 	s.addFailure(ds)

@@ -3,6 +3,7 @@ package report
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,11 +43,22 @@ func (s *Status) addOutlook(ds *appsv1.DaemonSet) {
 	}
 }
 
-// DescribeRestartLimit returns a further line if a container's exits have failed an update; otherwise "". picket cannot distinguish a
-// broken daemon from one that waits for another service. Only a limit that is set applies to a pod that has never been available.
-func DescribeRestartLimit(ds *appsv1.DaemonSet, f *failure.Failure) string {
+// DescribeRestartLimit returns a further line if a container's exits have failed an update, and more restarts may help; otherwise "".
+// log is the result of DescribeFailureLog. Only a limit that is set applies to a pod that has never been available.
+func DescribeRestartLimit(ds *appsv1.DaemonSet, f *failure.Failure, log string) string {
 	limit, set := daemonset.MaxRestarts(ds)
 	if !set || f == nil || f.Reason != failure.Exited {
+		return ""
+	}
+	return adviseMoreRestarts(log, limit)
+}
+
+// missesService matches a quoted line of a log in which a daemon reports that it cannot reach a service.
+var missesService = regexp.MustCompile(`(?im)^  \| .*(connect|unreachable|unavailable|timed?.?out|no.such.host|no.route|resolve|waiting)`)
+
+// adviseMoreRestarts returns a further line if a quoted log shows a daemon that may be waiting for a service; otherwise "".
+func adviseMoreRestarts(log string, limit int) string {
+	if !missesService.MatchString(log) {
 		return ""
 	}
 	return fmt.Sprintf("\nIf the daemon exits while it waits for another daemon or service, raise the annotation %s (now %d)",

@@ -78,8 +78,8 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool
 		}
 	}
 	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
-		started := h.Reason == daemonset.CodeCrashLoopBackOff.String() || h.Reason == daemonset.CodeProbe.String()
-		return HasProblem(h) && (!started || lookup == daemonset.ImagesRefused)
+		hasOtherCause := slices.Contains([]string{kindExit, kindProbe, reasons.Other, reasons.CreateContainerConfigError}, kindOf(h))
+		return HasProblem(h) && (!hasOtherCause || lookup == daemonset.ImagesRefused)
 	})
 }
 

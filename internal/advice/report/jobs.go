@@ -155,7 +155,8 @@ func DiagnoseJobHost(pods Pods, namespace string, h job.Host) Diagnosis {
 	})
 	if i >= 0 {
 		c, exit := containers[i], containers[i].State.Terminated
-		d.Message = fmt.Sprintf("container %s exited with code %d", c.Name, exit.ExitCode) + lastOutput(pods, pod, corev1.PodLogOptions{Container: c.Name}, exit)
+		output, _ := lastOutput(pods, pod, corev1.PodLogOptions{Container: c.Name}, exit)
+		d.Message = fmt.Sprintf("container %s exited with code %d", c.Name, exit.ExitCode) + output
 		if len(containers) > 1 {
 			d.Command += " -c " + c.Name
 		}

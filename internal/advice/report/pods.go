@@ -47,17 +47,24 @@ func Diagnose(pods Pods, namespace, name string) Diagnosis {
 
 // DiagnosePod explains a pod's problem. If a container crashes, it adds the exit code and the termination message or the last log line.
 func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
-	d := Diagnosis{Message: daemonset.ExplainPod(pod)}
+	d, _ := diagnosePod(pods, pod)
+	return d
+}
+
+// diagnosePod also returns a key that is equal for the crashes of one container with one exit code. The key is "" unless the message has
+// the container's last output, which may be late or unreadable at first.
+func diagnosePod(pods Pods, pod *corev1.Pod) (d Diagnosis, crash string) {
+	d.Message = daemonset.ExplainPod(pod)
 	d.Command = createCommand(pod.Namespace, d.Message)
 	containers := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
 	i := slices.IndexFunc(containers, func(c corev1.ContainerStatus) bool { return isCrashing(pod, c) })
 	if i < 0 || pod.DeletionTimestamp != nil {
-		return d
+		return d, ""
 	}
 	c := containers[i]
 	exit := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
 	if exit != nil && exit.ExitCode == 0 && exit.Reason == "" {
-		return d // the status was derived from gossip, which has neither the exit code nor the container that exited
+		return d, "" // the status was derived from gossip, which has neither the exit code nor the container that exited
 	}
 	log := corev1.PodLogOptions{Container: c.Name, Previous: c.State.Terminated == nil}
 	d.Command = "picket logs " + pod.Name + NamespaceFlag(pod.Namespace)
@@ -68,9 +75,13 @@ func DiagnosePod(pods Pods, pod *corev1.Pod) Diagnosis {
 		d.Command += " -c " + c.Name
 	}
 	if exit != nil && exit.Reason != reasons.StartError { // Message has that error
-		d.Message = crashText(pod, c, exit, time.Now()) + lastOutput(pods, pod, log, exit)
+		output, found := lastOutput(pods, pod, log, exit)
+		d.Message = crashText(pod, c, exit, time.Now()) + output
+		if found {
+			crash = fmt.Sprintf("%s %d", c.Name, exit.ExitCode)
+		}
 	}
-	return d
+	return d, crash
 }
 
 // isCrashing reports whether a container's last exit is part of its pod's current problem.
@@ -135,23 +146,23 @@ func restartDetails(c corev1.ContainerStatus, exit *corev1.ContainerStateTermina
 const maxLogBytes = 16 << 10
 
 // lastOutput returns a text with the last line of the termination message or, if there is none, of the log.
-func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *corev1.ContainerStateTerminated) string {
+func lastOutput(pods Pods, pod *corev1.Pod, log corev1.PodLogOptions, exit *corev1.ContainerStateTerminated) (text string, found bool) {
 	if line := lastLine(exit.Message); line != "" {
-		return ". Termination message: " + quoteOutput(line)
+		return ". Termination message: " + quoteOutput(line), true
 	}
 	for _, lines := range []int64{1, 10} { // one line first, because the limit cuts off the end; more if that line is empty
 		log.TailLines, log.LimitBytes = &lines, new(int64(maxLogBytes))
 		ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
-		text, err := pods.Log(ctx, pod, log)
+		end, err := pods.Log(ctx, pod, log)
 		cancel()
 		if err != nil {
-			return ". Cannot read its log: " + quoteOutput(err.Error())
+			return ". Cannot read its log: " + quoteOutput(err.Error()), false
 		}
-		if line := lastLine(string(text)); line != "" && (lines == 1 || len(text) < maxLogBytes) {
-			return ". Last log line: " + quoteOutput(line)
+		if line := lastLine(string(end)); line != "" && (lines == 1 || len(end) < maxLogBytes) {
+			return ". Last log line: " + quoteOutput(line), true
 		}
 	}
-	return ""
+	return "", false
 }
 
 // colorCodes matches the escape sequences with which programs color their output.

@@ -2,8 +2,11 @@ package report
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Progress returns one line about a rollout, for a log. It has no countdown, so it changes only when the rollout does.
@@ -12,16 +15,42 @@ func Progress(why *daemonset.Why) string {
 	if r.State == daemonset.RolloutComplete {
 		return countedProgress(DaemonSetLine{Namespace: why.Namespace, Name: why.Name, Desired: r.Desired, Updated: r.Updated, Available: r.Available})
 	}
-	line := why.Namespace + "/" + why.Name + ": " + r.Message
+	return why.Namespace + "/" + why.Name + ": " + r.Message
+}
+
+// describeErrors returns the causes of the pods' errors, to follow Progress. A failing container gets a fixed text, because its
+// diagnosis changes with each restart.
+func (s *Status) describeErrors(why *daemonset.Why, now time.Time) (text string) {
 	for _, g := range GroupHosts(why.Hosts) {
-		switch h := g.First; {
-		case h.Reason == daemonset.CodeAside.String():
-			line += "; " + daemonset.Named(g.Names) + ": " + h.Message
-		case h.Reason != "" && HasFailedToStart(h, 0):
-			line += "; " + ReasonOf(h) + " on " + daemonset.Named(g.Names)
+		if !HasError(g.First, now) {
+			continue
 		}
+		cause := g.First.Message
+		i := slices.IndexFunc(s.Problems, func(p Problem) bool {
+			return p.DaemonSet == why.Namespace+"/"+why.Name && p.Reason == ReasonOf(g.First)
+		})
+		switch kind := kindOf(g.First); {
+		case kind == kindExit:
+			cause = "a container has failed"
+		case kind == kindProbe:
+			cause = "the readiness probe fails"
+		case i >= 0:
+			cause = s.Problems[i].Message
+		}
+		text += "; " + daemonset.Named(g.Names) + ": " + cause
 	}
-	return line
+	return text
+}
+
+// NextCommand returns a line with the command of a rollout. The command of a failed update does not continue that update.
+func NextCommand(r daemonset.WhyRollout) string {
+	switch r.State {
+	case daemonset.RolloutNoHosts:
+		return "To check the hosts, run: " + r.Command
+	case daemonset.RolloutBlocked, reasons.RolledBack:
+		return "Suggested command: " + r.Command
+	}
+	return "To continue, run: " + r.Command
 }
 
 func countedProgress(d DaemonSetLine) string {

@@ -96,7 +96,7 @@ func TestRebootDoesNotMakeAFailedLookupAProblem(t *testing.T) {
 	ds.Spec.Template.Spec.Containers = []corev1.Container{{ImagePullPolicy: corev1.PullAlways}}
 	for state, want := range map[string]string{
 		daemonset.RolloutRebooting: "", daemonset.RolloutHeld: "", daemonset.RolloutWindow: "", daemonset.RolloutPaused: "",
-		daemonset.RolloutProgressing: "RegistryUnreachable[] Progressing[]",
+		daemonset.RolloutProgressing: "Progressing[] RegistryUnreachable[]",
 	} {
 		why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: state}}
 		if got := reasonsAndHosts(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})); got != want {

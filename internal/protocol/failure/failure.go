@@ -10,6 +10,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -100,6 +101,17 @@ func (c Cause) TookPodDown() bool {
 	return !missing && (c.Pod != "" || c.ExitCode != nil || slices.Contains([]string{Evicted, NotReady, CheckFailed, CutOff}, c.Reason))
 }
 
+// HostAdvice replaces the advice to correct a manifest if a pod could not be set up.
+const HostAdvice = "No container has started, so the cause may be a fault of the host. Fix the cause, and try again"
+
+// MayBeHostFault reports whether the host could not set up the pod, for another reason than a wrong image or a missing object.
+func (c Cause) MayBeHostFault() bool {
+	return slices.Contains([]string{
+		reasons.FailedCreatePodSandBox, reasons.ContainerCreating, reasons.CreateContainerError,
+		reasons.ContainerdUnavailable, reasons.NotStarted, reasons.DeadlineExceeded, corev1.PodReasonUnschedulable,
+	}, c.Reason)
+}
+
 // maxText limits each text of a Cause, in characters.
 const maxText = 500
 
@@ -125,6 +137,8 @@ func (c Cause) String() string {
 		text = "the pod was evicted"
 	case c.Reason == NotReady:
 		text = "the pod was not ready"
+	case c.Reason == reasons.ContainerCreating, c.Reason == reasons.FailedCreatePodSandBox:
+		text = "the pod could not be set up"
 	case c.Reason == CutOff:
 		text = "the host lost contact with the other hosts while it ran the pod"
 	}

@@ -114,6 +114,9 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 	if files := revisionmeta.FilesOfChange(shown, d.Revisions); files != "" {
 		advice = revisionmeta.CorrectFiles(files)
 	}
+	if f := d.Failure(); f != nil && f.MayBeHostFault() {
+		advice = failure.HostAdvice
+	}
 	set := func(kind appsv1.DaemonSetConditionType, status corev1.ConditionStatus) {
 		c := appsv1.DaemonSetCondition{
 			Type: kind, Status: status, Reason: reasons.RolledBack, LastTransitionTime: metav1.NewTime(d.ChangedAt.Truncate(time.Second)),

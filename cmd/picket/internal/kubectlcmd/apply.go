@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -232,13 +233,13 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
-	why, whyErr := cli.FetchDiagnosedWhy(context.Background(), f, applied.NamespacedName)
+	why, whyErr := cli.FetchWhy(context.Background(), f, applied.NamespacedName)
 	if whyErr != nil {
 		return cmp.Or(err, whyErr)
 	}
 	switch {
 	case err == nil:
-		fmt.Fprintf(cli.Escaping(streams.ErrOut), "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(why))
+		fmt.Fprintf(cli.Escaping(streams.ErrOut), "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(viewer.pods, why, &viewer.shown))
 		return nil
 	case wait.Interrupted(err): // kubectl gives no reason
 		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)
@@ -246,21 +247,23 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	if why.Failure != nil && report.ConditionOf(&viewer.lastObserved, failure.ConditionFailed).Type == "" {
 		err = fmt.Errorf("%w\nCause: %s", err, why.Failure) // a halt is published before a door has stored its cause
 	}
-	log, limit := cli.DescribeFailureLog(context.Background(), f, why), report.DescribeRestartLimit(&viewer.lastObserved, why.Failure)
-	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(why), limit)
+	log := cli.DescribeFailureLog(context.Background(), f, why)
+	if why.Failure == nil { // it is the comparison of a hold
+		log = strings.TrimSuffix(viewer.shown.newLines(log), "\n")
+	}
+	limit := report.DescribeRestartLimit(&viewer.lastObserved, why.Failure, log)
+	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(viewer.pods, why, &viewer.shown), limit)
 }
 
-// rolloutDetails returns further lines: one for each reason why pods fail, or the next command if no host runs the daemon set
-// or an anomaly holds it.
-func rolloutDetails(why *daemonset.Why) (lines string) {
+// rolloutDetails returns further lines: one for each cause that the wait has not shown yet, or the next command if no host runs the daemon
+// set or an anomaly holds it.
+func rolloutDetails(pods report.Pods, why *daemonset.Why, s *shown) (lines string) {
 	awaitsDecision := why.Failure == nil && why.Rollout.Command != "" && report.IsHeldByAnomaly(why)
 	if why.Rollout.State == daemonset.RolloutNoHosts || awaitsDecision {
 		return "\n    " + why.Rollout.Command
 	}
-	for _, g := range report.GroupHosts(why.Hosts) {
-		if report.HasDiagnosis(g.First) {
-			lines += "\n" + daemonset.Named(g.Names) + ": " + g.First.Message
-		}
+	for _, line := range s.newCauses(pods, why, report.HasDiagnosis) {
+		lines += "\n" + line
 	}
 	return lines
 }

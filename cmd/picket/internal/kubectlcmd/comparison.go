@@ -12,6 +12,7 @@ import (
 // comparisonPrinter shows old pods beside new pods: at the end of the first soak of a rollout, and at its first anomaly.
 type comparisonPrinter struct {
 	out   io.Writer
+	shown *shown
 	fetch func(*daemonset.Why) (list []report.Comparison, omitted int)
 
 	soaking      *daemonset.Why // the last state in which a host compared its pods
@@ -22,10 +23,9 @@ type comparisonPrinter struct {
 func (p *comparisonPrinter) print(why *daemonset.Why) {
 	switch {
 	case p.shownAnomaly:
-	case report.IsHeldByAnomaly(why): // the error of apply --wait has the comparison
 	case slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Anomaly }):
 		p.shownAnomaly = true
-		p.show(why)
+		p.shown.newLines(p.show(why)) // the error of a hold adds only what has changed
 	case p.shownSoak:
 	case p.hasSoakEnded(why):
 		p.shownSoak = true
@@ -50,11 +50,13 @@ func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
 }
 
 // show also lists the hosts whose soak was too short for a result, as not compared.
-func (p *comparisonPrinter) show(why *daemonset.Why) {
+func (p *comparisonPrinter) show(why *daemonset.Why) (text string) {
 	list, omitted := p.fetch(why)
 	if len(list) > 0 {
-		fmt.Fprintln(p.out, report.DescribeComparisons(list, omitted))
+		text = report.DescribeComparisons(list, omitted)
+		fmt.Fprintln(p.out, text)
 	}
+	return text
 }
 
 func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == daemonset.HostAvailable }

@@ -36,10 +36,14 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 		if err != nil || mapping.GroupVersionKind.Kind != "DaemonSet" {
 			return viewer, err
 		}
-		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), factory: f}
+		client, err := f.KubernetesClientSet()
+		if err != nil {
+			return nil, err
+		}
+		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), factory: f, pods: cli.PodReader{Client: client}}
 		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
-				return cli.FetchDiagnosedWhy(context.Background(), f, name)
+				return cli.FetchWhy(context.Background(), f, name)
 			}
 		}
 		return v, nil
@@ -52,7 +56,9 @@ type progressViewer struct {
 	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: the progress of hosts is not printed
 	out      io.Writer
 	factory  cmdutil.Factory
+	pods     report.Pods
 	forLog   bool // see logProgress
+	shown    shown
 
 	stopDeadline func() // see exitOnFailedStart; nil if no deadline runs
 
@@ -62,7 +68,6 @@ type progressViewer struct {
 
 	heldMessage  string // the last status, if the rollout waits for a promotion or its window
 	lastText     string
-	lastOutlook  string
 	lastObserved appsv1.DaemonSet
 }
 
@@ -90,11 +95,7 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 			v.heldMessage, text, done = held, held, true
 		}
 	}
-	outlook := report.ConditionOf(&ds, failure.ConditionAtRisk).Message
-	if outlook != "" && outlook != v.lastOutlook {
-		v.lastOutlook = outlook
-		fmt.Fprintf(v.out, "Warning: daemon set %q: %s\n", ds.Name, outlook)
-	}
+	v.warnAboutRisk(&ds)
 	v.lastObserved = ds
 	v.limitFirstStart(&ds, done || err != nil)
 	if v.fetchWhy != nil {
@@ -107,11 +108,22 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	return cli.EscapeControls(text), done, err
 }
 
+// warnAboutRisk prints what happens next when a new pod gets into trouble. The message then changes with each restart, which is no news.
+func (v *progressViewer) warnAboutRisk(ds *appsv1.DaemonSet) {
+	if report.ConditionOf(&v.lastObserved, failure.ConditionAtRisk).Message != "" {
+		return
+	}
+	outlook := v.shown.newLines(report.ConditionOf(ds, failure.ConditionAtRisk).Message)
+	if outlook != "" {
+		fmt.Fprintf(v.out, "Warning: daemon set %q: %s\n", ds.Name, outlook)
+	}
+}
+
 // limitFirstStart runs the progress deadline in this program while it waits for a revision that the hosts never fail.
 func (v *progressViewer) limitFirstStart(ds *appsv1.DaemonSet, ended bool) {
 	switch waits := !ended && report.StartsWithoutTrial(ds); {
 	case waits && v.stopDeadline == nil:
-		v.stopDeadline = exitOnFailedStart(v.factory, ds)
+		v.stopDeadline = exitOnFailedStart(v.factory, ds, &v.shown)
 	case !waits && v.stopDeadline != nil:
 		v.stopDeadline()
 		v.stopDeadline = nil
@@ -143,33 +155,64 @@ func (v *progressViewer) triggerRefresh(name types.NamespacedName, last bool) {
 	chans.Signal(v.changed)
 }
 
-// refreshLoop prints the progress of the hosts after each change. The request is expensive in a large fleet, so the loop pauses for ten
-// times its duration.
+const (
+	// refreshInterval is how often a wait asks for the hosts while the DaemonSet does not change. An error of a pod may not change it.
+	refreshInterval = 5 * time.Second
+	// maxRefreshPause limits how long a slow request delays the next request, and so the cause of a failure.
+	maxRefreshPause = 10 * time.Second
+)
+
+// refreshLoop prints the progress of the hosts and the causes of their errors. The request is expensive in a large fleet, so the loop pauses
+// for ten times its duration.
 func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 	defer close(v.done)
-	p := progressPrinter{out: v.out, printed: map[string]string{}}
+	p := progressPrinter{out: v.out, printed: map[string]string{}, shown: &v.shown}
 	show := p.printChanges
-	comparisons := comparisonPrinter{out: v.out, fetch: func(why *daemonset.Why) ([]report.Comparison, int) {
+	comparisons := comparisonPrinter{out: v.out, shown: &v.shown, fetch: func(why *daemonset.Why) ([]report.Comparison, int) {
 		return cli.FetchComparisons(context.Background(), v.factory, why)
 	}}
 	if v.forLog {
 		show = p.printSummary
 	}
+	refresh := time.NewTicker(refreshInterval)
+	defer refresh.Stop()
 	for last := false; !last; {
 		select {
 		case <-v.changed:
+		case <-refresh.C:
 		case <-v.final:
 			last = true
 		}
 		began := time.Now()
-		if why, err := v.fetchWhy(name); err == nil { // otherwise kubectl's own request reports the error
+		why, err := v.fetchWhy(name)
+		pause := time.After(min(10*time.Since(began), maxRefreshPause))
+		if err == nil { // otherwise kubectl's own request reports the error
 			show(why)
+			v.printCauses(why)
 			comparisons.print(why)
 		}
 		select {
-		case <-time.After(10 * time.Since(began)):
+		case <-pause:
 		case <-v.final:
 		}
+	}
+}
+
+// printCauses prints the errors of the pods, and the lookups that hold the update back.
+func (v *progressViewer) printCauses(why *daemonset.Why) {
+	for _, image := range why.Images {
+		blocks := image.Reason == daemonset.ImagesRefused || image.Reason == daemonset.ImagesFallback
+		if !blocks {
+			continue
+		}
+		isNew := v.shown.add(image.Reference + " " + image.Reason)
+		if isNew {
+			fmt.Fprintln(v.out, image.Message)
+		}
+	}
+	hasError := func(h daemonset.WhyHost) bool { return report.HasError(h, time.Now()) }
+	for _, line := range v.shown.newCauses(v.pods, why, hasError) {
+		fmt.Fprintln(v.out, line)
 	}
 }
 
@@ -177,23 +220,37 @@ func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 type progressPrinter struct {
 	out     io.Writer
 	printed map[string]string // by host: its state or error
-	blocked string            // why the whole rollout does not continue
-	summary string            // the last line of printSummary
+	shown   *shown
+	began   bool // printSummary has printed a line
 }
 
-// printSummary prints one line if the rollout has changed. It prints nothing about a rollout that is complete from the start.
+// printOnce prints a text, unless the wait has printed it before.
+func (p *progressPrinter) printOnce(text string) { p.printOnceFor(text, text) }
+
+func (p *progressPrinter) printOnceFor(key, text string) {
+	isNew := p.shown.add(key)
+	if isNew {
+		fmt.Fprintln(p.out, text)
+	}
+}
+
+// printSummary prints one line if the rollout has a new state. It prints nothing about a rollout that is complete from the start, or
+// about a rollback, which the error of the wait reports.
 func (p *progressPrinter) printSummary(why *daemonset.Why) {
-	line := report.Progress(why)
-	if line == p.summary || p.summary == "" && why.Rollout.State == daemonset.RolloutComplete {
+	state := why.Rollout.State
+	if state == reasons.RolledBack || (state == daemonset.RolloutComplete && !p.began) {
 		return
 	}
-	p.summary = line
-	fmt.Fprintln(p.out, line)
+	p.began = true
+	p.printOnce(report.Progress(why))
 }
 
-// printChanges prints a line for each host that was updated or has a new error since the last call. In a large fleet it prints one line for
-// all updated hosts, and one for each error. Hosts that are up to date at the first call are only counted.
+// printChanges prints a line for each host that was updated or has begun to wait since the last call. In a large fleet it prints one line
+// for all updated hosts, and one for each reason. Hosts that are up to date at the first call are only counted.
 func (p *progressPrinter) printChanges(why *daemonset.Why) {
+	if why.Rollout.State == reasons.RolledBack {
+		return // the hosts are up to date with the previous version
+	}
 	first, many := len(p.printed) == 0, len(why.Hosts) > report.ManyHosts
 	var before, updated, failed []daemonset.WhyHost
 	for _, h := range why.Hosts {
@@ -204,10 +261,11 @@ func (p *progressPrinter) printChanges(why *daemonset.Why) {
 			before = append(before, h)
 		case is == upToDate:
 			updated = append(updated, h)
+		case report.HasError(h, time.Now()): // see printCauses
 		case report.HasProblem(h) && was != is && many:
 			failed = append(failed, h)
 		case report.HasProblem(h) && was != is:
-			fmt.Fprintf(p.out, "%s: %s\n", h.Host, h.Message)
+			p.printOnceFor(h.Host+" "+is, h.Host+": "+h.Message)
 		}
 	}
 	for _, g := range report.GroupHosts(failed) {
@@ -248,16 +306,13 @@ func progressState(h daemonset.WhyHost) string {
 
 // printRolloutState prints a message when the rollout is blocked or paused, or when a wave is soaking.
 func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
-	stopped := ""
 	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
-	if slices.Contains([]string{daemonset.RolloutBlocked, daemonset.RolloutPaused, reasons.Delayed}, r.State) || soaks {
-		stopped = r.Message
+	waits := slices.Contains([]string{daemonset.RolloutBlocked, daemonset.RolloutPaused, reasons.Delayed}, r.State)
+	if !soaks && !waits {
+		return
 	}
-	if stopped != "" && stopped != p.blocked {
-		fmt.Fprintln(p.out, stopped)
-		if r.Command != "" {
-			fmt.Fprintln(p.out, "To continue, run: "+r.Command)
-		}
+	p.printOnce(r.Message)
+	if r.Command != "" {
+		p.printOnce(report.NextCommand(r))
 	}
-	p.blocked = stopped
 }

@@ -18,14 +18,14 @@ import (
 // Every host is told of once when it gets there, and once for each trouble.
 func TestProgress(t *testing.T) {
 	var out strings.Builder
-	p := progressPrinter{out: &out, printed: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
 	old := func(name string) daemonset.WhyHost {
 		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: daemonset.HostAvailable, Reason: "Before"}
 	}
 	current := func(name string) daemonset.WhyHost {
 		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostAvailable, Current: true}
 	}
-	crashing := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: daemonset.HostNotReady, Reason: "CrashLoopBackOff", Message: "it crashes"}
+	slow := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: daemonset.HostNotReady, Reason: "ContainerCreating", Message: "it is slow"}
 	elsewhere := daemonset.WhyHost{Host: "d", State: daemonset.HostNotPlaced}
 	halted := daemonset.WhyRollout{State: daemonset.RolloutBlocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
 	for _, look := range []struct {
@@ -36,9 +36,9 @@ func TestProgress(t *testing.T) {
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, "web is up to date on 1 of 3 hosts\n"},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, ""},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), old("c"), elsewhere}, "b: pod web-b is available, 2 of 3\n"},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "c: it crashes\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, "blocked\nTo continue, run: picket rollout undo ds/web\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), crashing, elsewhere}, ""},
+		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, "c: it is slow\n"},
+		{halted, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, "blocked\nSuggested command: picket rollout undo ds/web\n"},
+		{halted, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, ""},
 		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), current("c"), elsewhere}, "c: pod web-c is available, 3 of 3\n"},
 	} {
 		why := &daemonset.Why{Rollout: look.rollout, Hosts: look.hosts}
@@ -53,7 +53,7 @@ func TestProgress(t *testing.T) {
 // While nothing happens in a wave, a terminal says once until when.
 func TestProgressOfAWave(t *testing.T) {
 	var out strings.Builder
-	p := progressPrinter{out: &out, printed: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
 	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "wave 1 ends at noon"}}
 	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {daemonset.WaveSoaking, "wave 1 ends at noon\n"}, {daemonset.WaveSoaking, ""}} {
 		why.Waves = []daemonset.WhyWave{{State: look.state}}
@@ -116,21 +116,22 @@ func TestProgressBesideKubectl(t *testing.T) {
 
 func TestProgressOfALargeFleet(t *testing.T) {
 	var out strings.Builder
-	p := progressPrinter{out: &out, printed: map[string]string{}}
+	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
 	why := clitest.HalfUpdated()
 	for i := range 300 {
 		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostAvailable, ""
 	}
 	p.printChanges(why)
 	for i := range 300 {
-		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostNotReady, "CrashLoopBackOff"
+		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostNotReady, "ContainerCreating"
+		why.Hosts[i].Message = "the pod is slow"
 	}
 	for i := range 40 {
 		why.Hosts[2800+i].Current = true
 	}
 	p.printChanges(why)
 	const want = `web is up to date on 2500 of 4800 hosts
-host-0000, host-0001, host-0002 and 297 more: pod web-0000 crashes
+host-0000, host-0001, host-0002 and 297 more: the pod is slow
 host-2800, host-2801, host-2802 and 37 more: 40 new pods available, 2240 of 4800
 `
 	if out.String() != want {

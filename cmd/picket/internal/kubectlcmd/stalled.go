@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/cli-runtime/pkg/resource"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	watchtools "k8s.io/client-go/tools/watch"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -22,6 +24,8 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -47,25 +51,40 @@ const startCheckInterval = 5 * time.Second
 
 // awaitFailedStart waits for the progress deadline of a DaemonSet that report.StartsWithoutTrial. It then returns an error as soon as no pod is
 // available and a pod of that revision has failed. It returns nil when ctx is done.
-func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) error {
+func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet, s *shown) error {
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return err
+	}
 	deadline, began := protect.ProgressDeadline(ds.Annotations), time.Now()
 	fails := func(h daemonset.WhyHost) bool {
 		return h.Current && h.Revision == 1 && report.HasFailedToStart(h, time.Since(began))
 	}
 	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
-		why, err := cli.FetchDiagnosedWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+		why, err := cli.FetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 		if err == nil && why.Rollout.Available == 0 && slices.ContainsFunc(why.Hosts, fails) {
-			return fmt.Errorf("daemon set %q exceeded its progress deadline: no pod is available after %s. Apply a working version%s",
-				ds.Name, deadline, rolloutDetails(why))
+			return fmt.Errorf("daemon set %q exceeded its progress deadline: no pod is available after %s. %s%s",
+				ds.Name, deadline, adviseOnFailedStart(why), rolloutDetails(cli.PodReader{Client: client}, why, s))
 		}
 	}
 	return nil
 }
 
+// adviseOnFailedStart blames the manifest unless the hosts could not set up the pods.
+func adviseOnFailedStart(why *daemonset.Why) string {
+	wasSetUp := func(h daemonset.WhyHost) bool {
+		return report.IsPodFailing(h) && h.Reason != reasons.Other && h.Reason != reasons.CreateContainerError
+	}
+	if slices.ContainsFunc(why.Hosts, wasSetUp) {
+		return "Apply a working version"
+	}
+	return failure.HostAdvice
+}
+
 // exitOnFailedStart ends the program with the error of awaitFailedStart, because kubectl's rollout status cannot be cancelled.
-func exitOnFailedStart(f cmdutil.Factory, ds *appsv1.DaemonSet) (stop func()) {
+func exitOnFailedStart(f cmdutil.Factory, ds *appsv1.DaemonSet, s *shown) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	go func() { cmdutil.CheckErr(awaitFailedStart(ctx, f, ds)) }()
+	go func() { cmdutil.CheckErr(awaitFailedStart(ctx, f, ds, s)) }()
 	return cancel
 }
 
@@ -107,7 +126,7 @@ func awaitFirstFailure(ctx context.Context, f cmdutil.Factory, name types.Namesp
 	case err != nil:
 		return nil // the caller's own watch reports it
 	case report.StartsWithoutTrial(ds):
-		return awaitFailedStart(ctx, f, ds)
+		return awaitFailedStart(ctx, f, ds, &shown{})
 	}
 	return report.RolloutError(ds)
 }
@@ -118,7 +137,13 @@ func hasFailedAsNew(ds *appsv1.DaemonSet) bool {
 
 // watchDaemonSet returns a DaemonSet as soon as it matches.
 func watchDaemonSet(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, matches func(*appsv1.DaemonSet) bool) (*appsv1.DaemonSet, error) {
-	client, err := f.KubernetesClientSet()
+	config, err := f.ToRESTConfig()
+	if err != nil {
+		return nil, err
+	}
+	config = rest.CopyConfig(config)
+	config.WarningHandler, config.WarningHandlerWithContext = rest.NoWarnings{}, nil // they repeat the state, which the caller reports
+	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ func printJobs(all []report.JobLine, out io.Writer) error {
 // printNotes prints the notes on daemon sets and Jobs, such as a rollout that waits for a user's decision.
 func printNotes(s *report.Status, out io.Writer) {
 	for _, d := range s.DaemonSets {
-		if d.Command != "" {
+		if d.Command != "" && problemAboveNote(s.Problems, d) < 0 {
 			fmt.Fprintf(out, "%s/%s: %s\n    %s\n\n", d.Namespace, d.Name, d.Message, d.Command)
 		}
 	}
@@ -93,6 +93,17 @@ func printNotes(s *report.Status, out io.Writer) {
 			fmt.Fprintf(out, "Job %s/%s: %s\n    %s\n\n", j.Namespace, j.Name, j.Message, j.Command)
 		}
 	}
+}
+
+// problemAboveNote returns the index of the problem that a daemon set's note about its images follows, so that the cause comes first.
+// It returns -1 if there is no such note or problem.
+func problemAboveNote(problems []report.Problem, d report.DaemonSetLine) int {
+	if d.Message == "" || report.IsNote(d.Rollout) {
+		return -1
+	}
+	return slices.IndexFunc(problems, func(p report.Problem) bool {
+		return p.DaemonSet == d.Namespace+"/"+d.Name && !p.Consequence && !p.IsProgress()
+	})
 }
 
 func printChangedLabels(list []report.ChangedLabels, out io.Writer) {
@@ -200,6 +211,11 @@ func printProblems(s *report.Status, out io.Writer) error {
 	if len(problems) == 0 {
 		_, err := fmt.Fprintln(out, "No problems so far.")
 		return err
+	}
+	for _, d := range s.DaemonSets {
+		if i := problemAboveNote(problems, d); i >= 0 {
+			problems[i].Details = append(slices.Clip(problems[i].Details), d.Message)
+		}
 	}
 	fmt.Fprintln(out, "Problems and suggested commands:")
 	for _, p := range problems[:min(len(problems), maxProblems)] {

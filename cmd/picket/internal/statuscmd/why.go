@@ -32,8 +32,7 @@ func NewWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 		Long: templates.LongDesc(`
 			Explain the state of a DaemonSet or Job on each host. A NAME without a type means the DaemonSet or, if there is none, the Job.
 
-			The first line shows the progress of the rollout or Job. If it is stalled or waiting, the next line shows the command that
-			continues it.
+			The first line shows the progress of the rollout or Job. If it is stalled or waiting, the next line suggests a command.
 
 			For a DaemonSet, the table lists the hosts in update order. For each host it shows whether the DaemonSet should run there and
 			which label or taint decides that, the pod with its revision and state, and what the host is waiting for. A question mark means
@@ -104,7 +103,9 @@ func explainDaemonSet(ctx context.Context, f cmdutil.Factory, name types.Namespa
 	if err := printWhy(why, wide, time.Now(), cli.Escaping(out)); err != nil {
 		return err
 	}
-	return printWhyNotes(ctx, f, why, cli.Escaping(out))
+	err = printWhyNotes(ctx, f, why, cli.Escaping(out))
+	printFailedLookups(why, cli.Escaping(out))
+	return err
 }
 
 // suggestOthers adds to a NotFound error the DaemonSets and Jobs of this name in all namespaces, if the user may list them.

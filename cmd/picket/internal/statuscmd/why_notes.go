@@ -44,7 +44,8 @@ func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, o
 		fmt.Fprintf(out, "\nAt risk: %s\n", c.Message)
 	}
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
-		fmt.Fprintf(out, "\nCause: %s%s%s\n", failed.Message, cli.DescribeFailureLog(ctx, f, why), report.DescribeRestartLimit(ds, why.Failure))
+		log := cli.DescribeFailureLog(ctx, f, why)
+		fmt.Fprintf(out, "\nCause: %s%s%s\n", failed.Message, log, report.DescribeRestartLimit(ds, why.Failure, log))
 	} else if revisionmeta.HasFailed(ds) {
 		fmt.Fprintf(out, "\nCause: not stored, as during an upgrade of the fleet. Run: picket events --for ds/%s%s\n",
 			ds.Name, report.NamespaceFlag(ds.Namespace))

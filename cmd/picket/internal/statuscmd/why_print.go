@@ -22,14 +22,13 @@ import (
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
 func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
 	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
-	switch {
-	case why.Rollout.State == daemonset.RolloutNoHosts:
-		text += "To check the hosts, run: " + why.Rollout.Command + "\n"
-	case why.Rollout.Command != "":
-		text += "To continue, run: " + why.Rollout.Command + "\n"
+	if why.Rollout.Command != "" {
+		text += report.NextCommand(why.Rollout) + "\n"
 	}
 	for _, i := range why.Images {
-		text += "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
+		if !lacksRegistry(i) {
+			text += describeImage(i)
+		}
 	}
 	if len(why.Settings) > 0 {
 		text += "Protected: " + protect.Describe(why.Settings) + "\n"
@@ -65,6 +64,28 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	}
 	printGuessNote(why, out)
 	return nil
+}
+
+func describeImage(i daemonset.WhyImage) string {
+	return "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
+}
+
+// lacksRegistry reports whether a lookup has failed as it always does in a fleet without a registry. That is rarely why a pod fails.
+func lacksRegistry(i daemonset.WhyImage) bool {
+	return slices.Contains([]string{daemonset.ImagesImported, daemonset.ImagesLocal, daemonset.ImagesUnreachable}, i.Reason)
+}
+
+// printFailedLookups prints the images that printWhy has left out.
+func printFailedLookups(why *daemonset.Why, out io.Writer) {
+	text := ""
+	for _, i := range why.Images {
+		if lacksRegistry(i) {
+			text += describeImage(i)
+		}
+	}
+	if text != "" {
+		fmt.Fprint(out, "\n", text)
+	}
 }
 
 // optionalColumn is true if a table has the column.

@@ -1,0 +1,45 @@
+package kubectlcmd
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/report"
+)
+
+// shown remembers what a wait has printed, so that it repeats nothing. It is safe for concurrent use.
+type shown struct{ keys sync.Map }
+
+// add records a key, and reports whether this is its first use.
+func (s *shown) add(key string) bool {
+	_, known := s.keys.LoadOrStore(key, true)
+	return !known
+}
+
+// newLines records the lines of a text, and returns those that differ from the lines of earlier texts in more than their numbers.
+func (s *shown) newLines(text string) (fresh string) {
+	var keys []string
+	for line := range strings.Lines(text) {
+		key := report.WithoutVariables(line)
+		if _, known := s.keys.Load(key); !known || key == "" {
+			fresh, keys = fresh+line, append(keys, key)
+		}
+	}
+	for _, key := range keys {
+		s.keys.Store(key, true)
+	}
+	return fresh
+}
+
+// newCauses records why the matching hosts have no working pod, and returns a line for each cause that is new.
+func (s *shown) newCauses(pods report.Pods, why *daemonset.Why, match func(daemonset.WhyHost) bool) (lines []string) {
+	for _, t := range report.DiagnoseTrouble(pods, why, match) {
+		isNewKind := s.add(t.Kind)
+		isNewDetail := s.add(t.Kind + t.Detail)
+		if isNewKind || isNewDetail {
+			lines = append(lines, t.Line)
+		}
+	}
+	return lines
+}

@@ -1,0 +1,102 @@
+package kubectlcmd
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/report"
+)
+
+// onePod answers for a pod and its log, as the pod's own host does.
+type onePod struct {
+	report.Pods
+	status corev1.PodStatus
+	log    string
+}
+
+func (p onePod) Pod(_ context.Context, _, name string) (*corev1.Pod, error) {
+	pod := &corev1.Pod{Status: p.status}
+	pod.Name = name
+	return pod, nil
+}
+
+func (p onePod) Log(context.Context, *corev1.Pod, corev1.PodLogOptions) ([]byte, error) {
+	return []byte(p.log), nil
+}
+
+// writerFunc is an io.Writer.
+type writerFunc func(text string)
+
+func (w writerFunc) Write(text []byte) (int, error) {
+	w(string(text))
+	return len(text), nil
+}
+
+// The DaemonSet does not change, and the fleet may be so large that each request takes seconds.
+func TestWaitFindsACauseWithoutAChange(t *testing.T) {
+	const cause, limit = "cannot set up the pod's network: the range overlaps eth0", 15 * time.Second
+	for _, latency := range []time.Duration{0, 2 * time.Second} {
+		for knownAfter := time.Second; knownAfter < 30*time.Second; knownAfter += time.Second {
+			synctest.Test(t, func(t *testing.T) {
+				known := time.Now().Add(knownAfter)
+				var printed atomic.Int32
+				v := &progressViewer{forLog: true, pods: onePod{status: corev1.PodStatus{Phase: corev1.PodPending, Message: cause}}}
+				v.out = writerFunc(func(text string) { printed.Add(int32(strings.Count(text, cause))) })
+				v.fetchWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+					h := daemonset.WhyHost{Host: "a", Pod: "p", Placed: true, Current: true, State: daemonset.HostNotReady, Reason: "ContainerCreating"}
+					if time.Now().After(known) {
+						h.Reason = "Other"
+					}
+					time.Sleep(latency)
+					return &daemonset.Why{Hosts: []daemonset.WhyHost{h}}, nil
+				}
+				v.triggerRefresh(types.NamespacedName{}, false)
+				for _, pause := range []time.Duration{knownAfter + limit, 10 * time.Minute} {
+					time.Sleep(pause)
+					if n := printed.Load(); n != 1 {
+						t.Errorf("%s after it was known, with a latency of %s, the cause is printed %d times", time.Since(known), latency, n)
+					}
+				}
+				v.triggerRefresh(types.NamespacedName{}, true)
+			})
+		}
+	}
+}
+
+func TestACrashLoopIsOneCause(t *testing.T) {
+	exit := func(code int32) corev1.ContainerState {
+		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: code, Reason: "Error"}}
+	}
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	backOff := corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}
+	var s shown
+	for restarts, step := range []struct {
+		reason    string
+		state     corev1.ContainerState
+		log, want string
+	}{
+		{"Error", running, "", ""},
+		{"Error", exit(2), "", "exited with code 2"},
+		{"Error", exit(2), "12:01 syntax error", `exited with code 2 (2 restarts). Last log line: "12:01 syntax error"`},
+		{"CrashLoopBackOff", backOff, "12:02 syntax error", ""},
+		{"Error", exit(2), "", ""},
+		{"Unstable", running, "", ""},
+		{"Error", exit(3), "no database", "exited with code 3"},
+	} {
+		c := corev1.ContainerStatus{Name: "main", RestartCount: int32(restarts), State: step.state, LastTerminationState: exit(2)}
+		pods := onePod{status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{c}}, log: step.log}
+		h := daemonset.WhyHost{Host: "a", Pod: "p", Current: true, State: daemonset.HostNotReady, Reason: step.reason, Message: step.reason}
+		got := strings.Join(s.newCauses(pods, &daemonset.Why{Hosts: []daemonset.WhyHost{h}}, report.HasDiagnosis), "\n")
+		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) {
+			t.Errorf("step %d prints %q, want %q", restarts, got, step.want)
+		}
+	}
+}
