@@ -27,7 +27,8 @@ type shipperFleet struct {
 	*protectedFleet
 	canary   *fleetHost
 	settings string
-	repaired bool // all tags work
+	repaired bool      // all tags work
+	spoiled  time.Time // if set, the pods that are created later log errors
 }
 
 func withShippers(t *testing.T, policy string, test func(t *testing.T, f *shipperFleet)) {
@@ -68,7 +69,8 @@ func (f *shipperFleet) work(h *fleetHost, p *corev1.Pod) {
 	if strings.Contains(c.Image, "warning") {
 		line = "level=warn msg=deprecated"
 	}
-	if !f.repaired && strings.Contains(c.Image, "noisy") {
+	isSpoiled := !f.spoiled.IsZero() && !p.CreationTimestamp.Time.Before(f.spoiled)
+	if !f.repaired && (isSpoiled || strings.Contains(c.Image, "noisy")) {
 		line = "level=error msg=\"wrong password\""
 	}
 	path := pod.LogPath(h.cfg.Runtime.PodLogs, p, c.Name, 0)
@@ -240,6 +242,24 @@ func TestAReturnToAProvenRevisionIsNotHeld(t *testing.T) {
 		f.expectShown("warning, holds no update: the new pod sends 93 % less")
 		f.run(bothSoaks)
 		f.expectEverywhere("1")
+	})
+}
+
+// A revision does not include a Secret of this type, so the earlier template would bring the wrong password to all hosts.
+func TestAReturnWithANewSecretIsHeld(t *testing.T) {
+	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+		apply := func(tag, password string, period time.Duration) {
+			secret := "{apiVersion: v1, kind: Secret, metadata: {name: login}, type: kubernetes.io/basic-auth, stringData: {password: " + password + "}}\n---\n"
+			f.door.apply(secret + strings.Replace(webUpdating("busybox:"+tag, "1", f.settings), "image:", "envFrom: [{secretRef: {name: login}}], image:", 1))
+			f.run(period)
+		}
+		apply("2", "right", bothSoaks+2*time.Minute)
+		f.expectEverywhere("2")
+		f.spoiled = time.Now()
+		apply("3", "wrong", bothSoaks)
+		f.blockedBy(f.door, reasons.AnomalyHeld)
+		apply("2", "wrong", bothSoaks+time.Minute)
+		f.blockedBy(f.door, reasons.AnomalyHeld)
 	})
 }
 

@@ -71,7 +71,7 @@ func (s *Status) troubleShownAt(ds *appsv1.DaemonSet) (at time.Time, ok bool) {
 func (s *Status) describeTrouble(ds *appsv1.DaemonSet) string {
 	t := s.Trial
 	if s.Code == CodeAside {
-		return fmt.Sprintf("%s cannot create the new pod (%s). The update fails at %s unless a host can create it", s.Node, s.Detail, formatTime(t.FailsAt))
+		return fmt.Sprintf("%s cannot create the new pod. The update fails at %s unless a host can create it", s.Node, formatTime(t.FailsAt))
 	}
 	text := "the new pod on " + s.Node + " is not ready"
 	if t.Cause.Reason != trial.None {

@@ -110,7 +110,7 @@ func (a API) fetchEvidence(ctx context.Context, of subject, why *daemonset.Why) 
 	}
 	list, _ := report.FetchComparisons(ctx, why, a.getText)
 	for _, c := range list {
-		if findings := c.Findings(); len(findings) > 0 {
+		if findings := c.HoldingFindings(); len(findings) > 0 {
 			return evidence{subject: of, findings: findings, logLine: lastLine(strings.Join(c.ErrorLines(), "\n"))}
 		}
 	}

@@ -71,7 +71,7 @@ func (f *watchedSet) leadWithCause(p *problem) {
 	failed, rollout := report.ConditionOf(ds, failure.ConditionFailed), why.Rollout
 	switch {
 	case p.Reason == reasons.RolledBack:
-		p.Message, p.Details = failed.Message, slices.Concat(describeRollback(ds, rollout), p.Details)
+		p.Message, p.Details = failed.Message, slices.Concat(describeRollback(ds, why), p.Details)
 	case p.Reason == daemonset.RolloutBlocked && isHeldByAnomaly(ds, why):
 		p.Title, p.Reason = "An anomaly holds the update", reasons.AnomalyHeld
 		if hosts := newHostList(anomalousHosts(why)); hosts != nil {
@@ -89,7 +89,8 @@ func (f *watchedSet) leadWithCause(p *problem) {
 }
 
 // describeRollback returns how far a rollback has come, what stops it, and the advice that replaces a command.
-func describeRollback(ds *appsv1.DaemonSet, r daemonset.WhyRollout) []string {
+func describeRollback(ds *appsv1.DaemonSet, why *daemonset.Why) []string {
+	r := why.Rollout
 	lines := []string{fmt.Sprintf("%d of %d pods run the restored revision", r.Updated, r.Desired)}
 	if daemonset.Paused(ds) {
 		lines[0] += "; the rollout is paused"
@@ -100,7 +101,10 @@ func describeRollback(ds *appsv1.DaemonSet, r daemonset.WhyRollout) []string {
 			lines = append(lines, c.Message)
 		}
 	}
-	if r.Command == "" && r.Files != "" {
+	switch {
+	case why.Failure != nil && why.Failure.MayBeHostFault():
+		lines = append(lines, failure.HostAdvice)
+	case r.Command == "" && r.Files != "":
 		lines = append(lines, revisionmeta.CorrectFiles(r.Files))
 	}
 	return lines

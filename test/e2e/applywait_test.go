@@ -43,7 +43,7 @@ func TestRealWaitForABadChange(t *testing.T) {
 	w.awaitCause(`busybx was not found`)
 	w.awaitCause(`cannot be created: .*busybx.*not found`)
 	f.Run(door, "", "annotate", "ds/web", "picket.io/progress-deadline=1")
-	w.finish("missing-image", `Aside`, `rolled back`)
+	w.finish("missing-image", `Aside|new pod \(`, `rolled back`)
 	f.Run(door, "", "annotate", "ds/web", "picket.io/progress-deadline-")
 	restore()
 
@@ -64,7 +64,7 @@ func TestRealWaitForAFaultOfTheHost(t *testing.T) {
 		f.awaitText(h, "10.244.", "get", "node", h.Name, "-o", "jsonpath={.spec.podCIDR}")
 		f.Must(h.Run("ip", "address", "add", "10.244.255.254/16", "dev", "eth0"))
 	}
-	const blames, namesHost = blamesManifest + `|\bOther\b`, `error: .*fault of the host`
+	const blames, namesHost = blamesManifest + `|\bOther\b|new pod \(`, `error: .*fault of the host`
 
 	w := f.startWait("first", strings.Replace(fleetWeb, "{name: web}", `{name: web, annotations: {picket.io/progress-deadline: "10"}}`, 1))
 	w.awaitCause(overlapCause)

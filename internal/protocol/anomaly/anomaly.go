@@ -4,7 +4,6 @@ package anomaly
 
 import (
 	"cmp"
-	"slices"
 	"time"
 )
 
@@ -107,10 +106,20 @@ func (r Result) Findings() (messages []string) {
 	return messages
 }
 
+// HoldingFindings returns those of the Findings that can hold an update.
+func (r Result) HoldingFindings() (messages []string) {
+	for _, s := range r.judged() {
+		if s.canHold() {
+			messages = append(messages, s.Message)
+		}
+	}
+	return messages
+}
+
 // State summarizes the result.
 func (r Result) State() State {
 	switch {
-	case slices.ContainsFunc(r.judged(), (*Signal).canHold):
+	case len(r.HoldingFindings()) > 0:
 		return Anomalous
 	case r.Pending, r.At.IsZero():
 		return Pending

@@ -107,7 +107,7 @@ const HostAdvice = "No container has started, so the cause may be a fault of the
 // MayBeHostFault reports whether the host could not set up the pod, for another reason than a wrong image or a missing object.
 func (c Cause) MayBeHostFault() bool {
 	return slices.Contains([]string{
-		reasons.FailedCreatePodSandBox, reasons.ContainerCreating, reasons.CreateContainerError,
+		reasons.FailedCreatePodSandBox, reasons.ContainerCreating,
 		reasons.ContainerdUnavailable, reasons.NotStarted, reasons.DeadlineExceeded, corev1.PodReasonUnschedulable,
 	}, c.Reason)
 }

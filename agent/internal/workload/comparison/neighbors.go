@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -23,7 +24,7 @@ func works(s daemonset.Status) bool   { return s.Ready && !crashes(s) }
 
 // troubledNeighbors asks the loop for the pods of other DaemonSets that have not worked on this host for recoveryTime. A new pod or
 // container is ready before it fails again.
-func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedName, failed []string) ([]anomaly.Neighbor, error) {
+func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedName, began time.Time, failed []string) ([]anomaly.Neighbor, error) {
 	var list []anomaly.Neighbor
 	err := m.Do(ctx, func() error {
 		changed := m.specs.Entries[name]
@@ -34,7 +35,7 @@ func (m *Manager) troubledNeighbors(ctx context.Context, name types.NamespacedNa
 			own := d.OwnStatus
 			isSettled := works(own) && m.Now().Sub(instant.Max(own.Since, own.LastRestart)) >= recoveryTime
 			if d != changed && runsHere(d) && !isSettled {
-				list = m.appendNeighbor(list, d, changed, slices.Contains(failed, d.StatusUnit))
+				list = m.appendNeighbor(list, d, changed, began, slices.Contains(failed, d.StatusUnit))
 			}
 		}
 		return nil
@@ -58,14 +59,18 @@ func mayBeRolledBack(d *specs.Entry) bool {
 	return own.Updated && hasHadTrouble && canRollBack
 }
 
+func wasRolledBackSince(d *specs.Entry, began time.Time) bool {
+	return revisionmeta.HasFailed(d.Object) && !d.ChangedAt.Before(began)
+}
+
 // appendNeighbor appends this host's pod of d, unless a deletion explains its trouble, or an update that no rollback can follow.
-func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entry, hasFailed bool) []anomaly.Neighbor {
+func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entry, began time.Time, hasFailed bool) []anomaly.Neighbor {
 	own, statuses := d.OwnStatus, m.progress.StatusesOf(d)
 	h := m.localPods.Pods.ByUID[own.PodUID]
 	isOld := func(s daemonset.Status) bool { return s.Silent == "" && hasPlacedPod(s) && !s.Updated }
 	isGone, isUpdating := h == nil || own.Terminating, slices.ContainsFunc(statuses, isOld)
 	n := anomaly.Neighbor{Name: d.StatusUnit, Created: own.Created, Since: own.Since, Crashes: crashes(own), Works: works(own), HasFailed: hasFailed}
-	if daemonset.RolledBackFrom(d.Object, d.Revisions) != "" {
+	if wasRolledBackSince(d, began) {
 		n.Restored = !isGone && own.Updated
 		n.OnTrial = !n.Restored
 	} else {

@@ -1,6 +1,7 @@
 package comparison
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -25,6 +26,26 @@ func ranEverywhere(history []*appsv1.ControllerRevision) string {
 		}
 	}
 	return strings.Join(hashes, " ")
+}
+
+// isReturn reports whether the new pod is one that has run on all hosts. A revision does not include Secrets of every type, so it is no
+// return if the update also replaces the pods that have this revision already.
+func (m *Manager) isReturn(ctx context.Context, w *watch, revision string) (bool, error) {
+	if !slices.Contains(w.Ran, revision) {
+		return false, nil
+	}
+	hasOldSecrets := func(s daemonset.Status) bool { return s.Placed && s.OnlyConfig && !s.Updated }
+	var bringsSecrets bool
+	err := m.Do(ctx, func() error {
+		if d := m.specs.Entries[w.name]; d != nil && d.Object != nil {
+			bringsSecrets = slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Revision == revision && hasOldSecrets(s) })
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err // the loop may still write the answer
+	}
+	return !bringsSecrets, nil
 }
 
 // rememberRevisions updates w.Ran. A return is over when its wave has ended: a later pod of that revision may have a new Secret.

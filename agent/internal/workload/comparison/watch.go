@@ -3,7 +3,6 @@ package comparison
 import (
 	"context"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -143,14 +142,18 @@ func (m *Manager) compare(ctx context.Context, w *watch, s subject) {
 		w.Started, w.unsaved = now, true
 	}
 	w.current.readLogs(ctx, now)
-	neighbors, err := m.troubledNeighbors(ctx, w.name, w.Result.FailingNeighbors)
+	neighbors, err := m.troubledNeighbors(ctx, w.name, w.Began, w.Result.FailingNeighbors)
+	if err != nil {
+		return // the agent is stopping
+	}
+	isReturn, err := m.isReturn(ctx, w, s.revision)
 	if err != nil {
 		return // the agent is stopping
 	}
 	r := anomaly.Compare(anomaly.Input{
 		Old: w.Old, New: w.current.Activity, NoBaseline: w.NoBaseline,
 		Began: w.Began, Started: w.Started, Observed: w.current.since, Soak: s.soak, Neighbors: neighbors,
-		IsReturn: slices.Contains(w.Ran, s.revision),
+		IsReturn: isReturn,
 	}, now).Sustaining(w.Result)
 	was, is := w.Result.State(), r.State()
 	if was == anomaly.Anomalous && is == anomaly.Pending && w.Result.At.Before(w.current.since) {

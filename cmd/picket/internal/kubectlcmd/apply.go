@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -248,8 +247,8 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		err = fmt.Errorf("%w\nCause: %s", err, why.Failure) // a halt is published before a door has stored its cause
 	}
 	log := cli.DescribeFailureLog(context.Background(), f, why)
-	if why.Failure == nil { // it is the comparison of a hold
-		log = strings.TrimSuffix(viewer.shown.newLines(log), "\n")
+	if why.Failure == nil && viewer.shown.has(anomalyKey) { // the log is the comparison of a hold
+		log = ""
 	}
 	limit := report.DescribeRestartLimit(&viewer.lastObserved, why.Failure, log)
 	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(viewer.pods, why, &viewer.shown), limit)

@@ -9,23 +9,25 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 )
 
+// anomalyKey records in shown that the comparison with an anomaly was printed.
+const anomalyKey = "comparison with an anomaly"
+
 // comparisonPrinter shows old pods beside new pods: at the end of the first soak of a rollout, and at its first anomaly.
 type comparisonPrinter struct {
 	out   io.Writer
 	shown *shown
 	fetch func(*daemonset.Why) (list []report.Comparison, omitted int)
 
-	soaking      *daemonset.Why // the last state in which a host compared its pods
-	shownSoak    bool
-	shownAnomaly bool
+	soaking   *daemonset.Why // the last state in which a host compared its pods
+	shownSoak bool
 }
 
 func (p *comparisonPrinter) print(why *daemonset.Why) {
 	switch {
-	case p.shownAnomaly:
+	case p.shown.has(anomalyKey):
 	case slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Anomaly }):
-		p.shownAnomaly = true
-		p.shown.newLines(p.show(why)) // the error of a hold adds only what has changed
+		p.shown.add(anomalyKey)
+		p.show(why)
 	case p.shownSoak:
 	case p.hasSoakEnded(why):
 		p.shownSoak = true
@@ -50,13 +52,11 @@ func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
 }
 
 // show also lists the hosts whose soak was too short for a result, as not compared.
-func (p *comparisonPrinter) show(why *daemonset.Why) (text string) {
+func (p *comparisonPrinter) show(why *daemonset.Why) {
 	list, omitted := p.fetch(why)
 	if len(list) > 0 {
-		text = report.DescribeComparisons(list, omitted)
-		fmt.Fprintln(p.out, text)
+		fmt.Fprintln(p.out, report.DescribeComparisons(list, omitted))
 	}
-	return text
 }
 
 func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == daemonset.HostAvailable }

@@ -113,8 +113,12 @@ func (v *progressViewer) warnAboutRisk(ds *appsv1.DaemonSet) {
 	if report.ConditionOf(&v.lastObserved, failure.ConditionAtRisk).Message != "" {
 		return
 	}
-	outlook := v.shown.newLines(report.ConditionOf(ds, failure.ConditionAtRisk).Message)
-	if outlook != "" {
+	outlook := report.ConditionOf(ds, failure.ConditionAtRisk).Message
+	if outlook == "" {
+		return
+	}
+	isNew := v.shown.add(report.WithoutVariables(outlook))
+	if isNew {
 		fmt.Fprintf(v.out, "Warning: daemon set %q: %s\n", ds.Name, outlook)
 	}
 }

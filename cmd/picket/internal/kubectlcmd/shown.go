@@ -1,7 +1,6 @@
 package kubectlcmd
 
 import (
-	"strings"
 	"sync"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -17,19 +16,9 @@ func (s *shown) add(key string) bool {
 	return !known
 }
 
-// newLines records the lines of a text, and returns those that differ from the lines of earlier texts in more than their numbers.
-func (s *shown) newLines(text string) (fresh string) {
-	var keys []string
-	for line := range strings.Lines(text) {
-		key := report.WithoutVariables(line)
-		if _, known := s.keys.Load(key); !known || key == "" {
-			fresh, keys = fresh+line, append(keys, key)
-		}
-	}
-	for _, key := range keys {
-		s.keys.Store(key, true)
-	}
-	return fresh
+func (s *shown) has(key string) bool {
+	_, known := s.keys.Load(key)
+	return known
 }
 
 // newCauses records why the matching hosts have no working pod, and returns a line for each cause that is new.

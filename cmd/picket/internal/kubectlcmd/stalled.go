@@ -73,7 +73,7 @@ func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonS
 // adviseOnFailedStart blames the manifest unless the hosts could not set up the pods.
 func adviseOnFailedStart(why *daemonset.Why) string {
 	wasSetUp := func(h daemonset.WhyHost) bool {
-		return report.IsPodFailing(h) && h.Reason != reasons.Other && h.Reason != reasons.CreateContainerError
+		return report.IsPodFailing(h) && h.Reason != reasons.Other
 	}
 	if slices.ContainsFunc(why.Hosts, wasSetUp) {
 		return "Apply a working version"
