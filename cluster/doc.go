@@ -69,9 +69,10 @@
 // Anyone with the gossip key can send any message to memberlist, so its messages are not trusted. A host in the roster has signed its
 // addresses, and alive messages with others are refused (member_alive.go). A host that memberlist considers dead is pinged before it counts
 // as failed (member_failure.go), and often in the minute after that, so that it is soon back (member_join_fast.go). Package gossip refuses traffic
-// that would crash memberlist, and few hosts that are not in the roster are accepted. Two attacks remain. An attacker who answers pings in a host's
-// place, which needs its address or the pings' numbers, makes a failed host look alive. And a host with an empty disk trusts every name
-// until it has the roster; then the host whose name was taken counts as failed while the impostor answers. Neither attack allows a status,
+// that would crash memberlist, and few hosts that are not in the roster are accepted. Three attacks remain. An attacker who answers pings in a host's
+// place, which needs its address or the pings' numbers, makes a failed host look alive. A host with an empty disk trusts every name
+// until it has the roster; then the host whose name was taken counts as failed while the impostor answers. And an agent that has just
+// started can be made to believe that it has moved, so that it answers no pings for a while (member_move.go). No attack allows a status,
 // an object or a connection.
 //
 // With the gossip key an attacker can also fake overload or a mass join. That delays verdicts and changes of neighbours for a bounded time.

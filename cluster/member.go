@@ -77,6 +77,7 @@ type Membership struct {
 	announcer   announcer
 	incarnation incarnation
 	conflicts   conflictTracker
+	mover       mover
 	joins       rejoiner
 	deaths      deathChecker
 	contact     contactTracker
@@ -115,7 +116,11 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 	}
 	m.meter.afterRound = m.throttle.adjustFanOut
 	m.announcer = announcer{node: config.Node, api: config.API, roster: m.roster, address: m.members.ownAddress, publish: m.publishNotice}
-	m.conflicts = conflictTracker{node: config.Node, log: m.log, observed: &m.stats.conflicts, changed: m.notifyChanged, byNode: map[string]Conflict{}}
+	m.mover = mover{m: m, reports: make(chan Conflict, 1)}
+	m.conflicts = conflictTracker{
+		node: config.Node, log: m.log, observed: &m.stats.conflicts, byNode: map[string]Conflict{},
+		changed: m.notifyChanged, address: m.members.ownAddress, reportOwn: m.mover.report, pushPull: m.joins.pushPull,
+	}
 	m.deaths = deathChecker{m: m, slots: make(chan struct{}, maxDeathChecks)}
 	m.joins = rejoiner{m: m, hostFailed: make(chan struct{}, 1), seeds: config.Gossip.Join, dialing: map[netip.AddrPort]bool{}, answered: map[netip.AddrPort]time.Time{}}
 	m.ctx, m.stop = context.WithCancel(context.Background())
@@ -134,6 +139,7 @@ func StartMembership(config MembershipConfig) (_ *Membership, err error) {
 		return nil, err
 	}
 	m.loops.Go(m.run)
+	m.loops.Go(m.mover.run)
 	m.loops.Go(m.joins.runRejoinLoop)
 	m.loops.Go(m.joins.runFastRejoin)
 	m.loops.Go(m.joins.runInitialSync)
@@ -182,6 +188,7 @@ func (m *Membership) loadState() (err error) {
 func (m *Membership) publishSelf() error {
 	own := m.roster.noticesOf(m.config.Node)[sourceSelf]
 	m.announcer.notice, m.incarnation.freshDisk = own, own.Entry == 0
+	m.mover.former = own.At
 	if own.Entry > 0 {
 		m.gossipNotice(own)
 	}

@@ -34,7 +34,9 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	switch {
 	case err != nil:
 	case n.Name == m.config.Node:
-		if m.incarnation.isSuperseded(info.incarnation, addrPort(n.Addr, n.Port) == m.members.ownAddress()) {
+		here := addrPort(n.Addr, n.Port) == m.members.ownAddress()
+		mayBeFormerRun := here || !m.joins.synced.Load() // later, another address is that of another machine
+		if mayBeFormerRun && m.incarnation.isSuperseded(info.incarnation, here) {
 			trySend(m.events, any(otherIncarnation{info.incarnation}), &m.stats.dropped)
 		}
 	default:

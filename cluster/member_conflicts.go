@@ -17,7 +17,11 @@ import (
 	"github.com/picketd/picket/cluster/internal/wire"
 )
 
-// Conflict reports that two hosts use the same name, or that a host has moved.
+// Gossip about a name with two addresses is no evidence of two machines: a host may have moved, and may still answer at its former address.
+// A push/pull comes from the process itself, and has the address that the process advertises.
+// The host itself can also tell by a ping (member_move.go).
+
+// Conflict reports that two hosts use the same name.
 type Conflict struct {
 	Node      string
 	Addresses [2]netip.AddrPort // the accepted address, and the conflicting one
@@ -25,6 +29,21 @@ type Conflict struct {
 	Last      time.Time
 
 	lastReported time.Time
+	lastProcess  netip.AddrPort // the address in the last push/pull under this name
+	switches     int            // how often that address has changed
+}
+
+// switchesOfTwoProcesses is the number of switches that one move cannot explain.
+const switchesOfTwoProcesses = 2
+
+func (c Conflict) hasTwoProcesses() bool { return c.switches >= switchesOfTwoProcesses }
+
+// otherAddress returns the address that is not own.
+func (c Conflict) otherAddress(own netip.AddrPort) netip.AddrPort {
+	if c.Addresses[0] == own {
+		return c.Addresses[1]
+	}
+	return c.Addresses[0]
 }
 
 // Lasts reports whether the conflict has lasted too long to be caused by a host that has moved.
@@ -50,7 +69,11 @@ type conflictTracker struct {
 	node     string // this host
 	log      *slog.Logger
 	observed *atomic.Uint64 // Stats.Conflicts
-	changed  func()         // called when a conflict is logged
+
+	changed   func()                // called when a conflict is logged or proven
+	address   func() netip.AddrPort // returns this host's gossip address
+	reportOwn func(Conflict)        // called for each observation about this host
+	pushPull  func(netip.AddrPort)  // exchanges states in the background
 
 	mu     sync.Mutex
 	byNode map[string]Conflict
@@ -76,6 +99,38 @@ func (t *conflictTracker) record(c conflict, now time.Time) (known Conflict, due
 	return known, due
 }
 
+// recordProcess records that a process runs under a name, and advertises addr.
+func (t *conflictTracker) recordProcess(node string, addr netip.AddrPort) {
+	own := t.address()
+	t.mu.Lock()
+	known, found := t.byNode[node]
+	if !found || known.hasTwoProcesses() {
+		t.mu.Unlock()
+		return
+	}
+	switch {
+	case node == t.node && addr != own:
+		known.switches = switchesOfTwoProcesses // this process is the other one
+	case known.lastProcess.IsValid() && known.lastProcess != addr:
+		known.switches++
+	}
+	known.lastProcess = addr
+	t.byNode[node] = known
+	t.mu.Unlock()
+	if known.hasTwoProcesses() {
+		t.changed()
+	}
+}
+
+// seekProcesses asks who answers at the two addresses of another host. Most moves end before that, and need no connection from every host.
+func (t *conflictTracker) seekProcesses(c Conflict) {
+	unclear := !c.hasTwoProcesses() && c.Last.Sub(c.Since) >= conflictReportInterval
+	if unclear && c.Node != t.node {
+		t.pushPull(c.Addresses[0])
+		t.pushPull(c.Addresses[1])
+	}
+}
+
 func (t *conflictTracker) dropExpired(now time.Time) {
 	maps.DeleteFunc(t.byNode, func(_ string, known Conflict) bool { return now.Sub(known.Last) > conflictExpiry })
 }
@@ -88,7 +143,12 @@ func (t *conflictTracker) list() []Conflict {
 	return slices.SortedFunc(maps.Values(t.byNode), func(a, b Conflict) int { return strings.Compare(a.Node, b.Node) })
 }
 
-// hasOwnConflict reports whether another host uses this host's name.
+// proven returns the current conflicts between two processes, sorted by name.
+func (t *conflictTracker) proven() []Conflict {
+	return slices.DeleteFunc(t.list(), func(c Conflict) bool { return !c.hasTwoProcesses() })
+}
+
+// hasOwnConflict reports whether gossip has another address for this host's name.
 func (t *conflictTracker) hasOwnConflict() bool {
 	return slices.ContainsFunc(t.list(), func(known Conflict) bool { return known.Node == t.node })
 }
@@ -103,14 +163,20 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 // recordAndLog records a conflict. It logs it and returns true if conflictReportInterval has passed.
 func (t *conflictTracker) recordAndLog(c conflict) bool {
 	known, due := t.record(c, time.Now())
+	if known.Node == t.node {
+		t.reportOwn(known)
+	}
 	if !due {
 		return false
 	}
 	t.changed()
+	t.seekProcesses(known)
 	args := []any{"node", known.Node, "at", known.Addresses[0], "and", known.Addresses[1], "since", known.Since}
 	switch {
 	case !known.Lasts():
 		t.log.Warn("a host name is in use at two addresses: the host has moved, or two hosts have the same name", args...)
+	case !known.hasTwoProcesses():
+		t.log.Warn("a host has two addresses in gossip, but only one picketd has answered: if this continues, stop picketd on that host for a minute", args...)
 	case known.Node == t.node:
 		t.log.Error("another host has the same name as this host: change node.name on one of them", args...)
 	default:

@@ -11,8 +11,8 @@ import (
 // Snapshot is this host's view of the fleet. The caller owns it.
 type Snapshot struct {
 	Self      string
-	Members   []Member // all hosts in the roster and all that gossip, sorted by name
-	Conflicts []Conflict
+	Members   []Member   // all hosts in the roster and all that gossip, sorted by name
+	Conflicts []Conflict // names that two processes use
 }
 
 // Member is a host as seen by this one.
@@ -41,7 +41,7 @@ func (m Member) Missing() bool { return m.Listed && m.State == RosterMember && !
 
 // Snapshot returns the current view of the fleet.
 func (m *Membership) Snapshot() Snapshot {
-	s := Snapshot{Self: m.config.Node, Conflicts: m.conflicts.list()}
+	s := Snapshot{Self: m.config.Node, Conflicts: m.conflicts.proven()}
 	standings := m.roster.All() // sorted
 	s.Members = make([]Member, len(standings))
 	for i, standing := range standings {

@@ -108,6 +108,7 @@ func decodeLocalState(b []byte) (localState, error) {
 
 // handleRemoteState compares a peer's digests with the local ones and requests the missing data.
 func (m *Membership) handleRemoteState(h localState) {
+	m.conflicts.recordProcess(h.node, h.addr)
 	if h.node == m.config.Node {
 		return // a push/pull with itself, or with a host of the same name
 	}

@@ -80,6 +80,15 @@ func (n *Network) Host(name string) *Host {
 	return h
 }
 
+// Renumber gives a machine that has no open port a new address. Its former address still leads to it, as on a machine with two networks.
+func (n *Network) Renumber(h *Host) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.last = n.last.Next()
+	h.addr = n.last
+	n.hosts[h.addr] = h
+}
+
 // Cut blocks all traffic from one machine to another. The opposite direction stays open.
 func (n *Network) Cut(from, to string) {
 	n.updateLinks(func() { n.cut[link{from, to}] = true })

@@ -39,6 +39,9 @@ type Guard struct {
 	closing  chan struct{} // closed when forwarding to memberlist stops
 	closed   chan struct{} // closed when the wrapped transport has shut down
 
+	withholding atomic.Bool              // see WithholdAcks
+	ackWatch    atomic.Pointer[ackWatch] // see ExpectAckTo
+
 	mu       sync.Mutex
 	expected map[netip.AddrPort][]chan struct{} // see Expect
 }
