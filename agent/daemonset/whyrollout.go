@@ -227,7 +227,7 @@ func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
 			"picket status  # lists the connections that fail; meanwhile, apply changes on another door"
 	}
 	return "waiting for hosts that are reachable but have not applied the change: " + Named(late) + "; check their picketd logs",
-		"picket delete node " + late[0] + "  # continues without the host; picket admit adds it again"
+		"picket delete node " + late[0] + "  # continues without the host, and deletes its labels; picket admit adds it again"
 }
 
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.

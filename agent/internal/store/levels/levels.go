@@ -83,10 +83,10 @@ func (m *Manager) WaitForReports(ctx context.Context) {
 func DescribeHeldBack(s fleetlevel.Status) (cause, fix string) {
 	if outdated := s.Outdated(); len(outdated) > 0 || len(s.Unreported) == 0 {
 		return fmt.Sprintf("picketd is too old on %s (level %d is needed)", daemonset.Named(outdated), s.Newest),
-			"Upgrade picketd there, or remove the host with picket delete node"
+			"Upgrade picketd there, or remove the host with picket delete node if you no longer need it"
 	}
 	return fmt.Sprintf("picketd on %s has not reported its release yet", daemonset.Named(s.Unreported)),
-		"Wait until picket get nodes shows the host as Ready, or remove it with picket delete node"
+		"Wait until picket get nodes shows the host as Ready, or remove it with picket delete node if it is permanently gone"
 }
 
 // checkLevel raises the fleet level when all hosts have supported a higher level for fleetlevel.Wait.

@@ -136,7 +136,7 @@ func (s nameState) refusalOfNamed(g join.Grant) string {
 	case s.hasUsed(g):
 		return fixSpent
 	case s.alive && s.state < cluster.RosterLeft:
-		return "a host with that name is running; shut it down, or remove it with picket delete node NAME"
+		return "a host with that name is running; " + fixRename + ". Only if this host replaces it, shut it down, or remove it with picket delete node NAME"
 	}
 	return ""
 }
