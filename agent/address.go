@@ -9,12 +9,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -26,6 +25,7 @@ import (
 type address struct {
 	ip   string
 	from addressSource
+	link string // the interface that had the address in the previous run; only for fromLastRun
 	// onlyIPv6 is set if the host has IPv6, and no IPv4 address except on the bridges of containers.
 	onlyIPv6 bool
 }
@@ -37,6 +37,7 @@ const (
 	fromInterface    addressSource = iota // there was no route to any host
 	fromDefaultRoute                      // the source address towards the internet
 	fromSeed                              // the source address towards a host of cluster.join
+	fromLastRun                           // the same in the previous run, although the routing table now suggests another address
 )
 
 // loopbackIP is the address of a host without any other address.
@@ -55,16 +56,15 @@ func findAddress(c ClusterConfig) address {
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	for _, seed := range cluster.SeedAddresses(ctx, c.Join) {
-		// A name that resolves to loopback is this host's own, from /etc/hosts.
-		if ip := sourceTowards(seed.String()); ip.IsValid() && (!ip.IsLoopback() || c.Profile == "local") {
+		if ip := hostaddress.SourceTowards(seed.String()); ip.IsValid() && c.mayUse(ip) {
 			return found(ip, fromSeed)
 		}
 	}
-	if ip := sourceTowards("192.0.2.1:9"); ip.IsValid() {
+	if ip := hostaddress.SourceTowards(hostaddress.Internet4); ip.IsValid() {
 		return found(ip, fromDefaultRoute)
 	}
 	// This counts as the address of an interface, so that IPv4 replaces it if DHCP answers later.
-	if ip := sourceTowards("[2001:db8::1]:9"); !hasIPv4 && ip.IsGlobalUnicast() {
+	if ip := hostaddress.SourceTowards(hostaddress.Internet6); !hasIPv4 && ip.IsGlobalUnicast() {
 		return found(ip, fromInterface)
 	}
 	if all := append(own, others...); len(all) > 0 {
@@ -72,6 +72,9 @@ func findAddress(c ClusterConfig) address {
 	}
 	return address{ip: loopbackIP, from: fromInterface}
 }
+
+// mayUse reports whether hosts can reach each other at an address. A name that resolves to loopback is this host's own, from /etc/hosts.
+func (c ClusterConfig) mayUse(ip netip.Addr) bool { return !ip.IsLoopback() || c.Profile == "local" }
 
 // containerBridges are the prefixes of the bridges that other programs create for their containers and virtual machines.
 var containerBridges = []string{"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}
@@ -106,23 +109,6 @@ func (c Config) joinsOtherHosts() bool {
 		found := cluster.SeedAddresses(ctx, []string{seed})
 		return len(found) == 0 || slices.ContainsFunc(found, isOther)
 	})
-}
-
-// sourceTowards returns the address from which this host would send to addrPort, or an invalid one if there is no route. Connecting a
-// UDP socket sends nothing, it only asks the routing table.
-func sourceTowards(addrPort string) netip.Addr {
-	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
-		const preferPublic = 2 // IPV6_PREFER_SRC_PUBLIC: a temporary address changes every day. The option fails for IPv4.
-		return c.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_ADDR_PREFERENCES, preferPublic)
-		})
-	}}
-	c, err := dialer.Dial("udp", addrPort)
-	if err != nil {
-		return netip.Addr{}
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
 func (p *platform) localIPs() []netip.Addr { return parseIPs(p.interfaceAddrs) }
@@ -212,47 +198,6 @@ func (c Config) probeConfig(inUse string) cluster.GossipConfig {
 		probe.Bind = ""
 	}
 	return probe
-}
-
-const addressCheckInterval = 10 * time.Second
-
-// addressTask stops the agent if the host's address differs from the advertised address: there was no network at startup, or DHCP assigned
-// a new address. Gossip, the API and pod statuses keep the initial address, so the agent must restart. That stops no container.
-func (a *Agent) addressTask() periodicTask {
-	p, was := a.cfg.platform(), a.cfg.address
-	return periodicTask{interval: addressCheckInterval, run: func(ctx context.Context) error {
-		gone := !slices.ContainsFunc(p.localIPs(), func(ip netip.Addr) bool { return ip.String() == was.ip })
-		if !gone && was.from == fromSeed {
-			return nil
-		}
-		var c ClusterConfig
-		if a.loop.Do(ctx, func() error { c = a.cfg.Cluster; return nil }) != nil {
-			return nil //nolint:nilerr // the agent is stopping
-		}
-		now := p.findAddress(c)
-		if was.replacedBy(now, gone) {
-			return fmt.Errorf("this host's address changed from %s to %s, so picketd must restart; containers keep running", was.ip, now.ip)
-		}
-		if now.ip == was.ip {
-			was.from = max(was.from, now.from)
-		}
-		return nil
-	}}
-}
-
-// replacedBy reports whether now replaces the address. These rules keep a host with several addresses from restarting its agent whenever a
-// DNS answer changes.
-func (a address) replacedBy(now address, gone bool) bool {
-	switch {
-	case now.ip == a.ip:
-		return false
-	case now.from > a.from:
-		return true
-	case now.from > fromInterface:
-		return gone
-	}
-	// There is no route. A host in a fleet waits for a route; a standalone host may never get one, and follows its interfaces.
-	return (a.from == fromInterface || a.from == fromDefaultRoute && gone) && a.ip != loopbackIP && now.ip != loopbackIP
 }
 
 // listenAddressTask reports the configured listen addresses that no interface has, as a condition of the Node.

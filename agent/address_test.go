@@ -118,7 +118,7 @@ func TestWhenAHostHasMoved(t *testing.T) {
 		{address{ip: "192.168.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.5", from: fromSeed}, false, true, "the name server came after the agent"},
 		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.5", from: fromSeed}, false, false, "it was right"},
 		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "10.0.0.9", from: fromSeed}, true, true, "DHCP gave it another address"},
-		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "192.168.0.5", from: fromSeed}, false, false, "it has two, and names have their answers in any order"},
+		{address{ip: "10.0.0.5", from: fromSeed}, address{ip: "192.168.0.5", from: fromSeed}, false, true, "the routes to all seeds have changed"},
 		{address{ip: "10.0.0.5", from: fromInterface}, address{ip: "10.0.0.9", from: fromInterface}, true, true, "a single host without a default route got another address"},
 		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "10.0.0.9", from: fromInterface}, true, true, "a single host got another address and no route"},
 		{address{ip: "10.0.0.5", from: fromDefaultRoute}, address{ip: "172.17.0.1", from: fromInterface}, false, false, "only the default route is gone"},
@@ -137,6 +137,7 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 		a.cfg.runsOn = realPlatform()
 		a.cfg.Cluster.Bind, a.cfg.Cluster.Join, a.cfg.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
 		a.cfg.address = address{ip: "127.0.0.1", from: fromSeed}
+		a.accepted.Store(&a.cfg)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := a.addressTask().repeat(ctx); err != nil {
@@ -147,6 +148,22 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	})
+}
+
+// A key file with a wrong mode still has the only key to the Secrets.
+func TestOnlyADamagedStateKeyIsToBeReplaced(t *testing.T) {
+	cfg := fleetConfig(t, "host-01")
+	path := cfg.findStateKeys(time.Now()).Files[0]
+	problems := func() string { return fmt.Sprint(cfg.findStateKeys(time.Now()).Problems) }
+	mustSucceed(t, os.Chmod(path, 0o644))
+	if got := problems(); !strings.Contains(got, "chmod") || strings.Contains(got, "mv ") {
+		t.Errorf("with a wrong mode: %s", got)
+	}
+	mustSucceed(t, os.Chmod(path, 0o600))
+	mustSucceed(t, os.WriteFile(path, []byte("half a file"), 0o600))
+	if got := problems(); !strings.Contains(got, "mv "+path) {
+		t.Errorf("with damaged content: %s", got)
+	}
 }
 
 func TestAHostBootsWithGossipKeysThatCannotBeUsed(t *testing.T) {

@@ -102,7 +102,8 @@ func newAgent(cfg Config, p *platform) (_ *Agent, err error) {
 	if err := cfg.CheckWebConfig(); err != nil {
 		return nil, err
 	}
-	cfg.runsOn, cfg.address = p, p.findAddress(cfg.Cluster)
+	cfg.runsOn = p
+	cfg.address = cfg.startAddress()
 	a := &Agent{cfg: cfg, log: cfg.Logger.With("node", cfg.Node.Name), left: make(chan struct{})}
 	a.log = a.failures.Watch(a.log)
 	defer func() {

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/sys/freebind"
@@ -33,6 +34,7 @@ type platform struct {
 	peerHandler  func(*Agent) http.Handler                                            // simulations inject faults here
 
 	findAddress    func(ClusterConfig) address
+	readNetwork    func(ClusterConfig) hostaddress.Network
 	interfaceAddrs func() ([]net.Addr, error)
 	listeners      func() ([]hostport.Listener, error)
 	capacity       func(dataDir string) corev1.ResourceList
@@ -52,6 +54,7 @@ func realPlatform() *platform {
 		newTransport:   func() memberlist.NodeAwareTransport { return nil },
 		peerHandler:    (*Agent).peerHandler,
 		findAddress:    findAddress,
+		readNetwork:    readNetwork,
 		interfaceAddrs: net.InterfaceAddrs,
 		listeners:      hostport.Listeners,
 		capacity:       hostinfo.Capacity,

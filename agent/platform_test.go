@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster/clustertest"
@@ -46,6 +47,7 @@ func (h *testHost) platformOn(machine *clustertest.Host) *platform {
 		peerHandler:    (*Agent).peerHandler,
 		openForwarding: func(runtime.Config, context.Context) string { return "" },
 		findAddress:    func(ClusterConfig) address { return own },
+		readNetwork:    func(ClusterConfig) hostaddress.Network { return hostaddress.Network{} },
 		interfaceAddrs: func() ([]net.Addr, error) {
 			return []net.Addr{&net.IPNet{IP: net.ParseIP(own.ip), Mask: net.CIDRMask(128, 128)}}, nil
 		},

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/store/archive"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
@@ -126,8 +127,9 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 			continue
 		}
 		keys, err := pki.ReadStateKeys(path)
-		if err != nil && path == own && path != c.StateKey {
-			err = fmt.Errorf("%w. If it is damaged and you have no copy, replace it. Run: mv %s %[2]s%s && systemctl restart picketd", err, own, hostfiles.DamagedSuffix)
+		generated := path == own && path != c.StateKey
+		if err != nil && generated && isDamagedKeyFile(path) {
+			err = fmt.Errorf("%w. If you have no copy, replace it, which loses the Secrets that only this host has. Run: mv %s %[2]s%s && systemctl restart picketd", err, own, hostfiles.DamagedSuffix)
 		}
 		if err != nil {
 			found.Problems = append(found.Problems, fmt.Errorf("cannot use a state key, which encrypts the Secrets in dataDir; fix the key file and "+
@@ -151,6 +153,16 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 			"another directory and set stateKey to its path: %w", err))
 	}
 	return found
+}
+
+// isDamagedKeyFile reports whether a file is readable and has no valid keys. A file with a wrong mode or owner may have the only key.
+func isDamagedKeyFile(path string) bool {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return false
+	}
+	_, err = pki.ParseGossipKeys(text)
+	return err != nil
 }
 
 // CheckStateKey returns why the file of stateKey cannot be used.
@@ -250,6 +262,8 @@ func (d dataDir) podAPIKeys() string       { return d.join("pod-api-keys.json") 
 func (d dataDir) renewedCert() string      { return d.join("renewed.crt") }
 func (d dataDir) ownKubeconfig() string    { return d.join("kubeconfig") }      // the administrator's, on a standalone host
 func (d dataDir) lastPKI() string          { return d.join(hostfiles.CopyDir) } // copies of the last valid certificates in api.pki
+
+func (d dataDir) addressFile() hostaddress.File { return hostaddress.File(d.join("address.json")) }
 
 func (d dataDir) hasPods() bool {
 	entries, err := os.ReadDir(d.podsDir())
