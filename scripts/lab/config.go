@@ -94,6 +94,10 @@ func (h *Host) Configure(change func(config map[string]any)) error {
 			delete(config, key)
 		}
 	}
+	if h.lab.options.Uplink {
+		delete(config, "cluster.bind")
+		delete(config, "api.listen")
+	}
 	if h.lab.options.Config != nil {
 		h.lab.options.Config(h.index, config)
 	}

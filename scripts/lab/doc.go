@@ -3,7 +3,7 @@
 //
 // The hosts are connected to a bridge named wire, in a separate network namespace. A registry in that namespace serves images as docker.io.
 // A veth pair connects the bridge to the namespace in which the lab was created, so that kubectl can reach the hosts. There is no route out
-// of the machine.
+// of the machine. With Options.Uplink the hosts have a second network, and each link can come late at a boot.
 //
 //	<dir>/lab.json        read by Open
 //	<dir>/lock            held by the process that owns the lab

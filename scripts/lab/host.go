@@ -37,6 +37,7 @@ type Host struct {
 
 	mu         sync.Mutex
 	connected  bool
+	delayed    map[Link]bool           // see DelayLink
 	containerd *runtimetest.Containerd // nil until the first start
 	booted     bool                    // containerd runs
 	agent      *sandbox.Process        // the latest run; nil until the first start
@@ -49,7 +50,7 @@ type Host struct {
 
 func newHost(l *Lab, i int) *Host {
 	name := fmt.Sprintf("host-%02d", i+1)
-	h := &Host{Name: name, Dir: filepath.Join(l.Dir, name), Namespace: filepath.Join(l.netDir(), name), index: i, lab: l}
+	h := &Host{Name: name, Dir: filepath.Join(l.Dir, name), Namespace: filepath.Join(l.netDir(), name), index: i, lab: l, delayed: map[Link]bool{}}
 	if l.Network.IsValid() {
 		h.Address = l.address(byte(lastByteHosts + i))
 	}
@@ -246,7 +247,11 @@ func (h *Host) cutPower() error {
 	if !h.connected {
 		return nil
 	}
-	if err := sandbox.IP(h.lab.bridgeNamespace(), "link delete "+h.Name); err != nil {
+	unplug := []string{"link delete " + h.Name}
+	if h.lab.options.Uplink {
+		unplug = append(unplug, "link delete "+h.uplinkPort())
+	}
+	if err := sandbox.IP(h.lab.bridgeNamespace(), unplug...); err != nil {
 		return fmt.Errorf("cannot unplug: %w", err)
 	}
 	h.connected = false

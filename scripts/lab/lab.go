@@ -50,6 +50,9 @@ type Options struct {
 	// PrivateCNI gives each host its own /etc/cni, /opt/cni and /var/lib/cni, and its own /run, which a crash empties. The lab's process
 	// then does not see the host's mounts. Hosts also get a default route, from which network plugins choose their interface.
 	PrivateCNI bool
+	// Uplink gives each host a second network with the default route. The agents listen on all addresses, and find their own address. Cuts,
+	// losses and delays affect only the fleet's network.
+	Uplink bool
 	// Profile is cluster.profile; empty is lan.
 	Profile string
 	// Log, if not nil, receives a line for each event in the lab.

@@ -65,6 +65,11 @@ func (l *Lab) createNetwork() error {
 	if err != nil {
 		return fmt.Errorf("cannot make the wire: %w", err)
 	}
+	if l.options.Uplink {
+		if err := l.createUplinkNetwork(); err != nil {
+			return err
+		}
+	}
 	for _, h := range l.Hosts {
 		h.Address = l.address(byte(lastByteHosts + h.index))
 		if err := makeNamespace(h.Namespace); err != nil {
@@ -137,26 +142,25 @@ func unlinkHome(dir string) error {
 
 // connectToBridge connects a host to the bridge. The hardware address is always the same, because other hosts cache it.
 func (h *Host) connectToBridge() error {
-	address := h.Address.As4()
-	mac := net.HardwareAddr(append([]byte{0x02, 0}, address[:]...))
 	err := sandbox.IP(h.lab.bridgeNamespace(),
-		fmt.Sprintf("link add %s type veth peer name eth0 address %s netns %s", h.Name, mac, h.Namespace),
+		fmt.Sprintf("link add %s type veth peer name %s address %s netns %s", h.Name, FleetLink, macOf(h.Address), h.Namespace),
 		fmt.Sprintf("link set %s master wire up", h.Name))
 	if err != nil {
 		return fmt.Errorf("cannot plug in: %w", err)
 	}
-	setup := []string{"link set lo up", fmt.Sprintf("addr add %s/24 dev eth0", h.Address), "link set eth0 up"}
-	if h.lab.options.PrivateCNI {
-		setup = append(setup, "route add default via "+h.lab.bridgeAddress().String()) // the bridge's namespace has no route out of the lab
-	}
-	if err := sandbox.IP(h.Namespace, setup...); err != nil {
+	if err := sandbox.IP(h.Namespace, "link set lo up"); err != nil {
 		return err
 	}
 	// A new namespace inherits the setting of this machine, but a new server does not forward.
 	if err := sandbox.Run(h.Namespace, exec.Command("sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward")); err != nil {
 		return fmt.Errorf("cannot turn off forwarding: %w", err)
 	}
-	return h.lab.awaitForwarding(h.Name)
+	if h.lab.options.Uplink {
+		if err := h.connectUplink(); err != nil {
+			return err
+		}
+	}
+	return h.configureLink(FleetLink)
 }
 
 // RouteToBridge makes all addresses of a network local to the bridge's namespace, where RunIsolated can serve them. The hosts must be booted.
