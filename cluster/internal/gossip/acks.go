@@ -3,6 +3,7 @@ package gossip
 import (
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -27,25 +28,23 @@ func (g *Guard) WithholdAcks(withhold bool) { g.withholding.Store(withhold) }
 
 // ackWatch is a call of ExpectAckTo.
 type ackWatch struct {
-	to   string
-	sent chan struct{}
+	to     string
+	notify func()
 }
 
 // ExpectAckTo returns a channel that is closed when this host answers a ping of the host that advertises an address, until stop is called.
 // It supports one caller at a time.
 func (g *Guard) ExpectAckTo(to netip.AddrPort) (sent <-chan struct{}, stop func()) {
-	w := &ackWatch{to: to.String(), sent: make(chan struct{})}
-	g.ackWatch.Store(w)
-	return w.sent, func() { g.ackWatch.Store(nil) }
+	c := make(chan struct{})
+	g.ackWatch.Store(&ackWatch{to: to.String(), notify: sync.OnceFunc(func() { close(c) })})
+	return c, func() { g.ackWatch.Store(nil) }
 }
 
 // WriteToAddress sends a packet, unless it is a withheld ack.
 func (g *Guard) WriteToAddress(packet []byte, to memberlist.Address) (time.Time, error) {
 	w := g.ackWatch.Load()
 	if w != nil && w.to == to.Addr && g.isAckPacket(packet) {
-		if first := g.ackWatch.CompareAndSwap(w, nil); first {
-			close(w.sent)
-		}
+		w.notify()
 	}
 	if g.withholding.Load() && g.isAckPacket(packet) {
 		return time.Now(), nil
