@@ -18,7 +18,7 @@ import (
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
-const Known = 10
+const Known = 11
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
@@ -34,6 +34,8 @@ const (
 	Level9 Features = 9
 	// Level10 has the additions of 1.2.0, such as the return from a rollback that has not helped.
 	Level10 Features = 10
+	// Level11 has the additions after 1.2.0, such as the note about a pod range in a host's report.
+	Level11 Features = 11
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.
