@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,14 +12,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/resolvconf"
 )
 
 // hostFiles are the host's own files that pods get copies of.
 type hostFiles struct{ hosts, resolvConf, resolved string }
 
-// systemd-resolved writes the real name servers to a file of its own. /etc/resolv.conf has only its stub, which a pod's network
-// cannot reach.
-var defaultHostFiles = hostFiles{hosts: "/etc/hosts", resolvConf: "/etc/resolv.conf", resolved: "/run/systemd/resolve/resolv.conf"}
+// Pods get the real name servers of systemd-resolved, because a pod's network cannot reach its stub.
+var defaultHostFiles = hostFiles{hosts: "/etc/hosts", resolvConf: resolvconf.Path, resolved: resolvconf.ResolvedPath}
 
 // These texts match the kubelet's, so that users can search for them.
 const (
@@ -217,37 +216,18 @@ func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
 }
 
 func hostDNS(from hostFiles) (dns, error) {
-	data, err := os.ReadFile(from.resolvConf)
-	if os.IsNotExist(err) {
-		return dns{}, nil
-	}
-	if err != nil {
-		return dns{}, fmt.Errorf("cannot read the host's resolv.conf: %w", err)
-	}
-	d := parseResolvConf(string(data))
-	if slices.ContainsFunc(d.nameservers, isLoopback) {
-		if data, err := os.ReadFile(from.resolved); err == nil {
-			d = parseResolvConf(string(data))
-		}
-	}
-	return d, nil
-}
-
-func isLoopback(address string) bool {
-	ip, err := netip.ParseAddr(address)
-	return err == nil && ip.IsLoopback()
+	text, err := resolvconf.Read(from.resolvConf, from.resolved)
+	return parseResolvConf(text), err
 }
 
 func parseResolvConf(text string) dns {
-	var d dns
+	d := dns{nameservers: resolvconf.Servers(text)}
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
 			continue
 		}
 		switch fields[0] {
-		case "nameserver":
-			d.nameservers = append(d.nameservers, fields[1])
 		case "search", "domain":
 			d.searches = searchPaths(fields[1:]) // the last one counts
 		case "options":
