@@ -200,7 +200,7 @@ func (c Config) CheckCNIConf() error { return c.networkConfig().CheckCNIConf() }
 // CheckCNIReady is Runtime.NetworkNotReady without a runtime.
 func (c Config) CheckCNIReady() error { return c.networkConfig().CheckReady() }
 
-// CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network.
+// CheckPodCIDR returns an error if the built-in network overlaps an interface, a route or a peer of the host.
 func (c Config) CheckPodCIDR() error { return c.networkConfig().CheckPodCIDR() }
 
 // CheckForwarding returns an error if the host does not forward test packets of the built-in network, or if that cannot be checked. The

@@ -292,6 +292,7 @@ func ensureBridge(name string, addresses []*cni.IPConfig) (netlink.Link, error) 
 			return nil, fmt.Errorf("cannot bring up bridge %s: %w", name, err)
 		}
 	}
+	setIgnoreRoutes(name, "0")
 	for _, a := range addresses {
 		if err := addGateway(bridge, &net.IPNet{IP: a.Gateway, Mask: a.Address.Mask}); err != nil {
 			return nil, err

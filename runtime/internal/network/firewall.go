@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -67,34 +66,6 @@ func (c Config) iptablesCommands() (commands []string) {
 		}
 	}
 	return commands
-}
-
-// CheckPodCIDR returns an error if another interface, older than the bridge, has an address of the built-in network: the host sends the
-// pods' packets to that interface. A newer interface does not get them.
-func (c Config) CheckPodCIDR() error {
-	if c.CNIConf != "" {
-		return nil
-	}
-	interfaces, err := net.Interfaces()
-	if err != nil {
-		return fmt.Errorf("cannot list the host's interfaces: %w", err)
-	}
-	bridge, _ := net.InterfaceByName(c.Bridge) // nil before the first pod
-	for _, i := range interfaces {
-		if bridge != nil && i.Index >= bridge.Index {
-			continue
-		}
-		addresses, _ := i.Addrs() // empty if the interface was just removed
-		for _, a := range addresses {
-			ip, _, _ := net.ParseCIDR(a.String())
-			for _, cidr := range strings.Split(c.PodCIDR, ",") {
-				if _, subnet, err := net.ParseCIDR(cidr); err == nil && subnet.Contains(ip) {
-					return fmt.Errorf("runtime.podCIDR: interface %s has %s, which is in %s: choose an unused subnet", i.Name, a, subnet)
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // trustBridge adds the built-in network's bridge to firewalld's zone "trusted". firewalld rejects packets from an interface without a

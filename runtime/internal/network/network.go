@@ -84,6 +84,7 @@ type Network struct {
 	mtu        *mtuSyncer
 	gateways   *gateways
 	rangeRules *rangeRules
+	routes     routeCache
 	exempted   appliedExemptions
 	forwarding [2]*forwarding // IPv4 and IPv6
 	// portsMu is held while host ports are checked and taken.

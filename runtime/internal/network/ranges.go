@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/vishvananda/netlink"
 )
 
 // Ranges are the address ranges of the built-in network in a fleet. The zero value selects Config.PodCIDR.
@@ -19,7 +21,13 @@ type Ranges struct {
 	Fleet []netip.Prefix
 	// Loading means that the ranges are not known yet, so Run changes nothing.
 	Loading bool
+	// Peers returns the addresses in a subnet that the host must reach, with descriptions such as "a name server". It may be nil, and may
+	// take some seconds.
+	Peers func(subnet netip.Prefix) map[netip.Addr]string
 }
+
+// isAwaited reports whether new pods wait for the host's range.
+func (r Ranges) isAwaited() bool { return len(r.Host) == 0 && len(r.Fleet) > 0 }
 
 // RangeStatus lists what keeps pods from using the host's range.
 type RangeStatus struct {
@@ -27,6 +35,8 @@ type RangeStatus struct {
 	Err error
 	// Outdated has the uids of the pods that are on another subnet.
 	Outdated []string
+	// Overlap describes an overlap with another network that is not an Err: no pod is on the bridge, or no address is known to be hidden.
+	Overlap string
 }
 
 // errNoRange keeps a pod off Config.PodCIDR, where its address would also be that of pods on other hosts.
@@ -88,13 +98,12 @@ func (c Config) subnetsToAttach(link *podLink) ([]netip.Prefix, error) {
 		return subnets, err
 	case link != nil:
 		return link.subnets, nil
-	case len(r.Host) == 0 && len(r.Fleet) > 0:
+	case r.isAwaited():
 		return nil, errNoRange
-	case len(r.Host) == 0:
-		return subnets, cmp.Or(err, c.CheckPodCIDR())
+	case err != nil:
+		return nil, err
 	}
-	present := bridgeSubnets(c.Bridge) // a collision that arose later is only reported: it does not get worse with another pod
-	return subnets, c.checkCollision(slices.DeleteFunc(slices.Clone(subnets), func(s netip.Prefix) bool { return slices.Contains(present, s) }))
+	return subnets, c.checkNewSubnets(subnets)
 }
 
 // checkCollision returns an error if the subnet of another interface overlaps one of the host's ranges.
@@ -121,8 +130,25 @@ func (c Config) checkCollision(ranges []netip.Prefix) error {
 	return nil
 }
 
-// RangeStatus returns the state of the host's range as of Run's last pass.
+// RangeStatus returns the state of the host's range as of Run's last pass, with its current overlaps.
 func (n *Network) RangeStatus() RangeStatus {
 	status, _ := n.rangeStatus.Load().(RangeStatus)
+	overlaps, err := n.overlaps()
+	if err != nil {
+		n.log.Warn("cannot check whether the pod range overlaps another network", "error", err)
+	}
+	worst := worstOf(overlaps)
+	switch {
+	case worst.conflict && n.cfg.hasPodsIn(worst.subnet):
+		status.Err = cmp.Or(status.Err, worst.err())
+	case status.Err == nil:
+		status.Overlap = worst.text
+	}
 	return status
+}
+
+// hasPodsIn reports whether the bridge has a subnet, and any pod.
+func (c Config) hasPodsIn(subnet netip.Prefix) bool {
+	bridge, err := netlink.LinkByName(c.Bridge)
+	return err == nil && hasCarrier(bridge) && slices.Contains(bridgeSubnets(c.Bridge), subnet)
 }

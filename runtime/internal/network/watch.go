@@ -59,10 +59,12 @@ type watcher struct {
 	failure              string // of the last probe
 	rangeRulesErr        error  // of the last check
 	repairErr            error  // of the last repair
+	emptyPasses          int    // in a row, in which the bridge had no pod
 }
 
 func (w *watcher) reconcile(ctx context.Context) {
 	w.exemptListeners(ctx, false)
+	w.reconcileIdle()
 	if w.cfg.CNIConf != "" {
 		w.refusal.Store(w.yieldRange())
 		return
@@ -155,7 +157,8 @@ func (w *watcher) readRouting() string {
 	if err != nil {
 		return ""
 	}
-	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge), w.cfg.ranges())
+	ranges := w.cfg.ranges()
+	state := fmt.Sprint(bridge.Attrs().Index, hasCarrier(bridge), ranges.Host, ranges.Fleet)
 	for _, subnet := range bridgeSubnets(w.cfg.Bridge) {
 		u, _ := defaultUplink(subnet)
 		peer, _ := w.cfg.peerUplink(subnet)
