@@ -178,6 +178,10 @@ func (c Config) joinNetwork() join.Network {
 				n.Choices = append(n.Choices, ip.String())
 			}
 		}
+		own, _ := interfaceIPs()
+		for _, ip := range own {
+			n.Likely = append(n.Likely, ip.String())
+		}
 	}
 	return n
 }

@@ -130,7 +130,7 @@ func newAgent(cfg Config, p *platform) (_ *Agent, err error) {
 	a.images = a.newImageShare()
 	a.cleanUps.add("image sharing", a.images.Close)
 	runtimeConfig := cfg.runtimeConfig(a.log)
-	podRanges := &bridge.Ranges{}
+	podRanges := &bridge.Ranges{Join: func() []string { return a.accepted.Load().Cluster.Join }}
 	runtimeConfig.Peers, runtimeConfig.PodRanges = a.images, podRanges.Get
 	a.redirect = p.newRedirect(runtimeConfig)
 	if a.runtime, err = p.newRuntime(runtimeConfig); err != nil {

@@ -77,6 +77,8 @@ type Config struct {
 	otherRelease *uint `yaml:"-"`
 	// configuredFleet is cluster.name as it was configured. openStateFile sets it, and puts the name that is in effect into Cluster.Name.
 	configuredFleet string `yaml:"-"`
+	// invalidHostname is the hostname if FillIn has used it for node.name, and no host can have that name.
+	invalidHostname string `yaml:"-"`
 	// machine replaces the machine that a Job reboots; nil except in tests.
 	machine reboot.Machine `yaml:"-"`
 }
@@ -243,7 +245,12 @@ const kubeletState = "/var/lib/kubelet/cpu_manager_state"
 // FillIn sets empty keys to the defaults that depend on other keys and on the host: its hostname, and which files exist there. The
 // warnings are about defaults that a user would not expect.
 func (c *Config) FillIn(hostname string, exists func(path string) bool) (warnings []string) {
-	c.Node.Name = cmp.Or(c.Node.Name, c.defaultNodeName(strings.ToLower(hostname), exists))
+	if c.Node.Name == "" {
+		c.Node.Name = c.defaultNodeName(strings.ToLower(hostname), exists)
+		if len(nameErrors(c.Node.Name)) > 0 {
+			c.invalidHostname = strings.ToLower(hostname)
+		}
+	}
 	c.API.Socket = cmp.Or(c.API.Socket, filepath.Join(c.RunDir, "picket.sock"))
 	c.Runtime.ImagesDir = cmp.Or(c.Runtime.ImagesDir, filepath.Join(c.DataDir, "images"))
 	if seeds := filepath.Join(c.API.PKI, pki.FileSeeds); len(c.Cluster.Join) == 0 && exists(c.hostCert()) && exists(seeds) {

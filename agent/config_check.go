@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/network/bridge"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/spec/hostlabels"
@@ -29,7 +30,7 @@ import (
 
 // Problem is one error in a configuration.
 type Problem struct {
-	Key  string // "node.taints[0]", "api.listen"
+	Key  string // "node.taints[0]", "api.listen"; or "hostname", which is not in the configuration
 	Text string // what is wrong, and what would be right
 }
 
@@ -38,6 +39,7 @@ func (p Problem) String() string { return p.Key + ": " + p.Text }
 // Check validates a configuration that FillIn has completed. It does not inspect the host; see CheckFiles.
 func (c Config) Check() []Problem {
 	var f validator
+	f.checkName(c)
 	f.checkNode(c.Node)
 	f.checkCluster(c.Cluster)
 	f.checkListen("api.listen", c.API.Listen, "127.0.0.1:9746")
@@ -90,9 +92,11 @@ func (c Config) CheckNetwork() error {
 	if err := r.CheckCNIReady(); err != nil {
 		return fmt.Errorf("new pods without hostNetwork wait for a CNI network: %w", err)
 	}
-	if err := r.CheckPodCIDR(); err != nil {
-		return err
-	}
+	r.PodRanges = (&bridge.Ranges{Join: func() []string { return c.Cluster.Join }}).Get
+	return errors.Join(r.CheckPodCIDR(), checkPodTraffic(r))
+}
+
+func checkPodTraffic(r runtime.Config) error {
 	ctx := context.Background()
 	if err := cmp.Or(r.CheckKernel(ctx), r.CheckForwarding(ctx)); err != nil {
 		return err
@@ -159,15 +163,29 @@ func (f *validator) checkPrometheus(p PrometheusConfig) {
 	}
 }
 
-func (f *validator) checkNode(n NodeConfig) {
-	if n.Name == "" {
+func (f *validator) checkName(c Config) {
+	switch name := c.Node.Name; {
+	case name == "":
 		f.add("node.name", "this host has no hostname: set this key")
-	} else {
-		f.addAll("node.name", n.Name, validation.IsDNS1123Subdomain(n.Name))
-		if len(n.Name) > validation.LabelValueMaxLength {
-			f.add("node.name", "%q: must be no more than %d characters, because it is also the value of the label %s", n.Name, validation.LabelValueMaxLength, corev1.LabelHostname)
-		}
+	case name == c.invalidHostname:
+		f.add("hostname", "%q cannot be the name of a host, which has at most %d letters, digits, '-' and '.', and a letter or digit at each end: "+
+			"change the hostname with hostnamectl set-hostname, or set node.name in picketd.yaml", name, validation.LabelValueMaxLength)
+	default:
+		f.addAll("node.name", name, nameErrors(name))
 	}
+}
+
+// nameErrors returns why a host cannot have a name.
+func nameErrors(name string) []string {
+	errs := validation.IsDNS1123Subdomain(name)
+	if len(name) > validation.LabelValueMaxLength {
+		errs = append(errs, fmt.Sprintf("must be no more than %d characters, because it is also the value of the label %s",
+			validation.LabelValueMaxLength, corev1.LabelHostname))
+	}
+	return errs
+}
+
+func (f *validator) checkNode(n NodeConfig) {
 	for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
 		key := "node.labels[" + k + "]"
 		f.addAll(key, k, validation.IsQualifiedName(k))

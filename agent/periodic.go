@@ -339,6 +339,7 @@ func (k *housekeeper) pressureTask(p *platform) periodicTask {
 			k.loop.hosts.UpdatePressure(r)
 			k.loop.hosts.SetProblem(condition.PodNetworkRefused, reasons.ForwardingRefused, refused)
 			k.loop.hosts.SetProblem(condition.PodRangeUnusable, reasons.SetupFailed, nodes.MessageOf(podRange.Err))
+			k.loop.hosts.SetPodRangeOverlap(nodes.Shorten(podRange.Overlap))
 			if k.loop.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == reasons.PodRangeChanged {
 				outdated = "" // that condition lists the pods, and the cause
 			}

@@ -66,6 +66,11 @@ func newJoining(a *Agent) *joining.Host {
 	return joining.New(joining.Config{
 		Paths: a.cfg.joinPaths(), Log: a.log, Fleet: a.fleet, Standalone: a.trust.own != "", Target: a.cfg.joinTarget, Node: a.loop.NodeObject,
 		Network: a.cfg.joinNetwork, StateCreated: a.loop.State.Created, ExpectAuthorities: a.expectAuthorities,
+		PodSubnets: a.loop.DefaultPodSubnets(),
+		PodRangeOverlap: func() string {
+			status := a.runtime.PodRangeStatus()
+			return cmp.Or(nodes.MessageOf(status.Err), status.Overlap)
+		},
 		Report: func(ctx context.Context, message string) {
 			a.loop.hosts.ReportProblem(ctx, condition.JoinTokenPending, reasons.NotJoinedYet, nodes.Shorten(message))
 		},

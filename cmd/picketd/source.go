@@ -339,6 +339,9 @@ func withoutIndex(key string) string {
 // locateProblem returns the problem with the source of its value.
 func (s *configSource) locateProblem(c fileContent, doc document, p agent.Problem) problem {
 	out := problem{file: c.path, finding: finding{key: p.Key, text: p.Text}}
+	if p.Key == "hostname" { // it is in no file
+		return problem{finding: out.finding}
+	}
 	name := withoutIndex(p.Key)
 	for _, k := range keys {
 		switch {

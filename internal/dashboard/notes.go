@@ -16,6 +16,9 @@ import (
 // notesInterval is the time between requests for the inputs of notes, which cannot be watched.
 const notesInterval = 30 * time.Second
 
+// maxRangeNotes limits the notes about pod ranges, of which every host may have its own.
+const maxRangeNotes = 5
+
 // note is something that `picket status` prints although it is not a problem.
 type note struct {
 	Message string `json:"message"`
@@ -43,6 +46,9 @@ func notesOf(status *report.Status) []note {
 	}
 	for _, m := range status.Misscheduled {
 		notes = append(notes, note{m.DaemonSet + ": " + m.Message, m.Command})
+	}
+	for _, o := range status.RangeOverlaps[:min(len(status.RangeOverlaps), maxRangeNotes)] {
+		notes = append(notes, note{Message: o.String()})
 	}
 	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
 		notes = append(notes, note{"Doors: " + status.Doors.Advice, status.Doors.Command})

@@ -30,6 +30,8 @@ type Membership struct {
 
 	// NotReady is why a member is not Ready in its fleet; "" if it is. Only GET sets it.
 	NotReady string `json:"notReady,omitempty"`
+	// PodRangeOverlap describes another network that the pod range of a member overlaps. Only GET sets it.
+	PodRangeOverlap string `json:"podRangeOverlap,omitempty"`
 	// Network is set by GET.
 	Network Network `json:"network,omitzero"`
 
@@ -50,4 +52,9 @@ type Network struct {
 	GossipPort string `json:"gossipPort"`
 	// Choices lists the IPs that may replace Address. It is empty if the configuration sets an address.
 	Choices []string `json:"choices,omitempty"`
+	// Likely lists the Choices that a fleet may be meant to use: it omits loopback and the bridges of containers.
+	Likely []string `json:"likely,omitempty"`
 }
+
+// ChangeAddressCommand gives the only door of a new fleet another address. Objects and pods stay.
+const ChangeAddressCommand = "picket init --recover --address=IP --dir=NEW_DIRECTORY"

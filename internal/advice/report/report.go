@@ -48,6 +48,7 @@ func Build(in Input) *Status {
 	s.addHosts(in.Nodes)
 	s.addLostDoors(in.Nodes, in.Host)
 	s.addKeys(in.Nodes)
+	s.addRangeOverlaps(in.Nodes)
 	s.addDoors(in.Nodes, in.Host)
 	s.addPrunable(in.Prune)
 	s.addProtection(in)
@@ -89,6 +90,8 @@ type Status struct {
 	LabelsChanged []ChangedLabels `json:"labelsChanged,omitempty"`
 	// Misscheduled lists the pods on hosts that their daemon set no longer selects. It does not affect OK.
 	Misscheduled []Misscheduled `json:"misscheduled,omitempty"`
+	// RangeOverlaps lists the pod ranges that overlap another network without a known harm. It does not affect OK.
+	RangeOverlaps []RangeOverlap `json:"podRangeOverlaps,omitempty"`
 	// Unprotected is set if no DaemonSet has picket.io/protect, although the fleet could use it. It does not affect OK.
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.

@@ -107,12 +107,28 @@ func (m *Manager) SetProblem(row condition.Row, reason, message string, findings
 	m.SaveReport()
 }
 
+// SetPodRangeOverlap sets or, with "", removes the note about this host's pod range. It is not a condition, because earlier releases
+// treat every condition as a problem.
+func (m *Manager) SetPodRangeOverlap(message string) {
+	changed := m.Node.Report.PodRangeOverlap != message
+	if changed {
+		m.Node.Report.PodRangeOverlap = message
+		m.PublishNode(m.Node)
+	}
+	if changed || message != "" { // the fleet level may have risen
+		m.SaveReport()
+	}
+}
+
 // SaveReport writes this host's Report if it differs from the stored one.
 func (m *Manager) SaveReport() {
 	m.nextReport, m.ReportErr, m.Node.Report.Pods = time.Time{}, nil, m.extraPods()
 	report := m.Node.Report
 	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		report.CNI, report.Reboot = nil, nodes.RebootReport{}
+	}
+	if !fleetlevel.Level11.EnabledAt(m.Fleet.Level()) {
+		report.PodRangeOverlap = ""
 	}
 	w, err := report.Write(m.Node.Name)
 	if err == nil {

@@ -50,6 +50,8 @@ func (n *Node) ownAnnotations() map[string]string {
 		fleetinfo.AnnotationRebooting:      n.Rebooting.Annotation(),
 		fleetinfo.AnnotationCanReboot:      string(n.Report.Reboot.Support),
 		fleetinfo.AnnotationRebootRequired: string(n.Report.Reboot.Need),
+
+		fleetinfo.AnnotationPodRangeOverlap: n.Report.PodRangeOverlap,
 	}
 }
 

@@ -113,6 +113,8 @@ type Report struct {
 	Copied json.RawMessage `json:"copied,omitempty"`
 	// Reboot is written from fleet level 7 on.
 	Reboot RebootReport `json:"reboot,omitzero"`
+	// PodRangeOverlap is the value of fleetinfo.AnnotationPodRangeOverlap. It is written from fleet level 11 on.
+	PodRangeOverlap string `json:"podRangeOverlap,omitempty"`
 }
 
 // IsKnown reports whether the host's Report has arrived. Every release reports its architecture.

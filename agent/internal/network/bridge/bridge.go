@@ -17,7 +17,13 @@ import (
 )
 
 // Ranges reads the pod ranges from the API's cache. It is safe for concurrent use.
-type Ranges struct{ env atomic.Pointer[core.Env] }
+type Ranges struct {
+	// Join returns the entries of cluster.join.
+	Join func() []string
+
+	env   atomic.Pointer[core.Env]
+	seeds seedCache
+}
 
 // Loaded is called when the cache has the stored objects, before any pod starts.
 func (r *Ranges) Loaded(env *core.Env) { r.env.Store(env) }
@@ -25,8 +31,9 @@ func (r *Ranges) Loaded(env *core.Env) { r.env.Store(env) }
 // Get implements runtime.Config.PodRanges.
 func (r *Ranges) Get() (ranges runtime.PodRanges) {
 	env := r.env.Load()
-	if env == nil {
-		return runtime.PodRanges{Loading: true}
+	ranges.Peers, ranges.Loading = r.peers, env == nil
+	if ranges.Loading {
+		return ranges
 	}
 	for _, o := range env.Cache.Stored(clustercidr.Resource) {
 		ranges.Fleet = append(ranges.Fleet, o.(*clustercidr.ClusterCIDR).Prefixes()...)

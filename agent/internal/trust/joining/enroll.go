@@ -42,7 +42,7 @@ func (h *Host) join(ctx context.Context, token join.Token) (m join.Membership, e
 	}
 	k, id, err := h.enroll(ctx, token, target.Node, key)
 	if err != nil {
-		return m, err
+		return m, h.explainAddresses(err, token.Doors, target)
 	}
 	if err := h.probeGossip(ctx, k, target.Node, token.Fleet); err != nil {
 		return m, err

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,10 @@ type Config struct {
 	Node func(name string) *corev1.Node
 	// Network describes how other hosts reach a member.
 	Network func() join.Network
+	// PodSubnets are those of runtime.podCIDR.
+	PodSubnets []netip.Prefix
+	// PodRangeOverlap describes another network that the host's pod range overlaps; "" if there is none.
+	PodRangeOverlap func() string
 	// StateCreated is when the state file was created.
 	StateCreated time.Time
 	// ExpectAuthorities is called before ca.crt is replaced, so that the state stays in use.

@@ -32,6 +32,7 @@ func (h *Host) Membership(ctx context.Context) (join.Membership, error) {
 	}
 	return join.Membership{
 		Host: id.Node(), Fleet: name, Door: id.Door(), NotReady: nodes.MessageOf(h.checkReady(ctx)), Network: h.Network(), StateCreated: h.StateCreated,
+		PodRangeOverlap: h.PodRangeOverlap(),
 	}, nil
 }
 

@@ -135,6 +135,10 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 	if err := c.createFleet(ctx, m); err != nil {
 		return nil, err
 	}
+	if others := otherAddresses(m.Network); c.address == "" && len(others) > 0 {
+		fmt.Fprintf(c.agent.progress, "Warning: this host has several addresses. The fleet uses %s, and not %s. If other hosts cannot reach %[1]s, "+
+			"choose the address before they join: %[3]s\n", m.Network.Address, strings.Join(others, ", "), join.ChangeAddressCommand)
+	}
 	var token join.Token
 	if err = c.agent.awaitReady(ctx); err == nil {
 		token, err = createToken(ctx, c.agent.client, tokenOptions{ttl: defaultTokenTTL}, c.agent.progress)
@@ -162,6 +166,17 @@ func (c *initCommand) chooseAddress(n join.Network) (string, error) {
 			strings.Join(n.Choices, ", "), pkicmd.QuoteTruncated(c.address))
 	}
 	return c.address, nil
+}
+
+// otherAddresses returns the addresses that the user may have meant instead of n.Address. A public IPv6 address beside an IPv4 address is
+// usually on the same network.
+func otherAddresses(n join.Network) []string {
+	usesIPv4 := net.ParseIP(n.Address).To4() != nil
+	return slices.DeleteFunc(slices.Clone(n.Likely), func(address string) bool {
+		ip := net.ParseIP(address)
+		isPublicIPv6 := ip.To4() == nil && !ip.IsPrivate()
+		return address == n.Address || (usesIPv4 && isPublicIPv6)
+	})
 }
 
 // createFleet writes the authority and gives picketd its files. It removes the authority only if picketd has certainly not used it.

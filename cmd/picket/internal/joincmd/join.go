@@ -170,13 +170,19 @@ func (a *localAgent) connect(f cmdutil.Factory, output *genericclioptions.PrintF
 	return err
 }
 
-// awaitReady waits until the host is Ready in its fleet. After the timeout it returns the last reason.
+// awaitReady waits until the host is Ready in its fleet, and warns about an overlap of its pod range. After the timeout it returns the last reason.
 func (a *localAgent) awaitReady(ctx context.Context) error {
-	began, printed := time.Now(), ""
+	began, printed, overlap := time.Now(), "", ""
+	defer func() { // also after an error, of which it may be the cause
+		if overlap != "" {
+			fmt.Fprintln(a.progress, "Warning:", cli.EscapeControls(overlap))
+		}
+	}()
 	for {
 		attempt, cancel := context.WithTimeout(ctx, cli.PingTimeout)
 		m, err := cli.FetchMembership(attempt, a.client)
 		cancel()
+		overlap = m.PodRangeOverlap
 		switch {
 		case err != nil: // picketd restarts
 		case m.Fleet == "":

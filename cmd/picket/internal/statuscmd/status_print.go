@@ -55,6 +55,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 	printNotes(s, out)
 	printChangedLabels(s.LabelsChanged, out)
 	printMisscheduled(s.Misscheduled, out)
+	printRangeOverlaps(s.RangeOverlaps, out)
 	printFormats(s.Formats, out)
 	printDoors(s.Doors, out)
 	printImages(s.Images, out)
@@ -121,6 +122,15 @@ func printMisscheduled(list []report.Misscheduled, out io.Writer) {
 	}
 	if more := len(list) - maxProblems; more > 0 {
 		fmt.Fprintf(out, "%d more DaemonSets have pods on tainted hosts. To list all, run: picket status -o yaml\n\n", more)
+	}
+}
+
+func printRangeOverlaps(list []report.RangeOverlap, out io.Writer) {
+	for _, o := range list[:min(len(list), maxProblems)] {
+		fmt.Fprintf(out, "%s\n\n", o)
+	}
+	if more := len(list) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more pod ranges overlap another network. To list all, run: picket status -o yaml\n\n", more)
 	}
 }
 
