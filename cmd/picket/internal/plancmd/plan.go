@@ -1,7 +1,6 @@
 package plancmd
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -99,7 +98,7 @@ func hasSameContent(a, b manifest.Object) bool {
 // wasAppliedByFile is false if a client has applied or created the object's content. A door never takes such content for that of a late file.
 func wasAppliedByFile(object manifest.Object) bool {
 	return slices.ContainsFunc(object.GetManagedFields(), func(entry metav1.ManagedFieldsEntry) bool {
-		hasApplied := entry.FieldsV1 != nil && bytes.Contains(entry.FieldsV1.Raw, []byte(corev1.LastAppliedConfigAnnotation))
+		hasApplied := entry.FieldsV1 != nil && strings.Contains(entry.FieldsV1.GetRawString(), corev1.LastAppliedConfigAnnotation)
 		return hasApplied && strings.HasPrefix(entry.Manager, filemerge.AuthorPrefix)
 	})
 }

@@ -107,7 +107,7 @@ func TestADoorThatCatchesUpPlansNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fields := &metav1.FieldsV1{Raw: []byte(`{"f:metadata":{"f:annotations":{"f:kubectl.kubernetes.io/last-applied-configuration":{}}}}`)}
+			fields := metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:kubectl.kubernetes.io/last-applied-configuration":{}}}}`)
 			applied.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: c.manager, Operation: metav1.ManagedFieldsOperationUpdate, FieldsV1: fields}})
 			applied.(*appsv1.DaemonSet).Spec.Template.Spec.Containers[0].Image = "web:0"
 			f.objects[ref] = applied
