@@ -25,7 +25,9 @@ import (
 type address struct {
 	ip   string
 	from addressSource
-	link string // the interface that had the address in the previous run; only for fromLastRun
+	// link and onlyDefault are those of hostaddress.Tracker in the previous run; only for fromLastRun.
+	link        string
+	onlyDefault bool
 	// onlyIPv6 is set if the host has IPv6, and no IPv4 address except on the bridges of containers.
 	onlyIPv6 bool
 }
@@ -97,13 +99,14 @@ func interfaceIPs() (own, others []netip.Addr) {
 
 // joinsOtherHosts reports whether cluster.join lists any other host. The first host of a fleet may list only itself, like all later hosts.
 func (c Config) joinsOtherHosts() bool {
-	if c.address.from != fromSeed { // avoids a second lookup on a host without a name server
+	if c.address.from < fromSeed { // avoids a second lookup on a host without a name server
 		return len(c.Cluster.Join) > 0
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
 	_, port, _ := net.SplitHostPort(c.Cluster.Bind)
-	own := c.platform().localIPs()
+	advertised, _ := netip.ParseAddr(c.address.ip) // its interface may come later
+	own := append(c.platform().localIPs(), advertised)
 	isOther := func(at netip.AddrPort) bool { return !slices.Contains(own, at.Addr()) || fmt.Sprint(at.Port()) != port }
 	return slices.ContainsFunc(c.Cluster.Join, func(seed string) bool {
 		found := cluster.SeedAddresses(ctx, []string{seed})

@@ -18,8 +18,16 @@ const addressCheckInterval = 10 * time.Second
 func readNetwork(c ClusterConfig) hostaddress.Network {
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()
-	seeds := cluster.SeedAddresses(ctx, c.Join)
-	return hostaddress.Read(slices.DeleteFunc(seeds, func(seed netip.AddrPort) bool { return !c.mayUse(seed.Addr()) }))
+	var seeds []netip.AddrPort
+	unresolved := false
+	for _, entry := range c.Join {
+		found := cluster.SeedAddresses(ctx, []string{entry})
+		seeds = append(seeds, found...)
+		unresolved = unresolved || len(found) == 0
+	}
+	n := hostaddress.Read(slices.DeleteFunc(seeds, func(seed netip.AddrPort) bool { return !c.mayUse(seed.Addr()) }))
+	n.Unresolved = unresolved
+	return n
 }
 
 // startAddress returns the address for this run of the agent. A host of a fleet prefers the address that it had, even before an interface
@@ -30,14 +38,14 @@ func (c Config) startAddress() address {
 	if len(c.Cluster.Join) == 0 {
 		return found
 	}
-	last, err := c.data().addressFile().Load()
+	tracker, err := c.data().addressFile().Load(c.Cluster.Join)
 	if err != nil {
 		c.Logger.Warn("cannot read this host's previous address; using the routing table", "file", c.data().addressFile(), "error", err)
 	}
+	last := tracker.Address
 	if !last.IP.IsValid() || last.IP.String() == found.ip {
 		return found
 	}
-	tracker := hostaddress.Tracker{Address: last}
 	switch tracker.Check(p.readNetwork(c.Cluster), time.Now()) {
 	case hostaddress.Outdated:
 		return found
@@ -47,7 +55,7 @@ func (c Config) startAddress() address {
 	case hostaddress.Confirmed:
 	}
 	onlyIPv6 := last.IP.Is6() && (found.onlyIPv6 || found.ip == loopbackIP)
-	return address{ip: last.IP.String(), from: fromLastRun, link: last.Interface, onlyIPv6: onlyIPv6}
+	return address{ip: last.IP.String(), from: fromLastRun, link: last.Interface, onlyDefault: tracker.OnlyDefault, onlyIPv6: onlyIPv6}
 }
 
 // addressTask stops the agent if the host's address differs from the advertised address: a network came late, a route has changed, or DHCP
@@ -56,7 +64,7 @@ func (a *Agent) addressTask() periodicTask {
 	ip, _ := netip.ParseAddr(a.cfg.address.ip)
 	w := addressWatcher{
 		agent: a, was: a.cfg.address, hostIP: a.loop.localPods.Pods.Config.Host().IPs[0],
-		tracker: hostaddress.Tracker{Address: hostaddress.Address{IP: ip, Interface: a.cfg.address.link}},
+		tracker: hostaddress.Tracker{Address: hostaddress.Address{IP: ip, Interface: a.cfg.address.link}, OnlyDefault: a.cfg.address.onlyDefault},
 	}
 	return periodicTask{interval: addressCheckInterval, atStart: true, run: func(context.Context) error { return w.check() }}
 }
@@ -76,11 +84,15 @@ func (w *addressWatcher) check() error {
 	if advertised != w.hostIP && w.isLocal(advertised) {
 		return addressChanged(w.hostIP, advertised) // the interface of api.advertise came late
 	}
+	isConfigured := cfg.Cluster.Advertise != "" && advertised == w.hostIP
+	if isConfigured && w.isLocal(w.was.ip) {
+		return nil // no route changes what this host advertises
+	}
 	p, c := cfg.platform(), w.agent.accepted.Load().Cluster
 	if w.was.from >= fromSeed {
 		switch w.tracker.Check(p.readNetwork(c), time.Now()) {
 		case hostaddress.Confirmed:
-			w.save()
+			w.save(c.Join)
 			return nil
 		case hostaddress.Awaited:
 			return nil
@@ -104,8 +116,8 @@ func (w *addressWatcher) isLocal(address string) bool {
 	return slices.ContainsFunc(w.agent.cfg.platform().localIPs(), func(ip netip.Addr) bool { return ip.String() == address })
 }
 
-func (w *addressWatcher) save() {
-	err := w.agent.cfg.data().addressFile().Save(w.tracker.Address)
+func (w *addressWatcher) save(join []string) {
+	err := w.agent.cfg.data().addressFile().Save(w.tracker, join)
 	if err != nil && !w.unsaved {
 		w.agent.log.Warn("cannot save this host's address, so picketd may use another one at first after a boot", "error", err)
 	}

@@ -43,7 +43,7 @@ var (
 	keptPaths = []string{
 		"state.key", "pki", "pki/ca.crt", "pki/host.crt", "pki/host.key", "pki/gossip.keys", "pki/renew.key", "pki/seeds", "pki/managed",
 		"pki/state.json", "data", "data/state.db", "data/snapshots", "data/pods", "data/pki", "data/pki.last", "data/picketd.yaml",
-		"data/pod-api-keys.json", "data/log", "data/cni",
+		"data/pod-api-keys.json", "data/log", "data/cni", "data/address.json",
 	}
 	onlyOnDoors = []string{"pki/renew.key", "data/snapshots"}
 

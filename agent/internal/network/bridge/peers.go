@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
@@ -30,16 +32,16 @@ func (r *Ranges) peers(subnet netip.Prefix) map[netip.Addr]string {
 			found[address] = what
 		}
 	}
+	env := r.env.Load()
 	text, _ := resolvconf.Read(resolvconf.Path, resolvconf.ResolvedPath) // the pods report an unreadable file
 	for _, server := range resolvconf.Servers(text) {
-		if address := parseAddr(server); !isServedOnBridge(address, subnet) {
+		if address := parseAddr(server); !isServedOnBridge(env, address, subnet) {
 			add(address, "a name server")
 		}
 	}
 	for _, seed := range r.seeds.resolve(r.Join()) {
 		add(seed.Addr(), "a host in cluster.join")
 	}
-	env := r.env.Load()
 	if env == nil {
 		return found
 	}
@@ -55,15 +57,26 @@ func (r *Ranges) peers(subnet netip.Prefix) map[netip.Addr]string {
 }
 
 // isServedOnBridge reports whether a name server is this host itself. Pods cannot reach a DNS cache on loopback, so an admin may have put
-// the bridge's address into resolv.conf.
-func isServedOnBridge(server netip.Addr, subnet netip.Prefix) bool {
+// the bridge's address into resolv.conf. That cache may be a pod, and may listen there only when the bridge exists.
+func isServedOnBridge(env *core.Env, server netip.Addr, subnet netip.Prefix) bool {
 	if server != subnet.Addr().Next() {
 		return false
 	}
+	if env != nil && slices.ContainsFunc(core.OwnPods(env), hasDNSPort) {
+		return true
+	}
 	listeners, _ := hostport.Listeners() // without evidence, the server is another host
 	return slices.ContainsFunc(listeners, func(l hostport.Listener) bool {
-		hasAddress := l.Address.Addr().IsUnspecified() || l.Address.Addr() == server
-		return l.Protocol == "udp" && l.Address.Port() == portDNS && hasAddress
+		return l.Protocol == "udp" && l.Address.Port() == portDNS && !resolvedStubs.Contains(l.Address.Addr())
+	})
+}
+
+// resolvedStubs has the addresses on which systemd-resolved listens by default.
+var resolvedStubs = netip.MustParsePrefix("127.0.0.52/30")
+
+func hasDNSPort(p *corev1.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.Ports, func(port corev1.ContainerPort) bool { return port.HostPort == portDNS })
 	})
 }
 

@@ -1,8 +1,8 @@
 // Package hostaddress decides when a host of a fleet gives up its address.
 //
 // The address is the source of the routes to the seeds of cluster.join. But at a boot, a VPN, a bond, a VLAN or a static route may come
-// later than picketd, and until then the default route seems to lead to the seeds. So a host keeps the address that it had while nothing but
-// the default route speaks against it, for at most [Patience].
+// later than picketd, and until then the default route seems to lead to the seeds. So a host keeps the address that it had for
+// [Patience], unless that address was only the source of the default route.
 package hostaddress
 
 import (
@@ -34,12 +34,16 @@ type Route struct {
 	Source Address
 	// Specific is set if the seed is in the network of the source, or the default route has another source.
 	Specific bool
+	// ToSelf is set if this host has the seed's address.
+	ToSelf bool
 }
 
 // Network is the state of the host's network at one moment.
 type Network struct {
 	Assigned []Address // without link-local addresses
 	Routes   []Route   // to the seeds that have one, in the order of cluster.join
+	// Unresolved is set if a name in cluster.join has no address. Read does not set it.
+	Unresolved bool
 }
 
 // Read asks the kernel for the host's addresses, and for its routes to the seeds. It sends nothing.
@@ -64,7 +68,7 @@ func Read(seeds []netip.AddrPort) (n Network) {
 			continue
 		}
 		specific := networks[source].Contains(seed.Addr()) || !slices.Contains(defaults, source.IP)
-		n.Routes = append(n.Routes, Route{Source: source, Specific: specific})
+		n.Routes = append(n.Routes, Route{Source: source, Specific: specific, ToSelf: n.Has(seed.Addr())})
 	}
 	return n
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Patience is how long a host waits for its address, or for the route from it, before it accepts the source of the default route.
+// Patience is how long a host waits for its address, or for the route from it, before it accepts the source of another route.
 const Patience = time.Minute
 
 // Verdict is what the state of the network means for the host's address.
@@ -21,30 +21,41 @@ const (
 // Tracker follows the address of one run of the agent.
 type Tracker struct {
 	Address Address // Interface is empty until it is known
+	// OnlyDefault is set if only the default route had this source at the last confirmation. Such an address may be a wrong guess.
+	OnlyDefault bool
 
-	onlyDefault  bool      // at the last confirmation, only the default route had this source
 	awaitedSince time.Time // zero while the address is confirmed
 }
 
 // Check judges the address.
 func (t *Tracker) Check(n Network, now time.Time) Verdict {
 	own := slices.DeleteFunc(slices.Clone(n.Routes), func(r Route) bool { return r.Source.IP != t.Address.IP })
-	if len(own) > 0 {
-		t.Address, t.awaitedSince = own[0].Source, time.Time{}
-		t.onlyDefault = !slices.ContainsFunc(own, func(r Route) bool { return r.Specific })
-		return Confirmed
+	if len(own) == 0 {
+		return t.checkUnrouted(n, now)
 	}
+	t.Address, t.awaitedSince = own[0].Source, time.Time{}
+	t.OnlyDefault = !slices.ContainsFunc(own, func(r Route) bool { return r.Specific })
+	// A public or former seed must not confirm a guess for ever.
+	if first := n.Routes[0]; t.OnlyDefault && first.Specific && !first.ToSelf {
+		return Outdated
+	}
+	return Confirmed
+}
+
+// checkUnrouted judges an address that is the source of no route to a seed.
+func (t *Tracker) checkUnrouted(n Network, now time.Time) Verdict {
 	if t.awaitedSince.IsZero() {
 		t.awaitedSince = now
 	}
-	routed := len(n.Routes) > 0
+	isAssigned := n.Has(t.Address.IP)
+	hasBetterRoute := len(n.Routes) > 0 && (isAssigned || n.Routes[0].Specific)
+	// The routes say nothing if the name server is down, or if the seed is a floating address that this host has now.
+	isUnclear := n.Unresolved || !slices.ContainsFunc(n.Routes, func(r Route) bool { return !r.ToSelf })
 	switch {
-	case !routed && n.Has(t.Address.IP): // the name server may be down
+	case n.isRenumbered(t.Address), t.OnlyDefault && hasBetterRoute:
+		return Outdated
+	case isAssigned && isUnclear:
 		return Awaited
-	case n.isRenumbered(t.Address):
-		return Outdated
-	case routed && (n.Routes[0].Specific || t.onlyDefault):
-		return Outdated
 	case now.Sub(t.awaitedSince) >= Patience:
 		return Outdated
 	}
