@@ -128,6 +128,7 @@ func TestUnit(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"Type": "notify", "KillMode": "process", "Restart": "always", "RestartPreventExitStatus": strconv.Itoa(exitLeft), "SuccessExitStatus": strconv.Itoa(exitLeft), "RuntimeDirectoryPreserve": "yes", "ExecReload": "picketd reload $MAINPID",
+		"LimitMEMLOCK": "infinity", // on Linux 5.10, systemd's default is too small for the counters of sent bytes
 	} {
 		if settings[name] != want {
 			t.Errorf("%s=%s, want %s", name, settings[name], want)

@@ -32,13 +32,21 @@ func Attach(dir string) (*Counter, error) {
 	}
 	totals, err := ebpf.NewMap(&ebpf.MapSpec{Name: name, Type: ebpf.PerCPUArray, KeySize: 4, ValueSize: 8, MaxEntries: 1})
 	if err != nil {
-		return nil, fmt.Errorf("cannot create a BPF map: %w", err)
+		return nil, fmt.Errorf("cannot create a BPF map: %w", explainRefusal(err))
 	}
 	attached, err := attachProgram(dir, totals)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("cannot attach a BPF program, which needs Linux 5.7: %w", err), totals.Close())
+		return nil, errors.Join(fmt.Errorf("cannot attach a BPF program, which needs Linux 5.7: %w", explainRefusal(err)), totals.Close())
 	}
 	return &Counter{totals: totals, link: attached}, nil
+}
+
+// explainRefusal replaces the library's advice for programmers with the fix.
+func explainRefusal(err error) error {
+	if errors.Is(err, unix.EPERM) {
+		return fmt.Errorf("%w: picketd needs CAP_SYS_ADMIN and, before Linux 5.11, LimitMEMLOCK=infinity in picketd.service", unix.EPERM)
+	}
+	return err
 }
 
 // name is what bpftool shows.
