@@ -136,11 +136,12 @@ func (c connection) Do(ctx context.Context, request *http.Request) (*http.Respon
 	return response, body, err
 }
 
-// askForPresentData turns off the delays and caches of other servers than Prometheus. Each server ignores what it does not know.
+// askForPresentData turns off the delays, caches and partial answers of other servers than Prometheus. Each server ignores what it does not know.
 func askForPresentData(request *http.Request) {
 	query := request.URL.Query()
-	query.Set("latency_offset", "1ms") // VictoriaMetrics would answer for 30 seconds ago, under the present timestamp
-	query.Set("nocache", "1")          // it would also move the rounds of a range, and reuse them without the samples that arrived later
+	query.Set("latency_offset", "1ms")     // VictoriaMetrics would answer for 30 seconds ago, under the present timestamp
+	query.Set("nocache", "1")              // it would also move the rounds of a range, and reuse them without the samples that arrived later
+	query.Set("partial_response", "false") // an old query frontend of Thanos would drop the warning of a partial answer
 	request.URL.RawQuery = query.Encode()
 	request.Header.Set("Cache-Control", "no-store") // the query frontends of Thanos and Mimir would reuse rounds too
 }

@@ -88,6 +88,13 @@ func TestAnswersAreInput(t *testing.T) {
 		}
 		healthy.ServeHTTP(w, r)
 	}
+	oldThanos := func(w http.ResponseWriter, r *http.Request) { // a store is down, and the query frontend drops the warning
+		if r.FormValue("partial_response") == "false" {
+			answer(http.StatusUnprocessableEntity, `{"status": "error", "error": "store is down"}`)(w, r)
+			return
+		}
+		healthy.ServeHTTP(w, r)
+	}
 	for name, tt := range map[string]struct {
 		config  string
 		handler http.HandlerFunc
@@ -96,6 +103,7 @@ func TestAnswersAreInput(t *testing.T) {
 		"a hint":               {"", with(`"warnings": ["PromQL info: not a\ncounter"]`), "Passed, value 1 (PromQL info: not a counter)"},
 		"a partial answer":     {"", with(`"warnings": ["PromQL info: x", "read http://u:hunter2@store/?key=hunter2: down"]`), "partial: read http://store/: down"},
 		"... without warnings": {"", with(`"isPartial": true`), "the answer is partial"},
+		"... without any sign": {"", oldThanos, "422 Unprocessable Entity: store is down"},
 		"control characters":   {"", answer(400, `{"status": "error", "error": "bad\n  Run: rm\u009b\u2028\u202e\uffff x"}`), "invalid: bad Run: rm x"},
 		"invalid UTF-8":        {"", answer(502, "down\x9b\x1b[2J"), "502 Bad Gateway: down"},
 		"a long text":          {"", answer(500, strings.Repeat("x", 2*maxAnswer)), "500 Internal Server Error: xxx"},
