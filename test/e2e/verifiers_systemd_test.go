@@ -81,7 +81,9 @@ func TestRealCosignUnderSystemd(t *testing.T) {
 	sign(h.documented("cosign sign "), "with-secret")
 	const attest = "cosign attest --signing-config signing-config.json --trusted-root trusted-root.json --predicate predicate.json IMAGE@DIGEST --key "
 	h.Run(t, asSigner+"echo {} >predicate.json; cosign generate-key-pair --output-key-prefix other")
-	sign("cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false --new-bundle-format=false IMAGE@DIGEST; "+attest+"other.key", "earlier-format")
+	const signAsEarlier = "cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false --new-bundle-format=false IMAGE@DIGEST"
+	sign(signAsEarlier, "earlier-format")
+	sign(signAsEarlier+"; "+attest+"other.key; "+h.documented("cosign sign "), "signed-again")
 	sign(attest+"cosign.key", "attested")
 	h.push("unsigned")
 
@@ -96,7 +98,7 @@ func TestRealCosignUnderSystemd(t *testing.T) {
 	}
 
 	const deploy = "picket apply -f /files/app.yaml --wait --timeout=60s"
-	for _, tag := range []string{"signed", "earlier-format"} {
+	for _, tag := range []string{"signed", "earlier-format", "signed-again"} {
 		h.write("app.yaml", fmt.Sprintf(privateDaemon, tag))
 		h.Run(t, deploy)
 	}
