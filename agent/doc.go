@@ -60,4 +60,6 @@
 //	pods.Set.StopForShutdown       marks every pod's record as stopping; critical pods follow when the other pods have exited
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
 //	loop.run                       returns when all pods have exited or their time is over; then picketd exits
+//
+// Other causes that stop several pods, such as a taint or picket leave, keep that order through pods.Set.StopInOrder.
 package agent

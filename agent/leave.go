@@ -13,14 +13,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -29,7 +27,7 @@ import (
 // ErrLeft is returned by Run after Leave.
 var ErrLeft = errors.New("this host has left the fleet")
 
-// podRemovalTimeout is how long a leaving host waits for the removal of its pods after the longest grace period.
+// podRemovalTimeout is how long a leaving host waits for the removal of its pods after the last grace period.
 const podRemovalTimeout = time.Minute
 
 // Leave removes this host from the fleet: its pods stop, it announces that it leaves, and Run returns. If ctx is done first, Leave returns
@@ -54,7 +52,7 @@ func (a *Agent) leave() {
 		a.loop.hosts.Leaving = true
 		a.loop.hosts.UpdateRemoved()
 		a.loop.hosts.ChangeStatus(func(w *nodes.Status) { w.GoingDown = true }) // so that other hosts know why its pods stop
-		deadline = time.Now().Add(longestGrace(a.loop.localPods.Pods)).Add(podRemovalTimeout)
+		deadline = a.loop.localPods.Pods.LatestExit(time.Now()).Add(podRemovalTimeout)
 		return nil
 	})
 	var problems []string
@@ -86,16 +84,6 @@ func (a *Agent) leave() {
 		}}
 	}
 	close(a.left)
-}
-
-func longestGrace(set *pods.Set) (longest time.Duration) {
-	for _, h := range set.ByUID {
-		longest = max(longest, pod.Grace(ptr.Deref(h.Pod.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)))
-		if h.Stop != nil { // a deletion can have a longer grace period
-			longest = max(longest, time.Until(h.Stop.Deadline))
-		}
-	}
-	return longest
 }
 
 // remainingPods returns a sentence for each pod that is still on the host. Call it in the loop.

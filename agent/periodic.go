@@ -28,6 +28,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/text/bytesize"
 	"github.com/picketd/picket/runtime"
 )
@@ -252,7 +253,7 @@ func (w *volumeWatch) check(ctx context.Context) {
 	l := w.loop
 	containers := sync.OnceValues(func() ([]runtime.ContainerStatus, error) { return w.runtime.Containers(ctx) })
 	checked := map[types.UID]pod.Directories{}
-	for _, p := range core.OwnPods(l.Env) {
+	for _, p := range criticalLast(core.OwnPods(l.Env)) {
 		if p.DeletionTimestamp != nil || p.Status.Reason == reasons.Evicted || pods.IsFinished(p) {
 			continue
 		}
@@ -281,6 +282,19 @@ func (w *volumeWatch) check(ctx context.Context) {
 		}
 	}
 	w.checked = checked
+}
+
+// criticalLast returns the ordinary pods, followed by the critical pods.
+func criticalLast(list []*corev1.Pod) []*corev1.Pod {
+	var ordinary, critical []*corev1.Pod
+	for _, p := range list {
+		if priority.IsCritical(&p.Spec) {
+			critical = append(critical, p)
+		} else {
+			ordinary = append(ordinary, p)
+		}
+	}
+	return append(ordinary, critical...)
 }
 
 // volumeMissing reports whether the directory of a volume has disappeared. This also covers containers that do not run at the moment.

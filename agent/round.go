@@ -48,6 +48,7 @@ func (l *loop) newRound(ctx context.Context) *core.Round {
 		timedWork(l.conflicts.MergeDue),
 		l.rollout,
 		l.jobs,
+		timedWork(l.localPods.StopWaitingPods), // after the planners, which may stop more pods
 		l.reboot,
 		timedWork(l.progress.AggregateStale), // after reboot: a changed mark makes the statuses stale
 		timedWork(l.finishRound),

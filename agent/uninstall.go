@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,7 +28,7 @@ var ErrInUse = errors.New("picketd is running")
 
 // Uninstall stops the pods of this host and removes everything that picket has created: containers, images, the pod network, logs, runDir,
 // and dataDir with all Secrets and the generated state key. It keeps the configuration, certificates, manifests, and unknown files in those
-// directories. Pods get their stop signal and at most priority.ShutdownGrace to exit; preStop hooks do not run.
+// directories. Pods get their stop signal and at most priority.ShutdownGrace to exit, critical pods last; preStop hooks do not run.
 //
 // If it fails, it can be called again.
 func Uninstall(ctx context.Context, cfg Config) error {
@@ -48,7 +47,7 @@ func Uninstall(ctx context.Context, cfg Config) error {
 	_, missing := exec.LookPath("containerd")
 	switch err = waitForContainerd(ctx, rt); {
 	case err == nil:
-		if err = (podRemover{cfg.data(), rt}).removePods(ctx); err == nil {
+		if err = (podRemover{pods.RecordStore{Dir: cfg.data().podsDir()}, rt}).removePods(ctx); err == nil {
 			err = rt.Uninstall(ctx)
 		}
 	case missing != nil: // containerd was removed first: apt purges several packages in this order
@@ -93,8 +92,8 @@ func waitForContainerd(ctx context.Context, rt *runtime.Runtime) error {
 
 // podRemover removes pods without an agent.
 type podRemover struct {
-	data dataDir
-	rt   *runtime.Runtime
+	records pods.RecordStore
+	rt      *runtime.Runtime
 }
 
 func (p podRemover) removePods(ctx context.Context) error {
@@ -102,23 +101,23 @@ func (p podRemover) removePods(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, container := range list {
-		if container.State == runtime.ContainerRunning {
-			_ = p.rt.SignalContainer(ctx, container.ID, "") // SIGKILL follows
-		}
-	}
-	if err := p.waitForExit(ctx); err != nil {
-		return err
-	}
 	uids, err := p.rt.PodUIDs(ctx)
 	if err != nil {
 		return err
 	}
+	var ordinary, critical []runtime.ContainerStatus
 	for _, container := range list {
-		if err := p.rt.RemoveContainer(ctx, container.ID); err != nil {
-			return err
+		if priority.IsCritical(p.records.SpecOf(container.PodUID)) {
+			critical = append(critical, container)
+		} else {
+			ordinary = append(ordinary, container)
 		}
 		uids = append(uids, container.PodUID)
+	}
+	for _, containers := range [][]runtime.ContainerStatus{ordinary, critical} {
+		if err := p.removeContainers(ctx, containers); err != nil {
+			return err
+		}
 	}
 	slices.Sort(uids)
 	for _, uid := range slices.Compact(uids) {
@@ -129,16 +128,35 @@ func (p podRemover) removePods(ctx context.Context) error {
 	return nil
 }
 
-// waitForExit waits until every container has exited or its pod's grace period is over.
-func (p podRemover) waitForExit(ctx context.Context) error {
-	began := time.Now()
+// removeContainers sends the stop signal to containers, and removes them when they have exited or their grace periods are over.
+func (p podRemover) removeContainers(ctx context.Context, containers []runtime.ContainerStatus) error {
+	deadlines := map[string]time.Time{}
+	for _, container := range containers {
+		if container.State == runtime.ContainerRunning {
+			_ = p.rt.SignalContainer(ctx, container.ID, "") // SIGKILL follows
+			deadlines[container.ID] = time.Now().Add(p.gracePeriod(container.PodUID))
+		}
+	}
+	if err := p.waitForExit(ctx, deadlines); err != nil {
+		return err
+	}
+	for _, container := range containers {
+		if err := p.rt.RemoveContainer(ctx, container.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// waitForExit waits until each container has exited or has reached its deadline. The keys are IDs.
+func (p podRemover) waitForExit(ctx context.Context, deadlines map[string]time.Time) error {
 	for {
 		list, err := p.rt.Containers(ctx)
 		if err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(list, func(s runtime.ContainerStatus) bool {
-			return s.State == runtime.ContainerRunning && time.Since(began) < p.gracePeriod(s.PodUID)
+			return s.State == runtime.ContainerRunning && time.Now().Before(deadlines[s.ID])
 		}) {
 			return nil
 		}
@@ -150,15 +168,11 @@ func (p podRemover) waitForExit(ctx context.Context) error {
 
 // gracePeriod returns a pod's grace period, but at most priority.ShutdownGrace.
 func (p podRemover) gracePeriod(uid string) time.Duration {
-	data, err := os.ReadFile(filepath.Join(p.data.podsDir(), uid+".json"))
-	var r pods.Record
-	if err == nil {
-		err = json.Unmarshal(data, &r)
-	}
-	if err != nil || r.Pod == nil || r.Pod.Spec.TerminationGracePeriodSeconds == nil {
+	seconds := p.records.SpecOf(uid).TerminationGracePeriodSeconds
+	if seconds == nil {
 		return priority.ShutdownGrace
 	}
-	return min(pod.Grace(*r.Pod.Spec.TerminationGracePeriodSeconds), priority.ShutdownGrace)
+	return min(pod.Grace(*seconds), priority.ShutdownGrace)
 }
 
 // removeFiles removes the pods' logs, picket's files in dataDir and runDir, and the directories that are empty afterwards.

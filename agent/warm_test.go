@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -30,7 +31,7 @@ func (h *testHost) act(actions ...daemonset.Action) {
 	h.t.Helper()
 	if err := h.do(func() error {
 		for _, a := range actions {
-			h.loop.rollout.ExecuteAction(context.Background(), webName, h.loop.specs.Entries[webName], a, false, h.loop.Now())
+			h.loop.rollout.ExecuteAction(context.Background(), webName, h.loop.specs.Entries[webName], a, rollout.StopAlone, h.loop.Now())
 		}
 		return nil
 	}); err != nil {

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
@@ -173,9 +174,10 @@ func (m *machine) discardOutdated(outdated []*container) {
 func (m *machine) stopRequested(s Stop) {
 	if m.stop == nil {
 		m.stop = &s
-	} else if s.Deadline.Before(m.stop.Deadline) {
-		m.stop.Deadline = s.Deadline
+		return
 	}
+	m.stop.Deadline = instant.Min(m.stop.Deadline, s.Deadline)
+	m.stop.NotBefore = instant.Min(m.stop.NotBefore, s.NotBefore)
 }
 
 // portsUnpublished handles the result of actionUnpublishPorts.

@@ -124,6 +124,8 @@ type Stop struct {
 	Reason   string
 	// Linger is how long the pod's containers, network and volumes are kept after the last exit, so that the next pod can start first.
 	Linger time.Duration
+	// NotBefore is until when the running containers are left alone. Zero means that they stop at once. It is not saved.
+	NotBefore time.Time `json:"-"`
 }
 
 // Begin is the initial state of a worker.

@@ -125,9 +125,8 @@ func (n *stepper) syncTerminating() {
 	for _, c := range n.containers {
 		switch c.state {
 		case running:
-			n.killContainer(c, "", stoppingMessage(c), n.stop.Deadline)
-			if n.isLeftoverEphemeral(c) {
-				c.kill.termSent, c.kill.deadline, c.kill.earliestKill = true, n.now, time.Time{}
+			if n.isDue(n.stop.NotBefore) {
+				n.stopContainer(c)
 			}
 			n.syncContainer(c)
 		case created, exited:
@@ -152,6 +151,14 @@ func (n *stepper) syncTerminating() {
 		n.addAction(action{kind: actionCleanUp, reason: n.stop.Reason})
 	}
 	n.gone = n.cleanUp.state == stepDone
+}
+
+// stopContainer begins to terminate a running container of a stopping pod.
+func (n *stepper) stopContainer(c *container) {
+	n.killContainer(c, "", stoppingMessage(c), n.stop.Deadline)
+	if n.isLeftoverEphemeral(c) {
+		c.kill.termSent, c.kill.deadline, c.kill.earliestKill = true, n.now, time.Time{}
+	}
 }
 
 // releasePorts removes containers whose process may still run, then unpublishes the host ports. It reports whether both are done.

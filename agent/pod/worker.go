@@ -82,7 +82,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 }
 
 // Stop terminates the pod: it sends the stop signal to all containers and SIGKILL at the deadline, then removes the pod's resources and
-// calls OnGone. A second call can only make the deadline earlier.
+// calls OnGone. A second call can only make the times earlier.
 func (w *Worker) Stop(s Stop) {
 	w.post(func(m *machine, _ time.Time) { m.stopRequested(s) })
 	w.cancelStarts() // after post, so that the machine does not report the canceled actions as failures

@@ -84,6 +84,7 @@ type planner struct {
 
 func (p *planner) place() {
 	p.placement = daemonset.PlaceAt(p.DaemonSet, p.host.Node, p.Record.Evictions, p.now)
+	p.Evicts = p.placement.Evicts
 	p.wakeAt(p.placement.WakeUp)
 	if !maps.Equal(p.Record.Evictions, p.placement.Evictions) {
 		p.Record.Evictions, p.Save = p.placement.Evictions, true

@@ -248,6 +248,8 @@ type Decision struct {
 	Next   []string
 	// Actions create and delete pods. A Create is executed once, and never repeated after an error: see Observed.CreateError.
 	Actions []daemonset.Action
+	// Evicts: a taint evicts the Job's pods from this host.
+	Evicts bool
 	// Release: the containers of the held pod may start.
 	Release bool
 	// CheckRequired: the caller must find out Machine.Required now. It must not use a result from before the first such decision.

@@ -78,7 +78,7 @@ func (m *Manager) stopIfRenamed(h *pods.Pod) {
 	m.Warn(reasons.NodeRenamed, fmt.Errorf("this host was renamed from %s to %s, so pod %s is replaced. Labels and taints that were set on node %s with "+
 		"picket or kubectl do not carry over to node %s",
 		was, m.Node.Name, h.Pod.Name, was, m.Node.Name))
-	if err := m.Pods.Stop(h.Pod.UID, nil, "the host was renamed", m.Now()); err != nil {
+	if err := m.Pods.StopInOrder(h.Pod.UID, nil, "the host was renamed", m.Now()); err != nil {
 		m.Warn(reasons.FailedDelete, err)
 	}
 }

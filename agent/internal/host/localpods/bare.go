@@ -164,7 +164,7 @@ func (m *Manager) checkReportSize(pods []*corev1.Pod) error {
 // StopBarePods stops the bare pods of a deleted namespace. Pods of DaemonSets stop when their DaemonSet is deleted.
 func (m *Manager) StopBarePods(namespace string) {
 	for _, h := range m.Pods.ByOwner.Of(types.NamespacedName{Namespace: namespace}) {
-		if err := m.Pods.Stop(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
+		if err := m.Pods.StopInOrder(h.Pod.UID, nil, "its namespace was deleted", m.Now()); err != nil {
 			m.Warn(reasons.FailedDelete, err)
 		}
 	}

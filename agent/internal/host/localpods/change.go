@@ -133,7 +133,11 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can delete it", w.Name, on))
 	}
 	if !w.DryRun {
-		if err := m.Pods.Stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, m.Now()); err != nil {
+		stop := m.Pods.Stop
+		if m.isDrain(w) {
+			stop = m.Pods.StopInOrder
+		}
+		if err := stop(current.GetUID(), w.GracePeriodSeconds, "deleted by "+w.Author, m.Now()); err != nil {
 			return nil, core.AsStatus(err)
 		}
 		m.specs.EntryOf(pods.Owner(current.(*corev1.Pod))).MarkDirty()
@@ -144,7 +148,14 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 	return current, nil
 }
 
-// EvictPod evicts a pod for the reason in message. Like a kubelet, it spares critical pods, unless critical is set.
+// isDrain reports whether the deletion of a pod may be a part of a drain, which cordons the host first. --now and --force do not wait.
+func (m *Manager) isDrain(w api.Write) bool {
+	isImmediate := w.GracePeriodSeconds != nil && *w.GracePeriodSeconds <= 1
+	return m.Node.Current.Spec.Unschedulable && !isImmediate
+}
+
+// EvictPod evicts a pod for the reason in message. Like a kubelet, it spares critical pods, unless critical is set. Even then it leaves a
+// critical pod to a later call while an ordinary pod is stopping.
 func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	h, ok := m.Pods.ByUID[uid]
 	if !ok || h.Warm || h.Stop != nil || h.Evicted != nil || h.Retired || h.Worker == nil {
@@ -153,6 +164,9 @@ func (m *Manager) EvictPod(uid types.UID, message string, critical bool) error {
 	about := events.ReferenceTo("v1", "Pod", h.Pod)
 	if priority.IsCritical(&h.Pod.Spec) && !critical {
 		m.Events.Record(about, corev1.EventTypeWarning, reasons.NotEvicted, message+"A critical pod is not evicted.")
+		return nil
+	}
+	if priority.IsCritical(&h.Pod.Spec) && m.Pods.IsOrdinaryPodStopping(m.Now()) {
 		return nil
 	}
 	if err := m.Pods.Evict(h, pods.Eviction{Message: message, At: m.Now()}); err != nil {

@@ -42,3 +42,14 @@ func (m *Manager) failOverdue(h *pods.Pod, now time.Time) {
 	}
 	m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeNormal, reasons.DeadlineExceeded, message)
 }
+
+// StopWaitingPods stops the critical pods whose turn has come, and returns how long the loop may sleep.
+func (m *Manager) StopWaitingPods(now time.Time) time.Duration {
+	if !m.Adopted {
+		return core.Tick // the planners have not stopped the ordinary pods yet
+	}
+	if again := m.Pods.StopWaitingPods(now); !again.IsZero() {
+		return again.Sub(now)
+	}
+	return core.Tick
+}

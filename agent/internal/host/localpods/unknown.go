@@ -57,7 +57,7 @@ func (m *Manager) RemoveUnknown(ctx context.Context) (err error) {
 	defer cancel()
 	for uid := range m.unknownOwners() {
 		if _, recorded := m.Pods.ByUID[uid]; recorded {
-			err = errors.Join(err, m.Pods.Stop(uid, nil, "its DaemonSet is lost", m.Now()))
+			err = errors.Join(err, m.Pods.StopInOrder(uid, nil, "its DaemonSet is lost", m.Now()))
 		} else {
 			err = errors.Join(err, m.removeStray(ctx, uid))
 		}

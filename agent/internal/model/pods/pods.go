@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/containertext"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -45,8 +46,9 @@ type Set struct {
 	// OnJobPodRemoved is called when the pod of a Job is gone. It may be nil.
 	OnJobPodRemoved func(types.UID)
 
-	saveAt  time.Time // when to retry the records that could not be saved; zero if there are none
-	reports reports
+	saveAt       time.Time // when to retry the records that could not be saved; zero if there are none
+	orderKnownAt time.Time // until then, more pods may stop for the cause of the last StopInOrder
+	reports      reports
 }
 
 // New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
@@ -79,6 +81,8 @@ type Pod struct {
 	statusFinal bool // an earlier agent has retired it, so its worker only cleans up
 	// unsaved means that the pod is stopping, but its record could not be saved.
 	unsaved bool
+	// waitingSince is when the pod first got a Stop with NotBefore.
+	waitingSince time.Time
 
 	// For warm pods only:
 	Since        time.Time // when its preparation began
@@ -138,22 +142,23 @@ const minimumStop = 1
 // Stop stops a pod. It saves the record before it notifies the worker, unless the disk is full. grace, in seconds, overrides the pod's
 // grace period. A second call can only make the deadline earlier.
 func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) error {
-	return s.stopPod(uid, grace, reason, now, s.saveStopping)
+	return s.stopPod(uid, grace, pod.Stop{Reason: reason}, now, s.saveStopping)
 }
 
 // StopForUpdate stops an available pod in its host's turn. It fails if the record cannot be saved: a restarted agent would assume that the
 // pod stays, and end the turn.
 func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
-	return s.stopPod(uid, nil, reason, now, func(_ *Pod, r Record, _ time.Time) error { return s.Records.Save(r, true) })
+	return s.stopPod(uid, nil, pod.Stop{Reason: reason}, now, func(_ *Pod, r Record, _ time.Time) error { return s.Records.Save(r, true) })
 }
 
-func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time, save func(*Pod, Record, time.Time) error) error {
+// stopPod completes stop with its deadline, and applies it.
+func (s *Set) stopPod(uid types.UID, grace *int64, stop pod.Stop, now time.Time, save func(*Pod, Record, time.Time) error) error {
 	h, ok := s.ByUID[uid]
 	if !ok {
 		return nil
 	}
 	seconds := max(ptr.Deref(cmp.Or(grace, h.Pod.Spec.TerminationGracePeriodSeconds), corev1.DefaultTerminationGracePeriodSeconds), minimumStop)
-	stop := pod.Stop{Deadline: now.Add(pod.Grace(seconds)), Reason: reason}
+	stop.Deadline = instant.Max(now, stop.NotBefore).Add(pod.Grace(seconds))
 	if s.ByOwner.hasPreparedWarm(Owner(h.Pod)) {
 		stop.Linger = HandOverPause
 	}
@@ -170,6 +175,9 @@ func (s *Set) stopPod(uid types.UID, grace *int64, reason string, now time.Time,
 	}
 	if err := save(h, record, now); err != nil {
 		return err
+	}
+	if !stop.NotBefore.IsZero() && h.waitingSince.IsZero() {
+		h.waitingSince = now
 	}
 	h.Record = record
 	s.Publish(h)
@@ -241,6 +249,9 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		o.Exit, o.Lost = h.lastExit()
 		if grace := h.Pod.DeletionGracePeriodSeconds; h.Stop != nil && grace != nil {
 			o.StoppedAt, o.EndsBy = h.Stop.Deadline.Add(-pod.Grace(*grace)), h.Stop.Deadline
+		}
+		if !h.waitingSince.IsZero() {
+			o.StoppedAt = h.waitingSince
 		}
 		for _, ip := range h.Pod.Status.PodIPs {
 			if addr, err := netip.ParseAddr(ip.IP); err == nil && !h.Pod.Spec.HostNetwork {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
@@ -63,6 +62,16 @@ func (s RecordStore) pathOf(p *corev1.Pod) string {
 	return filepath.Join(s.Dir, string(p.UID)+".json")
 }
 
+// SpecOf returns the spec in a pod's record, or an empty spec if the record is missing or unreadable.
+func (s RecordStore) SpecOf(uid string) *corev1.PodSpec {
+	for _, suffix := range []string{".json", jobRecordSuffix} {
+		if r, _ := readRecord(filepath.Join(s.Dir, uid+suffix), uid); r.Pod != nil {
+			return &r.Pod.Spec
+		}
+	}
+	return &corev1.PodSpec{}
+}
+
 // readRecord reads a record. With a NewerError, the record holds what this agent understands; its Pod may be nil.
 func readRecord(path, uid string) (r Record, err error) {
 	b, err := os.ReadFile(path)
@@ -85,9 +94,8 @@ func readRecord(path, uid string) (r Record, err error) {
 	return r, err
 }
 
-// readAll reads all records. It renames and reports unreadable records; the labels of their containers then decide what happens to the pods. A
-// stopping pod gets at most its grace period from now on, even if the clock was ahead when its deadline was set.
-func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
+// readAll reads all records. It renames and reports unreadable records; the labels of their containers then decide what happens to the pods.
+func (s RecordStore) readAll() (records []Record, errs []error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil {
 		return nil, []error{fmt.Errorf("cannot read the pods of this host: %w", err)}
@@ -111,9 +119,6 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 			_ = os.Rename(path, path+".corrupt")
 			continue
 		}
-		if seconds := r.Pod.DeletionGracePeriodSeconds; r.Stop != nil && seconds != nil {
-			r.Stop.Deadline = instant.Min(r.Stop.Deadline, now.Add(pod.Grace(*seconds)))
-		}
 		records = append(records, r)
 	}
 	return records, errs
@@ -121,13 +126,14 @@ func (s RecordStore) readAll(now time.Time) (records []Record, errs []error) {
 
 // Load fills the set from the records, and returns the errors of unreadable records.
 func (s *Set) Load(now time.Time) []error {
-	records, errs := s.Records.readAll(now)
+	records, errs := s.Records.readAll()
 	for _, r := range records {
 		r.Pod.Generation = max(r.Pod.Generation, 1) // earlier releases set none
 		h := &Pod{Record: r, statusFinal: r.Retired}
 		s.Add(h)
 		s.Publish(h)
 	}
+	s.resumeStops(now)
 	return errs
 }
 

@@ -8,14 +8,13 @@ import (
 
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/priority"
 )
 
 // StopForShutdown stops either the critical or the non-critical pods, within the shorter of their own grace period and grace. It returns
 // all such pods that are not finished, including pods that were already stopping.
 func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Time) (ending []types.UID) {
 	for uid, h := range s.ByUID {
-		if h.Warm || priority.IsCritical(&h.Pod.Spec) != isCritical || IsFinished(h.Pod) || h.Retired {
+		if h.Warm || h.isCritical() != isCritical || IsFinished(h.Pod) || h.Retired {
 			continue
 		}
 		seconds := int64(grace / time.Second)

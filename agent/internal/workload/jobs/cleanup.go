@@ -27,7 +27,11 @@ func (r *run) stopPod(h *pods.Pod, why string, now time.Time) {
 	if h.Stop != nil {
 		return
 	}
-	if err := r.m.localPods.Pods.Stop(h.Pod.UID, nil, why, now); err != nil {
+	stop := r.m.localPods.Pods.Stop
+	if r.m.RemovedReason != "" {
+		stop = r.m.localPods.Pods.StopInOrder
+	}
+	if err := stop(h.Pod.UID, nil, why, now); err != nil {
 		r.m.ReportFailure(reasons.FailedDelete, fmt.Errorf("cannot delete pod %s/%s: %w", h.Pod.Namespace, h.Pod.Name, err))
 		r.WakeUpBy(now.Add(core.Tick))
 	}

@@ -128,7 +128,7 @@ func (r *run) execute(ctx context.Context, decision job.Decision, now time.Time)
 	r.updateNeeds()
 	r.sendStatus(decision, now)
 	for _, action := range decision.Actions {
-		r.executeAction(ctx, action, now)
+		r.executeAction(ctx, action, decision.Evicts, now)
 	}
 	if decision.Release {
 		r.releasePods()
@@ -174,9 +174,13 @@ func (r *run) sendStatus(decision job.Decision, now time.Time) {
 	}
 }
 
-// executeAction creates or deletes a pod.
-func (r *run) executeAction(ctx context.Context, action daemonset.Action, now time.Time) {
-	err := r.m.rollout.ExecuteAction(ctx, r.name, r.Entry, action, false, now)
+// executeAction creates or deletes a pod. evicts is job.Decision.Evicts.
+func (r *run) executeAction(ctx context.Context, action daemonset.Action, evicts bool, now time.Time) {
+	mode := rollout.StopAlone
+	if evicts {
+		mode = rollout.StopInOrder
+	}
+	err := r.m.rollout.ExecuteAction(ctx, r.name, r.Entry, action, mode, now)
 	if action.Kind != daemonset.Create {
 		return
 	}

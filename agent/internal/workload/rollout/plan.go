@@ -163,8 +163,15 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		d.Memory, d.MemoryUnsaved = memory, true
 	}
 	m.setAcknowledged(d, decision, now)
+	mode := StopAlone
+	switch {
+	case begins:
+		mode = StopForUpdate
+	case !decision.Placement.ShouldContinue:
+		mode = StopInOrder
+	}
 	for _, action := range decision.Actions {
-		if err := m.ExecuteAction(ctx, name, d, action, begins, now); err != nil && begins { // otherwise the next plan comes sooner
+		if err := m.ExecuteAction(ctx, name, d, action, mode, now); err != nil && begins { // otherwise the next plan comes sooner
 			d.StartFailed(err, now)
 		}
 	}
@@ -257,7 +264,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
 	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
-		if err := m.localPods.Pods.Stop(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
+		if err := m.localPods.Pods.StopInOrder(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
 			m.Log.Error("cannot delete a pod", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
 			d.WakeUpBy(now.Add(core.Tick))
 		}
@@ -305,9 +312,21 @@ func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, pl
 	}
 }
 
+// StopMode is how an action of the kind Delete stops its pod.
+type StopMode int
+
+const (
+	// StopAlone is for a cause that concerns only this pod.
+	StopAlone StopMode = iota
+	// StopForUpdate is for the deletion that begins the host's turn in an update.
+	StopForUpdate
+	// StopInOrder is for a pod that may no longer run on this host. The cause, such as a taint, may stop other pods too.
+	StopInOrder
+)
+
 // ExecuteAction executes one action. It logs the reason, and records it as an event of the DaemonSet or the Job, or of the Node if the
-// DaemonSet was deleted. begins is true if the action begins the host's turn in an update.
-func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, d *specs.Entry, action daemonset.Action, begins bool, now time.Time) error {
+// DaemonSet was deleted.
+func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, d *specs.Entry, action daemonset.Action, mode StopMode, now time.Time) error {
 	about := m.Node.Reference()
 	if d.Object != nil {
 		about = d.Reference()
@@ -330,11 +349,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 	case daemonset.Delete:
 		failed = reasons.FailedDelete
 		m.keepEvidence(ctx, name, d, types.UID(action.UID))
-		if begins {
-			err = m.localPods.Pods.StopForUpdate(types.UID(action.UID), action.Message, now)
-		} else {
-			err = m.localPods.Pods.Stop(types.UID(action.UID), nil, action.Message, now)
-		}
+		err = m.stopPod(types.UID(action.UID), mode, action.Message, now)
 	}
 	if err != nil {
 		m.Log.Error("cannot execute a pod action", workload, "reason", action.Reason, "error", err)
@@ -347,6 +362,17 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		m.Events.Record(about, action.EventType(), action.Reason, message)
 	}
 	return nil
+}
+
+func (m *Manager) stopPod(uid types.UID, mode StopMode, reason string, now time.Time) error {
+	switch mode {
+	case StopForUpdate:
+		return m.localPods.Pods.StopForUpdate(uid, reason, now)
+	case StopInOrder:
+		return m.localPods.Pods.StopInOrder(uid, nil, reason, now)
+	default:
+		return m.localPods.Pods.Stop(uid, nil, reason, now)
+	}
 }
 
 // statusOnly returns a decision without actions. Other hosts still get the status of the pods, and the planner's memory stays as it was.
