@@ -46,8 +46,8 @@ type specBuilder struct {
 	selinux    selinuxHost
 }
 
-// containerSpec returns the container's spec for runc, based on containerd's default. It calls containerd only for a container with a target and,
-// on hosts with SELinux, once per connection.
+// containerSpec returns the container's spec for runc, based on containerd's default. It calls containerd only for a container with a target, and
+// once per connection for the runtime handlers and SELinux.
 func (b *specBuilder) containerSpec(ctx context.Context, key string, c ContainerConfig, img *image.Unpacked) (*oci.Spec, error) {
 	s, err := oci.GenerateSpec(b.client.Context(ctx), nil, &containers.Container{ID: key}, oci.WithoutRunMount)
 	if err != nil {
@@ -125,7 +125,7 @@ func (b *specBuilder) specNamespaces(s *oci.Spec, c ContainerConfig) error {
 	if !pod.HostPID && !pod.hasReaper() {
 		own = append(own, specs.LinuxNamespace{Type: specs.PIDNamespace})
 	}
-	if b.cgroups.Unified && !c.Security.Privileged && !c.Security.HostCgroupNamespace {
+	if b.cgroups.Unified && !usesHostCgroups(c.Security) {
 		own = append(own, specs.LinuxNamespace{Type: specs.CgroupNamespace})
 	}
 	for _, join := range []struct {
@@ -171,9 +171,12 @@ func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerCo
 	} else if err := setSELinuxLabel(shm, s.Linux.MountLabel); err != nil {
 		return err
 	}
+	cgroups, err := b.cgroupMount(ctx, c)
+	if err != nil {
+		return err
+	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
-	s.Mounts = append(s.Mounts, b.cgroups.Mount(c.Security.Privileged, c.Security.HostCgroupNamespace),
-		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
+	s.Mounts = append(s.Mounts, cgroups, specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
 	mounts := slices.Concat(declared, c.Mounts)
 	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
 	taken := map[string]bool{}
@@ -195,6 +198,23 @@ func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerCo
 	}
 	return nil
 }
+
+// cgroupMount returns the mount that shows a container its cgroups.
+func (b *specBuilder) cgroupMount(ctx context.Context, c ContainerConfig) (specs.Mount, error) {
+	if b.cgroups.Unified && usesHostCgroups(c.Security) {
+		handler, err := b.client.Handler(ctx, c.RuntimeHandler)
+		if err != nil {
+			return specs.Mount{}, asConfigError(err)
+		}
+		if handler.UsesRuncShim() { // a sandbox with a kernel of its own must not get the host's cgroups
+			return cgroup.BindMount(c.Security.Privileged), nil
+		}
+	}
+	return b.cgroups.Mount(c.Security.Privileged, c.Security.HostCgroupNamespace), nil
+}
+
+// usesHostCgroups reports whether a container has the host's cgroup namespace on cgroup v2.
+func usesHostCgroups(s Security) bool { return s.Privileged || s.HostCgroupNamespace }
 
 func pathDepth(path string) int { return strings.Count(filepath.Clean(path), "/") }
 

@@ -125,8 +125,8 @@ func cgroupOptions(mountinfo string) (options []string) {
 	return options
 }
 
-// Mount returns the mount that shows a container its cgroups. A container in the host's cgroup namespace, such as a privileged one, needs
-// the host's mount options: a mount without them removes them on the whole host.
+// Mount returns a new mount that shows a container its cgroups. A container in the host's cgroup namespace, such as a privileged one, needs
+// the host's mount options: a mount without them removes them on the whole host. See also BindMount.
 func (c Host) Mount(privileged, hostNamespace bool) specs.Mount {
 	access := []string{"ro"}
 	if privileged {
@@ -137,6 +137,17 @@ func (c Host) Mount(privileged, hostNamespace bool) specs.Mount {
 	}
 	options := append([]string{"nosuid", "noexec", "nodev", "relatime"}, access...)
 	return specs.Mount{Destination: cgroupRoot, Type: "cgroup", Source: "cgroup", Options: options}
+}
+
+// BindMount shows a container the host's mount of cgroup v2. Unlike Mount, it cannot change the host's mount options, which crun before
+// 1.27 does not pass on to the kernel.
+func BindMount(writable bool) specs.Mount {
+	access := "ro"
+	if writable {
+		access = "rw"
+	}
+	options := []string{"bind", "rprivate", "nosuid", "noexec", "nodev", access}
+	return specs.Mount{Destination: cgroupRoot, Type: "bind", Source: cgroupRoot, Options: options}
 }
 
 // The parents of the pods' cgroups. Monitors recognize pods by the word kubepods. A kubelet manages only what is below its own /kubepods.

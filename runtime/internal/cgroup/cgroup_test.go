@@ -143,6 +143,15 @@ func TestCgroupMount(t *testing.T) {
 	}
 }
 
+// Only a privileged container may write to the host's cgroups.
+func TestCgroupBindMount(t *testing.T) {
+	for writable, want := range map[bool]string{true: "rw", false: "ro"} {
+		if got := BindMount(writable); got.Type != "bind" || got.Source != "/sys/fs/cgroup" || !slices.Contains(got.Options, want) {
+			t.Errorf("got %+v, want a bind mount with the option %s", got, want)
+		}
+	}
+}
+
 func TestHugepageName(t *testing.T) {
 	for kilobytes, want := range map[int]string{64: "64KB", 2048: "2MB", 1 << 20: "1GB"} {
 		if got := hugepageName(kilobytes); got != want {
