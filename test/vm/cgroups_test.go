@@ -72,7 +72,8 @@ func checkCgroupMountOptions(m *machine) {
 			m.until("picket apply -f - <<'END' # " + name + "\n" + fmt.Sprintf(cgroupViewer, name, handler, pod.annotations, pod.security) + "END")
 			m.until("test -s /srv/" + name)
 			m.expect("cat /srv/"+name, pod.sees)
-			m.run("test -f /run/containerd/runc/picket/*" + name + "*/" + stateFile) // this runtime has started the container
+			id := m.run("grep -l " + name + " /run/containerd/*.task/picket/*/config.json | cut -d/ -f6")
+			m.run("test -f /run/containerd/runc/picket/" + id + "/" + stateFile) // only this runtime has that file
 			if after := m.run(options); after != before {
 				m.t.Errorf("pod %s has changed the host's options from %s to %s", name, before, after)
 				m.run("mount -o remount," + before + " /sys/fs/cgroup")
