@@ -176,7 +176,8 @@ func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerCo
 		return err
 	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
-	s.Mounts = append(s.Mounts, cgroups, specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
+	s.Mounts = append(s.Mounts, cgroups,
+		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
 	mounts := slices.Concat(declared, c.Mounts)
 	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
 	taken := map[string]bool{}
