@@ -57,7 +57,7 @@ func TestStatusLooksCompleteOnlyIfTheChangeRuns(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Generation: generation, Annotations: c.annotations},
 			Status:     appsv1.DaemonSetStatus{ObservedGeneration: generation, DesiredNumberScheduled: c.desired, UpdatedNumberScheduled: c.updated},
 		}
-		(&Entry{Doubts: c.doubts}).addVerdict(shown)
+		(&Entry{Object: shown.DeepCopy(), Doubts: c.doubts}).addVerdict(shown)
 		if s := shown.Status; s.UpdatedNumberScheduled != c.wantUpdated || s.ObservedGeneration != c.wantObserved {
 			t.Errorf("%s: %d pods are updated at generation %d, want %d at %d", c.name, s.UpdatedNumberScheduled, s.ObservedGeneration, c.wantUpdated, c.wantObserved)
 		}
