@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/picketd/picket/internal/sys/file"
 )
@@ -17,10 +18,22 @@ type File string
 type record struct {
 	Address
 	OnlyDefault bool     `json:"onlyDefault,omitempty"`
-	Join        []string `json:"join"`
+	Join        []string `json:"join"` // see expand
 }
 
-// Load returns the zero Tracker if the file does not exist, or was saved with another cluster.join.
+// expand returns the entries of cluster.join with the content of its files. Names are not resolved, which may be impossible at a boot.
+func expand(join []string) (entries []string) {
+	for _, entry := range join {
+		if path, isFile := strings.CutPrefix(entry, "file:"); isFile {
+			text, _ := os.ReadFile(path) // the membership reports an unreadable file
+			entry = string(text)
+		}
+		entries = append(entries, entry)
+	}
+	return entries
+}
+
+// Load returns the zero Tracker if the file does not exist, or was saved with other seeds.
 func (f File) Load(join []string) (Tracker, error) {
 	text, err := os.ReadFile(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -33,7 +46,7 @@ func (f File) Load(join []string) (Tracker, error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return Tracker{}, err
 	}
-	if !slices.Equal(r.Join, join) {
+	if !slices.Equal(r.Join, expand(join)) {
 		return Tracker{}, nil
 	}
 	return Tracker{Address: r.Address, OnlyDefault: r.OnlyDefault}, nil
@@ -44,7 +57,7 @@ func (f File) Save(t Tracker, join []string) error {
 	if saved, err := f.Load(join); err == nil && saved == t {
 		return nil
 	}
-	text, err := json.Marshal(record{Address: t.Address, OnlyDefault: t.OnlyDefault, Join: join})
+	text, err := json.Marshal(record{Address: t.Address, OnlyDefault: t.OnlyDefault, Join: expand(join)})
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,8 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 
 func TestAnAddressIsKeptForTheNextStart(t *testing.T) {
 	f := File(filepath.Join(t.TempDir(), "address.json"))
-	join := []string{"10.0.0.1:9745"}
+	seeds := filepath.Join(t.TempDir(), "seeds")
+	join := []string{"file:" + seeds}
 	if a, err := f.Load(join); err != nil || a.Address.IP.IsValid() {
 		t.Errorf("without a file: %v, %v", a, err)
 	}
@@ -81,7 +82,10 @@ func TestAnAddressIsKeptForTheNextStart(t *testing.T) {
 	if got, err := f.Load(join); err != nil || got != want {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if got, err := f.Load([]string{"192.168.0.1:9745"}); err != nil || got.Address.IP.IsValid() {
+	if err := os.WriteFile(seeds, []byte("192.168.0.1:9745\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := f.Load(join); err != nil || got.Address.IP.IsValid() {
 		t.Errorf("with other seeds: %v, %v", got, err)
 	}
 }
