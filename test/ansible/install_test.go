@@ -39,6 +39,12 @@ func TestInstallAndPush(t *testing.T) {
 	out, _ := f.try("site", twoDoors, "--inventory=down.yml")
 	f.matchOutput(out, "host-04.*UNREACHABLE", "picket status finds no problem")
 	out, _ = f.try("site", "--check", "--inventory=down.yml")
+	f.matchOutput(out, "Wait for the rollouts")
+	f.refuseOutput(out, "FAILED")
+
+	// Without facts, the role notices that host only after it has examined the others, and must ask one of them again.
+	f.write("own.yml", "[{hosts: picket, gather_facts: false, become: true, roles: [picketd.picket.picket]}]")
+	out = f.shell("ansible-playbook -i inventory.yml -i down.yml own.yml --check || true")
 	f.matchOutput(out, "Ask another host about the fleet", "Wait for the rollouts")
 	f.refuseOutput(out, "FAILED")
 }
