@@ -139,5 +139,6 @@ func (a address) replacedBy(now address, gone bool) bool {
 		return gone
 	}
 	// There is no route. A host in a fleet waits for a route; a standalone host may never get one, and follows its interfaces.
-	return (a.from == fromInterface || a.from == fromDefaultRoute && gone) && a.ip != loopbackIP && now.ip != loopbackIP
+	followsInterfaces := a.from == fromInterface || (a.from == fromDefaultRoute && gone)
+	return followsInterfaces && a.ip != loopbackIP && now.ip != loopbackIP
 }

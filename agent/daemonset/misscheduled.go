@@ -38,5 +38,6 @@ func (t Turn) othersNeedUpdate() bool {
 // hasPendingUpdate is Ruling.Pending without the misscheduled pods. Ruling.Pending itself includes them, because it decides when hosts
 // acknowledge a view, on which all releases must agree.
 func (p *planner) hasPendingUpdate() bool {
-	return p.ruling.Pending && ((p.own.Placed && p.own.Old) || p.rule.othersNeedUpdate())
+	needsUpdate := p.own.Placed && p.own.Old
+	return p.ruling.Pending && (needsUpdate || p.rule.othersNeedUpdate())
 }

@@ -172,7 +172,8 @@ func (t Turn) isMember(node string) bool { return !t.View.Roster[node].Out || t.
 
 // isFinished reports whether a host has reported for this version that it has an available current pod, or that it needs no pod.
 func (t Turn) isFinished(p Peer) bool {
-	return p.Told && p.Version == t.View.Version() && (!p.Placed || (p.Done && !p.Old))
+	needsNothing := !p.Placed || (p.Done && !p.Old)
+	return p.Told && p.Version == t.View.Version() && needsNothing
 }
 
 // allowsStageEnd reports whether a host lets the current stage end, by clauses c and d. A failing pod may never complete its soak time.
@@ -185,7 +186,8 @@ func (t Turn) allowsStageEnd(p Peer, open bool) bool {
 // concurrent changes of ConfigMaps, so a reachable host must acknowledge the view. For an unreachable host the last status counts.
 func (t Turn) hasSoaked(p Peer) bool {
 	hasPassed := p.Placed && p.Done && !p.Soaking // a host that is not placed never reports that its pod soaks
-	return hasPassed && (p.hasAcked(t.Digest) || p.Failed && p.Version == t.View.Version())
+	lastStatusCounts := p.Failed && p.Version == t.View.Version()
+	return hasPassed && (p.hasAcked(t.Digest) || lastStatusCounts)
 }
 
 // othersFinished reports whether all other hosts are finished, including excluded and reaped hosts, which still need the update.
@@ -202,7 +204,11 @@ func (t Turn) othersFinished() bool {
 // older revision: a DaemonSet that is new, or is not being updated, stays in that stage. The canaries of a protected update soak even
 // if no other host has a pod, because a host may join.
 func (t Turn) needsSoak() bool {
-	return t.protected && t.View.Stage.OpenWave() == 1 || (t.View.Stage.Number > 0 || t.othersNeedUpdate()) && !t.othersFinished()
+	if t.protected && t.View.Stage.OpenWave() == 1 {
+		return true
+	}
+	isUpdating := t.View.Stage.Number > 0 || t.othersNeedUpdate()
+	return isUpdating && !t.othersFinished()
 }
 
 // isIsolated reports whether the fleet has other hosts, and none of them is reachable.

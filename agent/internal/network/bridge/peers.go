@@ -28,7 +28,8 @@ const (
 func (r *Ranges) peers(subnet netip.Prefix) map[netip.Addr]string {
 	found := map[netip.Addr]string{}
 	add := func(address netip.Addr, what string) {
-		if address = address.Unmap(); subnet.Contains(address) {
+		address = address.Unmap()
+		if subnet.Contains(address) {
 			found[address] = what
 		}
 	}
