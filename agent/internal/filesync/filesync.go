@@ -103,7 +103,7 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		changed, replacements = append(changed, r.after), append(replacements, r)
 	}
 	m.warnAboutOutdated(path, outdated, replacements)
-	if err := m.services.AdmitAndPut(author, changed); err != nil {
+	if err := m.storeObjects(author, changed); err != nil {
 		return nil, nil, err
 	}
 	for _, previous := range doubtful {
@@ -123,6 +123,15 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 		older[key] = past[:max(0, past.Index(object))]
 	}
 	return older, written, m.conflicts.Overwrites.Save()
+}
+
+// storeObjects saves the objects of a file, all or none. As in a write through the API, Services first get their addresses.
+func (m *Manager) storeObjects(author string, list []manifest.Object) error {
+	admitted, err := m.services.AdmitFile(list)
+	if err != nil {
+		return err
+	}
+	return m.registry.PutObjects(author, admitted...)
 }
 
 // warnAboutOutdated reports the objects of a file that are not applied. A DaemonSet reports its rollback itself.

@@ -39,18 +39,24 @@ func (m *Manager) AdmitOne(obj api.Object) (api.Object, error) {
 	return list[0], nil
 }
 
-// AdmitAndPut stores the objects of a manifest file, all or none. Its Services get addresses from its ServiceCIDRs too.
-func (m *Manager) AdmitAndPut(author string, list []manifest.Object) error {
+// AdmitFile is like AdmitOne for the objects of a manifest file, and rejects all of them if one is invalid. The Services also get addresses
+// from the file's own ServiceCIDRs. A Service for which the fleet has no range yet is marked as pending.
+func (m *Manager) AdmitFile(list []manifest.Object) ([]manifest.Object, error) {
 	admitted, err := m.admit(list)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for i, obj := range admitted {
-		if s, ok := obj.(*corev1.Service); ok && s.Spec.ClusterIP == corev1.ClusterIPNone && list[i].(*corev1.Service).Spec.ClusterIP == "" {
+		s, ok := obj.(*corev1.Service)
+		if !ok {
+			continue
+		}
+		wantsAddress := list[i].(*corev1.Service).Spec.ClusterIP == ""
+		if wantsAddress && s.Spec.ClusterIP == corev1.ClusterIPNone {
 			manifest.SetOrigin(s, manifest.OriginPending, "")
 		}
 	}
-	return m.registry.PutObjects(author, admitted...)
+	return admitted, nil
 }
 
 func (m *Manager) admit(list []manifest.Object) ([]manifest.Object, error) {

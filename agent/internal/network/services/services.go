@@ -39,7 +39,7 @@ const proxyMissing = "Services with a cluster IP do not work on this host, becau
 
 var apiService = manifest.Ref{Kind: manifest.KindService, Namespace: metav1.NamespaceDefault, Name: pod.APIServiceName}
 
-// Registry stores the Services that have their addresses.
+// Registry saves a Service that a door has given other addresses, after a conflict or because the Service was pending.
 type Registry interface {
 	PutObjects(author string, list ...manifest.Object) error
 }
