@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -25,7 +27,7 @@ const recordInterval = time.Minute
 
 // recorder scrapes a fleet as Prometheus does, and keeps the series that the alerting rules use.
 type recorder struct {
-	fleet   *tokenFleet
+	fleet   *agenttest.TokenFleet
 	rules   string
 	series  map[string][]string
 	scrapes int
@@ -34,14 +36,14 @@ type recorder struct {
 // record scrapes all hosts for some time.
 func (r *recorder) record(duration time.Duration) {
 	for range duration / recordInterval {
-		for _, h := range r.fleet.hosts {
-			target := `{job="picket",instance="` + h.cfg.Node.Name + `"`
-			if !slices.Contains(r.fleet.up(), h) {
+		for _, h := range r.fleet.Hosts {
+			target := `{job="picket",instance="` + h.Config.Node.Name + `"`
+			if !slices.Contains(r.fleet.Up(), h) {
 				r.add("up"+target+"}", "0")
 				continue
 			}
 			r.add("up"+target+"}", "1")
-			for line := range strings.Lines(h.scrape("")) {
+			for line := range strings.Lines(h.Scrape("")) {
 				end := strings.LastIndex(line, " ")
 				if name, labels, _ := strings.Cut(line[:end], "{"); name[0] != '#' && strings.Contains(r.rules, name) {
 					r.add(name+target+","+cmp.Or(labels, "}"), strings.TrimSpace(line[end:]))
@@ -87,47 +89,47 @@ func (r *recorder) expectNoAlert(t *testing.T) {
 
 func TestNoAlertFiresForOrdinaryEvents(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	r := &recorder{rules: readText(t, rulesDir+"/picket-rules.yml"), series: map[string][]string{}}
-	withTokenFleet(t, 2, func(t *testing.T, f *tokenFleet) {
+	r := &recorder{rules: agenttest.ReadText(t, rulesDir+"/picket-rules.yml"), series: map[string][]string{}}
+	agenttest.WithTokenFleet(t, 2, func(t *testing.T, f *agenttest.TokenFleet) {
 		r.fleet = f
-		door := f.hosts[0]
-		door.apply(webOf("busybox", ""))
+		door := f.Hosts[0]
+		door.Apply(agenttest.WebOf("busybox", ""))
 		r.record(2 * time.Minute)
 
 		// As in a busy fleet, the gossip about a new host is slower than that host's first objects.
-		admit := func(name string, changes ...func(join.Token, *join.Grant)) (h *fleetHost) {
-			token := f.token("", changes...)
-			f.net.Drop(func(p clustertest.Traffic) bool { return !p.Stream && p.Size > 120 })
-			time.AfterFunc(5*time.Second, func() { f.net.Drop(nil) })
-			h = f.join(token, name)
+		admit := func(name string, changes ...func(join.Token, *join.Grant)) (h *agenttest.FleetHost) {
+			token := f.Token("", changes...)
+			f.Net.Drop(func(p clustertest.Traffic) bool { return !p.Stream && p.Size > 120 })
+			time.AfterFunc(5*time.Second, func() { f.Net.Drop(nil) })
+			h = f.Join(token, name)
 			r.record(3 * time.Minute)
 			return h
 		}
 		first, second := admit("plain-1"), admit("plain-2")
 		admit("plain-3")
 
-		first.kill()
-		first.fake.Reboot()
+		first.Kill()
+		first.Fake.Reboot()
 		r.record(time.Minute)
-		first.boot()
+		first.Boot()
 		r.record(3 * time.Minute)
 
-		second.kill()
+		second.Kill()
 		r.record(time.Minute)
 		time.Sleep(time.Minute) // it takes that long to free the name, and no host may be down for two scrapes
-		admit("plain-2", reinstallGrant)
+		admit("plain-2", agenttest.ReinstallGrant)
 
-		for _, h := range f.up() { // an upgrade
-			h.becomes(fleetlevel.Known)
+		for _, h := range f.Up() { // an upgrade
+			h.Becomes(fleetlevel.Known)
 			r.record(time.Minute)
 		}
 
-		renewed := f.hosts[1]
-		keys := readText(t, renewed.cfg.Cluster.GossipKeys)
-		renewed.certifyFor(short)
-		f.must(os.WriteFile(renewed.cfg.Cluster.GossipKeys, []byte(keys), 0o600))
-		r.record(short + renewalInterval)
-		if renewed.leaf().Equal(renewed.trust.identity().Given()) {
+		renewed := f.Hosts[1]
+		keys := agenttest.ReadText(t, renewed.Config.Cluster.GossipKeys)
+		renewed.CertifyFor(agenttest.ShortLifetime)
+		f.Must(os.WriteFile(renewed.Config.Cluster.GossipKeys, []byte(keys), 0o600))
+		r.record(agenttest.ShortLifetime + wiring.RenewalInterval)
+		if renewed.Leaf().Equal(renewed.Trust.Identity().Given()) {
 			t.Error("the certificate was not renewed")
 		}
 	})

@@ -9,14 +9,16 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/manifest"
 )
 
 // A client that goes away leaves nothing behind that the loop and its handler both write (for the race detector).
 func TestClientGoesAway(t *testing.T) {
-	withHost(t, func(t *testing.T, h *testHost) {
-		b := &backend{loop: h.loop}
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		b := &wiring.Backend{Loop: h.Loop}
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			go cancel()
@@ -30,11 +32,11 @@ func TestClientGoesAway(t *testing.T) {
 
 // Who asks while the agent ends hears so at once, in a way that clients understand as "try again".
 func TestCallsAfterTheEnd(t *testing.T) {
-	withHost(t, func(t *testing.T, h *testHost) {
-		h.stop()
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		h.Stop()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		b := &backend{loop: h.loop}
+		b := &wiring.Backend{Loop: h.Loop}
 		_, err := b.Write(ctx, api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 		if !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("%v", err)
@@ -44,18 +46,18 @@ func TestCallsAfterTheEnd(t *testing.T) {
 
 // A host that was away hears what it missed before it takes a change: else that would be older than what the fleet has, and lost to it.
 func TestAWriteToAHostThatHasJustStarted(t *testing.T) {
-	withFleet(t, 3, func(t *testing.T, f *testFleet) {
-		f.runWeb(3)
-		last := f.hosts[2]
-		last.kill()
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+		f.RunWeb(3)
+		last := f.Hosts[2]
+		last.Kill()
 		for _, image := range []string{"busybox:2", "busybox:3"} {
-			f.hosts[0].apply(webOf(image, ""))
+			f.Hosts[0].Apply(agenttest.WebOf(image, ""))
 		}
-		last.boot()
-		next := last.objects(webOf("busybox:4", ""))[0]
+		last.Boot()
+		next := last.Objects(agenttest.WebOf("busybox:4", ""))[0]
 		manifest.Default(next)
-		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.daemonSet("web").ResourceVersion}
-		b := &backend{loop: last.loop}
+		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.DaemonSet("web").ResourceVersion}
+		b := &wiring.Backend{Loop: last.Loop}
 		if _, err := b.Write(t.Context(), w); !apierrors.IsConflict(err) {
 			t.Errorf("who has seen what was there before is told %v", err)
 		}
@@ -63,6 +65,6 @@ func TestAWriteToAHostThatHasJustStarted(t *testing.T) {
 		if _, err := b.Write(t.Context(), w); err != nil {
 			t.Fatal(err)
 		}
-		f.rollsOut(time.Minute, "busybox:4", 1)
+		f.RollsOut(time.Minute, "busybox:4", 1)
 	})
 }

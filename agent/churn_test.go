@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	goruntime "runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -23,12 +23,12 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 	if !simtest.InOwnProcess(t) {
 		return
 	}
-	withFleet(t, 2, func(t *testing.T, f *testFleet) {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		var skipped atomic.Int64 // the events' clock is ahead, because an hour of gossip is slow even in virtual time
-		f.hosts[0].quiet()
-		for _, h := range f.hosts {
-			inLoop(h.testHost, func() bool {
-				h.loop.Events.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+		f.Hosts[0].Quiet()
+		for _, h := range f.Hosts {
+			agenttest.InLoop(h.Host, func() bool {
+				h.Loop.Events.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
 				return true
 			})
 		}
@@ -36,7 +36,7 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 		for round := range heap {
 			churnOnce(f, round)
 			skipped.Add(int64(2 * events.TTL))
-			heap[round] = settledHeap(f)
+			heap[round] = agenttest.SettledHeap(f)
 		}
 		t.Logf("live heap after each round, in bytes: %d", heap)
 		if growth := heap[2] - heap[0]; growth > 1<<20 { // connections and the log of the fake runtime use at most 0.4 MB
@@ -46,41 +46,25 @@ func TestChurnDoesNotGrowTheHeap(t *testing.T) {
 }
 
 // churnOnce creates a DaemonSet, updates it and a ConfigMap many times, and deletes it.
-func churnOnce(f *testFleet, round int) {
+func churnOnce(f *agenttest.Fleet, round int) {
 	const updates = 15
-	door := f.hosts[0]
+	door := f.Hosts[0]
 	for n := round * updates; n < (round+1)*updates; n++ {
 		hostname := fmt.Sprint("h", n)
-		door.apply(webOf("busybox", "hostname: "+hostname))
-		f.within(time.Minute, "the update is complete", func() bool {
-			return f.everywhere(func(h *fleetHost) bool {
-				return h.webReady(2, 2) && !slices.ContainsFunc(h.pods(), func(p *corev1.Pod) bool { return p.Spec.Hostname != hostname })
+		door.Apply(agenttest.WebOf("busybox", "hostname: "+hostname))
+		f.Within(time.Minute, "the update is complete", func() bool {
+			return f.Everywhere(func(h *agenttest.FleetHost) bool {
+				return h.WebReady(2, 2) && !slices.ContainsFunc(h.Pods(), func(p *corev1.Pod) bool { return p.Spec.Hostname != hostname })
 			})
 		})
 		for i := range 3 {
-			door.apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {a: '%01000d'}}", 3*n+i))
+			door.Apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {a: '%01000d'}}", 3*n+i))
 		}
 	}
-	if err := door.delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
-		f.t.Fatal(err)
+	if err := door.Delete(objects.ResourceDaemonSets, "default", "web"); err != nil {
+		f.T.Fatal(err)
 	}
-	f.within(time.Minute, "the pods are gone", func() bool {
-		return f.everywhere(func(h *fleetHost) bool { return len(h.pods()) == 0 })
+	f.Within(time.Minute, "the pods are gone", func() bool {
+		return f.Everywhere(func(h *agenttest.FleetHost) bool { return len(h.Pods()) == 0 })
 	})
-}
-
-// settledHeap returns the live heap after the agents' periodic cleanup.
-func settledHeap(f *testFleet) int64 {
-	for _, h := range f.hosts {
-		h.loop.Events.Expire()
-	}
-	f.hosts[0].after(70 * time.Second)
-	for _, h := range f.hosts {
-		h.loop.Cache.Expire()
-	}
-	var stats goruntime.MemStats
-	goruntime.GC()
-	goruntime.GC() // the second collection empties sync.Pools
-	goruntime.ReadMemStats(&stats)
-	return int64(stats.HeapAlloc)
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/events"
 	clientrecord "k8s.io/client-go/tools/record"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	ownevents "github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -43,12 +44,12 @@ func about(t *testing.T, c *kubernetes.Clientset, pod *corev1.Pod) (reasons []st
 
 // Events that controllers write with client-go, in either API group and through any host, are shown beside the agents' own.
 func TestEventsOfControllers(t *testing.T) {
-	withClients(t, 3, func(t *testing.T, f *testFleet) {
-		f.hosts[0].apply(webOf("busybox", ""))
-		f.within(10*time.Second, "web runs", func() bool { return f.everywhere(func(h *fleetHost) bool { return h.webReady(3, 3) }) })
-		pod := f.hosts[2].ownPod()
+	agenttest.WithClients(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].Apply(agenttest.WebOf("busybox", ""))
+		f.Within(10*time.Second, "web runs", func() bool { return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.WebReady(3, 3) }) })
+		pod := f.Hosts[2].OwnPod()
 		pod.GetObjectKind().SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
-		two, three := f.client(f.hosts[1], pki.Operator), f.client(f.hosts[2], pki.Viewer)
+		two, three := f.Client(f.Hosts[1], pki.Operator), f.Client(f.Hosts[2], pki.Viewer)
 
 		old := clientrecord.NewBroadcaster()
 		old.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: two.CoreV1().Events("")})
@@ -89,11 +90,11 @@ func TestEventsOfControllers(t *testing.T) {
 // Clients can write as many events as they like: the newest stay, for an hour, and the agent's own do too.
 func TestManyEventsOfClients(t *testing.T) {
 	longtest.SkipIfShort(t)
-	withClients(t, 1, func(t *testing.T, f *testFleet) {
-		h := f.hosts[0]
-		h.apply(webOf("busybox", ""))
-		f.within(10*time.Second, "web runs", func() bool { return h.webReady(1, 1) })
-		client := f.client(h, pki.Operator).CoreV1().Events("default")
+	agenttest.WithClients(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+		h := f.Hosts[0]
+		h.Apply(agenttest.WebOf("busybox", ""))
+		f.Within(10*time.Second, "web runs", func() bool { return h.WebReady(1, 1) })
+		client := f.Client(h, pki.Operator).CoreV1().Events("default")
 		write := func(name string) {
 			t.Helper()
 			event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Name: name}, InvolvedObject: corev1.ObjectReference{Namespace: "default", Name: "web", Kind: "DaemonSet"}, Reason: "Told"}
@@ -105,9 +106,9 @@ func TestManyEventsOfClients(t *testing.T) {
 			write(fmt.Sprint("e", i))
 			time.Sleep(time.Millisecond)
 		}
-		told := h.eventsOf("Told")
-		if len(told) > ownevents.EventsLimit || len(told) < ownevents.EventsLimit/2 || len(h.eventsOf("Started")) != 1 {
-			t.Errorf("%d events of clients are left, and %v", len(told), h.eventsOf("Started"))
+		told := h.EventsOf("Told")
+		if len(told) > ownevents.EventsLimit || len(told) < ownevents.EventsLimit/2 || len(h.EventsOf("Started")) != 1 {
+			t.Errorf("%d events of clients are left, and %v", len(told), h.EventsOf("Started"))
 		}
 		if _, err := client.Get(t.Context(), "e0", metav1.GetOptions{}); err == nil {
 			t.Error("the oldest is still there")
@@ -130,7 +131,7 @@ func TestManyEventsOfClients(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Hour)
-		if told, own := h.eventsOf("Told"), h.eventsOf("Started"); len(told)+len(own) > 0 {
+		if told, own := h.EventsOf("Told"), h.EventsOf("Started"); len(told)+len(own) > 0 {
 			t.Errorf("after two hours without news %d events of clients and %d of picketd's are left", len(told), len(own))
 		}
 	})

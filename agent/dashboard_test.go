@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
@@ -86,21 +87,21 @@ func labelsOf(series string) map[string]bool {
 }
 
 // failUpdates leaves a DaemonSet in each state of a failed update.
-func (f *testFleet) failUpdates() {
-	first := f.hosts[0]
-	for _, h := range f.hosts {
-		h.probesExitWith(1) // only a container named bad has a probe
+func failUpdates(f *agenttest.Fleet) {
+	first := f.Hosts[0]
+	for _, h := range f.Hosts {
+		h.ProbesExitWith(1) // only a container named bad has a probe
 	}
 	apply := func(name, policy, container, state string) {
-		text := webWithSpec(policy, `containers: [{name: `+container+`, image: "busybox:1"}]`)
-		first.apply(strings.ReplaceAll(text, "web", name))
+		text := agenttest.WebWithSpec(policy, `containers: [{name: `+container+`, image: "busybox:1"}]`)
+		first.Apply(strings.ReplaceAll(text, "web", name))
 		series := regexp.MustCompile(`daemonset="` + name + `".*state="` + state)
-		f.within(2*time.Minute, name+" is "+state, func() bool {
+		f.Within(2*time.Minute, name+" is "+state, func() bool {
 			time.Sleep(time.Second) // a scrape is expensive
 			if state == "" {
-				return first.daemonSet(name).Status.NumberAvailable == 2
+				return first.DaemonSet(name).Status.NumberAvailable == 2
 			}
-			return series.MatchString(first.scrape("picket_rollout_failure"))
+			return series.MatchString(first.Scrape("picket_rollout_failure"))
 		})
 	}
 	for _, c := range [][3]string{{"undone", "Rollback", "RolledBack"}, {"halted", "Halt", "Halted"}, {"retried", "Rollback", "RolledBack"}} {
@@ -113,35 +114,35 @@ func (f *testFleet) failUpdates() {
 // scrapedFleet returns what Prometheus has of a fleet with an ephemeral host, updates, a container, a Job and a reboot that fail, and
 // hosts that have just gone down.
 func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
-	withFleet(t, 2, func(t *testing.T, f *testFleet) {
-		first := f.hosts[0]
-		f.makeRebootable()
-		first.firmware().Set(reboottest.State{RebootErr: errors.New("inhibited")})
-		f.guard() // a failure is stored only after a finished upgrade
-		f.failUpdates()
-		first.apply(strings.Replace(rebootJob(job.RebootAlways), "name: task", "name: kernel", 1))
-		f.within(time.Minute, "the reboot fails", func() bool { return first.scrape("kube_job_failed") != "" })
-		f.addEphemeral("spot-1", pki.EphemeralValidity)
-		first.apply(webUpdating("busybox", "1", waved+`, picket.io/on-failure: Rollback, picket.io/window: "Sat 00:00-12:00 UTC"`)) // with all reasons for which an update may wait
-		f.within(time.Minute, "web runs", func() bool { return first.daemonSet("web").Status.NumberReady == 3 })
-		first.apply(taskOf("", "activeDeadlineSeconds: 1", ""))
-		f.within(time.Minute, "the Job fails", func() bool { return strings.Contains(first.scrape("kube_job_failed"), `"task"`) })
-		f.within(time.Minute, "its container waits", func() bool {
-			for _, c := range first.fake.List() {
-				first.fake.Exit(c.ID, 1)
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+		first := f.Hosts[0]
+		f.MakeRebootable()
+		first.Firmware().Set(reboottest.State{RebootErr: errors.New("inhibited")})
+		f.Guard() // a failure is stored only after a finished upgrade
+		failUpdates(f)
+		first.Apply(strings.Replace(agenttest.RebootJob(job.RebootAlways), "name: task", "name: kernel", 1))
+		f.Within(time.Minute, "the reboot fails", func() bool { return first.Scrape("kube_job_failed") != "" })
+		f.AddEphemeral("spot-1", pki.EphemeralValidity)
+		first.Apply(agenttest.WebUpdating("busybox", "1", agenttest.Waved+`, picket.io/on-failure: Rollback, picket.io/window: "Sat 00:00-12:00 UTC"`)) // with all reasons for which an update may wait
+		f.Within(time.Minute, "web runs", func() bool { return first.DaemonSet("web").Status.NumberReady == 3 })
+		first.Apply(agenttest.TaskOf("", "activeDeadlineSeconds: 1", ""))
+		f.Within(time.Minute, "the Job fails", func() bool { return strings.Contains(first.Scrape("kube_job_failed"), `"task"`) })
+		f.Within(time.Minute, "its container waits", func() bool {
+			for _, c := range first.Fake.List() {
+				first.Fake.Exit(c.ID, 1)
 			}
-			return strings.Contains(first.scrape("kube_pod_container_status_waiting_reason"), `pod="web-`)
+			return strings.Contains(first.Scrape("kube_pod_container_status_waiting_reason"), `pod="web-`)
 		})
-		first.agent().loop.hosts.Reboots.Set("host-08", fleetinfo.Reboot{Job: "default/kernel"})
-		first.agent().loop.hosts.Reboots.Set("host-09", fleetinfo.Reboot{Job: "default/kernel", Overdue: true})
-		for _, h := range f.hosts {
-			target := `{job="picket",instance="` + h.cfg.Node.Name + `"`
+		first.Agent().Loop.Hosts.Reboots.Set("host-08", fleetinfo.Reboot{Job: "default/kernel"})
+		first.Agent().Loop.Hosts.Reboots.Set("host-09", fleetinfo.Reboot{Job: "default/kernel", Overdue: true})
+		for _, h := range f.Hosts {
+			target := `{job="picket",instance="` + h.Config.Node.Name + `"`
 			up := "1"
 			if h != first {
 				up = "0"
 			}
 			list = append(list, promtest.InputSeries{Series: "up" + target + "}", Values: up + "x60"})
-			for line := range strings.Lines(h.scrape("")) {
+			for line := range strings.Lines(h.Scrape("")) {
 				if strings.HasPrefix(line, "#") {
 					continue
 				}

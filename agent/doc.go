@@ -2,7 +2,8 @@
 // the planner (package daemonset), saves the decision, passes it to one worker per pod (package pod), and publishes the result in the API's
 // cache. Everything else reads that cache.
 //
-// The loop itself only waits for events, orders a round and routes changes. Each subject has a Manager that runs on the loop's goroutine.
+// This package has only the names that other programs may use. The loop is in internal/wiring. It only waits for events, orders a round and
+// routes changes. Each subject has a Manager that runs on the loop's goroutine.
 // A folder of internal/ imports only the folders above it in this list:
 //
 //	model     what an agent knows: objects, Nodes, pods, events and the state file
@@ -17,16 +18,19 @@
 //	trust     joining, certificates, revocations and the audit log
 //	workload  planning of DaemonSets and Jobs, execution of the plans, and the comparison of new pods with old pods
 //	filesync  the manifests directory, and pruning
+//	wiring    the configuration, the composition of the managers, and the loop
 //
-// Work that may block runs outside the loop, as a periodicTask of Agent, housekeeper or certManager.
+// The tests that run whole agents are in the folder of their subject, and those of the loop are here. Their harness is internal/agenttest.
+//
+// Work that may block runs outside the loop, as a periodicTask of Agent, Housekeeper or certManager.
 //
 // docs/design/glossary.md explains the terms that are picket's own; CONTRIBUTING.md says where to change what. These paths lead through
 // most of the code.
 //
 // A manifest, until its container runs:
 //
-//	backend.Write                  calls loop.routeWrite in the loop; filesync.Consumer.Apply does the same for a file
-//	core.Env.Commit                Store.PutAll signs the object and saves it; loop.Apply publishes it
+//	Backend.Write                  calls Loop.RouteWrite in the loop; filesync.Consumer.Apply does the same for a file
+//	core.Env.Commit                Store.PutAll signs the object and saves it; Loop.Apply publishes it
 //	rollout.Manager.RunDue         daemonset.Plan decides; the planner's memory is saved before any action
 //	localpods.Manager.CreatePod    pods.Set.Create saves the pod's record and starts its pod.Worker
 //	pod.Worker                     pulls the images, then creates and starts the containers through package runtime
@@ -47,7 +51,7 @@
 //	pusher.publish                 in package cluster: sends it to a few neighbours over mutual TLS
 //	Replication.ServeHTTP          on a neighbour: Seal.verifyObject verifies who signed it, Store.MergeAll keeps the higher version
 //	pusher.publish                 forwards new objects to the next neighbours
-//	loop.Refresh                   publishes the object; the next round plans with it
+//	Loop.Refresh                   publishes the object; the next round plans with it
 //
 // A host that missed a push learns of it from a digest in gossip, or when it next compares its objects with another host's
 // (Replication.compareWith). It then fetches the missing objects.
@@ -59,7 +63,7 @@
 //	Agent.ShutDown                 reports the shutdown to the other hosts; from now on the loop starts nothing
 //	pods.Set.StopForShutdown       marks every pod's record as stopping; critical pods follow when the other pods have exited
 //	pod.Worker.Stop                runs preStop hooks and sends the stop signal, and SIGKILL when the grace period is over
-//	loop.run                       returns when all pods have exited or their time is over; then picketd exits
+//	Loop.Run                       returns when all pods have exited or their time is over; then picketd exits
 //
 // Other causes that stop several pods, such as a taint or picket leave, keep that order through pods.Set.StopInOrder.
 package agent

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -29,17 +30,17 @@ func TestFormatsBetweenHosts(t *testing.T) {
 		t.Errorf("a host's word is %s", got)
 	}
 	e := objects.NewExclusion(daemonset.Common{Generation: 7, Hash: [32]byte{1, 2, 31: 3}, Changes: 5}, 300, 2)
-	if w := e.Write(web, "host-03"); w.Key != "Exclusion/default/web/host-03" || w.Version.Generation != 7 || len(w.Body) > 0 ||
+	if w := e.Write(agenttest.Web, "host-03"); w.Key != "Exclusion/default/web/host-03" || w.Version.Generation != 7 || len(w.Body) > 0 ||
 		hex.EncodeToString(w.Version.Hash[:]) != "01020000000000000000000000000000"+"00000005"+"000000000000012c"+"00000002" {
 		t.Errorf("an exclusion is %+v", w)
 	}
-	images, err := objects.Images{}.With("5d9c", map[string]string{"app:1": "sha256:12", "web:1": objects.DigestUnknown}).Write(web, 7, cluster.Version{Generation: 6}, "picketd")
+	images, err := objects.Images{}.With("5d9c", map[string]string{"app:1": "sha256:12", "web:1": objects.DigestUnknown}).Write(agenttest.Web, 7, cluster.Version{Generation: 6}, "picketd")
 	if err != nil || images.Key != "Images/default/web" || images.Version.Generation != 7<<8 || images.Version.Hash[0] != 1 ||
 		string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12","web:1":""}}]}` {
 		t.Errorf("images are %+v with %s, %v", images, images.Body, err)
 	}
 	lookup := objects.LookupFailure{Host: "host-01", At: at.UTC(), Message: "503", Unreachable: true, RetryAfterSeconds: 60, Fallback: true, Imported: true}
-	images, err = objects.Images{}.WithFailure("5d9c", "app:1", "sha256:12", lookup).Write(web, 7, cluster.Version{}, "picketd")
+	images, err = objects.Images{}.WithFailure("5d9c", "app:1", "sha256:12", lookup).Write(agenttest.Web, 7, cluster.Version{}, "picketd")
 	if err != nil || string(images.Body) != `{"revisions":[{"revision":"5d9c","digests":{"app:1":"sha256:12"},"failures":{"app:1":{"host":"host-01",`+
 		`"at":"2027-01-15T08:00:00Z","message":"503","unreachable":true,"retryAfterSeconds":60,"fallback":true,"imported":true}}}]}` {
 		t.Errorf("images with a failed lookup are %s, %v", images.Body, err)
@@ -47,7 +48,7 @@ func TestFormatsBetweenHosts(t *testing.T) {
 	failed := failure.Failure{Revision: 2, RevisionHash: "5d9c", At: at.UTC(), Host: "host-03", Check: []wavecheck.Result{{Host: "h", Outcome: wavecheck.Failed, Value: "0"}}}
 	failed.Cause = failure.Cause{Reason: failure.Exited, Pod: "p", Container: "c", Message: "m"}
 	failed.SetExit(137)
-	failures, err := objects.Failures{failed}.Write(web, 7, cluster.Version{})
+	failures, err := objects.Failures{failed}.Write(agenttest.Web, 7, cluster.Version{})
 	if err != nil || failures.Key != "Failures/default/web" || failures.Version.Generation != 7<<8 || string(failures.Body) != `{"failures":[{"revision":2,`+
 		`"revisionHash":"5d9c","at":"2027-01-15T08:00:00Z","host":"host-03","reason":"Exited","pod":"p","container":"c","exitCode":137,"signal":9,"message":"m",`+
 		`"check":[{"host":"h","outcome":"Failed","value":"0"}]}]}` {

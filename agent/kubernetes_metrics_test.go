@@ -4,36 +4,26 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/wiring"
 )
 
-// get returns what a host's metrics listener answers.
-func (h *fleetHost) get(path string) string {
-	h.t.Helper()
-	answer := httptest.NewRecorder()
-	h.agent().metricsHandler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
-	if answer.Code != http.StatusOK {
-		h.t.Fatalf("%s of %s: %d %s", path, h.cfg.Node.Name, answer.Code, answer.Body)
-	}
-	return answer.Body.String()
-}
-
 // asKubernetes returns what Prometheus has of a fleet when it asks this host for the exporters of a Kubernetes cluster.
-func (h *fleetHost) asKubernetes() (series []string) {
-	h.t.Helper()
+func asKubernetes(h *agenttest.FleetHost) (series []string) {
+	h.T.Helper()
 	var targets []struct {
 		Targets []string
 		Labels  map[string]string
 	}
-	if err := json.Unmarshal([]byte(h.get("/sd/kubernetes")), &targets); err != nil {
-		h.t.Fatal(err)
+	if err := json.Unmarshal([]byte(h.Get("/sd/kubernetes")), &targets); err != nil {
+		h.T.Fatal(err)
 	}
 	for _, target := range targets {
 		path := target.Labels["__metrics_path__"]
@@ -43,11 +33,13 @@ func (h *fleetHost) asKubernetes() (series []string) {
 			labels = append(labels, name+`="`+target.Labels[name]+`"`)
 		}
 		address, _, _ := strings.Cut(target.Targets[0], ":")
-		i := slices.IndexFunc(h.f.hosts, func(other *fleetHost) bool { return cmp.Or(other.cfg.address.ip, "10.0.0.1") == address })
-		if h.f.hosts[i].end == nil {
+		i := slices.IndexFunc(h.Fleet.Hosts, func(other *agenttest.FleetHost) bool {
+			return cmp.Or(wiring.AddressOf(&other.Config).IP, "10.0.0.1") == address
+		})
+		if h.Fleet.Hosts[i].End == nil {
 			continue // it is down
 		}
-		for line := range strings.Lines(h.f.hosts[i].get(path)) {
+		for line := range strings.Lines(h.Fleet.Hosts[i].Get(path)) {
 			if !strings.HasPrefix(line, "#") {
 				name, rest, found := strings.Cut(strings.TrimSpace(line), "{")
 				if !found {
@@ -62,19 +54,19 @@ func (h *fleetHost) asKubernetes() (series []string) {
 }
 
 // withScrapedFleet starts three hosts that can be told apart by their addresses, with a DaemonSet.
-func withScrapedFleet(t *testing.T, test func(t *testing.T, f *testFleet)) {
+func withScrapedFleet(t *testing.T, test func(t *testing.T, f *agenttest.Fleet)) {
 	t.Helper()
-	withFleet(t, 1, func(t *testing.T, f *testFleet) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		for _, address := range []string{"10.0.0.2", "10.0.0.3"} {
-			h := f.prepare("host-0"+address[len(address)-1:], true)
-			h.cfg.address.ip = address
-			f.hosts = append(f.hosts, h)
-			h.boot()
+			h := f.Prepare("host-0"+address[len(address)-1:], true)
+			wiring.AddressOf(&h.Config).IP = address
+			f.Hosts = append(f.Hosts, h)
+			h.Boot()
 		}
-		f.within(time.Minute, "all hosts are ready everywhere", f.allReady)
-		f.hosts[0].apply(strings.Replace(webOf("busybox", ""), "{name: web, ", "{name: web, resources: {requests: {cpu: 100m}, limits: {memory: 64Mi}}, ", 1))
-		f.within(time.Minute, "web runs and is shown everywhere", func() bool {
-			return f.everywhere(func(h *fleetHost) bool { return h.webReady(3, 3) })
+		f.Within(time.Minute, "all hosts are ready everywhere", f.AllReady)
+		f.Hosts[0].Apply(strings.Replace(agenttest.WebOf("busybox", ""), "{name: web, ", "{name: web, resources: {requests: {cpu: 100m}, limits: {memory: 64Mi}}, ", 1))
+		f.Within(time.Minute, "web runs and is shown everywhere", func() bool {
+			return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.WebReady(3, 3) })
 		})
 		test(t, f)
 	})
@@ -82,8 +74,8 @@ func withScrapedFleet(t *testing.T, test func(t *testing.T, f *testFleet)) {
 
 // Alerts for Kubernetes compare series of one job without asking which host told them: each of them is there once.
 func TestMetricsAsOfKubernetes(t *testing.T) {
-	withScrapedFleet(t, func(t *testing.T, f *testFleet) {
-		first, second, third := f.hosts[0], f.hosts[1], f.hosts[2]
+	withScrapedFleet(t, func(t *testing.T, f *agenttest.Fleet) {
+		first, second, third := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 		expect := func(series []string, n int, parts ...string) {
 			t.Helper()
 			found := slices.DeleteFunc(slices.Clone(series), func(s string) bool {
@@ -93,7 +85,7 @@ func TestMetricsAsOfKubernetes(t *testing.T) {
 				t.Errorf("%d and not %d series have %q:\n%s", len(found), n, parts, strings.Join(found, "\n"))
 			}
 		}
-		series := first.asKubernetes()
+		series := asKubernetes(first)
 		expect(series, 1, "kube_daemonset_status_number_available{", `job="kube-state-metrics"`, "} 3")
 		expect(series, 3, "kube_node_info{", `job="kube-state-metrics"`)
 		expect(series, 3, "kube_node_status_allocatable{", `resource="cpu",unit="core"`)
@@ -114,11 +106,11 @@ func TestMetricsAsOfKubernetes(t *testing.T) {
 		}
 
 		const lost = corev1.ConditionUnknown
-		third.kill()
-		f.within(time.Minute, "it is missed", func() bool { return second.nodeReady("host-03") == lost && first.nodeReady("host-03") == lost })
-		expect(first.asKubernetes(), 1, "kube_node_status_condition{", `condition="Ready"`, `node="host-03"`, `status="true"} 0`)
-		first.kill()
-		f.within(time.Minute, "it is missed, too", func() bool { return second.nodeReady("host-01") == lost })
-		expect(second.asKubernetes(), 1, "kube_daemonset_status_desired_number_scheduled{", `instance="fleet"`)
+		third.Kill()
+		f.Within(time.Minute, "it is missed", func() bool { return second.NodeReady("host-03") == lost && first.NodeReady("host-03") == lost })
+		expect(asKubernetes(first), 1, "kube_node_status_condition{", `condition="Ready"`, `node="host-03"`, `status="true"} 0`)
+		first.Kill()
+		f.Within(time.Minute, "it is missed, too", func() bool { return second.NodeReady("host-01") == lost })
+		expect(asKubernetes(second), 1, "kube_daemonset_status_desired_number_scheduled{", `instance="fleet"`)
 	})
 }

@@ -2,93 +2,45 @@ package agent
 
 import (
 	"fmt"
+	"maps"
+	goruntime "runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/internal/filesync"
-	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// costlyWeb has overrides that merge a list of 150 items. More than 219 of them exceed the limit.
-func costlyWeb(count int) string {
-	var list, mounts []string
-	for i := range count {
-		list = append(list, fmt.Sprintf("{nodes: rack=r%d, spec: {containers: [{name: web, volumeMounts: [{name: c, mountPath: /more}]}]}}", i))
-	}
-	for i := range 150 {
-		mounts = append(mounts, fmt.Sprintf("{name: c, mountPath: /m%d}", i))
-	}
-	return strings.NewReplacer(
-		"metadata: {labels: {app: web}}", "metadata: {labels: {app: web}, annotations: {picket.io/overrides: '["+strings.Join(list, ", ")+"]'}}",
-		"{name: web, image:", "{name: web, volumeMounts: ["+strings.Join(mounts, ", ")+"], image:",
-		"hostNetwork: true", "hostNetwork: true\n      nodeName: elsewhere\n      volumes: [{name: c, emptyDir: {}}]",
-	).Replace(webOf("busybox:1", ""))
-}
-
-func TestStoredOverridesBeyondTheLimitStayUsable(t *testing.T) {
+// Each DaemonSet has 100 overrides and copies a label, and each host runs one of the overrides.
+func TestCostOfOverrides(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	withJobs(t, 1, 0, func(t *testing.T, f *jobFleet) {
-		h, ctx, stored := f.hosts[0], t.Context(), costlyWeb(230)
-		client := f.client(h, pki.Admin).AppsV1().DaemonSets("default")
-		create := func(text string) error {
-			_, err := client.Create(ctx, h.objects(text)[0].(*appsv1.DaemonSet), metav1.CreateOptions{})
-			return err
-		}
-		update := func(text string) error {
-			_, err := client.Update(ctx, h.objects(text)[0].(*appsv1.DaemonSet), metav1.UpdateOptions{})
-			return err
-		}
-		patch := func(text string) error {
-			_, err := client.Patch(ctx, "web", types.StrategicMergePatchType, []byte(text), metav1.PatchOptions{})
-			return err
-		}
-		file := func(text string) error {
-			return filesync.NewConsumer(h.loop.fileSync).Apply(ctx, manifest.FileChange{Path: "web.yaml", File: manifest.File{Objects: h.objects(text)}})
-		}
-		accepted := func(what string, err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatalf("%s is refused: %v", what, err)
-			}
-			h.after(5 * time.Second)
-		}
-		refused := func(what string, err error) {
-			t.Helper()
-			if !strings.Contains(fmt.Sprint(err), "merge too many list items") {
-				t.Fatalf("%s returns %v", what, err)
-			}
-		}
-		refused("a new DaemonSet", create(stored))
-		refused("a new file", file(stored))
-
-		h.apply(stored) // without validation, like a release that has no limit
-		accepted("the unchanged file", file(stored))
-		accepted("the unchanged manifest", update(stored))
-		accepted("a restart", patch(`{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":"now"}}}}}`))
-		accepted("a new image", patch(`{"spec":{"template":{"spec":{"containers":[{"name":"web","image":"busybox:2"}]}}}}`))
-		refused("another override", update(costlyWeb(231)))
-		saved := h.backup()
-
-		accepted("a simpler template", update(costlyWeb(1)))
-		f.undoByAPI(h)
-		accepted("a simpler file", file(costlyWeb(2)))
-		accepted("the earlier file", file(stored))
-		if got := h.daemonSet("web").Spec.Template.Annotations["picket.io/overrides"]; !strings.Contains(got, "rack=r229") {
-			t.Errorf("the earlier file has left %s", got)
-		}
-		accepted("the deletion", client.Delete(ctx, "web", metav1.DeleteOptions{}))
-		accepted("replace --force", create(stored))
-		accepted("the deletion", client.Delete(ctx, "web", metav1.DeleteOptions{}))
-		if outcomes, told := h.restore(saved.Objects, backup.Options{}); outcomes[backup.Restored] != 1 {
-			t.Errorf("the restore returns %v: %s", outcomes, told)
-		}
+	hosts := agenttest.FleetSize(t, 0)
+	if hosts == 0 {
+		t.Skip("set PICKET_HOSTS=5000 to measure the cost of overrides")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(50))
+	defer goruntime.GOMAXPROCS(goruntime.GOMAXPROCS(1))
+	list := make([]string, 100)
+	for i := range list {
+		list[i] = agenttest.OverrideOf(fmt.Sprintf("rack=r%d", i), fmt.Sprintf("args: [--rack=%d], resources: {limits: {memory: %dMi}}", i, 100+i))
+	}
+	measure := func(count int, manifest func(image string) string) figures {
+		return measureShare(t, hosts, 20, false, func(s *hostShare) {
+			s.FinishUpgrade()
+			s.LabelNode(map[string]string{"rack": "r99"})
+			s.overrides, s.manifest = count, manifest
+		})
+	}
+	plain := measure(0, func(image string) string {
+		return strings.Replace(agenttest.VariedWeb(image, ""), `picket.io/from-node: "rack, uplink", picket.io/overrides: "[]"`, "", 1)
 	})
+	varied := measure(len(list), func(image string) string { return agenttest.VariedWeb(image, "", list...) })
+	for _, what := range slices.Sorted(maps.Keys(plain.costs)) {
+		t.Logf("%+4.0f %% with overrides: %s", 100*(float64(varied.costs[what])/float64(plain.costs[what])-1), what)
+	}
+	if t.Logf("live heap: %.1f MB, and %.1f MB with overrides", plain.live, varied.live); varied.live > 1.1*plain.live {
+		t.Error("overrides increase the heap by more than 10 %")
+	}
 }

@@ -14,15 +14,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/pki"
 )
 
 // The dashboard knows its users by their certificates, or from the reverse proxy that has one itself.
 func TestPages(t *testing.T) {
-	cfg := fleetConfig(t, "host-01")
+	cfg := agenttest.FleetConfig(t, "host-01")
 	cfg.Cluster.Bind, cfg.API.Listen, cfg.Metrics.Listen = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Dashboard = DashboardConfig{Listen: "127.0.0.1:0", Proxy: "sso"}
+	cfg.Dashboard = wiring.DashboardConfig{Listen: "127.0.0.1:0", Proxy: "sso"}
 	now := time.Now()
 	authority, err := pki.NewAuthority("prod", now)
 	if err != nil {
@@ -36,7 +38,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := newAgent(cfg, withoutContainerd())
+	a, err := wiring.NewOn(cfg, agenttest.WithoutContainerd())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +69,7 @@ func TestPages(t *testing.T) {
 			}
 			config.Certificates = []tls.Certificate{certificate}
 		}
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+a.dashboardListener.Addr().String()+path, nil)
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+a.DashboardListener.Addr().String()+path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,12 +119,12 @@ func TestPages(t *testing.T) {
 
 // An agent runs without a certificate for browsers. It warns once of each thing that is wrong with it, and uses a good one without a restart.
 func TestBadCertificateForBrowsers(t *testing.T) {
-	cfg, dir := fleetConfig(t, "host-01"), t.TempDir()
-	cfg.Dashboard = DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
-	boots(t, cfg, "host-01")
+	cfg, dir := agenttest.FleetConfig(t, "host-01"), t.TempDir()
+	cfg.Dashboard = wiring.DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
+	agenttest.Boots(t, cfg, "host-01")
 
 	own := &tls.Config{}
-	config := cfg.Dashboard.withBrowserCertificate(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
+	config := wiring.WithBrowserCertificate(cfg.Dashboard, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
 	refuses := func(want string) {
 		t.Helper()
@@ -131,7 +133,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
-		if text := nodes.MessageOf(cfg.Dashboard.certificateError()); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
+		if text := nodes.MessageOf(wiring.BrowserCertificateError(cfg.Dashboard)); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
 			t.Errorf("the condition is %q", text)
 		}
 	}
@@ -156,7 +158,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := cfg.Dashboard.certificateError(); (err == nil) != valid {
+		if err := wiring.BrowserCertificateError(cfg.Dashboard); (err == nil) != valid {
 			t.Errorf("the condition is %v", err)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,82 +12,45 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/internal/advice/condition"
-	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// hostProblems returns what picket status prints about hosts when it asks this one.
-func (h *fleetHost) hostProblems() string {
-	var list []corev1.Node
-	for _, n := range core.ListCached[*corev1.Node](h.loop.Env, nodes.Resource) {
-		list = append(list, *n)
-	}
-	status := report.Build(report.Input{Nodes: list})
-	h.checkFindings(list, status)
-	var text strings.Builder
-	for _, p := range status.Problems {
-		fmt.Fprintf(&text, "\n%s %s: %s", strings.Join(p.Hosts, ","), p.Reason, p.Message)
-	}
-	return text.String()
-}
-
-// checkFindings checks that the findings alone give the report, and so do the messages alone, which clients of earlier releases parse.
-func (h *fleetHost) checkFindings(list []corev1.Node, want *report.Status) {
-	sent := fleetlevel.Level8.EnabledAt(h.loop.Fleet.Level())
-	var onlyFindings, onlyMessages []corev1.Node
-	for _, n := range list {
-		reworded, plain := n.DeepCopy(), n.DeepCopy()
-		for i, c := range n.Status.Conditions {
-			if sent && (c.Type == condition.PeerUnreachable.Type || c.Type == condition.PeerCannotJoin.Type) {
-				reworded.Status.Conditions[i].Message = "reworded"
-			}
-		}
-		delete(plain.Annotations, finding.Annotation)
-		onlyFindings, onlyMessages = append(onlyFindings, *reworded), append(onlyMessages, *plain)
-	}
-	for source, list := range map[string][]corev1.Node{"findings": onlyFindings, "messages": onlyMessages} {
-		if got := report.Build(report.Input{Nodes: list}); !reflect.DeepEqual(got.Problems, want.Problems) {
-			h.t.Fatalf("the %s alone give %+v, want %+v", source, got.Problems, want.Problems)
-		}
-	}
-}
-
 // reportsAfterAMinute checks that each host reports all of its texts a minute from now, and still does later. A host without texts
 // must report nothing.
-func (f *testFleet) reportsAfterAMinute(want map[*fleetHost][]string) {
-	f.t.Helper()
+func reportsAfterAMinute(f *agenttest.Fleet, want map[*agenttest.FleetHost][]string) {
+	f.T.Helper()
 	time.Sleep(time.Minute)
 	for range 12 {
 		for h, texts := range want {
-			got := h.hostProblems()
+			got := h.HostProblems()
 			for _, text := range texts {
 				if !strings.Contains(got, text) {
-					f.t.Fatalf("%s does not report %q, but:\n%s", h.cfg.Node.Name, text, got)
+					f.T.Fatalf("%s does not report %q, but:\n%s", h.Config.Node.Name, text, got)
 				}
 			}
 			if len(texts) == 0 && got != "" {
-				f.t.Fatalf("%s reports:\n%s", h.cfg.Node.Name, got)
+				f.T.Fatalf("%s reports:\n%s", h.Config.Node.Name, got)
 			}
 		}
 		time.Sleep(5 * time.Second)
 	}
 }
 
-func (f *testFleet) healthyAfterAMinute() {
-	f.t.Helper()
-	want := map[*fleetHost][]string{}
-	for _, h := range f.up() {
+func healthyAfterAMinute(f *agenttest.Fleet) {
+	f.T.Helper()
+	want := map[*agenttest.FleetHost][]string{}
+	for _, h := range f.Up() {
 		want[h] = nil
 	}
-	f.reportsAfterAMinute(want)
+	reportsAfterAMinute(f, want)
 }
 
 // The fleet is idle, so only the hosts' own checks can find these faults.
@@ -115,133 +77,135 @@ func TestBlockedPathsAreReported(t *testing.T) {
 		"large, in, out": {func(p traffic) bool { return p.Size > 1400 && involved(p) }, "check the MTU"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
+			agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
 				time.Sleep(3 * time.Minute)
-				f.net.Drop(c.drop)
+				f.Net.Drop(c.drop)
 				want := []string{"\n" + bad + " ", c.want}
-				f.reportsAfterAMinute(map[*fleetHost][]string{f.hosts[0]: want, f.hosts[1]: want, f.named(bad): want})
-				f.net.Heal()
-				f.healthyAfterAMinute()
+				reportsAfterAMinute(f, map[*agenttest.FleetHost][]string{f.Hosts[0]: want, f.Hosts[1]: want, f.Named(bad): want})
+				f.Net.Heal()
+				healthyAfterAMinute(f)
 			})
 		})
 	}
 }
 
-// hostProblems compares the findings with the messages.
+// HostProblems compares the findings with the messages.
 func TestHostsSendFindingsFromLevel8(t *testing.T) {
 	longtest.SkipIfShort(t)
-	withPlainHosts(t, false, func(t *testing.T, f *testFleet) {
-		door := f.hosts[0]
+	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+		door := f.Hosts[0]
 		expect := func(text string, findings bool) {
 			t.Helper()
-			f.within(2*time.Minute, "the door reports "+text, func() bool { return strings.Contains(door.hostProblems(), text) })
+			f.Within(2*time.Minute, "the door reports "+text, func() bool { return strings.Contains(door.HostProblems(), text) })
 			annotated := func(n *corev1.Node) bool { return n.Annotations[finding.Annotation] != "" }
-			if got := slices.ContainsFunc(core.ListCached[*corev1.Node](door.loop.Env, nodes.Resource), annotated); got != findings {
+			if got := slices.ContainsFunc(core.ListCached[*corev1.Node](door.Loop.Env, nodes.Resource), annotated); got != findings {
 				t.Fatalf("%s: Nodes have findings: %t, want %t", text, got, findings)
 			}
-			f.net.Heal()
-			f.within(2*time.Minute, "the problem is over", func() bool { return door.hostProblems() == "" })
+			f.Net.Heal()
+			f.Within(2*time.Minute, "the problem is over", func() bool { return door.HostProblems() == "" })
 		}
 		blockUDP := func(p clustertest.Traffic) bool { return !p.Stream && p.To == "host-04" }
-		f.net.Drop(blockUDP)
+		f.Net.Drop(blockUDP)
 		expect("open UDP port", false)
 
-		f.raise()
-		f.net.Drop(blockUDP)
+		f.Raise()
+		f.Net.Drop(blockUDP)
 		expect("open UDP port", true)
-		f.net.Drop(func(p clustertest.Traffic) bool { return p.Size > 1400 && p.To == "host-04" })
+		f.Net.Drop(func(p clustertest.Traffic) bool { return p.Size > 1400 && p.To == "host-04" })
 		expect("requests time out", true)
 
-		h := f.prepare("new", false)
-		f.hosts = append(f.hosts, h)
-		f.net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
-		h.boot()
+		h := f.Prepare("new", false)
+		f.Hosts = append(f.Hosts, h)
+		f.Net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
+		h.Boot()
 		expect("new cannot join", true)
 	})
 }
 
 // writeGossipKey gives a host that is down a gossip key.
-func (h *fleetHost) writeGossipKey(key string) {
-	h.t.Helper()
-	h.cfg.Cluster.GossipKeys = filepath.Join(h.t.TempDir(), "gossip.keys")
-	if err := os.WriteFile(h.cfg.Cluster.GossipKeys, []byte(strings.Repeat(key, 43)+"=\n"), 0o600); err != nil {
-		h.t.Fatal(err)
+func writeGossipKey(h *agenttest.FleetHost, key string) {
+	h.T.Helper()
+	h.Config.Cluster.GossipKeys = filepath.Join(h.T.TempDir(), "gossip.keys")
+	if err := os.WriteFile(h.Config.Cluster.GossipKeys, []byte(strings.Repeat(key, 43)+"=\n"), 0o600); err != nil {
+		h.T.Fatal(err)
 	}
 }
 
 func TestAHostThatNeverJoinedIsReported(t *testing.T) {
 	longtest.SkipIfShort(t)
 	for name, c := range map[string]struct {
-		fault     func(h *fleetHost)
+		fault     func(h *agenttest.FleetHost)
 		own, door string // the door cannot know of a host that it cannot authenticate
 	}{
 		"9745 blocked": {
-			func(h *fleetHost) {
-				h.f.net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
+			func(h *agenttest.FleetHost) {
+				h.Fleet.Net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
 			},
 			"new NotJoined: cannot reach 10.0.0.1:9745: timeout; open ports 9745 and 9746", "new PeerCannotJoin: reported by host-01: new cannot join the fleet: cannot reach 10.0.0.1:9745",
 		},
-		"wrong address": {func(h *fleetHost) { h.cfg.Cluster.Join = []string{"10.0.0.99:9745"} }, "cannot reach 10.0.0.99:9745: timeout", ""},
+		"wrong address": {func(h *agenttest.FleetHost) { h.Config.Cluster.Join = []string{"10.0.0.99:9745"} }, "cannot reach 10.0.0.99:9745: timeout", ""},
 		"wrong port": {
-			func(h *fleetHost) { h.cfg.Cluster.Join = []string{"10.0.0.1:9754"} },
+			func(h *agenttest.FleetHost) { h.Config.Cluster.Join = []string{"10.0.0.1:9754"} },
 			"cannot reach 10.0.0.1:9754: connection refused", "new cannot join the fleet",
 		},
 		"missing file": {
-			func(h *fleetHost) { h.cfg.Cluster.Join = []string{"file:" + filepath.Join(h.dir, "seeds")} },
+			func(h *agenttest.FleetHost) {
+				h.Config.Cluster.Join = []string{"file:" + filepath.Join(h.Dir, "seeds")}
+			},
 			"no such file or directory; correct cluster.join", "",
 		},
-		"wrong gossip key": {func(h *fleetHost) { h.writeGossipKey("Q") }, "10.0.0.1:9745 uses a different gossip key", "uses a different gossip key"},
+		"wrong gossip key": {func(h *agenttest.FleetHost) { writeGossipKey(h, "Q") }, "10.0.0.1:9745 uses a different gossip key", "uses a different gossip key"},
 		"other authority": {
-			func(h *fleetHost) { h.certifyElsewhere() },
+			func(h *agenttest.FleetHost) { certifyElsewhere(h) },
 			"its certificate is rejected", "new PeerCannotJoin: reported by host-01: the host at 10.0.0.3:9745 sends gossip, but its certificate is rejected",
 		},
-		"other fleet name": {func(h *fleetHost) { h.cfg.Cluster.Name = "other" }, `not a gossip port of the fleet "other"; check cluster.name`, "new cannot join the fleet"},
-		"stranger":         {func(h *fleetHost) { h.certifyElsewhere(); h.writeGossipKey("Q") }, "uses a different gossip key", ""},
+		"other fleet name": {func(h *agenttest.FleetHost) { h.Config.Cluster.Name = "other" }, `not a gossip port of the fleet "other"; check cluster.name`, "new cannot join the fleet"},
+		"stranger":         {func(h *agenttest.FleetHost) { certifyElsewhere(h); writeGossipKey(h, "Q") }, "uses a different gossip key", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFleet(t, 0, func(t *testing.T, f *testFleet) {
+			agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 				for _, name := range []string{"host-01", "host-02"} {
-					h := f.prepare(name, true)
-					h.writeGossipKey("A")
-					f.hosts = append(f.hosts, h)
-					h.boot()
+					h := f.Prepare(name, true)
+					writeGossipKey(h, "A")
+					f.Hosts = append(f.Hosts, h)
+					h.Boot()
 				}
-				h := f.prepare("new", false)
-				h.writeGossipKey("A")
-				good := h.cfg
+				h := f.Prepare("new", false)
+				writeGossipKey(h, "A")
+				good := h.Config
 				c.fault(h)
-				f.hosts = append(f.hosts, h)
-				h.boot()
-				want := map[*fleetHost][]string{h: {c.own}, f.hosts[1]: nil}
+				f.Hosts = append(f.Hosts, h)
+				h.Boot()
+				want := map[*agenttest.FleetHost][]string{h: {c.own}, f.Hosts[1]: nil}
 				if c.door != "" {
-					want[f.hosts[1]] = []string{c.door}
+					want[f.Hosts[1]] = []string{c.door}
 				}
-				f.reportsAfterAMinute(want)
-				if h.loop.Fleet.WriteWarning() == "" {
+				reportsAfterAMinute(f, want)
+				if h.Loop.Fleet.WriteWarning() == "" {
 					t.Error("a write would get no warning")
 				}
-				h.kill()
-				h.wipe()
-				f.net.Heal()
-				h.cfg = good
-				h.certify(false)
-				h.boot()
-				f.healthyAfterAMinute()
+				h.Kill()
+				h.Wipe()
+				f.Net.Heal()
+				h.Config = good
+				h.Certify(false)
+				h.Boot()
+				healthyAfterAMinute(f)
 			})
 		})
 	}
 }
 
 // certifyElsewhere gives the host a certificate of another authority.
-func (h *fleetHost) certifyElsewhere() {
-	h.t.Helper()
-	own := h.f.authority
+func certifyElsewhere(h *agenttest.FleetHost) {
+	h.T.Helper()
+	own := h.Fleet.Authority
 	var err error
-	if h.f.authority, err = pki.NewAuthority("picket", time.Now()); err != nil {
-		h.t.Fatal(err)
+	if h.Fleet.Authority, err = pki.NewAuthority("picket", time.Now()); err != nil {
+		h.T.Fatal(err)
 	}
-	h.certify(false)
-	h.f.authority = own
+	h.Certify(false)
+	h.Fleet.Authority = own
 }
 
 func TestUnusualSeedsAreHealthy(t *testing.T) {
@@ -255,13 +219,13 @@ func TestUnusualSeedsAreHealthy(t *testing.T) {
 		"one is dead":                 {1, []string{"10.0.0.99:9745", "10.0.0.1:9745", "file:/nonexistent"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFleet(t, c.others, func(t *testing.T, f *testFleet) {
-				h := f.prepare("new", true)
-				h.cfg.Cluster.Join = c.join
-				f.hosts = append(f.hosts, h)
-				h.boot()
-				f.healthyAfterAMinute()
-				if warning := h.loop.Fleet.WriteWarning(); warning != "" {
+			agenttest.WithFleet(t, c.others, func(t *testing.T, f *agenttest.Fleet) {
+				h := f.Prepare("new", true)
+				h.Config.Cluster.Join = c.join
+				f.Hosts = append(f.Hosts, h)
+				h.Boot()
+				healthyAfterAMinute(f)
+				if warning := h.Loop.Fleet.WriteWarning(); warning != "" {
 					t.Error(warning)
 				}
 			})
@@ -271,20 +235,20 @@ func TestUnusualSeedsAreHealthy(t *testing.T) {
 
 // Nothing shows that the survivor has a fault.
 func TestTheLossOfTheOnlyOtherHostIsOneProblem(t *testing.T) {
-	withFleet(t, 2, func(t *testing.T, f *testFleet) {
-		f.hosts[0].kill()
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].Kill()
 		time.Sleep(time.Minute)
-		if got := f.hosts[1].hostProblems(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "host-01 NodeStatusUnknown") {
+		if got := f.Hosts[1].HostProblems(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "host-01 NodeStatusUnknown") {
 			t.Errorf("it reports:%s", got)
 		}
 	})
 }
 
 func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {
-	withFleet(t, 2, func(t *testing.T, f *testFleet) {
-		f.hosts[0].leave() // the other's only seed
-		f.healthyAfterAMinute()
-		if warning := f.hosts[1].loop.Fleet.WriteWarning(); warning != "" {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].Leave() // the other's only seed
+		healthyAfterAMinute(f)
+		if warning := f.Hosts[1].Loop.Fleet.WriteWarning(); warning != "" {
 			t.Error(warning)
 		}
 	})
@@ -293,22 +257,22 @@ func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {
 // Constant writes, restarts, lost packets and round trips that are longer than a ping waits.
 func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
-		f.hosts[0].apply(loginOf)
-		f.hosts[0].apply(webWithLogin("busybox", ""))
-		f.net.SetFaults(clustertest.Faults{Loss: 0.1, Delay: 110 * time.Millisecond, Jitter: 20 * time.Millisecond})
+	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].Apply(agenttest.LoginOf)
+		f.Hosts[0].Apply(agenttest.WebWithLogin("busybox", ""))
+		f.Net.SetFaults(clustertest.Faults{Loss: 0.1, Delay: 110 * time.Millisecond, Jitter: 20 * time.Millisecond})
 		for i := range longtest.Size(200, 400) {
-			f.hosts[0].apply(strings.Replace(loginOf, loginValue, fmt.Sprint("v", i), 1))
+			f.Hosts[0].Apply(strings.Replace(agenttest.LoginOf, agenttest.LoginValue, fmt.Sprint("v", i), 1))
 			if i%50 == 49 {
-				h := f.hosts[1+i/50%3]
-				h.kill()
+				h := f.Hosts[1+i/50%3]
+				h.Kill()
 				time.Sleep(time.Duration(i/50) * time.Second)
-				h.boot()
+				h.Boot()
 			}
 			time.Sleep(500 * time.Millisecond)
-			for _, h := range f.hosts {
-				if health := h.loop.Fleet.Replication.Health(); health != (cluster.Health{}) {
-					t.Fatalf("%s reports %+v", h.cfg.Node.Name, health)
+			for _, h := range f.Hosts {
+				if health := h.Loop.Fleet.Replication.Health(); health != (cluster.Health{}) {
+					t.Fatalf("%s reports %+v", h.Config.Node.Name, health)
 				}
 			}
 		}
@@ -317,19 +281,19 @@ func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 
 // The seeds find each other, and have never failed for the other hosts.
 func TestSeedsThatReturnAtOnceWithoutStateRejoin(t *testing.T) {
-	withPlainHosts(t, true, func(t *testing.T, f *testFleet) {
+	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
 		time.Sleep(5 * time.Minute)
-		f.net.Drop(func(p clustertest.Traffic) bool { return !p.Stream && p.Size > 120 }) // pings pass; gossip that would end it by luck does not
-		for _, h := range f.hosts[:2] {
-			h.kill()
-			h.wipe()
-			h.cfg.Cluster.Join = nil
+		f.Net.Drop(func(p clustertest.Traffic) bool { return !p.Stream && p.Size > 120 }) // pings pass; gossip that would end it by luck does not
+		for _, h := range f.Hosts[:2] {
+			h.Kill()
+			h.Wipe()
+			h.Config.Cluster.Join = nil
 		}
-		f.hosts[1].cfg.Cluster.Join = f.hosts[2].cfg.Cluster.Join
-		for _, h := range f.hosts[:2] {
-			h.boot()
+		f.Hosts[1].Config.Cluster.Join = f.Hosts[2].Config.Cluster.Join
+		for _, h := range f.Hosts[:2] {
+			h.Boot()
 		}
-		f.within(40*time.Second, "there is one fleet", f.allReady)
+		f.Within(40*time.Second, "there is one fleet", f.AllReady)
 	})
 }
 
@@ -339,26 +303,26 @@ func TestWritesOnAnIsolatedDoorGetAWarning(t *testing.T) {
 		"9746":       func(p clustertest.Traffic) bool { return p.Port == 9746 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withGuardedFleet(t, 3, func(t *testing.T, f *testFleet) {
-				admin := f.caller(pki.User{Name: "admin", Role: pki.Admin})
-				warns := func(h *fleetHost, method string) bool {
-					h.apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n")
-					res := admin.opens(h, method, "/api/v1/namespaces/default/configmaps/c")
+			agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+				admin := f.Caller(pki.User{Name: "admin", Role: pki.Admin})
+				warns := func(h *agenttest.FleetHost, method string) bool {
+					h.Apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n")
+					res := admin.Opens(h, method, "/api/v1/namespaces/default/configmaps/c")
 					defer res.Body.Close()
 					if res.StatusCode != http.StatusOK {
 						t.Fatalf("%s: %s", method, res.Status)
 					}
 					return strings.Contains(res.Header.Get("Warning"), "cannot reach any other host")
 				}
-				one, two := f.hosts[0], f.hosts[1]
-				f.net.Drop(func(p clustertest.Traffic) bool {
+				one, two := f.Hosts[0], f.Hosts[1]
+				f.Net.Drop(func(p clustertest.Traffic) bool {
 					return drop(p) && (p.From == "host-01" || p.To == "host-01") && p.From != "laptop" && p.To != "laptop"
 				})
 				time.Sleep(time.Minute)
 				if !warns(one, http.MethodDelete) || warns(one, http.MethodGet) || warns(two, http.MethodDelete) {
 					t.Error("only writes on the isolated door are to get the warning")
 				}
-				f.net.Heal()
+				f.Net.Heal()
 				time.Sleep(time.Minute)
 				if warns(one, http.MethodDelete) {
 					t.Error("the warning stays after the repair")
@@ -370,18 +334,18 @@ func TestWritesOnAnIsolatedDoorGetAWarning(t *testing.T) {
 
 func TestLastingOverloadIsReported(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	withFleet(t, 10, func(t *testing.T, f *testFleet) {
+	agenttest.WithFleet(t, 10, func(t *testing.T, f *agenttest.Fleet) {
 		await := func(want bool) {
 			t.Helper()
-			for began := time.Now(); strings.Contains(f.hosts[0].hostProblems(), overloadMessage) != want; time.Sleep(10 * time.Second) {
+			for began := time.Now(); strings.Contains(f.Hosts[0].HostProblems(), wiring.OverloadMessage) != want; time.Sleep(10 * time.Second) {
 				if time.Since(began) > 20*time.Minute {
-					t.Fatalf("overload is reported: %t, want %t:%s", !want, want, f.hosts[0].hostProblems())
+					t.Fatalf("overload is reported: %t, want %t:%s", !want, want, f.Hosts[0].HostProblems())
 				}
 			}
 		}
-		f.net.SetFaults(clustertest.Faults{Delay: 3 * time.Second, Jitter: 3 * time.Second})
+		f.Net.SetFaults(clustertest.Faults{Delay: 3 * time.Second, Jitter: 3 * time.Second})
 		await(true)
-		f.net.SetFaults(clustertest.Faults{})
+		f.Net.SetFaults(clustertest.Faults{})
 		await(false)
 	})
 }

@@ -4,20 +4,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 )
 
 // Scheduled tasks wait for the next tick, so that they add no wake-ups to an idle agent.
 func TestIdleLoopWakesOncePerTick(t *testing.T) {
-	withHost(t, func(t *testing.T, h *testHost) {
-		h.after(time.Second) // the ticks and the tasks are due at different times from now on
-		h.apply(webOf("busybox:1", ""))
-		h.after(time.Minute)
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		h.After(time.Second) // the ticks and the tasks are due at different times from now on
+		h.Apply(agenttest.WebOf("busybox:1", ""))
+		h.After(time.Minute)
 		const idle, sample = 10 * time.Minute, 50 * time.Millisecond
-		rounds, last := 0, h.loop.lastRound.Load()
+		rounds, last := 0, h.Loop.LastRound.Load()
 		for range idle / sample {
-			h.after(sample)
-			if at := h.loop.lastRound.Load(); at != last {
+			h.After(sample)
+			if at := h.Loop.LastRound.Load(); at != last {
 				rounds, last = rounds+1, at
 			}
 		}

@@ -23,9 +23,11 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -173,7 +175,7 @@ func (s spoken) statuses() (list []cluster.Status) {
 
 // hostShare is one agent among them.
 type hostShare struct {
-	*testHost
+	*agenttest.Host
 	*otherHosts
 	plans int
 	costs map[string]time.Duration // of the steps
@@ -201,52 +203,52 @@ type figures struct {
 
 // newHostShare starts an agent with a number of DaemonSets. The other hosts have said nothing yet. The caller stops it.
 func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) *hostShare {
-	h := newTestHost(t)
-	s := &hostShare{testHost: h, otherHosts: newOtherHosts(t, defaultFleet, hosts-1), costs: map[string]time.Duration{}}
+	h := agenttest.NewHost(t)
+	s := &hostShare{Host: h, otherHosts: newOtherHosts(t, wiring.DefaultFleet, hosts-1), costs: map[string]time.Duration{}}
 	own, err := s.authority.IssueHost(pki.Host{Node: "host-01", Door: true}, time.Now())
 	s.must(err)
-	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.cfg.API.PKI, true))
+	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.Config.API.PKI, true))
 	s.boot()
 	s.inLoop(func() {
-		_, err = h.loop.Fleet.Roster.Say("host-01", cluster.RosterMember)
+		_, err = h.Loop.Fleet.Roster.Say("host-01", cluster.RosterMember)
 		s.must(err)
-		h.loop.rollout.ObservePlan = func(time.Duration) { s.plans++ }
+		h.Loop.Rollout.ObservePlan = func(time.Duration) { s.plans++ }
 	})
-	s.manifest = func(image string) string { return webOf(image, "") }
+	s.manifest = func(image string) string { return agenttest.WebOf(image, "") }
 	for _, c := range configure {
 		c(s)
 	}
 	for i := range sets {
 		name := fmt.Sprintf("agent-%02d", i)
 		s.sets = append(s.sets, types.NamespacedName{Namespace: "default", Name: name})
-		h.apply(strings.ReplaceAll(s.manifest("busybox:1"), "web", name))
+		h.Apply(strings.ReplaceAll(s.manifest("busybox:1"), "web", name))
 	}
-	h.after(time.Minute)
+	h.After(time.Minute)
 	return s
 }
 
 // boot starts only the loop: the test measures it alone, and gossip would declare the generated hosts failed.
 func (s *hostShare) boot() {
-	cfg, log := s.cfg, slog.New(slog.NewTextHandler(s.testHost.t.Output(), &slog.HandlerOptions{Level: s.level}))
-	s.must(os.MkdirAll(cfg.data().podsDir(), 0o700))
-	trust, err := newTrust(cfg, log)
+	cfg, log := s.Config, slog.New(slog.NewTextHandler(s.Host.T.Output(), &slog.HandlerOptions{Level: s.Level}))
+	s.must(os.MkdirAll(wiring.DataDir(cfg.DataDir).PodsDir(), 0o700))
+	trust, err := wiring.NewTrust(cfg, log)
 	s.must(err)
-	db, err := openStateFile(&cfg, trust)
+	db, err := wiring.OpenStateFile(&cfg, trust)
 	s.must(err)
 	db.NoSync = true
-	f, err := openFleet(cfg, log, db, trust.identity, time.Now)
+	f, err := wiring.OpenFleet(cfg, log, db, trust.Identity, time.Now)
 	s.must(err)
-	s.loop, err = newLoop(cfg, log, db, s.fake, f)
+	s.Loop, err = wiring.NewLoop(cfg, log, db, s.Fake, f)
 	s.must(err)
-	s.loop.LeastWork = s.leastWork
+	s.Loop.LeastWork = s.LeastWork
 	ctx, cancel := context.WithCancel(context.Background())
-	go s.loop.run(ctx)
-	s.stop = func() {
+	go s.Loop.Run(ctx)
+	s.Stop = func() {
 		cancel()
-		<-s.loop.Stopped
+		<-s.Loop.Stopped
 		s.must(db.Close())
 	}
-	s.quiet()
+	s.Quiet()
 }
 
 // measureShare measures what the steps cost, or how long the loop's turns take in them. For the turns the loop has a thread of its own, and to
@@ -255,23 +257,23 @@ func measureShare(t *testing.T, hosts, sets int, inTurns bool, configure ...func
 	simtest.Run(t, func(t *testing.T) {
 		s := newHostShare(t, hosts, sets, configure...)
 		s.turns = &turns{own: inTurns}
-		defer func() { s.stop() }() // of the last start
+		defer func() { s.Stop() }() // of the last start
 		f.costs = s.costs
 		s.measure(&f)
 	})
 	return f
 }
 
-// inLoop runs f between two turns of the loop, and lets all that follows happen.
+// InLoop runs f between two turns of the loop, and lets all that follows happen.
 func (s *hostShare) inLoop(f func()) {
-	s.must(s.do(func() error { f(); return nil }))
+	s.must(s.Do(func() error { f(); return nil }))
 }
 
 // turns measures the loop's turns by the time of the processor. The loop's own clock runs on while it works, as on a real host.
 type turns struct {
 	own         bool // the loop has its own thread; otherwise only its clock runs on
 	last, began time.Duration
-	ended       int64 // lastRound
+	ended       int64 // LastRound
 	took        []time.Duration
 }
 
@@ -287,23 +289,23 @@ func (w *turns) print(s *hostShare, what string) {
 	for _, t := range took {
 		all += t
 	}
-	s.testHost.t.Logf("%5d hosts | the loop: %-52s | %9.3f ms | %d turns; 99 of 100 take up to %.1f ms, the longest %.1f ms", len(s.names)+1, what,
+	s.Host.T.Logf("%5d hosts | the loop: %-52s | %9.3f ms | %d turns; 99 of 100 take up to %.1f ms, the longest %.1f ms", len(s.names)+1, what,
 		all.Seconds()*1000, len(took), took[len(took)*99/100].Seconds()*1000, took[len(took)-1].Seconds()*1000)
 }
 
 // watch begins to measure the turns.
 func (w *turns) watch(s *hostShare) {
 	s.inLoop(func() {
-		used := processorTime
+		used := agenttest.ProcessorTime
 		if w.own {
 			goruntime.LockOSThread()
 			used = threadTime
 		}
-		w.last, w.ended = used(), s.loop.lastRound.Load()
+		w.last, w.ended = used(), s.Loop.LastRound.Load()
 		w.began, w.took = w.last, nil
-		s.loop.Now = func() time.Time {
+		s.Loop.Now = func() time.Time {
 			used := used()
-			if ended := s.loop.lastRound.Load(); ended != w.ended { // a turn ended with the last call
+			if ended := s.Loop.LastRound.Load(); ended != w.ended { // a turn ended with the last call
 				w.took = append(w.took, w.last-w.began)
 				w.began, w.ended = w.last, ended
 			}
@@ -319,7 +321,7 @@ func (w *turns) release(s *hostShare) {
 		if w.own {
 			goruntime.UnlockOSThread()
 		}
-		s.loop.Now = func() time.Time { return time.Now().Add(w.last) }
+		s.Loop.Now = func() time.Time { return time.Now().Add(w.last) }
 	})
 }
 
@@ -332,21 +334,21 @@ func threadTime() time.Duration {
 
 // step prints what f costs this host, by the processor's time.
 func (s *hostShare) step(what string, times int, f func(i int)) (plans int) {
-	s.testHost.t.Helper()
+	s.Host.T.Helper()
 	debug.FreeOSMemory() // this host neither collects what the test has made nor gets that memory for nothing
-	planned, began := s.plans, processorTime()
+	planned, began := s.plans, agenttest.ProcessorTime()
 	for i := range times {
 		f(i)
-		s.quiet()
+		s.Quiet()
 	}
-	s.costs[what] = (processorTime() - began) / time.Duration(max(times, 1))
-	s.testHost.t.Logf("%5d hosts | %-62s | %9.3f ms | %d plans", len(s.names)+1, what, s.costs[what].Seconds()*1000, s.plans-planned)
+	s.costs[what] = (agenttest.ProcessorTime() - began) / time.Duration(max(times, 1))
+	s.Host.T.Logf("%5d hosts | %-62s | %9.3f ms | %d plans", len(s.names)+1, what, s.costs[what].Seconds()*1000, s.plans-planned)
 	return s.plans - planned
 }
 
 // meet has all others appear.
 func (s *hostShare) meet(notices []cluster.Notice, reports []cluster.Object) {
-	l := s.loop
+	l := s.Loop
 	_, _, err := l.Fleet.Roster.Merge(notices)
 	s.must(err)
 	_, _, err = l.Store.MergeAll(reports)
@@ -355,18 +357,18 @@ func (s *hostShare) meet(notices []cluster.Notice, reports []cluster.Object) {
 		for _, name := range s.names {
 			s.appear(name, true)
 		}
-		l.hosts.PublishChanges()
-		l.hosts.ReadRoster()
-		l.specs.InvalidateViews(false)
+		l.Hosts.PublishChanges()
+		l.Hosts.ReadRoster()
+		l.Specs.InvalidateViews(false)
 	})
 }
 
 // hear has statuses arrive.
 func (s *hostShare) hear(list ...cluster.Status) {
-	_, refused, err := s.loop.Fleet.Statuses.Merge(list)
+	_, refused, err := s.Loop.Fleet.Statuses.Merge(list)
 	s.must(err)
 	if refused != (cluster.StatusRefusals{}) {
-		s.testHost.t.Fatal(refused)
+		s.Host.T.Fatal(refused)
 	}
 }
 
@@ -389,7 +391,7 @@ func (s *hostShare) signatures(n int) (check []func()) {
 }
 
 func (s *hostShare) measure(f *figures) {
-	l := s.loop
+	l := s.Loop
 	var notices []cluster.Notice
 	var reports []cluster.Object
 	for i := range s.names {
@@ -403,7 +405,7 @@ func (s *hostShare) measure(f *figures) {
 	said := func(i int, restarts int32) func(set int) []byte {
 		uid := uuid.NewSHA1(uuid.Nil, []byte(s.names[i]))
 		return func(set int) []byte {
-			own := l.specs.Entries[s.sets[set]].OwnStatus
+			own := l.Specs.Entries[s.sets[set]].OwnStatus
 			uid[0] = byte(set)
 			own.PodUID, own.Restarts = types.UID(uid.String()), restarts
 			if s.overrides > 0 {
@@ -436,12 +438,12 @@ func (s *hostShare) measure(f *figures) {
 	s.step("it takes in all statuses", 1, func(int) { s.hearAll(all) })
 	s.turns.print(s, "it takes in all statuses")
 	s.restart(all)
-	l = s.loop
+	l = s.Loop
 	all = nil
-	s.after(time.Minute)
+	s.After(time.Minute)
 	for _, set := range s.sets {
-		if got := s.daemonSet(set.Name).Status; int(got.NumberAvailable) != len(s.names)+1 {
-			s.testHost.t.Fatalf("%s has %d available pods: %+v", set.Name, got.NumberAvailable, got.Conditions)
+		if got := s.DaemonSet(set.Name).Status; int(got.NumberAvailable) != len(s.names)+1 {
+			s.Host.T.Fatalf("%s has %d available pods: %+v", set.Name, got.NumberAvailable, got.Conditions)
 		}
 	}
 	var m goruntime.MemStats
@@ -449,7 +451,7 @@ func (s *hostShare) measure(f *figures) {
 	goruntime.GC()
 	goruntime.ReadMemStats(&m)
 	f.live = float64(m.HeapAlloc) / 1e6
-	s.testHost.t.Logf("%5d hosts | live heap: %.1f MB", len(s.names)+1, f.live)
+	s.Host.T.Logf("%5d hosts | live heap: %.1f MB", len(s.names)+1, f.live)
 
 	s.step(anIdleMinute, 20, func(int) { time.Sleep(time.Minute) })
 	s.step("a request that asks nothing", 3000, func(int) { s.inLoop(func() {}) })
@@ -459,12 +461,12 @@ func (s *hostShare) measure(f *figures) {
 	lost := min(few, 20)
 	f.loss = s.step("another host is lost", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], false) }) })
 	s.step("it is back", lost, func(i int) { s.inLoop(func() { s.appear(s.names[i], true) }) })
-	s.step("a DaemonSet is updated", 1, func(int) { s.apply(strings.ReplaceAll(s.manifest("busybox:2"), "web", s.sets[3].Name)) })
+	s.step("a DaemonSet is updated", 1, func(int) { s.Apply(strings.ReplaceAll(s.manifest("busybox:2"), "web", s.sets[3].Name)) })
 	f.acknowledging = s.step("another host says something of it", few, func(i int) {
 		s.hear(later[i][1])
-		s.after(50 * time.Millisecond) // plans are batched, see core.BatchPause
+		s.After(50 * time.Millisecond) // plans are batched, see core.BatchPause
 	})
-	plan := func(set int) func(int) { return func(int) { s.inLoop(l.specs.Entries[s.sets[set]].MarkDirty) } }
+	plan := func(set int) func(int) { return func(int) { s.inLoop(l.Specs.Entries[s.sets[set]].MarkDirty) } }
 	s.step("a plan during that update", few, plan(3))
 	s.step("a plan of another DaemonSet", 30*few, plan(0))
 }
@@ -472,7 +474,7 @@ func (s *hostShare) measure(f *figures) {
 // restart starts the agent again. It has the roster and what all hosts are on its disk, and hears all statuses anew.
 func (s *hostShare) restart(all []spoken) {
 	s.turns.release(s)
-	s.stop()
+	s.Stop()
 	s.step("it starts again and takes in all statuses", 1, func(int) {
 		s.boot()
 		s.turns.watch(s) // the loop paces itself by its clock
@@ -485,17 +487,17 @@ func (s *hostShare) restart(all []spoken) {
 	})
 	s.turns.print(s, "it starts again and takes in all statuses")
 	s.turns.release(s)
-	s.inLoop(func() { s.loop.rollout.ObservePlan = func(time.Duration) { s.plans++ } })
+	s.inLoop(func() { s.Loop.Rollout.ObservePlan = func(time.Duration) { s.plans++ } })
 }
 
 // appear makes another host alive, or lost, for the loop.
 func (s *hostShare) appear(name string, alive bool) {
-	l := s.loop
-	was := l.hosts.Members[name]
+	l := s.Loop
+	was := l.Hosts.Members[name]
 	is := hosts.Member{Listed: true, Alive: alive, Since: time.Now()}
-	l.hosts.Members[name] = is
-	l.hosts.EverAlive[name] = true
-	news := l.hosts.PendingChangeOf(name)
+	l.Hosts.Members[name] = is
+	l.Hosts.EverAlive[name] = true
+	news := l.Hosts.PendingChangeOf(name)
 	news.Moved, news.Was = true, was
 }
 
@@ -506,7 +508,7 @@ func TestShareOfAFleet(t *testing.T) {
 		return
 	}
 	sizes, sets := []int{20, 200}, 5
-	if n := fleetSize(t, 0); n > 0 {
+	if n := agenttest.FleetSize(t, 0); n > 0 {
 		sizes, sets = []int{n / 10, n}, 20
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(50))    // as in picketd

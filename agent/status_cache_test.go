@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -21,9 +22,9 @@ import (
 func TestKeptWordsAreCurrent(t *testing.T) {
 	simtest.RunHosts(t, func(t *testing.T) {
 		s := newHostShare(t, 5, 1)
-		defer s.stop()
-		l := s.loop
-		d := l.specs.Entries[s.sets[0]]
+		defer s.Stop()
+		l := s.Loop
+		d := l.Specs.Entries[s.sets[0]]
 		var notices []cluster.Notice
 		var reports []cluster.Object
 		for i := range s.names {
@@ -46,7 +47,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 		judge := func(want string) {
 			t.Helper()
 			s.inLoop(func() {
-				for _, statuses := range [][]daemonset.Status{l.progress.StatusesOf(d), l.progress.DecisiveStatuses(d)} {
+				for _, statuses := range [][]daemonset.Status{l.Progress.StatusesOf(d), l.Progress.DecisiveStatuses(d)} {
 					current := daemonset.Judge(d.Revisions, d.Object, statuses)[len(d.Revisions)-1]
 					if got := current.Annotations[daemonset.AnnotationOutcome]; got != want {
 						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
@@ -54,7 +55,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 				}
 			})
 		}
-		s.after(time.Minute)
+		s.After(time.Minute)
 		judge("Available")
 		s.hear(said[3][7])
 		judge("Failed")
@@ -63,23 +64,23 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 			what string
 			do   func()
 		}{
-			{"the DaemonSet is updated", func() { s.apply(strings.ReplaceAll(webOf("busybox:2", ""), "web", s.sets[0].Name)) }},
+			{"the DaemonSet is updated", func() { s.Apply(strings.ReplaceAll(agenttest.WebOf("busybox:2", ""), "web", s.sets[0].Name)) }},
 			{"a pod restarted", func() { s.hear(said[0][3]) }},
 			{"a host is lost", func() { s.inLoop(func() { s.appear(s.names[1], false) }) }},
 			{"it is back", func() { s.inLoop(func() { s.appear(s.names[1], true) }) }},
 			{"containerd does not answer on a host", func() { s.hear(said[2][2]) }},
-			{"nor after a while", func() { s.after(2 * progress.LateAfter) }},
+			{"nor after a while", func() { s.After(2 * progress.LateAfter) }},
 			{"it answers", func() { s.hear(said[2][4]) }},
 		} {
 			step.do()
-			s.quiet()
+			s.Quiet()
 			s.inLoop(func() {
 				if d.Peers.ByHost == nil {
 					t.Errorf("%s: nothing is kept", step.what)
 				}
-				kept, peers := l.progress.PeersOf(d)
+				kept, peers := l.Progress.PeersOf(d)
 				d.Peers = specs.PeerCache{}
-				now, peersNow := l.progress.PeersOf(d)
+				now, peersNow := l.Progress.PeersOf(d)
 				if !reflect.DeepEqual(kept, now) || !reflect.DeepEqual(peers, peersNow) {
 					t.Errorf("%s: kept is\n%+v %+v\nand not\n%+v %+v", step.what, kept, peers, now, peersNow)
 				} else if reflect.DeepEqual(before, now) {

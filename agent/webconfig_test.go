@@ -18,14 +18,16 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/pki"
 )
 
 // The host's own certificates do for the metrics, and a password that changes needs no restart. Health checks need the same credentials.
 func TestMetricsBehindTLSAndAPassword(t *testing.T) {
-	cfg := fleetConfig(t, "host-01")
+	cfg := agenttest.FleetConfig(t, "host-01")
 	cfg.Metrics.WebConfig = filepath.Join(filepath.Dir(cfg.API.PKI), "web.yaml")
 	password := func(text string) {
 		hash, err := bcrypt.GenerateFromPassword([]byte(text), bcrypt.MinCost)
@@ -55,10 +57,10 @@ basic_auth_users: {prometheus: %s}
 			Jobs: func() []*batchv1.Job { return nil }, Reboots: new(nodes.Reboots).All,
 		},
 	}
-	a := &Agent{cfg: cfg, log: log, metricsListener: listener, metricsServer: metrics.NewServer(empty, log)}
+	a := &wiring.Agent{Config: cfg, Log: log, MetricsListener: listener, MetricsServer: metrics.NewServer(empty, log)}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- a.serveMetrics(ctx) }()
+	go func() { ended <- a.ServeMetrics(ctx) }()
 	defer func() {
 		cancel()
 		if err := <-ended; err != nil {

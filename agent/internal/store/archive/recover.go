@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/internal/sys/file"
 )
 
-// archivedState is an archived state file, see agent.openStateFile.
+// archivedState is an archived state file, see wiring.OpenStateFile.
 type archivedState struct {
 	path  string
 	owner Owner

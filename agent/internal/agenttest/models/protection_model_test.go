@@ -1,0 +1,150 @@
+package models
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/testkit/longtest"
+	"github.com/picketd/picket/internal/testkit/simtest"
+)
+
+// TestProtectionModel tests that no write to a protected DaemonSet, or to what its pods read, changes a pod outside the canaries before
+// they have passed. See docs/design/testing.md. This file draws a sequence, protection_run_test.go runs it, and
+// protection_nodes_test.go changes its Nodes.
+func TestProtectionModel(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	seeds, _ := modelSeeds(t, pinnedProtections, func() (seeds []uint64) {
+		for seed := range uint64(20) {
+			seeds = append(seeds, seed+1)
+		}
+		seeds = slices.Concat(seeds, taintedSeeds(10), pinnedProtections)
+		slices.Sort(seeds)
+		return slices.Compact(seeds)
+	})
+	simtest.ParallelHosts(t)
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestProtectionModel -v", seed)
+			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { runProtection(f, drawProtectionSequence(seed)) })
+		})
+	}
+}
+
+// pinnedProtections have rarer situations.
+var pinnedProtections = []uint64{
+	29,     // a canary that has begun is not replaced when it is unreachable
+	31, 76, // only the canary has a pod, and it disconnects its host, or a host joins
+	24,  // a revision that only the canary runs is replaced during its soak time
+	169, // a canary without contact must not pass its soak time
+	278, // the placement changes during the soak time of a new DaemonSet
+
+	200002, // the canary is tainted during its soak time
+	200009, // a pod is deleted beside a tainted host, which later loses its taint
+}
+
+// These values add to those of TestChangeModel and TestTrialModel.
+const (
+	editPlacement  axisValue = "placement"
+	editSecretName axisValue = "renamed Secret"
+
+	// What a version does on every host.
+	flawCrash     axisValue = "crashes"
+	flawBlackHole axisValue = "disconnects its host"
+
+	amidCutLink axisValue = "the link of a canary is cut"
+	amidJoin    axisValue = "a host joins"
+	amidDeleted axisValue = "a pod is deleted"
+
+	// What a user does to a Node.
+	nodeTainted   axisValue = "a host is tainted"
+	nodeOfCanary  axisValue = "the canary is tainted"
+	nodeUntainted axisValue = "the taints are removed"
+	nodeCordoned  axisValue = "a host is cordoned"
+	nodeRelabeled axisValue = "a host gets another group"
+)
+
+const (
+	protectedSoak     = 40 * time.Second
+	protectedDeadline = time.Minute
+)
+
+// protectedVersion is the user's file. The template selects the hosts whose label group is a letter of groups.
+type protectedVersion struct {
+	protectedPod
+	secretName, groups string
+}
+
+// protectedPod is the part of a version that a container sees.
+type protectedPod struct{ image, config, secret string }
+
+func (v protectedVersion) places(group string) bool { return strings.Contains(v.groups, group) }
+
+type protectedChange struct {
+	edit, flaw, event, then axisValue
+	groups                  string // for editPlacement
+	eventAt                 time.Duration
+	pick                    int // selects a host or an earlier version
+
+	// nodeBefore precedes the write, and nodeAmid precedes the event. nodePick selects their host.
+	nodeBefore, nodeAmid axisValue
+	nodePick             int
+}
+
+type protectionSequence struct {
+	groups   []string // by host
+	twoDoors bool
+	writer   axisValue
+	first    protectedChange // the installation
+	changes  []protectedChange
+}
+
+func drawProtectionSequence(seed uint64) protectionSequence {
+	r := rand.New(rand.NewPCG(seed, 2))
+	q := protectionSequence{
+		groups:   slices.Clone(drawFrom(r, []string{"a", "b", "c"}, []string{"a", "a", "b"}, []string{"a", "a", "b", "c"}, []string{"a", "a", "a", "b", "c"})),
+		twoDoors: oneIn(r, 3), writer: drawFrom(r, viaClientSide, viaServerSide),
+	}
+	r.Shuffle(len(q.groups), func(i, j int) { q.groups[i], q.groups[j] = q.groups[j], q.groups[i] })
+	draw := func(edit axisValue) protectedChange {
+		c := protectedChange{
+			edit: edit, flaw: drawFrom(r, "", "", "", flawCrash, flawCrash, flawBlackHole), groups: drawFrom(r, "a", "b", "ab", "bc", "abc", "abc", "typo"),
+			event:   drawFrom(r, "", "", amidAgentRestart, amidReboot, amidCutLink, amidJoin),
+			eventAt: drawTime(r, settleTime, protectedSoak/2), pick: r.IntN(60), then: drawFrom(r, thenNothing, thenUndo, thenRevert, thenRetry),
+		}
+		c.groups = strings.ReplaceAll(c.groups, "typo", "x")
+		if c.flaw != "" && c.event == amidCutLink { // nobody could tell the two causes apart
+			c.event = ""
+		}
+		return c
+	}
+	q.first = draw(editImage)
+	q.first.groups = drawFrom(r, "a", "ab", "abc", "abc")
+	for range 2 + r.IntN(2) {
+		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
+	}
+	if seed >= firstTaintedSeed {
+		q.addNodeEdits(r)
+	}
+	return q
+}
+
+// addNodeEdits lets a tainted host miss a good update, before the other changes.
+func (q *protectionSequence) addNodeEdits(r *rand.Rand) {
+	q.first.groups, q.first.flaw = "abc", ""
+	for i := range q.changes {
+		c := &q.changes[i]
+		c.event = drawFrom(r, c.event, amidDeleted, amidReboot)
+		c.nodeBefore = drawFrom(r, "", "", nodeTainted, nodeCordoned, nodeRelabeled)
+		c.nodeAmid = drawFrom(r, "", "", nodeOfCanary, nodeUntainted, nodeCordoned, nodeRelabeled)
+		c.nodePick = r.IntN(60)
+	}
+	missed := protectedChange{edit: drawFrom(r, editImage, editConfigMap, editSecret), nodeBefore: nodeTainted, nodePick: r.IntN(60)}
+	q.changes = slices.Insert(q.changes, 0, missed)
+}

@@ -1,0 +1,47 @@
+package agenttest
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/cluster/pki"
+)
+
+// FleetConfig is the configuration of a host that was given the certificate of a fleet; nothing else is there yet.
+func FleetConfig(t *testing.T, node string) wiring.Config {
+	t.Helper()
+	dir := t.TempDir()
+	cfg := wiring.DefaultConfig()
+	cfg.DataDir, cfg.RunDir, cfg.Manifests = filepath.Join(dir, "data"), filepath.Join(dir, "run"), filepath.Join(dir, "manifests.d")
+	cfg.API.PKI, cfg.Cluster.GossipKeys = filepath.Join(dir, "pki"), ""
+	cfg.Cluster.Bind, cfg.API.Listen, cfg.Metrics.Listen = "0.0.0.0:0", "0.0.0.0:0", "0.0.0.0:0"
+	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	authority, err := pki.NewAuthority("prod", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair, err := authority.IssueHost(pki.Host{Node: node, Door: true}, time.Now())
+	if err == nil {
+		err = pki.HostKit{CA: authority.TrustedPEM(), Pair: pair}.Write(cfg.API.PKI, true)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+// Boots makes an agent as picketd does on a host of that name, but for containerd, and closes it again.
+func Boots(t *testing.T, cfg wiring.Config, hostname string) *wiring.Agent {
+	t.Helper()
+	cfg.FillIn(hostname, func(path string) bool { _, err := os.Stat(path); return err == nil })
+	a, err := wiring.NewOn(cfg, WithoutContainerd())
+	if err != nil {
+		t.Fatalf("the agent does not start: %v", err)
+	}
+	a.CleanUps.Run(a.Log)
+	return a
+}
