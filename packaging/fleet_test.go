@@ -68,7 +68,7 @@ func TestFleet(t *testing.T) {
 		systemctl enable --now picket-backup.timer && systemctl start picket-backup.service &&
 		picket restore /var/backups/picket/fleet-[1-7].backup --identity=backup.key --dry-run`)
 
-	pull, err := recipes.Block("../docs/deploy.md", "git clone")
+	pull, err := recipes.Block("../docs/git.md", "git clone")
 	if err != nil {
 		t.Fatal(err)
 	}

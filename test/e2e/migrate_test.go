@@ -24,7 +24,7 @@ import (
 	"github.com/picketd/picket/test/recipes"
 )
 
-const migratePage = "../../docs/deploy.md"
+const alertsPage = "../../docs/alerts.md"
 
 // movedDaemon is a real daemon as its user has run it before. In its arguments and files, PORT is its port and MISTAKE is a bad change.
 type movedDaemon struct {
@@ -237,7 +237,7 @@ func (f *realFleet) startAlerting(debian string) func() string {
 	go server.Serve(listener)
 	f.T.Cleanup(func() { server.Close() })
 
-	routes, err := recipes.Block(migratePage, "route:")
+	routes, err := recipes.Block(alertsPage, "route:")
 	rules, pathErr := filepath.Abs("../../deploy/prometheus/picket-rules.yml")
 	scraping := fmt.Sprintf(`{global: {scrape_interval: 2s, evaluation_interval: 2s}, rule_files: [%q],
 alerting: {alertmanagers: [{static_configs: [{targets: ["127.0.0.1:9093"]}]}]},
