@@ -22,9 +22,9 @@ import (
 //	TestContainerAsTheRuntimeGetsIt       test it here, in package pod, and in TestProcess, in package runtime
 //
 // Fields about a running container, such as probes, hooks and restarts, concern only package pod: its state machine decides, and its Worker
-// executes. A field that refers to a ConfigMap or Secret must also be added to podRefs. A field that refers to an image must be covered by
-// tags.Manager.PinnedImages, or the image is removed when the disk is full. Fields shared by all containers of a pod go through podConfig,
-// in package pod. If k8s.io/api lacks the field, update it in go.mod and run make generate.
+// executes. A field that refers to a ConfigMap or Secret must also be added to containerRefs, in package podspec. A field that refers to an
+// image must be covered by tags.Manager.PinnedImages, or the image is removed when the disk is full. Fields shared by all containers of a
+// pod go through podConfig, in package pod. If k8s.io/api lacks the field, update it in go.mod and run make generate.
 
 // verdict is how picket treats a field that is set.
 type verdict string
