@@ -102,7 +102,7 @@ linters:
           allow: [*sys, &cluster github.com/picketd/picket/cluster$, *runtime, github.com/picketd/picket/internal/protocol/instant$]
         agent: # with its managers
           list-mode: lax
-          files: ["**/agent/*.go", "**/agent/internal/**.go", "!$test"]
+          files: ["**/agent/*.go", "**/agent/internal/**.go", "!**/agenttest/*.go", "!$test"]
           deny: *picket
           allow: [*internal, *cluster, *pki, *runtime, github.com/picketd/picket/agent/]
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
@@ -139,6 +139,9 @@ linters:
         before-filesync:
           files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images,trust,workload}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/filesync, desc: *order }]
+        harness: # only tests run simulations
+          files: ["!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/agenttest, desc: it is the harness of tests}]
         below-the-loop: # they may be used from any goroutine, or by any manager
           list-mode: lax
           files: ["**/agent/internal/*/{endpoints,overwritten,quota}/*.go", "!$test"]

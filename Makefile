@@ -20,8 +20,10 @@ export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 # make lint includes vet. TIMINGS names a directory for the events of go test, which have the duration of each test.
 GOTESTSUM = scripts/tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile '$(TIMINGS)'/$@-$$$$.json --
 GOTEST = $(if $(TIMINGS),$(GOTESTSUM),go test) -vet=off
+# SIMULATIONS are the packages whose tests run whole agents.
+SIMULATIONS := $(sort $(patsubst %/,%,$(dir $(shell grep -rlF --include='*_test.go' 'picket/agent/internal/agenttest"' ./agent))))
 # go test starts packages in this order. The slowest come first, so that none of them runs alone at the end.
-PACKAGES = ./agent ./runtime ./cluster ./internal/dashboard ./...
+PACKAGES = $(SIMULATIONS) ./runtime ./cluster ./internal/dashboard ./...
 # selected is go test's arguments for a set of tests.
 selected = $(foreach argument,$(or $(shell scripts/select-tests $(1)),$(error cannot select the tests of $(1))),'$(argument)')
 # PICKET_GATE=1 limits a stage to its part in the gate, .ci/run. gate_or is then the stage's tests in .ci/gate.txt, and else its argument.
@@ -237,9 +239,10 @@ ansible-newest-test:
 # can also select a large simulation. -linkmode=internal saves the run of the C linker.
 # -cpu 1 avoids a crash of the detector: in Go 1.26 the timers of a synctest bubble share one race context, which two threads corrupt
 # when they fire timers at once. The detector compares the order of accesses, so it also finds races on one processor.
-# Only the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in make soak.
+# Only whole agents and the packages that start goroutines or take locks are tested, and not their slowest tests, except with -run and in
+# make soak.
 # The gate has the package cluster, and a sample of whole agents. The tag fullrace adds the simulations that make test leaves out.
-CONCURRENT = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
+CONCURRENT = $(SIMULATIONS) $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
 RACE_BUILD = -race $(if $(PICKET_GATE),,-tags fullrace) -gcflags='crypto/internal/fips140/...=-race=false'
 RACE_TEST = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
@@ -255,7 +258,7 @@ endif
 # race-build only compiles what race needs.
 .PHONY: race-build
 race-build:
-	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(if $(PICKET_GATE),./cluster ./agent,$(CONCURRENT)) >/dev/null
+	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(if $(PICKET_GATE),./cluster $(SIMULATIONS),$(CONCURRENT)) >/dev/null
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.

@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 root=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# An API file depends on the versions of Go, apidiff and scripts/exposed, and on where the packages of internal are.
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool && cat scripts/exposed/main.go && ls -d internal/*/*/; } | sha256sum | cut -c 1-16)
+# An API file depends on the versions of Go, apidiff, scripts/exposed and this script, and on where the packages of internal are.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/picket/api/$({ go env GOVERSION && grep apidiff@ scripts/tool && cat scripts/exposed/main.go scripts/compatible.sh && ls -d internal/*/*/; } | sha256sum | cut -c 1-16)
 mkdir -p "$cache"
 
 # regroup moves the packages of a release's internal into the folders in which they are now. Some of their types occur in exported
@@ -23,11 +23,28 @@ regroup() {
 	done
 }
 
+# The types of agent's configuration are aliases of those in wiring, and apidiff does not look through an alias. So copy_to_wiring copies
+# the package agent of a release that has no wiring yet. It prints the types whose members apidiff then has to compare there.
+wiring=agent/internal/wiring
+copy_to_wiring() {
+	[ ! -d $wiring ] || return 0
+	mkdir -p $wiring
+	cp agent/*.go $wiring
+	sed -i 's/^package agent$/package wiring/' $wiring/*.go
+	sed -nE "s,^\s\w+ = wiring\.(\w+)$,./$wiring.\1,p" "$root/agent/config.go"
+}
+
 # promised EXPOSED prints those of apidiff's changes that break a promise. The file EXPOSED lists the internal types that count.
 helpers='/scripts/|/test/|test$'
 promised() {
 	awk -v helpers="$helpers" '
+		function only_moved(    types) {
+			split($0, types, / changed from | to /)
+			gsub(/[^ (*]*\/wiring\./, "", types[3])
+			return types[2] == types[3]
+		}
 		FILENAME != "-" {exposed[$0]; next}
+		/^- \.\/agent\.[^:]*: changed from / && only_moved() {next}
 		/^- \.\/agent\/fleetlevel\.Known: value changed/ {next} # the newest known level is meant to rise
 		{
 			name = $2 == "package" ? $3 : $2
@@ -49,7 +66,7 @@ for release in "${releases[@]}"; do
 		mkdir "$work/$release"
 		git archive "$release" | tar -x -C "$work/$release"
 		go build -o "$work/" ./scripts/exposed
-		(cd "$work/$release" && regroup && "$work/exposed" "$helpers" >"$api.exposed" && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
+		(cd "$work/$release" && regroup && { "$work/exposed" "$helpers" && copy_to_wiring; } >"$api.exposed" && "$root/scripts/tool" apidiff -m -w "$api.$$" .)
 		mv "$api.$$" "$api"
 	fi
 	broken=$(scripts/tool apidiff -m -incompatible -allow-internal "$api" "$work/now" | promised "$api.exposed")
