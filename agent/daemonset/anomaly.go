@@ -44,7 +44,7 @@ func (p *planner) comparisonCause(pod Pod) cause {
 	}
 	isAccepted, isShare := p.weighAnomalies()
 	switch {
-	case isAccepted, p.rule.othersFinished(), p.needsNoWaves(), p.isFix():
+	case isAccepted, p.rule.othersFinished(), p.needsNoWaves(), p.isFix(): // no wave needs to be protected from this revision
 	case p.comparison == anomaly.Pending:
 		return cause{code: codeComparing}
 	case p.ownWave() == 1, isShare:
@@ -57,8 +57,9 @@ func (p *planner) comparisonCause(pod Pod) cause {
 func (p *planner) isFix() bool {
 	lead := 0
 	for _, peer := range p.others {
-		switch s := &peer.Status; {
-		case s.Updated || !s.hasPlacedPod():
+		s := &peer.Status
+		switch {
+		case s.Updated || !s.hasPlacedPod(): // it has no old pod
 		case s.Trial.Health.Has(trial.FailedBefore):
 			lead++
 		default:
@@ -74,13 +75,16 @@ func (p *planner) weighAnomalies() (isAccepted, isShare bool) {
 	own := p.ownWave()
 	hosts, anomalous := map[uint]int{own: 1}, map[uint]int{own: 1}
 	for _, peer := range p.others {
-		if s := &peer.Status; !peer.Reaped && (s.triesRevision() || s.isAnomalous()) {
+		s := &peer.Status
+		takesPart := s.triesRevision() || s.isAnomalous()
+		if takesPart && !peer.Reaped {
 			hosts[peer.Wave]++
 			anomalous[peer.Wave] += int(oneIf(p.view.hasReached(s) && s.isAnomalous()))
 		}
 	}
 	holds := func(wave uint) bool {
-		return anomalous[wave] > 0 && (wave == 1 || anomalous[wave]*anomalyShare >= hosts[wave])
+		isEnough := wave == 1 || anomalous[wave]*anomalyShare >= hosts[wave]
+		return anomalous[wave] > 0 && isEnough
 	}
 	for wave := uint(1); wave < own; wave++ {
 		isAccepted = isAccepted || holds(wave)

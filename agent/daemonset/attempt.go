@@ -6,46 +6,12 @@ import (
 )
 
 // attempt is one revision with its contents on this host, from the end of the old pod to the end of the new pod's watch. Only it writes the
-// fields of Memory that describe this. The planner reports events to it, and asks for its verdict. This file has the phases and the events;
-// "The phases of an attempt" in docs/design/rollouts.md has their table.
+// fields of Memory that describe this. The planner reports events to it, and asks for its verdict. This file has the events, and phase.go
+// has the phases.
 type attempt struct {
 	*situation
 	m     *Memory
 	peers func() *peerSummary
-}
-
-// phase is the part of an attempt that a host is in. It is derived, not saved.
-type phase uint8
-
-const (
-	phaseIdle      phase = iota // no pod can fail a revision
-	phaseReplacing              // the new pod does not exist yet
-	phaseStarting               // the new pod has never been available; the progress deadline runs
-	phaseSoaking                // it has to complete the soak time of its wave without a disruption
-	phaseWatched                // it has passed, and can still fail late
-	phaseResuming               // it starts again after a reboot or a deletion; exits do not count
-	phaseRestoring              // a canary without contact has returned to its previous pod
-	phaseRestored               // a rollback has created the pod; it is watched, but fails no revision
-)
-
-func (a *attempt) phase() phase {
-	switch w := &a.m.Watch; {
-	case a.m.Cutoff.isRestoring():
-		return phaseRestoring
-	case !w.exists() && a.watchesRestored():
-		return phaseRestored
-	case !a.hasDeadline() && !w.exists():
-		return phaseIdle
-	case !w.wasAvailable() && !a.hasCurrentPod():
-		return phaseReplacing
-	case !w.wasAvailable():
-		return phaseStarting
-	case !w.hasStarted():
-		return phaseResuming
-	case !a.hasPassedTrial():
-		return phaseSoaking
-	}
-	return phaseWatched
 }
 
 // onPlan is the event of each plan: time has passed, or a pod, a peer or the DaemonSet has changed. onObserved completes it. previous
@@ -63,8 +29,9 @@ func (a *attempt) onPlan(previous func() string) {
 func (a *attempt) onObserved() {
 	a.followOutage()
 	a.checkDeadline()
+	// A misscheduled pod fails no revision, so nothing else would end the turn.
 	if a.m.Stuck && !a.placement.ShouldRun {
-		a.onTurnOver() // a misscheduled pod fails no revision, so nothing else would end the turn
+		a.onTurnOver()
 	}
 	a.recordProof()
 	a.updateWatch()
@@ -73,14 +40,32 @@ func (a *attempt) onObserved() {
 
 // onReplace begins an attempt, because the host replaces its pod. isEarly: the host's wave is next, but the pod has not recovered.
 func (a *attempt) onReplace(old Pod, available, isEarly bool) {
-	m, isFirst := a.m, !a.hasDeadline()
+	m := a.m
+	followsAttempt := a.hasDeadline()
+	// In the host's turn, a pod that has just become ready does not count as available yet.
+	beginsTurn := m.Updating && !followsAttempt
+	oldPodRan := available || beginsTurn
+
 	a.watchSuccessor(old)
-	ran := available || isFirst && m.Updating // in the host's turn, a pod that has just become ready does not count as available yet
-	m.Anew = m.Anew || !ran && isEarly
-	m.Broken = !ran && (isFirst || m.Broken)
-	m.OnlyConfig = old.Revision == a.view.Revision && (ran || m.OnlyConfig)
-	m.Proven, m.Health.Cleared = "", ""
-	m.Health.Restored, m.Health.RestoredFailed = time.Time{}, false
+	if isEarly && !oldPodRan {
+		m.Anew = true
+	}
+	// If an unfinished attempt has created the old pod, what that attempt has recorded about its own old pod still applies.
+	switch {
+	case oldPodRan:
+		m.Broken = false
+	case !followsAttempt:
+		m.Broken = true
+	}
+	switch {
+	case old.Revision != a.view.Revision:
+		m.OnlyConfig = false
+	case oldPodRan:
+		m.OnlyConfig = true
+	}
+	m.Proven = ""
+	m.Health.Cleared = ""
+	m.Health.forgetRestoredPod()
 	a.resetOutage(available && !a.crashes(old))
 	a.beginDeadline()
 }
@@ -88,10 +73,11 @@ func (a *attempt) onReplace(old Pod, available, isEarly bool) {
 // onCreate is the creation of a pod of the current revision. If other hosts wait for the pod, that begins an attempt. With OnDelete it does
 // not, so that a user who deletes pods one by one is not overruled. isFirstPod: the update has placed the DaemonSet on this host.
 func (a *attempt) onCreate(isAwaited, isFirstPod bool) {
-	if h := &a.m.Health; a.restoresPod() && h.Restored.IsZero() {
-		h.Restored = a.now
+	if a.restoresPod() && a.m.Health.Restored.IsZero() {
+		a.m.Health.Restored = a.now
 	}
-	if isAwaited && !a.hasDeadline() && !isOnDelete(a.view.DaemonSet) {
+	mayBegin := !a.hasDeadline() && !isOnDelete(a.view.DaemonSet)
+	if isAwaited && mayBegin {
 		a.beginDeadline()
 		a.m.Broken = !isFirstPod
 	}
@@ -104,6 +90,7 @@ func (a *attempt) restoresPod() bool { return a.isRollback() && a.hasDeadline() 
 // onFound begins the attempt for a pod that the host created before it knew of the update, as a host does that has just joined. Otherwise
 // that pod could use up maxUnavailable, and the update would neither continue nor fail.
 func (a *attempt) onFound(pod Pod) {
+	a.awaitAvailable(pod)
 	switch {
 	case !a.isAvailable(pod) && !a.peers().runsElsewhere:
 		a.onCreate(true, false)
@@ -123,31 +110,68 @@ func (a *attempt) onWithheld() {
 	a.m.Watch = watch{}
 }
 
-// settleTurn ends the host's turn when one available pod is left or no pod is wanted. A crash within probationTime belongs to the turn.
-func (a *attempt) settleTurn() {
-	m := a.m
-	switch pod, alone := a.soleAvailablePod(); {
-	case m.Cutoff.isRestoring():
-	case !a.placement.ShouldRun && len(a.pods) == 0:
+// onGated ends the turn of a host that may not try the current revision yet, if its pod of an earlier revision has failed too.
+func (a *attempt) onGated(old Pod) {
+	if a.hasPassed(a.deadlineEnd()) {
 		a.onTurnOver()
-	case m.Broken && !m.Updating && slices.ContainsFunc(a.livePods(), a.view.isKept):
-		a.onTurnOver() // no update broke the pod, and this revision does not change it
-	case alone && (a.hasDeadline() || m.Updating):
-		m.Updating, m.Stuck, m.StuckAt = false, false, time.Time{}
-		if a.hasPassed(pod.ReadySince.Add(probationTime)) {
-			a.onTurnOver()
-		}
+		return
+	}
+	a.wakeAt(a.deadlineEnd())
+	// A protected DaemonSet does not wait for the deadline.
+	if !a.checksVerdict() {
+		return
+	}
+	a.awaitFailure(old)
+	if a.isFailing(old) {
+		a.onTurnOver()
 	}
 }
 
+// settleTurn ends the host's turn when one available pod is left or no pod is wanted.
+func (a *attempt) settleTurn() {
+	m := a.m
+	a.awaitSolePod()
+	// The host stays in its turn, so that no door excludes it and chooses another canary.
+	if a.phase() == phaseRestoring {
+		return
+	}
+	if !a.placement.ShouldRun && len(a.pods) == 0 {
+		a.onTurnOver()
+		return
+	}
+	// No update broke the pod, and this revision does not change it.
+	wasDownBefore := m.Broken && !m.Updating
+	if wasDownBefore && slices.ContainsFunc(a.livePods(), a.view.isKept) {
+		a.onTurnOver()
+		return
+	}
+	pod, isAvailable := a.soleAvailablePod()
+	isInTurn := a.hasDeadline() || m.Updating
+	if !isAvailable || !isInTurn {
+		return
+	}
+	// The next host may start now. But a crash within probationTime still belongs to this turn, and its deadline applies.
+	m.Updating = false
+	m.clearStuck()
+	probationEnd := pod.ReadySince.Add(probationTime)
+	a.wakeAt(probationEnd)
+	if a.hasPassed(probationEnd) {
+		a.onTurnOver()
+	}
+}
+
+func (m *Memory) clearStuck() { m.Stuck, m.StuckAt = false, time.Time{} }
+
 // isStuck reports whether the attempt has failed in a way that halts the update.
 func (a *attempt) isStuck() bool {
-	switch {
-	case a.isPaused(), !a.placement.ShouldRun:
+	if a.isPaused() || !a.placement.ShouldRun {
 		return false
-	case a.m.Stuck && !a.isHostsFault():
+	}
+	// The pod has missed its limit before it was available.
+	if a.m.Stuck && !a.isHostsFault() {
 		return true
 	}
+	// The pod has failed late, or has cut its host off.
 	return a.haltsUpdate() || a.m.Cutoff.Failed
 }
 
@@ -157,13 +181,4 @@ func (a *attempt) isHostsFault() bool { return a.m.Broken && a.peers().runsElsew
 // blamesRevision reports whether a stuck attempt calls for a rollback. It does not while old pods fail too.
 func (a *attempt) blamesRevision() bool {
 	return a.m.Watch.Verdict.allowsRollback() && !a.isStuckInOutage()
-}
-
-// awaitsStatuses reports whether the summary of the peers is incomplete. If so, it schedules a wake-up, because the status of a host that
-// is done causes no plan.
-func (a *attempt) awaitsStatuses() bool {
-	if a.peers().unknown {
-		a.wakeAt(a.now.Add(probationTime))
-	}
-	return a.peers().unknown
 }

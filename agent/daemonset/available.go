@@ -13,7 +13,7 @@ const (
 	probationTime = 10 * time.Second
 )
 
-// isAvailable reports whether the pod has been ready for minReadySeconds. If not yet, it schedules a wake-up.
+// isAvailable reports whether the pod has been ready for minReadySeconds.
 func (a *attempt) isAvailable(pod Pod) bool { return pod.Ready && a.hasPassed(a.availableAt(pod)) }
 
 // soleAvailablePod returns the host's only live pod, if it is available. With maxSurge, the next host does not wait for a terminating pod.
@@ -34,22 +34,32 @@ func (a *attempt) availableAt(pod Pod) time.Time {
 	if a.isCurrent(pod) {
 		after = toDuration(int64(a.view.DaemonSet.Spec.MinReadySeconds))
 	}
-	// A pod that replaces an unavailable pod needs no turn, but is just as untested.
-	untested := a.m.Updating || a.awaitsFirstStart() && a.isOnTrial(pod)
-	switch {
-	case untested && pod.Restarts > 0:
-		after = max(after, probationTime) // it has failed once
-	case untested:
-		after = max(after, settleTime(pod))
-	case !a.crashes(pod):
-	case a.isOnTrial(pod) && !a.m.Watch.Ignored, a.needsUpdate():
-		after = max(after, probationTime) // no host takes its turn between two crashes
-	}
+	after = max(after, a.leastReadyTime(pod))
 	since := pod.ReadySince
 	if a.isFuture(since) {
 		since = a.now
 	}
 	return since.Add(after)
+}
+
+// leastReadyTime returns how long a pod has to be ready because of an update, whatever minReadySeconds is.
+func (a *attempt) leastReadyTime(pod Pod) time.Duration {
+	// A pod that replaces an unavailable pod needs no turn, but is just as untested.
+	startsOutsideTurn := a.awaitsFirstStart() && a.isOnTrial(pod)
+	isUntested := a.m.Updating || startsOutsideTurn
+	if isUntested && pod.Restarts > 0 {
+		return probationTime // it has failed once
+	}
+	if isUntested {
+		return settleTime(pod)
+	}
+	// No host takes its turn between two crashes of a pod that the update is about.
+	isJudged := a.isOnTrial(pod) && !a.m.Watch.Ignored
+	concernsUpdate := isJudged || a.needsUpdate()
+	if concernsUpdate && a.crashes(pod) {
+		return probationTime
+	}
+	return 0
 }
 
 // awaitsFirstStart reports whether the progress deadline runs for a pod that has never been available.

@@ -36,42 +36,65 @@ func (c cutoff) isRestoring() bool { return !c.Restored.IsZero() }
 
 // followCutoff maintains Memory.Cutoff.
 func (a *attempt) followCutoff(previous func() string) {
-	c, update := &a.m.Cutoff, a.updateID()
+	c := &a.m.Cutoff
 	isCanary := a.placement.ShouldRun && a.isCanary() && a.isProtected()
-	if c.For != update || !isCanary {
+	if c.For != a.updateID() || !isCanary {
 		a.endRestoring()
 		*c = cutoff{}
 	}
 	if !isCanary || c.Failed {
 		return
 	}
-	isProven := func(pod Pod) bool { return a.isCurrent(pod) && a.view.Contact.Sub(pod.Created) > a.watchTime() }
-	if !a.m.Cutoff.isRestoring() && (a.isPaused() || slices.ContainsFunc(a.pods, isProven)) { // a wave with Hold may last for days
+	switch {
+	case a.phase() == phaseRestoring:
+		a.judgeRestoration()
+	case a.isPaused(), a.hasKeptContactThroughWatch(): // a wave with Hold may last for days
 		*c = cutoff{}
 		return
-	}
-	hasOthers, hasContact := a.peers().hasLaterWaves, a.hasContact()
-	hasNewPod := slices.ContainsFunc(a.pods, a.view.isNew)
-	switch {
-	case a.m.Cutoff.isRestoring():
-		a.judgeRestoration(hasNewPod, hasOthers, hasContact)
-	case hasContact:
-		c.For, c.Since = update, time.Time{}
-	case !hasOthers:
-		c.Since = time.Time{}
-	case c.For == "" || !hasNewPod || !a.hasBetterPod():
 	default:
-		if c.Since.IsZero() || c.Since.After(a.now) {
-			c.Since = a.now
-		}
-		if a.hasPassed(c.Since.Add(a.maxSilence() - quietTime)) {
-			a.beginRestoring(previous())
-		}
+		a.followContact(previous)
 	}
-	if hasOthers {
-		a.wakeAt(a.now.Add(quietTime / 2)) // a change of the contact causes no plan
+	// A change of the contact causes no plan.
+	if a.peers().hasLaterWaves {
+		a.wakeAfter(quietTime / 2)
 	}
 }
+
+// followContact begins phaseRestoring when a canary with the new pod has had no contact for maxSilence.
+func (a *attempt) followContact(previous func() string) {
+	c := &a.m.Cutoff
+	if a.hasContact() {
+		c.For, c.Since = a.updateID(), time.Time{}
+		return
+	}
+	// There is no host to reach.
+	if !a.peers().hasLaterWaves {
+		c.Since = time.Time{}
+		return
+	}
+	// The pod can be the cause only if the host has had contact during this update.
+	hadContact := c.For != ""
+	if !hadContact || !a.hasNewPod() || !a.hasBetterPod() {
+		return
+	}
+	if c.Since.IsZero() || a.isFuture(c.Since) {
+		c.Since = a.now
+	}
+	end := c.Since.Add(a.maxSilence() - quietTime)
+	a.wakeAt(end)
+	if a.hasPassed(end) {
+		a.beginRestoring(previous())
+	}
+}
+
+// hasKeptContactThroughWatch reports whether the host has had contact when its new pod was older than the watch time.
+func (a *attempt) hasKeptContactThroughWatch() bool {
+	return slices.ContainsFunc(a.pods, func(pod Pod) bool {
+		return a.isCurrent(pod) && a.view.Contact.Sub(pod.Created) > a.watchTime()
+	})
+}
+
+func (a *attempt) hasNewPod() bool { return slices.ContainsFunc(a.pods, a.view.isNew) }
 
 // hasBetterPod reports whether the previous pod could help.
 func (a *attempt) hasBetterPod() bool { return !a.m.Watch.OnlyConfig && !a.isRollback() }
@@ -84,50 +107,56 @@ func (a *attempt) maxSilence() time.Duration {
 // hasContact does not rely on failed hosts: in a large fleet, an isolated host needs hours to find that all others have failed.
 func (a *attempt) hasContact() bool {
 	last, since := a.view.Contact, a.m.Cutoff.Since
-	return a.now.Sub(last) < quietTime || !since.IsZero() && last.After(since)
+	isRecent := a.now.Sub(last) < quietTime
+	hasReturned := !since.IsZero() && last.After(since)
+	return isRecent || hasReturned
 }
 
-// awaitsContactAfter reports whether a canary has had no contact since the end of its soak time. It has not passed then: the status could
+// lacksContactAfter reports whether a canary has had no contact since the end of its soak time. It has not passed then: the status could
 // arrive when the contact returns, just before the report that the pod was the cause.
-func (a *attempt) awaitsContactAfter(end time.Time) bool {
-	if a.m.Cutoff.For == "" || !a.view.Contact.Before(end) || !a.peers().hasLaterWaves {
-		return false
-	}
-	if a.hasContact() {
-		a.wakeAt(a.now.Add(time.Second))
-	}
-	return true
+func (a *attempt) lacksContactAfter(end time.Time) bool {
+	followsContact := a.m.Cutoff.For != ""
+	return followsContact && a.view.Contact.Before(end) && a.peers().hasLaterWaves
 }
 
+// beginRestoring replaces the attempt with a turn that has neither a deadline nor a watch.
 func (a *attempt) beginRestoring(previous string) {
 	a.onTurnOver()
 	m := a.m
-	m.Updating, m.Watch, m.Last, m.Proven = true, watch{}, previous, ""
+	m.Updating = true
+	m.Watch, m.Proven = watch{}, ""
+	m.Last = previous
 	m.Cutoff = cutoff{For: m.Cutoff.For, Since: m.Cutoff.Since, Restored: a.now, Count: m.Cutoff.Count + 1}
 	if m.Cutoff.Count >= maxCutoffs {
-		a.m.Cutoff.Failed, a.m.StuckAt = true, a.now
+		m.Cutoff.Failed, m.StuckAt = true, a.now
 	}
 }
 
 // judgeRestoration decides whether the revision has failed, or the host takes its turn again.
-func (a *attempt) judgeRestoration(hasNewPod, hasOthers, hasContact bool) {
+func (a *attempt) judgeRestoration() {
 	c := &a.m.Cutoff
-	if hasNewPod || c.Restored.After(a.now) {
+	// The time counts from the exit of the new pod.
+	if a.hasNewPod() || a.isFuture(c.Restored) {
 		c.Restored = a.now
 	}
 	switch {
-	case hasContact && a.now.Sub(c.Restored) <= contactReturns:
+	case a.hasContact() && a.now.Sub(c.Restored) <= contactReturns:
 		c.Failed, a.m.StuckAt = true, a.now
-	case hasContact || !hasOthers:
+	case a.hasContact(), !a.peers().hasLaterWaves:
 		a.endRestoring()
 	}
 }
 
-// endRestoring leaves the end of the turn to settleTurn, unless the host had no pod to restore. The host may have reported under this view
-// that it is done, so it raises its entry before it starts again (clause w).
+// endRestoring ends phaseRestoring.
 func (a *attempt) endRestoring() {
-	if m := a.m; a.m.Cutoff.isRestoring() {
-		m.Cutoff.Restored, m.StuckAt, m.Updating = time.Time{}, time.Time{}, m.Last != ""
-		m.Cutoff.Since, m.Away = time.Time{}, a.view.Digest
+	m := a.m
+	if !m.Cutoff.isRestoring() {
+		return
 	}
+	m.Cutoff.Restored, m.Cutoff.Since = time.Time{}, time.Time{}
+	m.StuckAt = time.Time{}
+	// settleTurn ends the turn, unless the host had no pod to restore.
+	m.Updating = m.Last != ""
+	// The host may have reported under this view that it is done, so it raises its entry before it starts again.
+	m.Away = a.view.Digest
 }

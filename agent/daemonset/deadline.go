@@ -20,29 +20,39 @@ func (a *attempt) hasDeadline() bool { return !a.m.Since.IsZero() }
 // beginDeadline starts the progress deadline for the current revision.
 func (a *attempt) beginDeadline() {
 	m := a.m
-	m.Since, m.For, m.Revision, m.Config = a.now, a.view.Common.Version(), a.view.Revision, a.view.Config
-	m.Stuck, m.StuckAt, m.HadPod = false, time.Time{}, false
+	m.Since, m.HadPod = a.now, false
+	m.For = a.view.Common.Version()
+	m.Revision, m.Config = a.view.Revision, a.view.Config
+	m.clearStuck()
 }
 
 // followVersion begins another attempt for another revision, after a pause, and if the clock was set back.
 func (a *attempt) followVersion() {
-	m, version, paused := a.m, a.view.Common.Version(), a.isPaused()
-	switch {
-	case !a.hasDeadline():
+	if !a.hasDeadline() {
 		return
-	case m.For != version && a.needsNewDeadline(), a.isFuture(m.Since):
+	}
+	m, version := a.m, a.view.Common.Version()
+	isNewVersion := m.For != version
+	switch {
+	case isNewVersion && a.needsNewDeadline(), a.isFuture(m.Since):
 		a.beginDeadline()
 		m.Anew = false
-	case m.For != version && m.Stuck && !a.hasMissedLimit():
-		m.Stuck, m.StuckAt = false, time.Time{} // the version has raised the limit
+	case isNewVersion && m.Stuck:
+		// The version may have raised the limit.
+		a.awaitLimit()
+		if !a.hasMissedLimit() {
+			m.clearStuck()
+		}
 	}
-	m.For, m.Paused = version, paused
+	m.For = version
+	m.Paused = a.isPaused()
 }
 
 // needsNewDeadline reports whether a new version of the DaemonSet begins the deadline again.
 func (a *attempt) needsNewDeadline() bool {
+	// A pod that was down before halts no update that works elsewhere, so its host waits for the reports about this version.
 	if a.m.Broken && a.peers().mayRunElsewhere {
-		return true // the pod halts no update that works elsewhere, so its host waits for the reports about this version
+		return true
 	}
 	return a.m.Paused || a.m.Revision != a.view.Revision || !a.hasSameContents()
 }
@@ -57,16 +67,17 @@ func (a *attempt) hasSameContents() bool {
 func (a *attempt) followRestart() {
 	m, live := a.m, a.livePods()
 	hasStarted := func(pod Pod) bool { return pod.Phase != corev1.PodPending || pod.Restarts > 0 }
-	var from time.Time
+	var from time.Time // each deadline that began earlier begins then
 	switch {
-	case m.Restarted && !slices.ContainsFunc(live, hasStarted):
+	case m.Restarted && !slices.ContainsFunc(live, hasStarted): // the host has rebooted
 		from = a.now
 		m.Watch.Restart(from)
-	case m.Restarted:
+	case m.Restarted: // the containers have kept running
 		deadline := progressDeadline(a.view.DaemonSet)
 		from = a.now.Add(min(deadline, restartGrace) - deadline)
 	}
 	m.Restarted = false
+	// The agent may learn only later that a reboot has ended the containers.
 	for _, pod := range live {
 		if pod.Lost.After(a.now) {
 			continue // the clock was set back
@@ -97,30 +108,48 @@ func (a *attempt) checkDeadline() {
 		return
 	}
 	a.fixDeadline()
-	if a.isPaused() || !a.hasMissedLimit() {
+	if a.isPaused() {
 		return
 	}
-	if _, alone := a.soleAvailablePod(); !m.Stuck && !alone {
+	a.awaitLimit()
+	if m.Stuck || !a.hasMissedLimit() {
+		return
+	}
+	if _, ok := a.soleAvailablePod(); !ok {
 		m.Stuck, m.StuckAt = true, a.now
 	}
 }
 
 // hasMissedLimit reports whether the progress deadline has passed, or the pod was disrupted too often before it was available.
 func (a *attempt) hasMissedLimit() bool {
-	switch {
-	case a.hasExpired(a.deadlineStart()):
+	if a.hasPassed(a.deadlineEnd()) {
 		return true
-	case !a.awaitsFirstStart():
-		return false // the watch judges the pod
-	case a.m.Broken:
-		return false // the other hosts need the time of the deadline to show that the revision works
 	}
-	return a.exceedsMaxRestarts() && !a.isExcused()
+	return a.crashesTooOftenAtStart() && !a.isExcused()
 }
 
-// hasGivenUpOn reports whether the host no longer waits for a pod of an earlier revision.
-func (a *attempt) hasGivenUpOn(old Pod) bool {
-	return a.hasExpired(a.deadlineStart()) || a.checksVerdict() && a.isFailing(old)
+// awaitLimit requests a plan for when the result of hasMissedLimit changes.
+func (a *attempt) awaitLimit() {
+	end := a.deadlineEnd()
+	if a.hasPassed(end) {
+		return
+	}
+	a.wakeAt(end)
+	if a.crashesTooOftenAtStart() {
+		a.awaitWitness()
+	}
+}
+
+// crashesTooOftenAtStart reports whether max-restarts fails the pod before its deadline.
+func (a *attempt) crashesTooOftenAtStart() bool {
+	switch a.phase() {
+	case phaseReplacing, phaseStarting:
+		// If the old pod was down, the other hosts need the time of the deadline to show that the revision works.
+		return !a.m.Broken && a.exceedsMaxRestarts()
+	case phaseSoaking, phaseWatched, phaseResuming: // judgePod applies the limit
+	case phaseIdle, phaseRestoring, phaseRestored: // no pod is on trial
+	}
+	return false
 }
 
 // fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.
@@ -140,6 +169,9 @@ func (a *attempt) startsBadly(pod Pod) bool {
 	}
 	return !pod.isLive() || pod.Exit.At.After(pod.Created) || a.now.Sub(pod.Created) > 2*probationTime
 }
+
+// deadlineEnd returns when the new pod has to be available.
+func (a *attempt) deadlineEnd() time.Time { return a.deadlineAfter(a.deadlineStart()) }
 
 // deadlineStart returns when the new pod's deadline starts. It excludes the old pod's grace period and a ready pod's minReadySeconds.
 func (a *attempt) deadlineStart() time.Time {

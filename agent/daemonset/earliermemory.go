@@ -15,7 +15,10 @@ func (a *attempt) completeEarlierMemory() {
 		return // another version may have another revision, so it begins another attempt
 	}
 	m.Revision, m.Config = a.view.Revision, a.view.Config
-	if m.Stuck && m.StuckAt.IsZero() { // Since was the end of the deadline
-		m.StuckAt, m.Since, m.HadPod = m.Since, m.Since.Add(-progressDeadline(a.view.DaemonSet)), true
+	// For a stuck attempt, Since was the end of the deadline.
+	if m.Stuck && m.StuckAt.IsZero() {
+		m.StuckAt = m.Since
+		m.Since = m.Since.Add(-progressDeadline(a.view.DaemonSet))
+		m.HadPod = true
 	}
 }

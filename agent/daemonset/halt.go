@@ -6,33 +6,45 @@ package daemonset
 // recordHalt maintains Memory.Halted. It is saved, because a host that has rebooted plans before it has the statuses of its peers.
 func (p *planner) recordHalt() {
 	m, update := &p.Memory, p.updateID()
-	known := m.Halted == update
+	wasHalted := m.Halted == update
 	m.Halted = ""
 	if p.view.Common.Level < watchLevel || !p.isUntouchedByUpdates() {
 		return
 	}
-	if p.view.Common.Stage.Failed {
+	if p.view.Common.Stage.Failed || p.hasHaltingPeer(wasHalted) {
 		m.Halted = update
-		return
 	}
+}
+
+// hasHaltingPeer reports whether a peer halts the current version. A known halt lasts until all peers have shown that it is over.
+func (p *planner) hasHaltingPeer(wasHalted bool) bool {
+	version := p.view.Common.Version()
 	for node, peer := range p.rule.Peers {
-		current := peer.Told && peer.Version == p.view.Common.Version()
-		// A new version may restart the deadline, so a host that was stuck is then only in its turn.
-		unresolved := known && (!peer.Told || !current && !peer.Failed || peer.Updating)
-		if p.view.Common.isCounted(node) && (current && (peer.Stuck || peer.FailedLate) || unresolved) {
-			m.Halted = update
-			return
+		isCurrent := peer.Told && peer.Version == version
+		hasFailedPod := peer.Stuck || peer.FailedLate
+		halts := isCurrent && hasFailedPod
+		if wasHalted && !halts {
+			// A new version may restart the deadline, so a host that was stuck is then only in its turn.
+			isBehind := !isCurrent && !peer.Failed
+			halts = !peer.Told || isBehind || peer.Updating
+		}
+		if halts && p.view.Common.isCounted(node) {
+			return true
 		}
 	}
+	return false
 }
 
 // isUntouchedByUpdates reports whether the host has not got the current revision, and does not need it to repair an earlier update.
 func (p *planner) isUntouchedByUpdates() bool {
-	for _, pod := range p.pods {
-		if p.isCurrent(pod) {
-			return false
-		}
+	if !p.placement.ShouldRun || p.isRollback() {
+		return false
 	}
-	m := p.Memory
-	return p.placement.ShouldRun && p.view.RolledBackFrom == "" && !m.Updating && !p.attempt.hasDeadline() && !m.Watch.Verdict.Halts() && !p.attempt.watchesCurrent()
+	// The host has the revision, or has had it.
+	if p.hasCurrentPod() || p.attempt.watchesCurrent() {
+		return false
+	}
+	// An earlier update has taken its pod down, or has broken it.
+	isInTurn := p.Memory.Updating || p.attempt.hasDeadline()
+	return !isInTurn && !p.Memory.Watch.Verdict.Halts()
 }

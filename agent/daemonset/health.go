@@ -25,19 +25,28 @@ type podHealth struct {
 	FailedBefore bool   `json:",omitempty"`
 }
 
+func (h *podHealth) forgetRestoredPod() { h.Restored, h.RestoredFailed = time.Time{}, false }
+
+func (h *podHealth) forgetFailedOldPod() { h.Needs, h.FailedBefore = "", false }
+
 // startTime returns how long a start may take before it is a sign of trouble.
-func (h podHealth) startTime() time.Duration {
+func (h *podHealth) startTime() time.Duration {
 	return slowStart + max(h.Startups[0], h.Startups[1])*3/2
 }
 
 // timeStartup records how long a pod took to become ready. It ignores a pod that has run for long, whose first readiness is unknown.
 func (a *attempt) timeStartup(pod Pod) {
 	h := &a.m.Health
-	if h.Timed == pod.UID || !a.isAvailable(pod) {
+	if h.Timed == pod.UID {
+		return
+	}
+	a.awaitAvailable(pod)
+	if !a.isAvailable(pod) {
 		return
 	}
 	h.Timed = pod.UID
-	if took := pod.ReadySince.Sub(latestOf(pod.Created, pod.LastRestart)); took < progressDeadline(a.view.DaemonSet) {
+	took := pod.ReadySince.Sub(latestOf(pod.Created, pod.LastRestart))
+	if took < progressDeadline(a.view.DaemonSet) {
 		h.Startups = [2]time.Duration{max(took, 0), h.Startups[0]}
 	}
 }
@@ -47,24 +56,30 @@ func (a *attempt) isFailing(pod Pod) bool {
 	if a.crashes(pod) {
 		return true
 	}
-	patience := probationTime
-	if a.m.Proven != pod.Revision || a.isRoutineRestart(pod, pod.unavailableSince()) {
-		patience = a.m.Health.startTime()
+	return !pod.Ready && a.hasPassed(a.failingAt(pod))
+}
+
+// failingAt returns when a pod that is not ready counts as failing. A pod that starts gets more time than a pod that has worked.
+func (a *attempt) failingAt(pod Pod) time.Time {
+	since := pod.unavailableSince()
+	isStarting := a.m.Proven != pod.Revision || a.isRoutineRestart(pod, since)
+	if isStarting {
+		return since.Add(a.m.Health.startTime())
 	}
-	return !pod.Ready && a.hasPassed(pod.unavailableSince().Add(patience))
+	return since.Add(probationTime)
 }
 
 // followHealth maintains Memory.Health.
 func (a *attempt) followHealth() {
 	h, live := &a.m.Health, a.livePods()
 	if !a.isRollback() {
-		h.Restored, h.RestoredFailed = time.Time{}, false
+		h.forgetRestoredPod()
 	}
 	if a.isFuture(h.Restored) {
 		h.Restored = a.now
 	}
 	if h.Needs != a.updateID() {
-		h.Needs, h.FailedBefore = "", false
+		h.forgetFailedOldPod()
 	}
 	if a.view.Common.Level < reviewLevel || len(live) != 1 {
 		return
@@ -72,30 +87,75 @@ func (a *attempt) followHealth() {
 	pod := live[0]
 	a.timeStartup(pod)
 	a.learnHabits(pod)
-	if h.Cleared != pod.Revision && a.hasOutlastedWatch(pod) {
-		h.Cleared = pod.Revision
+	switch a.phase() {
+	case phaseIdle:
+		a.clearIfOutlasted(pod)
+	case phaseRestored:
+		a.observeRestoredPod(pod)
+	case phaseReplacing, phaseStarting, phaseSoaking, phaseWatched, phaseResuming, phaseRestoring: // the attempt is not over
 	}
-	switch {
-	case !a.checksVerdict():
-	case a.isFailing(pod):
-		a.recordFailing(pod)
-	case h.Needs != "" && a.isAvailable(pod) && !a.hasDeadline():
-		h.Needs, h.FailedBefore = "", false
+	if a.checksVerdict() {
+		a.followOldPod(pod)
 	}
 }
 
-// hasOutlastedWatch also applies to a pod that was never watched, such as that of a new DaemonSet.
-func (a *attempt) hasOutlastedWatch(pod Pod) bool {
+// clearIfOutlasted records that a pod has worked for the watch time. That includes a pod that was never watched, such as that of a new
+// DaemonSet.
+func (a *attempt) clearIfOutlasted(pod Pod) {
+	h := &a.m.Health
+	if h.Cleared == pod.Revision || !a.works(pod) {
+		return
+	}
 	end := latestOf(pod.Created.Add(a.watchTime()), pod.ReadySince.Add(probationTime))
-	return a.phase() == phaseIdle && a.works(pod) && a.hasPassed(end)
+	a.wakeAt(end)
+	if a.hasPassed(end) {
+		h.Cleared = pod.Revision
+	}
+}
+
+// observeRestoredPod records that the pod of a rollback fails too.
+func (a *attempt) observeRestoredPod(pod Pod) {
+	h := &a.m.Health
+	a.wakeAt(a.restoredPodObservedUntil())
+	isRestored := a.checksVerdict() && a.isCurrent(pod)
+	if !isRestored || !a.isFailing(pod) {
+		return
+	}
+	// It may crash at first, until the failed pod's locks or connections have expired.
+	settled := h.Restored.Add(probationTime)
+	a.wakeAt(settled)
+	if a.hasPassed(settled) && pod.failsAfter(settled) {
+		h.RestoredFailed = true
+	}
+}
+
+// followOldPod records that a pod fails before the update has reached it, and forgets that when a pod works outside a turn.
+func (a *attempt) followOldPod(pod Pod) {
+	h, stage := &a.m.Health, a.view.Common.Stage
+	a.awaitFailure(pod)
+	if !a.isFailing(pod) {
+		if a.isAvailable(pod) && !a.hasDeadline() {
+			h.forgetFailedOldPod()
+		}
+		return
+	}
+	isRecorded := h.Needs != ""
+	if isRecorded || a.isCurrent(pod) || stage.HasEnded(1) {
+		return
+	}
+	h.Needs = a.updateID()
+	h.FailedBefore = stage.Number == 0 || a.peers().newPods.all == 0
 }
 
 // isCleared reports whether the pod shows trouble that says nothing against its revision.
 func (a *attempt) isCleared(pod Pod) bool {
-	switch w := &a.m.Watch; {
-	case !w.covers(pod):
+	w := &a.m.Watch
+	// The trouble began after the watch.
+	if !w.covers(pod) {
 		return pod.Unstable && a.m.Health.Cleared == pod.Revision
-	case w.Verdict != verdictDisrupted, w.awaitsSecondKill():
+	}
+	// The trouble was a blip, and is over.
+	if w.Verdict != verdictDisrupted || w.awaitsSecondKill() {
 		return false
 	}
 	return a.works(pod) && a.isBlip()
@@ -103,23 +163,13 @@ func (a *attempt) isCleared(pod Pod) bool {
 
 func (a *attempt) works(pod Pod) bool { return pod.Ready && !a.crashes(pod) }
 
-func (a *attempt) recordFailing(pod Pod) {
-	switch h, stage := &a.m.Health, a.view.Common.Stage; {
-	case a.isCurrent(pod):
-		settled := h.Restored.Add(probationTime) // it may crash at first, until the failed pod's locks or connections have expired
-		if a.phase() == phaseRestored && a.hasPassed(settled) && pod.failsAfter(settled) {
-			h.RestoredFailed = true
-		}
-	case h.Needs == "" && !stage.HasEnded(1):
-		h.Needs, h.FailedBefore = a.updateID(), stage.Number == 0 || a.peers().newPods.all == 0
-	}
+// observesRestoredPod reports whether a rollback has created the host's pod less than a watch time ago.
+func (a *attempt) observesRestoredPod() bool {
+	return !a.m.Health.Restored.IsZero() && !a.hasPassed(a.restoredPodObservedUntil())
 }
 
-// watchesRestored reports whether a rollback has created the host's pod less than a watch time ago.
-func (a *attempt) watchesRestored() bool {
-	since := a.m.Health.Restored
-	return !since.IsZero() && !a.hasPassed(since.Add(a.watchTime()))
-}
+// restoredPodObservedUntil returns the end of phaseRestored.
+func (a *attempt) restoredPodObservedUntil() time.Time { return a.m.Health.Restored.Add(a.watchTime()) }
 
 // needsUpdate reports whether the host's old pod had failed before the first wave ended, and no pod has worked since then.
 func (a *attempt) needsUpdate() bool { return a.checksVerdict() && a.m.Health.Needs != "" }

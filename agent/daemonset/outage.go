@@ -1,7 +1,6 @@
 package daemonset
 
 import (
-	"slices"
 	"time"
 
 	"github.com/picketd/picket/internal/spec/protect"
@@ -19,58 +18,88 @@ type outage struct {
 	Expired bool      `json:",omitempty"`
 }
 
-// oldPods returns the state of the pods that the update has not reached, and schedules a wake-up for its next change.
-func (a *attempt) oldPods() oldPodsState {
-	a.wakeAt(a.peers().recheck)
-	return a.peers().oldPodsState()
-}
-
 // resetOutage forgets the outage of the previous attempt. worked is whether the pod that is replaced was available and stable.
 func (a *attempt) resetOutage(worked bool) {
-	a.m.Outage = outage{Unrelated: a.oldPods() == oldPodsFail && (worked || a.m.Outage.Unrelated)}
+	a.awaitOldPods()
+	oldPodsFailAlready := a.peers().oldPodsState() == oldPodsFail
+	sparesThisHost := worked || a.m.Outage.Unrelated
+	a.m.Outage = outage{Unrelated: oldPodsFailAlready && sparesThisHost}
 }
 
 // followOutage maintains Memory.Outage. The old pods may recover before the new pod has failed, so the host remembers that they failed.
 func (a *attempt) followOutage() {
-	m, o := a.m, &a.m.Outage
-	if !a.hasDeadline() && !a.watchesCurrent() || a.view.Common.Level < watchLevel {
+	o := &a.m.Outage
+	triesRevision := a.hasDeadline() || a.watchesCurrent()
+	if !triesRevision || a.view.Common.Level < watchLevel {
 		*o = outage{}
 		return
 	}
+	// An expired outage stays expired for as long as the pod fails.
 	o.Expired = o.Expired && a.hasFailed()
 	if o.Expired {
 		return
 	}
-	if _, works := a.soleAvailablePod(); works && !o.Shared || a.awaitsStatuses() {
+	// A new pod that works needs no excuse.
+	if _, ok := a.soleAvailablePod(); ok && !o.Shared {
 		return
 	}
-	switch {
-	case a.oldPods() == oldPodsFail:
+	if a.peers().unknown {
+		a.awaitStatuses()
+		return
+	}
+	a.awaitOldPods()
+	if a.peers().oldPodsState() == oldPodsFail {
 		*o = outage{Unrelated: o.Unrelated, Shared: !o.Unrelated, Began: o.Began}
 		a.limitOutage()
-	case o.Shared && (o.Ended.IsZero() || o.Ended.After(a.now)):
-		o.Ended = a.now
-		a.wakeAt(a.now.Add(outageRecovery))
-	case !o.Shared || a.hasPassed(o.Ended.Add(outageRecovery)):
-		*o = outage{}
+	} else {
+		a.endOutage()
 	}
-	if o.Shared && !m.Watch.wasAvailable() {
-		m.Watch.forgive()
+	if !o.Shared {
+		return
+	}
+	switch a.phase() {
+	case phaseReplacing, phaseStarting:
+		a.m.Watch.forgive()
+	case phaseSoaking, phaseWatched, phaseResuming: // judgeUpdate forgives the disruptions if they halt the update
+	case phaseIdle, phaseRestoring, phaseRestored: // they have no record
 	}
 }
 
-// limitOutage ends the wait for failing old pods after a progress deadline, at a time when they and the new pod are down. After a return, a
-// rollback is already known not to help.
-func (a *attempt) limitOutage() {
+// endOutage forgets the outage when the old pods have worked for outageRecovery.
+func (a *attempt) endOutage() {
 	o := &a.m.Outage
-	if !a.checksVerdict() || !rollsBack(a.view.DaemonSet) || protect.HasReturned(a.view.DaemonSet.Annotations) {
+	if !o.Shared {
+		*o = outage{}
+		return
+	}
+	if o.Ended.IsZero() || a.isFuture(o.Ended) {
+		o.Ended = a.now
+	}
+	end := o.Ended.Add(outageRecovery)
+	a.wakeAt(end)
+	if a.hasPassed(end) {
+		*o = outage{}
+	}
+}
+
+// limitOutage ends the wait for failing old pods after a progress deadline, at a time when they and the new pod are down.
+func (a *attempt) limitOutage() {
+	o, ds := &a.m.Outage, a.view.DaemonSet
+	// After a return, a rollback is already known not to help.
+	rollbackMayHelp := rollsBack(ds) && !protect.HasReturned(ds.Annotations)
+	if !a.checksVerdict() || !rollbackMayHelp {
 		return
 	}
 	if o.Began.IsZero() || a.isFuture(o.Began) {
 		o.Began = a.now
 	}
-	allAreDown := a.peers().oldPodIsDown && !slices.ContainsFunc(a.pods, func(pod Pod) bool { return pod.Ready && a.isCurrent(pod) })
-	if a.hasExpired(o.Began) && allAreDown && a.hasFailed() {
+	end := a.deadlineAfter(o.Began)
+	if !a.hasPassed(end) {
+		a.wakeAt(end)
+		return
+	}
+	allAreDown := a.peers().oldPodIsDown && !a.hasReadyCurrentPod()
+	if allAreDown && a.hasFailed() {
 		*o = outage{Expired: true}
 	}
 }

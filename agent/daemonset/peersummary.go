@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/failureshare"
 )
 
 // peerSummary is all that an attempt knows about the other hosts.
@@ -32,9 +33,6 @@ type peerSummary struct {
 // podCount counts pods, and those among them that have failed or were disrupted. A new pod counts as disrupted from the second time.
 type podCount struct{ all, failing, disrupted int }
 
-// isShare reports whether n pods are one in failureShare.
-func (c podCount) isShare(n int) bool { return n*failureShare >= c.all }
-
 // oldPodsState is the state of the pods that the update has not reached.
 type oldPodsState uint8
 
@@ -47,20 +45,20 @@ const (
 // oldPodsState needs several failures: the status of a host without an agent looks healthy until the host is unreachable.
 func (s *peerSummary) oldPodsState() oldPodsState {
 	c := s.oldPods
-	enough := func(n int) bool { return n > 0 && n >= min(c.all, 2) && c.isShare(n) }
 	switch {
-	case enough(c.failing):
+	case failureshare.IsOutage(c.failing, c.all):
 		return oldPodsFail
-	case enough(c.failing + c.disrupted), c.failing > 0 && c.isShare(c.failing):
+	case failureshare.IsOutage(c.failing+c.disrupted, c.all), failureshare.MayBeOutage(c.failing, c.all):
 		return oldPodsMayFail
 	}
 	return oldPodsWork
 }
 
-// isFailingShare reports whether one in failureShare of the new pods is failing. The arguments describe this host's pod.
+// isFailingShare reports whether so many new pods are failing that the update halts. The arguments describe this host's pod.
 func (s *peerSummary) isFailingShare(isNew, isFailing bool) bool {
-	c := podCount{all: s.newPods.all + int(oneIf(isNew))}
-	return c.isShare(s.newPods.failing + int(oneIf(isFailing)))
+	failing := s.newPods.failing + int(oneIf(isFailing))
+	all := s.newPods.all + int(oneIf(isNew))
+	return failureshare.HaltsUpdate(failing, all)
 }
 
 // summarizePeers reads the statuses on the first call. Most plans need no summary.
@@ -73,12 +71,11 @@ func (p *planner) summarizePeers() *peerSummary {
 	needsOwnWitness := wave == 1 || p.ownWaveSpec().isGate() // the wave delays the next wave
 	for node, peer := range p.others {
 		s := &peer.Status
+		isInOwnWave := peer.Wave == wave
 		if v.Common.isCounted(node) {
-			sum.unknown = sum.unknown || !peer.Told && !peer.Failed
-			sum.updating = sum.updating || s.isPending()
-			if s.isWitness() && (!needsOwnWitness || peer.Wave == wave) {
-				sum.hasWitness = true
-				sum.witnessPassed = sum.witnessPassed || v.isDone(s) && s.Code == CodeNone
+			sum.addProgress(&peer)
+			if isInOwnWave || !needsOwnWitness {
+				sum.addWitness(v, s)
 			}
 		}
 		if !peer.Reaped {
@@ -86,10 +83,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {
-			if s.works() {
-				sum.working++
-				sum.hasBystander = sum.hasBystander || s.Updated || peer.Wave != wave
-			}
+			sum.addWorkingPod(s, isInOwnWave)
 			sum.addProof(v, &peer)
 			sum.addOldPod(v, s, p.now)
 		}
@@ -98,9 +92,39 @@ func (p *planner) summarizePeers() *peerSummary {
 	return sum
 }
 
+func (s *peerSummary) addProgress(peer *PeerStatus) {
+	if !peer.Told && !peer.Failed {
+		s.unknown = true
+	}
+	if peer.Status.isPending() {
+		s.updating = true
+	}
+}
+
+func (s *peerSummary) addWitness(v *View, status *Status) {
+	if !status.isWitness() {
+		return
+	}
+	s.hasWitness = true
+	if v.isDone(status) && status.Code == CodeNone {
+		s.witnessPassed = true
+	}
+}
+
+func (s *peerSummary) addWorkingPod(status *Status, isInOwnWave bool) {
+	if !status.works() {
+		return
+	}
+	s.working++
+	if status.Updated || !isInOwnWave {
+		s.hasBystander = true
+	}
+}
+
 // addProof ignores a relabeled pod, which has not tried the revision.
 func (s *peerSummary) addProof(v *View, peer *PeerStatus) {
-	switch status := &peer.Status; {
+	status := &peer.Status
+	switch {
 	case !peer.Told:
 		s.mayRunElsewhere = true
 	case status.isAvailableWherePlaced() && !status.Kept:
@@ -121,20 +145,27 @@ func (s *peerSummary) addOldPod(v *View, status *Status, now time.Time) {
 	if !v.isUnaffected(status) || !status.keepsPod() {
 		return
 	}
-	hasPassed := func(t time.Time) bool {
-		if now.Before(t) {
-			s.recheck = earliest(s.recheck, t)
-		}
-		return !now.Before(t)
-	}
 	s.oldPods.all++
-	switch {
-	case status.crashes() || !status.Ready && hasPassed(status.Since.Add(probationTime)):
+	// A pod that is not ready has failed after probationTime.
+	failsAt := status.Since.Add(probationTime)
+	staysDown := !status.Ready && !now.Before(failsAt)
+	if status.crashes() || staysDown {
 		s.oldPods.failing++
 		s.oldPodIsDown = s.oldPodIsDown || !status.Ready
-	case status.Trial.Health.Has(trial.Routine):
-	case !status.Ready || !hasPassed(status.LastRestart.Add(minWatchTime)):
+		return
+	}
+	if !status.Ready {
+		s.recheck = earliest(s.recheck, failsAt)
+	}
+	// A restart counts as a disruption for minWatchTime.
+	quietAt := status.LastRestart.Add(minWatchTime)
+	switch {
+	case status.Trial.Health.Has(trial.Routine): // its restarts are no disruptions
+	case !status.Ready:
 		s.oldPods.disrupted++
+	case now.Before(quietAt):
+		s.oldPods.disrupted++
+		s.recheck = earliest(s.recheck, quietAt)
 	}
 }
 
@@ -151,14 +182,20 @@ func (v *View) isUnaffected(s *Status) bool {
 
 // failsOwnTrial reports whether an earlier update broke an old pod: its revision has failed, or it is failing and has not been proven.
 func (v *View) failsOwnTrial(s *Status) bool {
-	return s.Verdict == verdictFailed || s.Verdict == verdictFailing && s.Revision != v.Fallback
+	failsUnproven := s.Verdict == verdictFailing && s.Revision != v.Fallback
+	return s.Verdict == verdictFailed || failsUnproven
 }
 
 // keepsPod reports whether the host has a pod that is meant to stay.
 func (s *Status) keepsPod() bool { return s.hasPlacedPod() && !s.Terminating }
 
 // isPending reports whether the host is in its turn, or will get one.
-func (s *Status) isPending() bool { return s.Updating || s.isOld() && !s.cannotUpdate() }
+func (s *Status) isPending() bool {
+	if s.Updating {
+		return true
+	}
+	return s.isOld() && !s.cannotUpdate()
+}
 
 // isWitness reports whether the host can show whether the revision works.
 func (s *Status) isWitness() bool { return s.triesRevision() && !s.wasUnstable() }
@@ -167,7 +204,8 @@ func (s *Status) triesRevision() bool { return s.Placed && !s.Kept && !s.cannotU
 
 // wasUnstable reports whether the host's pod is or was unstable for another reason than an update.
 func (s *Status) wasUnstable() bool {
-	return s.Trial.WasUnstable || s.crashes() && !s.Verdict.isFailure()
+	crashesOnItsOwn := s.crashes() && !s.Verdict.isFailure()
+	return s.Trial.WasUnstable || crashesOnItsOwn
 }
 
 // crashes reports whether the host's pod is unstable, other than by its routine.

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// This file lets a protected DaemonSet add and remove pods in waves: clauses t, u and v of docs/design/rollouts.md.
+// This file lets a protected DaemonSet add and remove pods in waves. A first pod waits for its host's wave, and a removal for the last wave.
 
 // protectionLevel is fleetlevel.Level9. Below it, a door of an earlier release may have stored the annotation.
 const protectionLevel = 9
@@ -18,7 +18,11 @@ const protectionLevel = 9
 // DaemonSet does not lead to a good revision.
 func (p *planner) placesInWaves() bool {
 	v := &p.view
-	return v.Common.Stage.Waves > 0 && p.isProtected() && !v.Ran && (v.RolledBackFrom == "" || protect.PlacementOf(v.DaemonSet.Annotations).New)
+	hasProtectedWaves := v.Common.Stage.Waves > 0 && p.isProtected()
+	if !hasProtectedWaves || v.Ran {
+		return false
+	}
+	return !p.isRollback() || protect.PlacementOf(v.DaemonSet.Annotations).New
 }
 
 // goodRevision returns the last good revision; "" if the DaemonSet has none yet.
@@ -101,15 +105,20 @@ func (p *planner) anyOther(match func(*Status) bool) bool {
 
 // isNewlyPlaced reports whether this host has never had an available pod, and no good revision would give it one.
 func (p *planner) isNewlyPlaced() bool {
-	if len(p.pods) > 0 || p.Memory.Last != "" || p.Memory.Updating || !p.placement.ShouldRun || p.retained != "" || !p.placesInWaves() {
+	hasHadPod := len(p.pods) > 0 || p.Memory.Last != "" || p.Memory.Updating
+	isPlacedByRevision := p.placement.ShouldRun && p.retained == ""
+	if hasHadPod || !isPlacedByRevision || !p.placesInWaves() {
 		return false
 	}
 	placement := protect.PlacementOf(p.view.DaemonSet.Annotations)
-	return placement.New || placement.Changed && p.placedBy(p.goodRevision()) == nil
+	if placement.New {
+		return true
+	}
+	return placement.Changed && p.placedBy(p.goodRevision()) == nil
 }
 
-// awaitFirstPod sets planner.firstPod if a newly placed host may not create its pod yet. The host has no attempt meanwhile.
-func (p *planner) awaitFirstPod() {
+// withholdFirstPod sets planner.firstPod if a newly placed host may not create its pod yet. The host has no attempt meanwhile.
+func (p *planner) withholdFirstPod() {
 	if !p.isNewlyPlaced() {
 		return
 	}
@@ -131,13 +140,18 @@ func (p *planner) awaitFirstPod() {
 
 // awaitsFirstPod reports whether the update has yet to give a newly placed host its pod.
 func (s *Status) awaitsFirstPod() bool {
-	return s.Placed && !s.HasPod && (s.Code == CodeWave || s.Code == CodeFirstPod)
+	isWithheld := s.Code == CodeWave || s.Code == CodeFirstPod
+	return s.Placed && !s.HasPod && isWithheld
 }
 
 // placementAwaitsWindow reports whether the last wave would add or remove pods outside the maintenance window.
 func (p *planner) placementAwaitsWindow() bool {
 	changes := func(s *Status) bool {
-		return (s.Code == CodeRemoval || s.awaitsFirstPod()) && s.Generation == p.view.Generation
+		gainsOrLosesPod := s.Code == CodeRemoval || s.awaitsFirstPod()
+		return gainsOrLosesPod && s.Generation == p.view.Generation
 	}
-	return p.view.Window.Closed && p.placesInWaves() && (changes(&p.Status) || p.anyOther(changes))
+	if !p.view.Window.Closed || !p.placesInWaves() {
+		return false
+	}
+	return changes(&p.Status) || p.anyOther(changes)
 }

@@ -38,28 +38,32 @@ func (p *planner) decide(o Observed) {
 		return
 	}
 	p.Failures = o.Failures.validAt(v.Generation, p.now)
-	p.Memory, p.Said, p.startup, p.lostDisk = o.Memory, o.Said, o.Found, o.LostDisk
+	p.Memory, p.Said = o.Memory, o.Said
+	p.startup, p.lostDisk = o.Found, o.LostDisk
 	eventReason := p.evaluatePlacement(p.retainPlacement(), o.Evictions)
 	if v.Revision != "" {
 		p.applyRule()
 	}
+	needsPod := p.placement.ShouldRun && len(p.pods) == 0
 	switch {
 	case !p.placement.ShouldContinue:
 		p.deleteAll(eventReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
-	case p.Memory.Cutoff.isRestoring():
+	case p.attempt.phase() == phaseRestoring:
 		p.restorePrevious()
 	case p.firstPod.code != CodeNone:
 		p.blocked = p.firstPod
-	case p.placement.ShouldRun && len(p.pods) == 0 && p.awaitsFleetRevision():
-	case p.placement.ShouldRun && len(p.pods) == 0:
+	case needsPod && p.awaitsFleetRevision():
+		p.wakeAfter(time.Second) // the status of a host that is done causes no plan
+	case needsPod:
 		p.createPod(p.createMessage(o.Pods))
 	default:
 		p.managePods()
 	}
 	p.prepareNextPod()
 	p.Status = p.buildStatus()
+	p.awaitStatusChange()
 	p.advanceStage()
 	p.AckUnused = p.ruling.Pending && p.isAckUnused()
 	p.Awaited = p.rule.awaitedPeers(p.ruling.Pending, p.isIdle())
@@ -85,11 +89,12 @@ type planner struct {
 	heldByWave bool            // see isHeldByWave
 	deleted    map[string]bool // uids that Actions delete
 	blocked    cause           // why an older revision's pod is not replaced
-	firstPod   cause           // see awaitFirstPod
+	firstPod   cause           // see withholdFirstPod
 }
 
 func (v *View) isCurrent(pod Pod) bool {
-	return pod.Revision == v.Revision && (v.Config == "" || pod.Config == v.Config)
+	hasContents := v.Config == "" || pod.Config == v.Config
+	return pod.Revision == v.Revision && hasContents
 }
 
 // isNew reports whether a pod was created from the current revision.
@@ -124,7 +129,7 @@ func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Evic
 		return ReasonEviction
 	}
 	p.wakeAt(timed.next)
-	if _, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); found {
+	if _, ok := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); ok {
 		return ReasonEviction
 	}
 	return ReasonDelete
@@ -132,7 +137,8 @@ func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Evic
 
 // managePods plans for a host where pods may run. It deletes surplus pods first; an update begins only when there are none.
 func (p *planner) managePods() {
-	live, backingOff := p.livePods(), p.deleteFinished()
+	live := p.livePods()
+	backingOff := p.deleteFinished()
 	surging := usesSurge(p.view.DaemonSet)
 	if surging {
 		p.prunePair(live)
@@ -159,6 +165,7 @@ func (p *planner) deleteFinished() (backingOff bool) {
 			continue
 		}
 		if !p.hasPassed(p.Failures.backoffEnd()) {
+			p.wakeAt(p.Failures.backoffEnd())
 			backingOff = true
 			continue
 		}
@@ -191,18 +198,20 @@ func (p *planner) prunePair(live []Pod) {
 	if len(newPods) == 0 || len(oldPods) == 0 {
 		return
 	}
-	switch newPod, oldPod := newPods[0], oldPods[0]; {
+	newPod, oldPod := newPods[0], oldPods[0]
+	switch {
 	case !oldPod.Ready:
 		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready, so pod %s of revision %s replaces it",
 			oldPod.Name, p.title(oldPod.Revision), newPod.Name, p.title(newPod.Revision)))
 	case !p.attempt.isAvailable(newPod):
+		p.attempt.awaitAvailable(newPod)
 		p.blocked = surgeCause(newPod)
 	case p.isPaused():
 		p.blocked = cause{code: CodePaused}
 	default:
 		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
 			newPod.Name, p.title(newPod.Revision), oldPod.Name, p.title(oldPod.Revision)))
-		p.wakeAt(p.now.Add(time.Millisecond)) // the old pod is terminating by then, which ends the host's turn
+		p.wakeAfter(time.Millisecond) // the old pod is terminating by then, which ends the host's turn
 	}
 }
 
@@ -228,29 +237,47 @@ func (p *planner) replacePod(old Pod, surging bool) {
 		p.blocked = cause{code: CodePreparing}
 		return
 	}
-	next := "revision " + p.title(p.view.Revision)
-	if old.Revision == p.view.Revision {
-		next += " with its new ConfigMaps and Secrets"
-	}
-	why := fmt.Sprintf("pod %s of revision %s is not available, so %s replaces it immediately", old.Name, p.title(old.Revision), next)
-	if back := p.revisionToCreate(); back != p.view.Revision {
-		why = fmt.Sprintf("pod %s of revision %s is not available, so revision %s replaces it until this host's wave begins", old.Name, p.title(old.Revision), p.title(back))
-	}
+	p.attempt.awaitAvailable(old)
 	available := p.attempt.isAvailable(old)
 	if available {
-		if p.blocked = p.blockingCause(); p.blocked.code != CodeNone {
+		// While the window is closed, the status still reports a pod that cannot be prepared.
+		if p.awaitsWindow() && !p.heldByWave {
+			p.awaitPreparation()
+		}
+		p.blocked = p.blockingCause()
+		if p.blocked.code != CodeNone {
 			return
 		}
-		why = fmt.Sprintf("%s replaces pod %s of revision %s", next, old.Name, p.title(old.Revision))
-	} else if p.awaitsRecovery(old) {
+	} else if until, ok := p.keptForRecovery(old); ok {
+		p.wakeAt(until)
 		return
 	}
-	p.attempt.onReplace(old, available, p.awaitsWave() && old.Revision == p.revisionToCreate())
-	if surging && p.revisionToCreate() == p.view.Revision { // of two pods of older revisions, prunePair would delete the new one
+	why := p.replaceMessage(old, available)
+	isEarly := p.awaitsWave() && old.Revision == p.revisionToCreate()
+	p.attempt.onReplace(old, available, isEarly)
+	// Of two pods of older revisions, prunePair would delete the new one.
+	if surging && p.revisionToCreate() == p.view.Revision {
 		p.createPod(why)
 	} else {
 		p.deletePod(old, ReasonUpdate, why)
 	}
+}
+
+// replaceMessage returns why a pod is replaced.
+func (p *planner) replaceMessage(old Pod, available bool) string {
+	pod := fmt.Sprintf("pod %s of revision %s", old.Name, p.title(old.Revision))
+	next := "revision " + p.title(p.view.Revision)
+	if old.Revision == p.view.Revision {
+		next += " with its new ConfigMaps and Secrets"
+	}
+	if available {
+		return next + " replaces " + pod
+	}
+	earlier := p.revisionToCreate()
+	if earlier != p.view.Revision {
+		return fmt.Sprintf("%s is not available, so revision %s replaces it until this host's wave begins", pod, p.title(earlier))
+	}
+	return fmt.Sprintf("%s is not available, so %s replaces it immediately", pod, next)
 }
 
 // canSurge reports whether a surge may start one more pod. There is never a third pod on the host, nor a second one of the current
@@ -311,7 +338,7 @@ func (p *planner) restorePrevious() {
 		}
 	}
 	switch {
-	case len(p.Actions) > 0:
+	case len(p.Actions) > 0: // the previous pod follows when these pods have exited
 	case len(p.pods) > 0:
 		p.deleteFinished()
 	case p.Memory.Last != "":

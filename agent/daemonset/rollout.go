@@ -17,8 +17,6 @@ const (
 	maxDirectRecipients = 64
 	// abstainAfter is how long the next pod must have an error before its host abstains: containerd may only be restarting.
 	abstainAfter = 5 * time.Second
-	// rollbackDelay is how long the other doors wait for the stuck host, which may be a plain host, to write the rollback.
-	rollbackDelay = 5 * time.Second
 )
 
 // applyRule decides what this host saves and acknowledges, whether it raises its roster entry, and whether its turn has come.
@@ -31,25 +29,44 @@ func (p *planner) applyRule() {
 	p.beginMissedAttempt()
 	p.recordSoakState()
 	p.recordHalt()
-	p.awaitFirstPod()
+	p.withholdFirstPod()
+	p.heldByWave = p.isHeldByWave()
+	if p.needsTurn() {
+		p.awaitPreparation()
+	}
 	p.own = p.ownState()
 	p.ruling = t.Rule(p.own, p.Memory, p.Said)
-	p.Memory, p.Said, p.Raise, p.Blockers = p.ruling.Memory, p.ruling.Said, p.ruling.Raise, p.ruling.Blockers
+	p.Memory, p.Said = p.ruling.Memory, p.ruling.Said
+	p.Raise, p.Blockers = p.ruling.Raise, p.ruling.Blockers
 	p.Returned = t.liftable(p.ruling.Returned)
-	if p.ruling.Pending && !CountsUnreachable(p.view.DaemonSet) {
-		p.Exclude = map[string]uint64{}
-		for _, node := range p.ruling.Lost {
-			p.Exclude[node] = t.View.Roster[node].Number
-		}
-	}
+	p.awaitOverduePeers()
 	if p.ruling.Pending {
-		p.Next = t.nextHosts(p.own.Old)
-		p.turnIsNear = p.own.Old && !p.heldByWave && !p.awaitsWindow() && slices.Contains(p.Next, t.Self)
-		p.Next = slices.DeleteFunc(p.Next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
-		p.Next = p.Next[:min(len(p.Next), maxDirectRecipients)]
+		p.listExclusions()
+		p.listNextHosts()
 	}
 	p.recordUnable()
-	p.Rollback = rollsBack(p.view.DaemonSet) && (p.hasStuckHost() || p.isUncreatable() || p.hasFailedCheck())
+	p.decideRollback()
+}
+
+// listExclusions sets Decision.Exclude.
+func (p *planner) listExclusions() {
+	if CountsUnreachable(p.view.DaemonSet) {
+		return
+	}
+	p.Exclude = map[string]uint64{}
+	for _, node := range p.ruling.Lost {
+		p.Exclude[node] = p.view.Common.Roster[node].Number
+	}
+}
+
+// listNextHosts sets Decision.Next, and planner.turnIsNear if this host is among them.
+func (p *planner) listNextHosts() {
+	t := &p.rule
+	next := t.nextHosts(p.own.Old)
+	mayStart := p.own.Old && !p.heldByWave && !p.awaitsWindow()
+	p.turnIsNear = mayStart && slices.Contains(next, t.Self)
+	next = slices.DeleteFunc(next, func(node string) bool { return node == t.Self || t.Peers[node].Updating })
+	p.Next = next[:min(len(next), maxDirectRecipients)]
 }
 
 // beginMissedAttempt reports a pod of a pending update that has no attempt.
@@ -65,23 +82,45 @@ func (p *planner) beginMissedAttempt() {
 
 // ownState returns this host's own state for the rule.
 func (p *planner) ownState() SelfState {
-	now := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
-	own := SelfState{Placed: p.placement.ShouldRun, Old: p.firstPod.code != CodeNone, Unsure: p.startup == now, LostDisk: p.lostDisk}
-	live := p.livePods()
-	for _, pod := range live {
-		own.Old = own.Old || !p.isCurrent(pod)
+	present := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
+	hasOldPod := slices.ContainsFunc(p.livePods(), func(pod Pod) bool { return !p.isCurrent(pod) })
+	own := SelfState{
+		Placed:   p.placement.ShouldRun,
+		Old:      hasOldPod || p.firstPod.code != CodeNone,
+		Stuck:    p.attempt.isStuck(),
+		Unsure:   p.startup == present,
+		LostDisk: p.lostDisk,
 	}
-	ds := p.view.DaemonSet
-	own.Stuck = p.attempt.isStuck()
-	turn := own.Placed && len(live) == 1 && own.Old && p.attempt.isAvailable(live[0]) && !isOnDelete(ds) && (!usesSurge(ds) || p.canSurge())
-	if turn && !p.Memory.Updating && !live[0].Undecided && !p.awaitsWindow() {
-		own.Aside = p.prepareFailure().code != CodeNone
-		own.Wants = !own.Aside && !Paused(ds) && p.isPrepared()
-	}
-	if p.heldByWave = p.isHeldByWave(); p.heldByWave {
-		own.Aside, own.Wants = true, false
+	switch {
+	case p.heldByWave:
+		own.Aside = true
+	case !p.needsTurn(): // it neither wants a turn nor abstains
+	case p.failsToPrepare():
+		own.Aside = true
+	default:
+		own.Wants = !p.isPaused() && p.isPrepared()
 	}
 	return own
+}
+
+// needsTurn reports whether the host has one available pod of an older revision, and the DaemonSet lets it replace that pod.
+func (p *planner) needsTurn() bool {
+	if !p.placement.ShouldRun || p.Memory.Updating {
+		return false
+	}
+	pod, isAvailable := p.attempt.soleAvailablePod()
+	if !isAvailable || p.isCurrent(pod) {
+		return false
+	}
+	// The pod may yet be relabeled.
+	if pod.Undecided {
+		return false
+	}
+	ds := p.view.DaemonSet
+	if isOnDelete(ds) || p.awaitsWindow() {
+		return false
+	}
+	return !usesSurge(ds) || p.canSurge()
 }
 
 func (pod Pod) isLive() bool { return !pod.Terminating && !pod.isFinished() }
@@ -118,18 +157,41 @@ func orderByName(a, b string) bool { return a < b }
 
 // Peer returns the fields of another host's status that the rule reads. revision is the current one.
 func (w PeerStatus) Peer(revision string) Peer {
-	s, home := w.Status, w.Wave
+	s := &w.Status
+	// A host that only loses its pod belongs to the wave that it reports.
+	home := w.Wave
 	if s.Code == CodeRemoval {
 		home = s.reportedWave()
 	}
-	absent := s.awaitsFirstPod()
+	// The host's own Updated may refer to an earlier version.
+	hasRevision := s.Revision == revision
+	isUpdated := s.Updated && hasRevision
+	hasOldPod := s.HasPod && !isUpdated
+	awaitsFirstPod := s.awaitsFirstPod()
+	needsPod := hasOldPod || awaitsFirstPod
+	// A status without a pod names no revision.
+	mayHaveRevision := hasRevision || !s.HasPod
 	return Peer{
-		Told: w.Told, View: s.View, Version: Version{uint64(max(s.Generation, 0)), s.Tag}, Placed: s.Placed, Aside: s.Aside, Available: s.Available,
-		Updating: s.Updating, Stuck: s.haltsUpdate(), Done: s.Updated && s.Available && !s.Updating,
-		Old: (s.HasPod && (!s.Updated || s.Revision != revision) || absent) && !w.Reaped, absent: absent, Soaking: s.Code.isSoak(),
-		Wave: w.awaitedWave(), Home: home, Reaped: w.Reaped, Failed: w.Failed, SteppedAside: s.hasSteppedAside(),
-		Kept: s.Placed && s.Kept, FailedLate: s.failedLate() && (s.Revision == revision || !s.HasPod),
-		failing: s.Placed && s.Updated && s.Verdict.isFailure(),
+		Told:         w.Told,
+		View:         s.View,
+		Version:      Version{uint64(max(s.Generation, 0)), s.Tag},
+		Placed:       s.Placed,
+		Aside:        s.Aside,
+		Available:    s.Available,
+		Updating:     s.Updating,
+		Stuck:        s.haltsUpdate(),
+		Done:         s.Updated && s.Available && !s.Updating,
+		Kept:         s.Placed && s.Kept,
+		Old:          needsPod && !w.Reaped,
+		Soaking:      s.Code.isSoak(),
+		Wave:         w.awaitedWave(),
+		Home:         home,
+		Reaped:       w.Reaped,
+		FailedLate:   s.failedLate() && mayHaveRevision,
+		SteppedAside: s.hasSteppedAside(),
+		Failed:       w.Failed,
+		failing:      s.Placed && s.Updated && s.Verdict.isFailure(),
+		absent:       awaitsFirstPod,
 	}
 }
 
@@ -142,13 +204,15 @@ func (t Turn) nextHosts(self bool) []string {
 	var waiting []string
 	placed := 1
 	for _, node := range names {
-		if !t.View.isCounted(node) || node == t.Self && !self {
+		isUpdatedSelf := node == t.Self && !self
+		if isUpdatedSelf || !t.View.isCounted(node) {
 			continue
 		}
 		p := t.Peers[node]
 		acknowledged := node != t.Self && p.hasAcked(t.Digest)
 		placed += int(oneIf(acknowledged && p.Placed))
-		if acknowledged && (p.Done || p.isAbstaining()) {
+		needsNoTurn := p.Done || p.isAbstaining()
+		if acknowledged && needsNoTurn {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(waiting, node, func(a, b string) int { return int(oneIf(t.Before(b, a)) - oneIf(t.Before(a, b))) })
@@ -166,7 +230,7 @@ func (p *planner) blockingCause() cause {
 	switch {
 	case p.heldByWave:
 		return p.waveReason()
-	case p.own.Aside, p.awaitsWindow() && p.prepareFailure().code != CodeNone:
+	case p.own.Aside, p.awaitsWindow() && p.failsToPrepare():
 		return p.prepareFailure()
 	case p.isPaused():
 		return cause{code: CodePaused}
@@ -211,7 +275,8 @@ const (
 // waitCause returns a cause that lists other hosts. localDetail is the first host's own reason.
 func (p *planner) waitCause(code Code, nodes ...string) cause {
 	why := cause{code: code, detail: waitDetail(nodes)}
-	if s := p.others[nodes[0]].Status; code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
+	if code == CodeUnavailable || code == CodeHalted || code == CodeUpdating {
+		s := p.others[nodes[0]].Status
 		why.localDetail = shortenText(s.Explain(p.view.DaemonSet.Name), maxReason)
 	}
 	return why
@@ -223,30 +288,4 @@ func waitDetail(nodes []string) string {
 		return fmt.Sprint(shortenText(nodes[0], maxFirstHostName), moreHostsSeparator, more)
 	}
 	return nodes[0]
-}
-
-// hasStuckHost reports whether a door has to roll back because this host is stuck, or another host has been stuck for rollbackDelay.
-func (p *planner) hasStuckHost() bool {
-	if p.own.Stuck && p.attempt.blamesRevision() {
-		return true
-	}
-	for _, node := range sortedKeys(p.others) {
-		s := p.others[node].Status
-		ignoresRoster := s.failedLate() || !p.ruling.Pending // once no old pod is left, hosts do not acknowledge its changes
-		current := s.View == p.view.Digest || ignoresRoster && p.rule.Peers[node].Version == p.view.Common.Version()
-		if !s.haltsUpdate() || !current || !s.allowsRollback() {
-			continue
-		}
-		at := s.Since.Add(rollbackDelay)
-		if !p.now.Before(at) || at.After(p.now.Add(2*rollbackDelay)) { // or its clock is ahead
-			return true
-		}
-		p.wakeAt(at)
-	}
-	return false
-}
-
-// hasFailedCheck reports whether a door has to roll back because the open wave has failed its check.
-func (p *planner) hasFailedCheck() bool {
-	return p.view.Common.Stage.Failed && p.hasPendingUpdate() && !p.isPaused()
 }

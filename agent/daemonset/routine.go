@@ -22,10 +22,10 @@ func (a *attempt) learnHabits(pod Pod) {
 	switch {
 	case !a.checksVerdict():
 		*h = habits{}
-	case a.m.Watch.covers(pod):
-	case pod.Ready && a.now.Sub(pod.lastDisruption()) > 2*max(h.Cycle, a.watchTime()):
+	case a.m.Watch.covers(pod): // what it does may be a fault of its revision
+	case pod.Ready && a.now.Sub(pod.lastDisruption()) > 2*max(h.Cycle, a.watchTime()): // it has run quietly for long
 		*h = habits{}
-	case pod.Restarts < 2, a.isRoutine(pod):
+	case pod.Restarts < 2, a.isRoutine(pod): // it shows no new habit
 	case pod.Exit.IsKill():
 		h.Killed = true
 	case pod.Exit.CleanRun() >= probationTime:
@@ -49,10 +49,16 @@ func (a *attempt) crashes(pod Pod) bool { return pod.Unstable && !a.isRoutine(po
 
 // withoutRoutine returns the watched pod as if only the disruptions in its record had happened.
 func (a *attempt) withoutRoutine(pod Pod) Pod {
-	if w := &a.m.Watch; w.covers(pod) && a.isRoutine(pod) {
-		pod.Ready = pod.Ready || !w.Verdict.isFailure() && a.isRoutineRestart(pod, a.now)
-		pod.Unstable, pod.Exit = false, trial.Exit{}
-		pod.LastRestart, pod.UnreadySince, pod.ReadySince = w.Record.Last, w.Record.Last, latestOf(w.Started, w.Record.Last)
+	w := &a.m.Watch
+	if !w.covers(pod) || !a.isRoutine(pod) {
+		return pod
 	}
+	// A routine restart is no downtime, but it is no recovery from a failure either.
+	if a.isRoutineRestart(pod, a.now) && !w.Verdict.isFailure() {
+		pod.Ready = true
+	}
+	pod.Unstable, pod.Exit = false, trial.Exit{}
+	pod.LastRestart, pod.UnreadySince = w.Record.Last, w.Record.Last
+	pod.ReadySince = latestOf(w.Started, w.Record.Last)
 	return pod
 }

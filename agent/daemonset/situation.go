@@ -26,6 +26,11 @@ func (s *situation) isCurrent(pod Pod) bool { return s.view.isCurrent(pod) }
 
 func (s *situation) hasCurrentPod() bool { return slices.ContainsFunc(s.pods, s.isCurrent) }
 
+// hasReadyCurrentPod reports whether a pod of the current revision is ready.
+func (s *situation) hasReadyCurrentPod() bool {
+	return slices.ContainsFunc(s.pods, func(pod Pod) bool { return pod.Ready && s.isCurrent(pod) })
+}
+
 // livePods returns the pods that are neither finished nor terminating. It ignores deletions by this decision.
 func (s *situation) livePods() []Pod {
 	var live []Pod
@@ -39,7 +44,10 @@ func (s *situation) livePods() []Pod {
 
 // isLeaving reports whether the host must remove its pod, or has none and gets none.
 func (s *situation) isLeaving() bool {
-	return !s.placement.ShouldContinue || !s.placement.ShouldRun && len(s.livePods()) == 0
+	if !s.placement.ShouldContinue {
+		return true
+	}
+	return !s.placement.ShouldRun && len(s.livePods()) == 0
 }
 
 // updateID identifies the current revision with its contents.
@@ -91,21 +99,12 @@ func (s *situation) watchTime() time.Duration { return protect.WatchTime(s.view.
 // isFuture reports whether a saved time is ahead of the clock, which was then set back.
 func (s *situation) isFuture(times ...time.Time) bool { return latestOf(times...).After(s.now) }
 
-// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
-func (s *situation) hasPassed(t time.Time) bool {
-	if s.now.Before(t) {
-		s.wakeAt(t)
-		return false
-	}
-	return true
-}
+// hasPassed reports whether t has come. A rule that waits for t also calls wakeAt.
+func (s *situation) hasPassed(t time.Time) bool { return !s.now.Before(t) }
 
-// hasExpired reports whether the progress deadline has passed since a time. If not, it schedules a wake-up.
-func (s *situation) hasExpired(since time.Time) bool {
-	return s.hasPassed(since.Add(progressDeadline(s.view.DaemonSet)))
+// deadlineAfter returns the end of a progress deadline that began at a time.
+func (s *situation) deadlineAfter(began time.Time) time.Time {
+	return began.Add(progressDeadline(s.view.DaemonSet))
 }
-
-// wakeAt requests another call of Plan by t. The zero time has no effect.
-func (s *situation) wakeAt(t time.Time) { s.wakeUp = earliest(s.wakeUp, t) }
 
 func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -22,10 +22,11 @@ func (p *planner) buildStatus() Status {
 	if s.Stuck && !s.Terminating {
 		s.Since = latestOf(p.Memory.Since, p.Memory.StuckAt)
 	}
-	s.OnlyConfig = p.Memory.OnlyConfig || ok && !s.Updated && pod.Revision == p.view.Revision
+	hasOldContents := ok && !s.Updated && pod.Revision == p.view.Revision
+	s.OnlyConfig = p.Memory.OnlyConfig || hasOldContents
 	p.attempt.setVerdictFields(&s)
-	// Other hosts wait even if this host is not placed. A change of the pod before the host's wave is not an update.
-	s.Updating = p.Memory.Updating || p.view.DaemonSet != nil && p.view.Revision != "" && !p.heldByWave && p.isUpdating()
+	// Other hosts wait even if this host is not placed.
+	s.Updating = p.Memory.Updating || p.isUpdating()
 	s.Trial = p.attempt.trialReport(&s, p.heldByWave)
 	s.Trial.Health = p.attempt.healthReport(&s, pod)
 	if s.keepsPod() {
@@ -96,19 +97,27 @@ func (p *planner) reportedPod() (Pod, bool) {
 
 // isUpdating reports whether a pod of an older revision has a newer one beside it, or is terminating without one that is available.
 func (p *planner) isUpdating() bool {
+	hasRevision := p.view.DaemonSet != nil && p.view.Revision != ""
+	// A change of the pod before the host's wave is not an update.
+	if !hasRevision || p.heldByWave {
+		return false
+	}
 	var oldLeaves, oldStays, newStays, replaced bool
 	for _, pod := range p.pods {
-		switch old := !p.isCurrent(pod); {
+		old := !p.isCurrent(pod)
+		switch {
 		case old && p.isTerminating(pod):
 			oldLeaves = true
 		case old:
 			oldStays = true
 		case !p.isTerminating(pod):
-			newStays, replaced = true, replaced || p.attempt.isAvailable(pod)
+			newStays = true
+			replaced = replaced || p.attempt.isAvailable(pod)
 		}
 	}
 	isSurging := oldStays && newStays && p.placement.ShouldRun // misscheduled pods may stay side by side forever
-	return (oldLeaves && !replaced) || isSurging
+	awaitsSuccessor := oldLeaves && !replaced
+	return awaitsSuccessor || isSurging
 }
 
 // statusCause returns why the host is not available or not up to date; zero if it is both.
@@ -150,10 +159,11 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 
 // WaitsForTurn reports whether the host has prepared its next pod and only waits for other hosts.
 func (s Status) WaitsForTurn() bool {
-	return s.HasPod && !s.Updated && s.Code >= CodeUnheard && s.Code <= CodeRaising
+	waitsForOthers := s.Code >= CodeUnheard && s.Code <= CodeRaising
+	return s.HasPod && !s.Updated && waitsForOthers
 }
 
-// hasSteppedAside reports whether the host abstains although it has prepared its next pod: clause 13 of docs/design/rollouts.md.
+// hasSteppedAside reports whether the host abstains although it has prepared its next pod, because a failed peer does not know it.
 func (s Status) hasSteppedAside() bool { return s.Aside && s.WaitsForTurn() }
 
 // formatTime formats a time for reasons.

@@ -2,7 +2,6 @@ package daemonset
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
@@ -22,8 +21,9 @@ func (a *attempt) recordEvidence() {
 	}
 	var seen trial.Pod
 	for _, pod := range a.pods { // the newest is the last
-		replaced := a.hasDeadline() && w.Revision == a.view.Revision && !a.isCurrent(pod)
-		if pod.Revision != w.Revision || replaced || pod.Terminating {
+		// If only the contents are new, the pod that the attempt replaces has the watched revision too.
+		isReplaced := a.hasDeadline() && w.Revision == a.view.Revision && !a.isCurrent(pod)
+		if !w.covers(pod) || isReplaced || pod.Terminating {
 			continue
 		}
 		seen = trial.Pod{Ready: pod.Ready, Changed: pod.UnreadySince, Exit: a.withoutRoutine(pod).Exit}
@@ -49,33 +49,36 @@ func (p phase) ofRecord() trial.Phase {
 		return trial.Running
 	case phaseResuming:
 		return trial.Resuming
-	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring, phaseRestored:
+	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring, phaseRestored: // the pod has never been available
 	}
 	return trial.Starting
 }
 
 // recordProof records that the revision is available on this host, and that the watched pod has completed its soak time.
 func (a *attempt) recordProof() {
-	pod, alone := a.soleAvailablePod()
-	if !alone || a.m.Cutoff.isRestoring() {
+	a.awaitSolePod()
+	pod, isAvailable := a.soleAvailablePod()
+	if !isAvailable || a.phase() == phaseRestoring {
 		return
 	}
 	a.m.Proven = pod.Revision
 	w, soak := &a.m.Watch, a.ownWaveSpec().Soak
-	if a.watchesCurrent() && w.Record.Soaked < soak && a.hasSoaked(pod) {
+	if !a.watchesCurrent() || w.Record.Soaked >= soak {
+		return
+	}
+	// This ends phaseSoaking, unless the wave has Hold.
+	a.awaitSoakEnd(pod)
+	end := a.soakEnd(pod)
+	if a.hasPassed(end) && !a.lacksContactAfter(end) {
 		w.Record.Soaked = soak
 	}
-}
-
-func (a *attempt) hasSoaked(pod Pod) bool {
-	end := a.soakEnd(pod)
-	return a.hasPassed(end) && !a.awaitsContactAfter(end)
 }
 
 // hasPassedTrial reports whether the watched pod has had one whole soak time without a disruption. With Hold, a user decides.
 func (a *attempt) hasPassedTrial() bool {
 	w, wave := a.m.Watch, a.ownWaveSpec()
-	if current, _ := a.view.Common.Stage.currentWave(); wave.Hold && current <= a.ownWave() {
+	current, _ := a.view.Common.Stage.currentWave()
+	if wave.Hold && current <= a.ownWave() {
 		return false
 	}
 	return w.wasAvailable() && w.Record.Soaked >= wave.Soak
@@ -84,7 +87,7 @@ func (a *attempt) hasPassedTrial() bool {
 // countedDisruptions returns the number of the disruptions to which the limit applies.
 func (a *attempt) countedDisruptions() int {
 	record := a.m.Watch.Record
-	if _, set := MaxRestarts(a.view.DaemonSet); set {
+	if _, ok := MaxRestarts(a.view.DaemonSet); ok {
 		return record.Early + record.Late
 	}
 	return record.Late
@@ -92,9 +95,12 @@ func (a *attempt) countedDisruptions() int {
 
 // exceedsMaxRestarts reports whether the pod of the current revision was disrupted too often before it has passed.
 func (a *attempt) exceedsMaxRestarts() bool {
-	limit, set := MaxRestarts(a.view.DaemonSet)
-	applies := set || !a.ownWaveSpec().Hold
-	return applies && a.countedDisruptions() > limit && a.isUnproven()
+	limit, isSet := MaxRestarts(a.view.DaemonSet)
+	// A wave with Hold may last for days, so the default does not apply to it.
+	if !isSet && a.ownWaveSpec().Hold {
+		return false
+	}
+	return a.countedDisruptions() > limit && a.isUnproven()
 }
 
 // isUnproven reports whether the watched pod has the current revision, and has not passed yet.
@@ -102,24 +108,32 @@ func (a *attempt) isUnproven() bool { return a.watchesCurrent() && !a.hasPassedT
 
 // hasFailedTrial reports whether the record shows that the watched pod is failing, whatever its state is now.
 func (a *attempt) hasFailedTrial() bool {
-	return !a.hasPassed(a.m.Watch.Record.UnstableUntil) || a.exceedsMaxRestarts()
+	isUnstable := !a.hasPassed(a.m.Watch.Record.UnstableUntil)
+	return isUnstable || a.exceedsMaxRestarts()
 }
 
-// isExcused reports whether the failures of the watched pod say nothing about the revision, because the pod before it was unstable too. If
-// the update has a canary or a rollback, that requires another host that can show whether the revision works.
+// isExcused reports whether the failures of the watched pod say nothing about the revision, because the pod before it was unstable too.
 func (a *attempt) isExcused() bool {
-	switch {
-	case !a.m.Watch.Ignored:
-		return false
-	case len(a.view.Waves) == 0 && !rollsBack(a.view.DaemonSet), !a.watchesCurrent():
-		return true
+	if !a.needsWitness() {
+		return a.m.Watch.Ignored
 	}
-	return a.peers().hasWitness || a.awaitsStatuses()
+	// A host whose status is missing may be a witness.
+	return a.peers().hasWitness || a.peers().unknown
+}
+
+// needsWitness reports whether the old pod was unstable, and the update has a canary or a rollback. The new pod is then excused only if
+// another host can show whether the revision works.
+func (a *attempt) needsWitness() bool {
+	isGuarded := len(a.view.Waves) > 0 || rollsBack(a.view.DaemonSet)
+	return a.m.Watch.Ignored && isGuarded && a.watchesCurrent()
 }
 
 // needsNoSoak reports whether this host has passed, or is excused and a witness has passed.
 func (a *attempt) needsNoSoak() bool {
-	return a.watchesCurrent() && (a.hasPassedTrial() || a.isVouchedFor())
+	if !a.watchesCurrent() {
+		return false
+	}
+	return a.hasPassedTrial() || a.isVouchedFor()
 }
 
 // isVouchedFor reports whether a witness has passed for this host, whose pod was unstable before.
@@ -133,26 +147,33 @@ func (a *attempt) trialReport(s *Status, heldByWave bool) (r trial.Report) {
 		return r
 	}
 	m, hasCurrent := a.m, a.hasCurrentPod()
-	proven := m.Proven == a.view.Revision && (s.Updated || !s.HasPod)
+	hasOldPod := s.HasPod && !s.Updated
+	proven := m.Proven == a.view.Revision && !hasOldPod
 	r.Proven = proven && !s.Available
 	r.WasDown = hasCurrent && !proven && a.inheritsFault(s)
 	if a.watchesCurrent() {
 		r.WasUnstable = m.Watch.Ignored
-		r.Disruptions, r.Cause = uint8(min(a.countedDisruptions(), math.MaxUint8)), m.Watch.Record.Cause
+		r.Disruptions = uint8(min(a.countedDisruptions(), math.MaxUint8))
+		r.Cause = m.Watch.Record.Cause
 		r.Since = m.Watch.Record.First
 	}
-	if began := a.waitingSince(hasCurrent, heldByWave); !began.IsZero() {
-		r.Since = earliest(r.Since, began)
-		isHostsFault := r.WasDown && a.peers().runsElsewhere
-		if a.canStillFail() && !isHostsFault {
-			r.FailsAt = began.Add(progressDeadline(a.view.DaemonSet))
-		}
+	began := a.waitingSince(hasCurrent, heldByWave)
+	if began.IsZero() {
+		return r
+	}
+	r.Since = earliest(r.Since, began)
+	isHostsFault := r.WasDown && a.peers().runsElsewhere
+	if a.canStillFail() && !isHostsFault {
+		r.FailsAt = a.deadlineAfter(began)
 	}
 	return r
 }
 
 // inheritsFault reports whether a pod that is down was down before the update, or was only relabeled by it.
-func (a *attempt) inheritsFault(s *Status) bool { return a.m.Broken || s.Kept && !a.m.Updating }
+func (a *attempt) inheritsFault(s *Status) bool {
+	isOnlyRelabeled := s.Kept && !a.m.Updating
+	return a.m.Broken || isOnlyRelabeled
+}
 
 // canStillFail reports whether the attempt has not failed yet, and no pause suspends its deadline.
 func (a *attempt) canStillFail() bool {
@@ -167,7 +188,7 @@ func (a *attempt) waitingSince(hasCurrent, heldByWave bool) (began time.Time) {
 		return began // it only pulls the images
 	case !hasCurrent:
 		return m.Unable
-	case slices.ContainsFunc(a.pods, func(pod Pod) bool { return pod.Ready && a.isCurrent(pod) }):
+	case a.hasReadyCurrentPod():
 		return began
 	case a.hasDeadline():
 		return a.deadlineStart()
@@ -179,11 +200,16 @@ func (a *attempt) waitingSince(hasCurrent, heldByWave bool) (began time.Time) {
 
 // staysBroken reports whether the host's pod was broken before the update, still is, and cannot fail the revision. Only a user ends that.
 func (s *Status) staysBroken() bool {
-	return s.Trial.WasDown && !s.Kept && !s.Available && !s.Stuck && s.Trial.FailsAt.IsZero()
+	isStillDown := s.Trial.WasDown && !s.Kept && !s.Available
+	failsRevision := s.Stuck || !s.Trial.FailsAt.IsZero()
+	return isStillDown && !failsRevision
 }
 
 // hasProof reports whether the current revision has ever been available on the host, as far as the status shows.
-func (s *Status) hasProof() bool { return s.Updated && s.Available || s.Trial.Proven }
+func (s *Status) hasProof() bool {
+	isAvailableNow := s.Updated && s.Available
+	return isAvailableNow || s.Trial.Proven
+}
 
 // soakEnd returns when an available pod has had a whole soak time without a disruption. A container can restart too quickly for its pod
 // to become unready.

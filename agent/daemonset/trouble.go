@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"slices"
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
@@ -38,16 +39,21 @@ func (a *attempt) recordTrouble(before trial.Record, exit trial.Exit) {
 	if !a.checksVerdict() || r.Late == 0 {
 		return
 	}
-	if t.Began.IsZero() || r.Last.Sub(before.Last) >= repeatTime {
+	beginsSeries := t.Began.IsZero() || r.Last.Sub(before.Last) >= repeatTime
+	if beginsSeries {
 		t.Began, t.HasExit = r.Last, false
 	}
-	t.HasExit = t.HasExit || r.Cause.Reason != trial.NotReady
-	if !exit.IsKill() || a.m.Health.Habits.Killed || !a.isAfterStart(exit.At) {
+	if r.Cause.Reason != trial.NotReady {
+		t.HasExit = true
+	}
+	isUnusualKill := exit.IsKill() && !a.m.Health.Habits.Killed
+	if !isUnusualKill || !a.isAfterStart(exit.At) {
 		return
 	}
 	t.LastKill = exit.At
 	if t.FirstKill.IsZero() {
-		t.FirstKill, w.Until = exit.At, w.Until.Add(a.watchTime())
+		t.FirstKill = exit.At
+		w.Until = w.Until.Add(a.watchTime())
 	}
 }
 
@@ -61,29 +67,73 @@ func (a *attempt) isAfterStart(t time.Time) bool {
 // rollback needs.
 func (w *watch) awaitsSecondKill() bool { return !w.Trouble.FirstKill.IsZero() }
 
-// isKilledRepeatedly stays true for twice the time between the kills, so that the verdict does not flap.
+// isKilledRepeatedly reports whether the kills of the pod span lastingTime, and still count.
 func (a *attempt) isKilledRepeatedly() bool {
-	t := a.m.Watch.Trouble
-	span := t.LastKill.Sub(t.FirstKill)
-	return span >= lastingTime && !a.hasPassed(t.LastKill.Add(2*min(span, a.watchTime())))
+	return a.m.Watch.Trouble.killSpan() >= lastingTime && !a.hasPassed(a.killsCountUntil())
+}
+
+func (t *trouble) killSpan() time.Duration { return t.LastKill.Sub(t.FirstKill) }
+
+// killsCountUntil lets the kills count for twice the time between them, so that the verdict does not flap.
+func (a *attempt) killsCountUntil() time.Time {
+	t := &a.m.Watch.Trouble
+	return t.LastKill.Add(2 * min(t.killSpan(), a.watchTime()))
+}
+
+// toleratesBlips reports whether the DaemonSet is protected, and the update to the watched pod's revision is complete or was superseded.
+func (a *attempt) toleratesBlips() bool {
+	if !a.checksVerdict() {
+		return false
+	}
+	return !a.watchesCurrent() || !a.isIncomplete()
 }
 
 // isBlip reports whether the update is complete, and the disruptions of the pod are too short or too local to fail it.
 func (a *attempt) isBlip() bool {
-	if !a.checksVerdict() || a.watchesCurrent() && a.isIncomplete() {
+	if !a.toleratesBlips() {
 		return false
 	}
-	t, r := a.m.Watch.Trouble, a.m.Watch.Record
-	if t.Began.IsZero() {
+	w := &a.m.Watch
+	if w.Trouble.Began.IsZero() {
 		return true
 	}
-	span := r.Last.Sub(t.Began)
-	switch {
-	case r.Down.IsZero():
-	case r.Cause.Reason == trial.NotReady && a.hasPassed(r.Down.Add(lastingTime)):
-		return false
-	case t.HasExit && span >= crashLoopTime && a.hasPassed(t.Began.Add(lastingTime)):
+	// The pod has stayed down.
+	if slices.ContainsFunc(w.blipLimits(), a.hasPassed) {
 		return false
 	}
-	return span < lastingTime || !t.HasExit && a.peers().newPods.disrupted == 0
+	if w.troubleSpan() < lastingTime {
+		return true
+	}
+	// Losses of readiness on one host alone have a local cause.
+	return !w.Trouble.HasExit && a.peers().newPods.disrupted == 0
+}
+
+// awaitEndOfBlip requests a plan for when a pod that stays down is no blip any more.
+func (a *attempt) awaitEndOfBlip() {
+	if !a.toleratesBlips() {
+		return
+	}
+	for _, limit := range a.m.Watch.blipLimits() {
+		a.wakeAt(limit)
+	}
+}
+
+// troubleSpan returns the time from the first to the last disruption of the latest series.
+func (w *watch) troubleSpan() time.Duration { return w.Record.Last.Sub(w.Trouble.Began) }
+
+// blipLimits returns the times from which a pod that is down now has lasting trouble.
+func (w *watch) blipLimits() (limits []time.Time) {
+	t, r := &w.Trouble, &w.Record
+	if t.Began.IsZero() || r.Down.IsZero() {
+		return nil
+	}
+	// It runs, and is not ready.
+	if r.Cause.Reason == trial.NotReady {
+		limits = append(limits, r.Down.Add(lastingTime))
+	}
+	// It waits for the next restart of a crash loop.
+	if t.HasExit && w.troubleSpan() >= crashLoopTime {
+		limits = append(limits, t.Began.Add(lastingTime))
+	}
+	return limits
 }

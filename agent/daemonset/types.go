@@ -74,7 +74,7 @@ type Observed struct {
 	Pods []Pod
 	// Failures is the back-off of failed pods of the current generation, see Decision.
 	Failures Failures
-	// Memory and Said are those of the previous Decision. Said, the acknowledged views, is lost when the agent exits.
+	// Memory and Said, the acknowledged views, are those of the previous Decision. After a restart, Said may be older or zero.
 	Memory Memory
 	Said   AckedViews
 	// Found is the state at the agent's start; zero if the DaemonSet had no version then.
@@ -194,7 +194,7 @@ type Decision struct {
 	// Status is this host's own status of the DaemonSet.
 	Status Status
 	// Failures, Evictions (nil if there are none) and Memory must be saved to disk before the actions are executed and the status is sent,
-	// and passed back in Observed. Said, the acknowledged views, must be passed back too, but is not saved.
+	// and passed back in Observed. Said, the acknowledged views, must be passed back too. It may be saved late, see AckedViews.
 	Failures  Failures
 	Evictions map[string]Eviction
 	Memory    Memory

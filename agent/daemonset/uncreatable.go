@@ -12,12 +12,18 @@ import (
 // recordUnable maintains Memory.Unable and Memory.OthersUnable. They ignore views and versions, so that neither a host that joins nor a
 // write that keeps the revision restarts the deadline.
 func (p *planner) recordUnable() {
-	m, ds, update := &p.Memory, p.view.DaemonSet, p.updateID()
-	if m.UnableFor != update || Paused(ds) || !rollsBack(ds) || latestOf(m.Unable, m.OthersUnable).After(p.now) {
+	m, update := &p.Memory, p.updateID()
+	canFail := rollsBack(p.view.DaemonSet) && !p.isPaused()
+	stillApplies := m.UnableFor == update && !p.isFuture(m.Unable, m.OthersUnable)
+	if !canFail || !stillApplies {
 		m.Unable, m.OthersUnable = time.Time{}, time.Time{}
 	}
-	if !Paused(ds) && rollsBack(ds) {
-		m.Unable, m.OthersUnable = p.unableSince(), p.othersUnableSince()
+	if canFail {
+		if p.triesToPrepare() {
+			p.awaitPreparation()
+		}
+		m.Unable = p.unableSince()
+		m.OthersUnable = p.othersUnableSince()
 	}
 	m.UnableFor = ""
 	if !m.Unable.IsZero() || !m.OthersUnable.IsZero() {
@@ -25,12 +31,16 @@ func (p *planner) recordUnable() {
 	}
 }
 
+// triesToPrepare reports whether this host needs the next pod now, and has not prepared it.
+func (p *planner) triesToPrepare() bool { return p.own.Old && !p.isPrepared() && !p.awaitsWindow() }
+
 // unableSince returns since when this host has tried in vain to create the pod of the current revision; zero if it has not failed.
 func (p *planner) unableSince() (since time.Time) {
-	switch {
-	case !p.own.Old || p.isPrepared() || p.awaitsWindow() || p.hasHostFault():
+	if !p.triesToPrepare() || p.hasHostFault() {
 		return since
-	case !p.Memory.Unable.IsZero() || p.prepareFailure().code == CodeNone:
+	}
+	// A new try does not begin the deadline again.
+	if !p.Memory.Unable.IsZero() || !p.failsToPrepare() {
 		return p.Memory.Unable
 	}
 	return slices.MaxFunc(p.warm, func(a, b Warm) int { return a.Since.Compare(b.Since) }).Since
@@ -43,8 +53,9 @@ func (p *planner) othersUnableSince() (since time.Time) {
 		return since
 	}
 	for _, w := range p.others {
-		switch s := &w.Status; {
-		case !s.isUnable() || w.Failed || w.Reaped:
+		s := &w.Status
+		switch {
+		case !s.isUnable() || w.Failed || w.Reaped: // it is no evidence
 		case !p.Memory.OthersUnable.IsZero():
 			return p.Memory.OthersUnable
 		case !isBehind(p.view.DaemonSet, s):
@@ -57,9 +68,24 @@ func (p *planner) othersUnableSince() (since time.Time) {
 // onlyObserves reports whether this host does not try to create the pod: it is relabeled, waits for its wave, is not placed, or has a
 // fault of its own. That may be true of all doors.
 func (p *planner) onlyObserves() bool {
-	kept := slices.ContainsFunc(p.livePods(), p.view.isKept)
-	waits := p.heldByWave && !p.hasCurrentPod()
-	return !p.Memory.Updating && (kept || waits || !p.placement.ShouldRun || p.hasHostFault())
+	if p.Memory.Updating {
+		return false
+	}
+	return p.needsNoNewPod() || p.hasHostFault()
+}
+
+// needsNoNewPod reports whether this host is relabeled, waits for its wave, or is not placed.
+func (p *planner) needsNoNewPod() bool {
+	isRelabeled := slices.ContainsFunc(p.livePods(), p.view.isKept)
+	waitsForWave := p.heldByWave && !p.hasCurrentPod()
+	return isRelabeled || waitsForWave || !p.placement.ShouldRun
+}
+
+// awaitHostFault requests a plan for when a fault of this host would make it an observer.
+func (p *planner) awaitHostFault() {
+	if !p.Memory.Updating && !p.needsNoNewPod() {
+		p.awaitPreparation()
+	}
 }
 
 func (p *planner) hasHostFault() bool { return isHostFault(p.prepareFailure().detail) }
@@ -71,30 +97,60 @@ func isHostFault(reason string) bool {
 	return reason == reasons.NotStarted || reason == reasons.ContainerdUnavailable
 }
 
-// isUncreatable reports whether a door has to roll back because no host could create the next pod within the progress deadline. The first
-// host that tried rolls back at once, the others after rollbackDelay. A host that reaches only a minority of the fleet does not roll back:
-// the network may be the cause, and the other hosts may run the revision.
-func (p *planner) isUncreatable() bool {
-	observes, since := p.onlyObserves(), earliest(p.Memory.Unable, p.Memory.OthersUnable)
-	if since.IsZero() || !observes && (!p.own.Aside || p.prepareFailure().code == CodeNone) {
-		return false
+// uncreatableAt returns when a door has to roll back because no host could create the next pod within the progress deadline. ok is false
+// if that time does not run. The first host that tried rolls back at the deadline, the others after rollbackDelay.
+func (p *planner) uncreatableAt() (at time.Time, ok bool) {
+	since := earliest(p.Memory.Unable, p.Memory.OthersUnable)
+	if since.IsZero() {
+		return at, false
 	}
-	limit, tried := progressDeadline(p.view.DaemonSet), !observes
+	observes := p.onlyObserves()
+	failsNow := p.own.Aside && p.failsToPrepare()
+	if !observes && !failsNow {
+		return at, false
+	}
+	hasTried, isFirst := !observes, true
 	hosts, unreachable := 1, 0
 	for node, w := range p.others {
-		hosts += int(oneIf(!w.Reaped))
-		switch s := w.Status; {
-		case w.Reaped:
+		if w.Reaped {
+			continue
+		}
+		hosts++
+		s := &w.Status
+		switch {
 		case w.Failed || !p.view.Common.isCounted(node):
 			unreachable++
-		case s.View == p.view.Digest && s.Kept && !s.Updating:
-		case s.View != p.view.Digest || s.Placed && s.Available && (!s.Aside || s.Updated) || s.Updating || s.hasSteppedAside():
-			return false // it may be able to create the pod, or has done so
-		case s.Code.namesWave(): // it does not try yet
-		case s.Aside && (observes || orderByName(node, p.self.Node.Name)):
-			limit, tried = progressDeadline(p.view.DaemonSet)+rollbackDelay, tried || s.isUnable()
+		case p.view.mayCreatePod(s):
+			return at, false
+		case s.Kept, s.Code.namesWave(), !s.Aside: // it does not try
+		case observes, orderByName(node, p.self.Node.Name):
+			isFirst = false
+			hasTried = hasTried || s.isUnable()
 		}
 	}
-	// A host of the open wave must have failed to create the pod, and most hosts must be reachable.
-	return tried && 2*unreachable < hosts && p.hasPassed(since.Add(limit))
+	// A host that reaches only a minority does not roll back: the network may be the cause, and the other hosts may run the revision.
+	reachesMajority := 2*unreachable < hosts
+	at = p.deadlineAfter(since)
+	if !isFirst {
+		at = at.Add(rollbackDelay)
+	}
+	return at, hasTried && reachesMajority
+}
+
+// mayCreatePod reports whether another host may be able to create the pod of the current revision, or has done so.
+func (v *View) mayCreatePod(s *Status) bool {
+	// It has not acted on this view yet, or is in its turn.
+	if s.View != v.Digest || s.Updating {
+		return true
+	}
+	// A relabeled pod shows nothing.
+	if s.Kept {
+		return false
+	}
+	// It has prepared the pod.
+	if s.hasSteppedAside() {
+		return true
+	}
+	reportsNoObstacle := !s.Aside || s.Updated
+	return s.isAvailableWherePlaced() && reportsNoObstacle
 }

@@ -26,8 +26,6 @@ func (v verdict) Halts() bool { return v >= verdictHalted }
 func (v verdict) allowsRollback() bool { return v != verdictHalted && v != verdictOutage }
 
 const (
-	// failureShare: one in this many pods has to fail. In a large fleet, some pod always fails for reasons of its own.
-	failureShare = 10
 	// outageDelay is how long a host waits for the statuses of old pods that failed together with its own pod.
 	outageDelay = 5 * time.Second
 	// outageRecovery is how long a pod may still fail after the old pods have recovered. It may be in a long back-off.
@@ -39,50 +37,86 @@ func (a *attempt) haltsUpdate() bool { return a.m.Watch.Verdict.Halts() && a.wat
 
 // failedLate reports the same of the host that sent the status. A status without a pod has no verdict, only the code.
 func (s *Status) failedLate() bool {
-	return s.Placed && ((s.Verdict.Halts() && s.Updated) || s.Code == CodeFailedLate)
+	hasVerdict := s.Updated && s.Verdict.Halts()
+	return s.Placed && (hasVerdict || s.Code == CodeFailedLate)
 }
 
 // allowsRollback reports whether a stuck host is known to blame the revision.
 func (s *Status) allowsRollback() bool {
-	return s.Verdict.allowsRollback() && (s.HasPod || !s.failedLate())
+	lacksVerdict := !s.HasPod && s.failedLate()
+	return !lacksVerdict && s.Verdict.allowsRollback()
 }
 
 // judgeUpdate advances the verdict about a failed pod of the current revision.
 func (a *attempt) judgeUpdate(pod Pod) {
 	w := &a.m.Watch
-	if w.Verdict == verdictFailing && a.enoughHaveFailed() {
-		w.setVerdict(verdictHalted, a.now)
+	if w.Verdict == verdictFailing {
+		a.haltIfEnoughHaveFailed()
 	}
-	if !w.Verdict.Halts() || a.awaitsStatuses() {
+	if !w.Verdict.Halts() {
 		return
 	}
-	switch old := a.oldPods(); {
-	case a.m.Outage.Expired:
+	// The old pods show whether the revision is the cause, so all of their statuses are needed.
+	if a.peers().unknown {
+		a.awaitStatuses()
+		return
+	}
+	a.awaitOldPods()
+	oldPods := a.peers().oldPodsState()
+	haltedInOutage := w.Verdict == verdictHalted && a.m.Outage.Shared
+	switch {
+	case a.m.Outage.Expired: // the new pod may be what breaks the old pods
 		w.setVerdict(verdictFailed, a.now)
-	case old == oldPodsFail:
+	case oldPods == oldPodsFail:
 		w.setVerdict(verdictOutage, a.now)
 		w.OutageEnded = time.Time{}
 		w.forgive()
-	case w.Verdict == verdictOutage, w.Verdict == verdictHalted && a.m.Outage.Shared:
-		w.setVerdict(verdictOutage, a.now)
-		w.forgive()
-		if w.OutageEnded.IsZero() {
-			w.OutageEnded = a.now
-		}
-		if end := w.OutageEnded.Add(outageRecovery); a.hasPassed(end) && pod.failsAfter(end) {
-			w.setVerdict(verdictFailed, a.now)
-		}
-	case old == oldPodsWork && a.hasPassed(w.Changed.Add(outageDelay)), a.hasPassed(w.Changed.Add(minWatchTime)):
+	case w.Verdict == verdictOutage, haltedInOutage:
+		a.judgeAfterOutage(pod)
+	case oldPods == oldPodsWork:
+		a.failRevisionAfter(outageDelay)
+	case oldPods == oldPodsMayFail:
+		a.failRevisionAfter(minWatchTime)
+	}
+}
+
+// haltIfEnoughHaveFailed halts the update if enough pods have failed, including this host's pod. In the first wave, one pod is enough.
+func (a *attempt) haltIfEnoughHaveFailed() {
+	w := &a.m.Watch
+	switch {
+	case a.view.Common.Stage.Waves > 1 && a.isCanary():
+		w.setVerdict(verdictHalted, a.now)
+	case !a.peers().isFailingShare(true, true): // the status of the next host that fails causes a plan
+	case a.peers().unknown: // the pods without a status may work
+		a.awaitStatuses()
+	default:
+		w.setVerdict(verdictHalted, a.now)
+	}
+}
+
+// judgeAfterOutage gives the pod outageRecovery after the old pods have recovered. If it still fails then, the revision has failed.
+func (a *attempt) judgeAfterOutage(pod Pod) {
+	w := &a.m.Watch
+	w.setVerdict(verdictOutage, a.now)
+	w.forgive()
+	if w.OutageEnded.IsZero() {
+		w.OutageEnded = a.now
+	}
+	end := w.OutageEnded.Add(outageRecovery)
+	a.wakeAt(end)
+	if a.hasPassed(end) && pod.failsAfter(end) {
 		w.setVerdict(verdictFailed, a.now)
 	}
 }
 
-// enoughHaveFailed reports whether the failed pods, including this host's pod, halt the update. In the first wave, one pod is enough.
-func (a *attempt) enoughHaveFailed() bool {
-	if a.view.Common.Stage.Waves > 1 && a.isCanary() {
-		return true
+// failRevisionAfter blames the revision if the old pods have not failed within some time after the halt.
+func (a *attempt) failRevisionAfter(patience time.Duration) {
+	w := &a.m.Watch
+	end := w.Changed.Add(patience)
+	a.wakeAt(end)
+	if a.hasPassed(end) {
+		w.setVerdict(verdictFailed, a.now)
 	}
-	return a.peers().isFailingShare(true, true) && !a.awaitsStatuses()
 }
 
 // setVerdictFields adds the verdict to a status. A pod that halts the update is not available, even while it is ready.
@@ -101,7 +135,10 @@ func (a *attempt) setVerdictFields(s *Status) {
 	if w.Verdict == verdictNone || w.Revision != s.Revision {
 		return
 	}
-	s.Verdict, s.OnlyConfig = w.Verdict, s.OnlyConfig || s.Updated && w.OnlyConfig
+	s.Verdict = w.Verdict
+	if s.Updated && w.OnlyConfig {
+		s.OnlyConfig = true
+	}
 	if s.failedLate() && !s.Terminating {
 		s.Available, s.Since = false, w.Changed
 	}

@@ -59,7 +59,7 @@ func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 			if node == own.Node {
 				s = own
 			}
-			return s.HasPod && !s.Ready && !now.Before(s.Since.Add(progressDeadline(v.DaemonSet))) || s.isLeftBehind(working > 1)
+			return v.isDownForDeadline(&s, now) || s.isLeftBehind(working > 1)
 		}
 	}
 	blockers := map[Code][]string{}
@@ -72,7 +72,8 @@ func (v *View) blockersByCode(own Status, now time.Time) map[Code][]string {
 			p = PeerStatus{Status: own, Told: true}.Peer(v.Revision)
 		}
 		p.Failed = false // the waiting hosts may reach a host that this host does not reach
-		if code := t.blockingCode(node, p); code != CodeNone && v.Common.isCounted(node) {
+		code := t.blockingCode(node, p)
+		if code != CodeNone && v.Common.isCounted(node) {
 			blockers[code] = append(blockers[code], node)
 		}
 	}
@@ -95,36 +96,50 @@ func (p *planner) isAckUnused() bool {
 	ds, stage := p.view.DaemonSet, p.view.Common.Stage
 	switch {
 	case CountsUnreachable(ds):
-		return false // if this host fails, it is not excluded, and clause 7 reads its last acknowledgment
+		return false // if this host fails, it is not excluded, and its last acknowledgment has to show which hosts it knows
 	case p.isStopped():
 		return !p.Status.Stuck
 	}
-	// If this host fails, the hosts that it has not acknowledged must not wait for it. So clause i must be able to exclude it.
+	// If this host fails, the hosts that it has not acknowledged must not wait for it. So a door must be able to exclude it,
+	// which it can while the host waits for a wave that has not begun.
 	return p.Status.Code.namesWave() && stage.isAhead(p.ownWave()) && p.isIdle()
 }
 
 // isStopped reports whether the DaemonSet itself prevents all turns.
 func (p *planner) isStopped() bool {
 	closed := p.view.Window.Closed && len(p.view.Window.Undone) == 0
-	return closed || p.isPaused() || isOnDelete(p.view.DaemonSet) && p.view.Common.Stage.Waves == 0
+	isManual := isOnDelete(p.view.DaemonSet) && p.view.Common.Stage.Waves == 0
+	return closed || p.isPaused() || isManual
 }
 
 // isIdle reports whether no host may start, and the stage cannot end.
 func (p *planner) isIdle() bool {
+	if p.isStopped() {
+		return true
+	}
+	// Only an open wave before the last one can be held.
 	wave, open := p.view.Common.Stage.currentWave()
-	if p.isStopped() || !open || p.view.Common.Stage.IsLast() || p.own.Old && p.own.Placed && !p.heldByWave {
-		return p.isStopped()
+	if !open || p.view.Common.Stage.IsLast() {
+		return false
+	}
+	mayStart := p.own.Old && p.own.Placed && !p.heldByWave
+	if mayStart {
+		return false
 	}
 	held := p.view.Waves[wave-1].Hold || p.Status.Code.isSoak()
 	for node, peer := range p.rule.Peers {
-		later := peer.Wave > wave || peer.Aside && !peer.Available && peer.Home > wave // an unavailable host does not report its wave
-		if !peer.Placed || later || !p.view.Common.isCounted(node) {
+		// An unavailable host does not report its wave.
+		isDownInLaterWave := peer.Aside && !peer.Available && peer.Home > wave
+		waitsForLaterWave := peer.Wave > wave || isDownInLaterWave
+		if !peer.Placed || waitsForLaterWave || !p.view.Common.isCounted(node) {
 			continue
 		}
 		if peer.Old {
 			return false // it may start, or roll back because it cannot create the pod
 		}
-		held = held || peer.Soaking && !peer.Aside && !peer.failing
+		if peer.Soaking && !peer.Aside && !peer.failing {
+			held = true
+		}
 	}
 	return held
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-// This file watches a new pod after its host's turn, and decides whether the pod has failed. verdict.go decides what that means for the
-// update. See "Late failures" in docs/design/rollouts.md.
+// This file begins and ends the watch of a new pod, and moves the pod from phase to phase. judge.go decides whether the pod has failed, and
+// verdict.go what that means for the update. See "Late failures" in docs/design/rollouts.md.
 
 // watchLevel is fleetlevel.Level8. Older hosts cannot read a verdict.
 const watchLevel = 8
@@ -17,8 +17,6 @@ const (
 	minWatchTime = protect.MinWatchTime
 	// repeatTime is how long the watch lasts after a single failure. A second failure within this time makes a pod unstable.
 	repeatTime = trial.RepeatTime
-	// recoveryTime is how long a failed pod has to stay ready. Pod.Unstable alone is not enough, because a recreated pod starts as stable.
-	recoveryTime = 2 * time.Minute
 )
 
 // watch is a host's memory of the pod that an update gave it; zero if no pod is watched. It also covers a pod that is recreated.
@@ -56,7 +54,10 @@ func (w *watch) resumedInTime() bool { return w.Since.Before(w.Until) }
 
 // doubtsTemplate reports whether the pod has a new template, and has failed or has never worked.
 func (w *watch) doubtsTemplate() bool {
-	return !w.OnlyConfig && (w.Verdict.isFailure() || !w.wasAvailable())
+	if w.OnlyConfig {
+		return false
+	}
+	return w.Verdict.isFailure() || !w.wasAvailable()
 }
 
 // Restart makes the watch wait for the pod to start again, after a reboot or with a new pod. The record stays.
@@ -84,24 +85,33 @@ func (a *attempt) watchesUpdates() bool {
 // beginWatch watches the pod of the current revision, unless a rollback restores it.
 func (a *attempt) beginWatch(ignored, onlyConfig bool) {
 	a.m.Watch = watch{}
-	if a.watchesUpdates() && (!a.isRollback() || onlyConfig) {
-		a.m.Watch = watch{Revision: a.view.Revision, Config: a.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: a.now}
-		a.m.Watch.Record.Seen = a.now
+	// After a rollback, new contents of ConfigMaps or Secrets are a new change.
+	isRestored := a.isRollback() && !onlyConfig
+	if isRestored || !a.watchesUpdates() {
+		return
 	}
+	a.m.Watch = watch{Revision: a.view.Revision, Config: a.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: a.now}
+	a.m.Watch.Record.Seen = a.now
 }
 
 // watchSuccessor watches the pod that replaces old.
 func (a *attempt) watchSuccessor(old Pod) {
 	w := a.m.Watch
-	watched := w.covers(old) && !w.Ignored
-	templateFailed := watched && w.doubtsTemplate()
-	a.beginWatch(a.crashes(old) && !watched, old.Revision == a.view.Revision && !templateFailed)
+	wasJudged := w.covers(old) && !w.Ignored
+	templateFailed := wasJudged && w.doubtsTemplate()
+	// If the old pod crashed while it was judged, an update was the cause, and the new pod has no excuse.
+	ignored := a.crashes(old) && !wasJudged
+	onlyConfig := old.Revision == a.view.Revision && !templateFailed
+	a.beginWatch(ignored, onlyConfig)
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.
 func (a *attempt) watchCreated() {
-	if w := a.m.Watch; a.hasDeadline() && (w.Revision != a.view.Revision || w.Config != a.view.Config) {
-		a.beginWatch(w.Ignored, a.m.OnlyConfig && w.Revision == a.view.Revision)
+	w := a.m.Watch
+	sameTemplate := w.Revision == a.view.Revision
+	isCovered := sameTemplate && w.Config == a.view.Config
+	if a.hasDeadline() && !isCovered {
+		a.beginWatch(w.Ignored, a.m.OnlyConfig && sameTemplate)
 	}
 }
 
@@ -111,7 +121,7 @@ func (a *attempt) followPod(pod Pod) {
 	switch {
 	case a.isRollback() && a.isCurrent(pod) && !w.OnlyConfig:
 		*w = watch{} // the failed update has not reached this pod
-	case w.covers(pod):
+	case w.covers(pod): // it is the watched pod, or was recreated
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
 	case a.view.isNew(pod) && a.leadsOtherWaves():
@@ -121,10 +131,10 @@ func (a *attempt) followPod(pod Pod) {
 	}
 }
 
-// updateWatch sets the verdict about the watched pod, and ends the watch when it is over.
+// updateWatch moves the watched pod to its next phase, sets the verdict about it, and ends the watch when it is over.
 func (a *attempt) updateWatch() {
 	w, live := &a.m.Watch, a.livePods()
-	var pod Pod
+	var pod Pod // zero if the host has no live pod
 	switch {
 	case a.isLeaving() || isOnDelete(a.view.DaemonSet):
 		*w = watch{}
@@ -134,137 +144,125 @@ func (a *attempt) updateWatch() {
 		pod = live[0]
 		a.followPod(pod)
 	case w.hasStarted():
-		w.Restart(a.now)
+		w.Restart(a.now) // the pod was deleted or has ended
 	}
 	if !w.exists() {
 		return
 	}
+	// After the clock was set back, the watch begins again.
 	if a.isFuture(w.Since, w.Started, w.Changed, w.OutageEnded) {
 		w.Restart(a.now)
-		w.Changed, w.OutageEnded, w.Until = a.now, time.Time{}, a.now.Add(a.watchTime())
+		w.Changed, w.OutageEnded = a.now, time.Time{}
+		w.Until = a.now.Add(a.watchTime())
 	}
-	a.recordStart(pod)
-	if !w.wasAvailable() {
-		return // the deadline of the attempt applies
+
+	switch a.phase() {
+	case phaseReplacing, phaseStarting:
+		a.recordFirstStart(pod)
+	case phaseResuming:
+		a.recordResumption(pod)
+	case phaseSoaking, phaseWatched: // it has started
+	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
-	pod = a.withoutRoutine(pod)
-	if w.Verdict.Halts() || !a.isExcused() {
-		a.judgePod(pod)
-	} else {
-		w.setVerdict(verdictNone, a.now)
-	}
-	if w.Verdict.isFailure() && a.watchesCurrent() {
-		a.judgeUpdate(pod)
-	}
-	if a.isWatchOver(pod) {
-		*w = watch{}
+
+	// A pod that has just started is judged in the same plan.
+	switch a.phase() {
+	case phaseSoaking, phaseWatched, phaseResuming:
+		pod = a.withoutRoutine(pod)
+		a.judge(pod)
+		a.endWatchIfOver(pod)
+	case phaseReplacing, phaseStarting: // checkDeadline judges the pod
+	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 }
 
 // watchesCurrent reports whether the watched pod is of the current revision.
 func (a *attempt) watchesCurrent() bool {
 	w := a.m.Watch
-	if live := a.livePods(); len(live) > 0 {
+	live := a.livePods()
+	if len(live) > 0 {
 		w.Config = live[0].Config
 	}
 	return w.exists() && a.isCurrent(Pod{Revision: w.Revision, Config: w.Config})
 }
 
-// recordStart sets watch.Started. After a reboot, a pod may crash until the services that it needs have started.
-func (a *attempt) recordStart(pod Pod) {
-	switch w := &a.m.Watch; {
-	case w.hasStarted() || !a.isAvailable(pod):
-	case !w.wasAvailable():
-		w.Started, w.Until = a.now, a.now.Add(a.watchTime())
-		w.Record.Seen = a.now
-	case a.hasPassed(latestOf(w.Since, pod.ReadySince).Add(probationTime)):
-		w.Started = a.now
-		if w.resumedInTime() {
-			w.extendTo(a.now.Add(minWatchTime)) // a failure may need that much uptime
-		}
+// recordFirstStart ends phaseStarting when the pod is available. The watch time counts from then.
+func (a *attempt) recordFirstStart(pod Pod) {
+	a.awaitAvailable(pod)
+	if !a.isAvailable(pod) {
+		return
+	}
+	w := &a.m.Watch
+	w.Started = a.now
+	w.Until = a.now.Add(a.watchTime())
+	w.Record.Seen = a.now
+}
+
+// recordResumption ends phaseResuming when the pod has been ready for probationTime. After a reboot, a pod may crash until the services
+// that it needs have started.
+func (a *attempt) recordResumption(pod Pod) {
+	a.awaitAvailable(pod)
+	if !a.isAvailable(pod) {
+		return
+	}
+	w := &a.m.Watch
+	probationEnd := latestOf(w.Since, pod.ReadySince).Add(probationTime)
+	if !a.hasPassed(probationEnd) {
+		a.wakeAt(probationEnd)
+		return
+	}
+	w.Started = a.now
+	// A failure may need that much uptime.
+	if w.resumedInTime() {
+		w.extendTo(a.now.Add(minWatchTime))
 	}
 }
 
-// lastDisruption returns when the pod last restarted or changed its readiness.
-func (pod Pod) lastDisruption() time.Time {
-	if pod.Ready {
-		return latestOf(pod.ReadySince, pod.LastRestart)
+// endWatchIfOver ends the watch when its time has passed, no failure is still to be judged, and the update has ended.
+func (a *attempt) endWatchIfOver(pod Pod) {
+	w := &a.m.Watch
+	// A halt lasts until the pod has recovered or is replaced.
+	if w.Verdict.Halts() {
+		return
 	}
-	return latestOf(pod.unavailableSince(), pod.LastRestart)
-}
-
-// isSteady reports whether the pod is ready and stable.
-func (pod Pod) isSteady() bool { return pod.Ready && !pod.Unstable }
-
-// judgePod decides whether the pod has failed or recovered. pod is zero if the host has no live pod.
-func (a *attempt) judgePod(pod Pod) {
-	switch w := &a.m.Watch; {
-	case w.Verdict.isFailure():
-		if a.phase() != phaseResuming && a.hasRecovered(pod) && !a.isKilledRepeatedly() {
-			w.setVerdict(verdictNone, a.now)
-			w.Started, w.Trouble = a.now, trouble{}
-			w.extendTo(pod.lastDisruption().Add(repeatTime))
-		}
-	case a.hasFailedTrial() && !a.isBlip(), a.isKilledRepeatedly(), a.staysDown():
-		w.setVerdict(verdictFailing, a.now)
-	case a.phase() == phaseResuming:
-		if a.failsToResume(pod) {
-			w.setVerdict(verdictFailing, a.now)
-		}
-	case pod.Ready && a.isUndisturbed(pod) && !w.awaitsSecondKill():
-		w.setVerdict(verdictNone, a.now)
-	case pod.Unstable && !a.isBlip():
-		w.setVerdict(verdictFailing, a.now)
-	case w.Verdict == verdictNone:
-		w.setVerdict(verdictDisrupted, a.now)
-		w.extendTo(a.now.Add(repeatTime))
+	if !a.hasPassed(w.Until) {
+		a.wakeAt(w.Until)
+		return
 	}
+	// More hosts may fail, and this pod has to count with theirs.
+	countsUntil := w.Changed.Add(a.watchTime())
+	if w.Verdict == verdictFailing && !a.hasPassed(countsUntil) {
+		a.wakeAt(countsUntil)
+		return
+	}
+	if a.isDownWithoutVerdict(pod) {
+		return
+	}
+	// The pod can still halt the update on other hosts.
+	if a.watchesCurrent() && a.isIncomplete() {
+		return
+	}
+	if a.watchesCurrent() && a.peers().unknown {
+		a.awaitStatuses()
+		return
+	}
+	*w = watch{}
 }
 
-func (a *attempt) hasRecovered(pod Pod) bool {
-	return pod.isSteady() && !a.hasFailedTrial() && a.hasPassed(pod.lastDisruption().Add(recoveryTime))
-}
-
-// staysDown reports whether the pod has not been ready for the progress deadline.
-func (a *attempt) staysDown() bool {
-	down := a.m.Watch.Record.Down
-	return !down.IsZero() && a.hasExpired(down)
-}
-
-// failsToResume reports whether the pod is still down or crashing at the end of the progress deadline.
-func (a *attempt) failsToResume(pod Pod) bool {
-	end := a.m.Watch.Since.Add(progressDeadline(a.view.DaemonSet))
-	return a.hasPassed(end) && !pod.isSteady() && pod.failsAfter(end)
-}
-
-// failsAfter reports whether the pod is not ready, or was disrupted after t.
-func (pod Pod) failsAfter(t time.Time) bool { return !pod.Ready || pod.lastDisruption().After(t) }
-
-// isUndisturbed reports whether the pod has had no disruption since its start, or none for repeatTime.
-func (a *attempt) isUndisturbed(pod Pod) bool {
-	last := pod.lastDisruption()
-	return !last.After(a.m.Watch.Started) || !pod.Unstable && a.hasPassed(last.Add(repeatTime))
-}
-
-// isWatchOver reports whether the watch time has passed, the update has ended, and no failure is still to be judged.
-func (a *attempt) isWatchOver(pod Pod) bool {
-	switch w := a.m.Watch; {
-	case w.Verdict.Halts() || !a.hasPassed(w.Until):
+// isDownWithoutVerdict reports whether the pod went down within the watch time, and has neither recovered nor failed.
+func (a *attempt) isDownWithoutVerdict(pod Pod) bool {
+	w := &a.m.Watch
+	isUp := pod.Ready && a.phase() != phaseResuming
+	if isUp || w.Ignored || w.Verdict.isFailure() {
 		return false
-	case w.Verdict == verdictFailing:
-		if !a.hasPassed(w.Changed.Add(a.watchTime())) {
-			return false // more hosts may fail
-		}
-	case w.Ignored, pod.Ready && a.phase() != phaseResuming:
-	case w.Verdict == verdictDisrupted, w.resumedInTime():
-		return false // the pod went down within the watch, and has neither recovered nor failed
 	}
-	return !a.watchesCurrent() || !a.isIncomplete() && !a.awaitsStatuses()
+	return w.Verdict == verdictDisrupted || w.resumedInTime()
 }
 
 // isIncomplete reports whether a wave has yet to end, or a host has yet to be updated. Hosts that the update skips do not count.
 func (a *attempt) isIncomplete() bool {
-	if stage := a.view.Common.Stage; stage.Number > 0 && !stage.IsReleased() {
+	stage := a.view.Common.Stage
+	if stage.Number > 0 && !stage.IsReleased() {
 		return true
 	}
 	return a.peers().updating

@@ -2,7 +2,6 @@ package daemonset
 
 import (
 	"slices"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 
@@ -14,26 +13,31 @@ import (
 
 // awaitsWindow reports whether the window keeps this host from replacing a pod of an older revision.
 func (p *planner) awaitsWindow() bool {
-	return !p.Memory.Updating && slices.ContainsFunc(p.livePods(), func(pod Pod) bool { return !p.isCurrent(pod) && p.view.Window.Holds(pod.Revision) })
+	isHeld := func(pod Pod) bool { return !p.isCurrent(pod) && p.view.Window.Holds(pod.Revision) }
+	return !p.Memory.Updating && slices.ContainsFunc(p.livePods(), isHeld)
 }
 
 // isReplacing reports whether the host has begun to replace its pod, which the window does not interrupt.
 func (p *planner) isReplacing() bool {
-	return p.Memory.Updating || p.attempt.hasDeadline() && p.Memory.Watch.Revision == p.view.Revision
+	replacesOutsideTurn := p.attempt.hasDeadline() && p.Memory.Watch.Revision == p.view.Revision
+	return p.Memory.Updating || replacesOutsideTurn
 }
 
 // windowRevision returns the earlier revision from which a missing pod is created while the window is closed; "" if there is none. That is
 // the revision that the host ran last. A new host follows the others, until one of them has taken its turn.
 func (p *planner) windowRevision() string {
 	revision := p.Memory.Last
-	if !p.view.Window.Closed || isOnDelete(p.view.DaemonSet) || p.isReplacing() || revision == p.view.Revision {
+	if !p.view.Window.Closed || isOnDelete(p.view.DaemonSet) {
+		return ""
+	}
+	// The update has reached this host.
+	if p.isReplacing() || revision == p.view.Revision {
 		return ""
 	}
 	if !slices.Contains(p.view.Earlier, revision) {
-		for _, w := range p.others {
-			if s := w.Status; s.isAvailableWherePlaced() && s.Revision == p.view.Revision && !s.Kept && !w.Reaped {
-				return ""
-			}
+		hasTakenTurn := func(s *Status) bool { return s.isAvailableWherePlaced() && s.Revision == p.view.Revision && !s.Kept }
+		if p.anyOther(hasTakenTurn) {
+			return ""
 		}
 		revision = p.mostCommonRevision(0)
 	}
@@ -45,7 +49,9 @@ func (p *planner) windowRevision() string {
 
 // awaitsFleetRevision reports whether a new host cannot tell yet which revision the other hosts run while the window is closed.
 func (p *planner) awaitsFleetRevision() bool {
-	if !p.view.Window.Closed || p.Memory.Last != "" || p.Memory.Updating || len(p.view.Earlier) == 0 {
+	isNewHost := p.Memory.Last == "" && !p.Memory.Updating
+	fleetMayBeHeld := p.view.Window.Closed && len(p.view.Earlier) > 0
+	if !isNewHost || !fleetMayBeHeld {
 		return false
 	}
 	for _, w := range p.others {
@@ -53,22 +59,24 @@ func (p *planner) awaitsFleetRevision() bool {
 			return false
 		}
 	}
-	if !p.attempt.awaitsStatuses() {
-		return false
-	}
-	p.wakeAt(p.now.Add(time.Second))
-	return true
+	return p.summarizePeers().unknown
 }
 
 func hasWindow(ds *appsv1.DaemonSet) bool { return ds.Annotations[window.Annotation] != "" }
 
 // isOld reports whether the host has a pod that the update has yet to replace, or waits for its first pod.
-func (s *Status) isOld() bool { return s.Placed && s.HasPod && !s.Updated || s.awaitsFirstPod() }
+func (s *Status) isOld() bool {
+	hasOldPod := s.hasPlacedPod() && !s.Updated
+	return hasOldPod || s.awaitsFirstPod()
+}
 
 // addWindow sets CodeWindow in the statuses of the hosts that would otherwise seem to wait for other hosts.
 func (c WaveProgress) addWindow(statuses []Status) {
 	for i := range statuses {
-		if s := &statuses[i]; s.isOld() && !s.Updating && c.Window.Holds(s.Revision) && (s.Code == CodePreparing || s.WaitsForTurn()) {
+		s := &statuses[i]
+		isHeld := s.isOld() && !s.Updating && c.Window.Holds(s.Revision)
+		hasNoOtherReason := s.Code == CodePreparing || s.WaitsForTurn()
+		if isHeld && hasNoOtherReason {
 			s.Code, s.Detail, s.Reason = CodeWindow, c.Window.Message, ""
 		}
 	}
@@ -76,9 +84,13 @@ func (c WaveProgress) addWindow(statuses []Status) {
 
 // awaitsWindow reports whether nothing happens in the update until the window opens. state is that of the current wave.
 func (c WaveProgress) awaitsWindow(statuses []Status, state string) bool {
-	proceeds := func(s *Status) bool {
-		return s.Silent == "" && (s.Updating || s.isOld() && !c.Window.Holds(s.Revision))
+	if !c.Window.Closed || state == WaveSoaking {
+		return false
 	}
-	return c.Window.Closed && state != WaveSoaking && !anyStatus(statuses, proceeds) &&
-		anyStatus(statuses, func(s *Status) bool { return s.Silent == "" && s.isOld() })
+	proceeds := func(s *Status) bool {
+		mayStart := s.isOld() && !c.Window.Holds(s.Revision)
+		return s.Silent == "" && (s.Updating || mayStart)
+	}
+	waits := func(s *Status) bool { return s.Silent == "" && s.isOld() }
+	return anyStatus(statuses, waits) && !anyStatus(statuses, proceeds)
 }

@@ -3,6 +3,8 @@ package wavecheck
 import (
 	"errors"
 	"slices"
+
+	"github.com/picketd/picket/internal/spec/failureshare"
 )
 
 // Programs that were written against version 1.0.0 reach these methods through daemonset.Why.Check.
@@ -13,7 +15,7 @@ import (
 // Deprecated: One round no longer decides. Read Result.Failing.
 func (r Round) Blames(firstWave bool, settled func(host string) bool) bool {
 	failed := slices.DeleteFunc(filter(r.Hosts, Failed), func(h Result) bool { return !settled(h.Host) })
-	return len(failed) > 0 && (firstWave || len(failed)*failureShare >= len(r.Hosts))
+	return len(failed) > 0 && (firstWave || failureshare.HaltsUpdate(len(failed), len(r.Hosts)))
 }
 
 // Against compares a failed round with the results of hosts that are not updated. One failure among several hosts is no outage.
@@ -26,7 +28,7 @@ func (r Round) Against(old []Result, err error) Round {
 	switch failed := filter(old, Failed); {
 	case err != nil:
 		return r.withoutOldResults(err)
-	case isOutage(len(failed), len(old)):
+	case failureshare.IsOutage(len(failed), len(old)):
 		return r.withOutage(failed)
 	}
 	return r

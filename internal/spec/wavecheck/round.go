@@ -16,8 +16,6 @@ const (
 	EarlyInterval = 5 * time.Second
 	// MaxHosts is how many hosts one round checks.
 	MaxHosts = 20
-	// failureShare: after the first wave, one in this many hosts has to fail.
-	failureShare = 10
 )
 
 // Outcome is the result of the query for a host, or of a round.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/picketd/picket/internal/spec/failureshare"
 )
 
 // This file judges a wave from what Prometheus has stored. A door remembers nothing, so a restarted door agrees with the other doors.
@@ -158,7 +160,8 @@ func (w Wave) summarize(now time.Time, results []Result, old oldPods) Round {
 			others = append(others, r)
 		}
 	}
-	if len(failing) > 0 && (w.First || len(failing)*failureShare >= len(w.Replaced)) {
+	isEnough := w.First || failureshare.HaltsUpdate(len(failing), len(w.Replaced))
+	if len(failing) > 0 && isEnough {
 		message := failing[0].withCause("the check fails on " + named(failing) + ": " + failing[0].Message)
 		return Round{At: now, Outcome: Failed, Message: message, Hosts: results, FailsRevision: true}
 	}
@@ -268,13 +271,8 @@ func (o oldPods) outageAt(t time.Time) (failed []Result) {
 			failed = append(failed, a.Result)
 		}
 	}
-	if !isOutage(len(failed), len(o.answers)) {
+	if !failureshare.IsOutage(len(failed), len(o.answers)) {
 		return nil
 	}
 	return failed
-}
-
-// isOutage reports whether enough of the old pods fail. One among several is not enough.
-func isOutage(failed, old int) bool {
-	return failed > 0 && failed >= min(old, 2) && failed*failureShare >= old
 }
