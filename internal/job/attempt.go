@@ -21,7 +21,7 @@ const (
 	startPatience = 20 * time.Second
 )
 
-// createPod begins an attempt. The record is saved first, so no attempt is ever forgotten (clause 3).
+// createPod begins an attempt. The record is saved first, so no attempt is ever forgotten.
 func (p *planner) createPod() {
 	r := &p.Record
 	r.Attempts++
@@ -55,14 +55,14 @@ func (p *planner) observeAttempt() {
 		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
 	case p.placement.Evicts:
 		p.end(Failed, causeStopped, joinReason(reasons.Evicted, p.placement.Reason))
-	case p.View.Finish != nil && (!pod.Started || pod.isHeld() && !pod.Busy): // clause 7
+	case p.View.Finish != nil && (!pod.Started || pod.isHeld() && !pod.Busy): // no container starts after the finish
 		p.end(Failed, causeTooLate, "")
 	case p.cannotStart(pod):
 		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, reasons.ProgressDeadlineExceeded))
 	}
 }
 
-// cannotStart reports whether a pod has waited too long for a container to start (clause 11).
+// cannotStart reports whether a pod has waited too long for a container to start.
 func (p *planner) cannotStart(pod Pod) bool {
 	switch {
 	case pod.isHeld() && !pod.Busy && p.hasPassed(pod.Held.Add(p.Deadline)):
@@ -80,13 +80,13 @@ func (p *planner) succeedAttempt() {
 	case !p.Reboots():
 		p.end(Succeeded, causeNone, "")
 	case p.Record.Adopted:
-		p.end(Interrupted, causeNewState, "") // clause 4
+		p.end(Interrupted, causeNewState, "") // a pod that was found without a record gets no further attempt
 	default:
 		p.Record.Next, p.Save = p.now, true
 	}
 }
 
-// failAttempt schedules the next attempt, or records the failure if there is none (clause 3). The host keeps its turn meanwhile.
+// failAttempt schedules the next attempt, or records the failure if there is none. The host keeps its turn meanwhile.
 func (p *planner) failAttempt(why Cause, detail string) {
 	r := &p.Record
 	r.Cause, r.Detail, p.Save = why, detail[:min(len(detail), maxDetail)], true

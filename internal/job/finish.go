@@ -66,13 +66,13 @@ func (p *planner) coordinate() {
 	p.Decision.Finish = p.newFinish(reason, message)
 }
 
-// isInformed reports whether this host is synced, or is a door that has tried in vain to reach another host (clause 10).
+// isInformed reports whether this host is synced, or is a door that has tried in vain to reach another host.
 func (p *planner) isInformed() bool {
 	return !p.host.Synced.IsZero() || !p.host.Isolated.IsZero() && p.hasPassed(p.host.Isolated.Add(syncGrace))
 }
 
 // mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
-// doors, because a failure would replace their finish (clause 10), unless they cannot complete the Job without it (clause 18).
+// doors, because a failure would replace their finish, unless they cannot complete the Job without it.
 func (p *planner) mayBeMistaken(reason string) bool {
 	stalled := reason == reasons.ProgressDeadlineExceeded || reason == reasons.HostLost
 	if !p.host.Isolated.IsZero() && len(p.Doors) > 1 {
@@ -111,7 +111,7 @@ func (p *planner) outcome() (reason, message string) {
 	return ReasonCompleted, "succeeded on " + countHosts(succeeded)
 }
 
-// failure returns why the Job must not continue; "" if it may. Hosts obey it before a door has written the finish (clause 8).
+// failure returns why the Job must not continue; "" if it may. Hosts obey it before a door has written the finish.
 func (p *planner) failure() (reason, message string) {
 	if reason, message = p.hostFailure(!p.Continue); reason != "" {
 		return reason, message

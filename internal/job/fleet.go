@@ -14,7 +14,7 @@ type fleet struct {
 	Options
 	id   id
 	self string
-	// common is the view that the hosts agree on. Its roster has exactly the hosts of the scope, and none of them is out (clause 1).
+	// common is the view that the hosts agree on. Its roster has exactly the hosts of the scope, and none of them is out.
 	common daemonset.Common
 	digest daemonset.Digest
 	own    daemonset.Status
@@ -70,7 +70,7 @@ func (f *fleet) survey(own daemonset.Status, wave uint) {
 	}
 }
 
-// statusOf returns a host's last status for this Job (clause 2).
+// statusOf returns a host's last status for this Job.
 func (f *fleet) statusOf(node string) daemonset.PeerStatus {
 	w, listed := f.Others[node]
 	if node == f.self {
@@ -121,11 +121,11 @@ func (f *fleet) peerOf(h *host) daemonset.Peer {
 	}
 	switch {
 	case f.Reboots():
-		p.Aside = p.Aside && !h.failed // clause 14
+		p.Aside = p.Aside && !h.failed // a host that is down counts, even while it waits for its wave
 	case p.Done && !p.Soaking:
 		p.Aside = true // a host with a result does not count, even if it has failed since
 		if f.isAtMostOnce() {
-			p.View = f.digest // clause 6
+			p.View = f.digest // the host cannot run again, so its result counts for every view
 		}
 	}
 	return p
@@ -142,7 +142,7 @@ func (f *fleet) newTurn() daemonset.Turn {
 		}
 		peers[h.name] = daemonset.Peer{Failed: true, Home: h.wave} // even if it is reachable, it starts only with a higher entry
 		if f.Reboots() && (h.isAway() || h.failed) {
-			budget-- // clause 14
+			budget-- // an absent host that is down counts too
 		}
 	}
 	return daemonset.Turn{Self: f.self, View: f.common, Digest: f.digest, Peers: peers, Before: byName, Budget: func(int) int { return budget }}

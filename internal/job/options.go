@@ -159,7 +159,7 @@ func AsDaemonSet(j *batchv1.Job) *appsv1.DaemonSet {
 	return ds
 }
 
-// Scope is the set of hosts that a Job runs on (clause 1). The door that creates the Job stores it with the Job.
+// Scope is the set of hosts that a Job runs on. The door that creates the Job stores it with the Job.
 type Scope struct {
 	// Hosts are the members of the fleet that fitted when the Job was created, sorted.
 	Hosts []string `json:"hosts,omitempty"`
@@ -199,7 +199,7 @@ func (s Scope) Has(node string) bool {
 	return found
 }
 
-// hasPresentHost reports whether any host was not absent. Otherwise, no host can ever start (clause 5).
+// hasPresentHost reports whether any host was not absent. Otherwise, no host can ever start.
 func (s Scope) hasPresentHost() bool { return len(s.Absent) < len(s.Hosts) }
 
 // id distinguishes the statuses of a Job from those of earlier Jobs of its name.

@@ -94,13 +94,13 @@ func (p *planner) place() {
 // observe updates the record with what has happened on this host. It starts nothing.
 func (p *planner) observe() {
 	r := &p.Record
-	if r.State == "" && len(p.observed.Pods) > 0 { // clause 4
+	if r.State == "" && len(p.observed.Pods) > 0 { // the record is lost: the host reports this pod's result, and starts nothing else
 		p.enter(Running)
 		r.Attempts, r.Adopted = 1, true
 	}
 	switch {
 	case r.State == "" && p.host.NewState && p.isAtMostOnce():
-		p.end(Missed, causeNewState, "") // clause 4
+		p.end(Missed, causeNewState, "") // the host may have run the Job before it lost its records
 	case r.State == "" && p.View.Finish == nil && p.placement.ShouldRun && p.Reboots() && p.whyUnable() != "":
 		p.end(Failed, causeCannotReboot, p.whyUnable()) // in its first status, so that no other host starts
 	case r.State == Running && r.Next.IsZero():
@@ -142,7 +142,7 @@ func (p *planner) end(s State, why Cause, detail string) {
 	p.Record.Cause, p.Record.Detail = why, detail[:min(len(detail), maxDetail)]
 }
 
-// mayStart reports whether a pod or a reboot may start now, apart from the rule (clauses 2 and 7).
+// mayStart reports whether a pod or a reboot may start now, apart from the rule.
 func (p *planner) mayStart() bool {
 	if p.Suspended || !p.mayContinue() {
 		return false
@@ -155,12 +155,12 @@ func (p *planner) mayStart() bool {
 	if p.Reboots() && m.System.Unknown && m.System.Busy != "" {
 		p.cause, p.detail = causeBusy, m.System.Busy
 	}
-	return !p.Reboots() || m.Ready && !m.System.Unknown // clause 12: only then are its daemons and units known
+	return !p.Reboots() || m.Ready && !m.System.Unknown // only then are the host's daemons and units known
 }
 
 func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }
 
-// mayContinue reports whether this host knows that the Job has not ended (clauses 7 and 8).
+// mayContinue reports whether this host knows that the Job has not ended.
 func (p *planner) mayContinue() bool {
 	if p.View.Finish != nil || p.host.ShuttingDown {
 		return false
@@ -180,7 +180,7 @@ func (p *planner) mayContinue() bool {
 // isStatusNeeded reports whether other hosts need this host's status. A finished Job keeps the last status that had its pod.
 func (p *planner) isStatusNeeded() bool {
 	if !p.inScope {
-		return p.Reboots() // clause 15
+		return p.Reboots() // a door outside the scope sends a status, so that only one door reboots at a time
 	}
 	return !p.observed.PodsUnknown || p.View.Finish == nil || p.Record.InTurn() || p.Reboots()
 }
@@ -227,7 +227,7 @@ func (p *planner) buildStatus() daemonset.Status {
 	return s
 }
 
-// acknowledges reports whether other hosts may rely on this host's status (clause 9).
+// acknowledges reports whether other hosts may rely on this host's status.
 func (p *planner) acknowledges() bool {
 	r, saved := &p.Record, &p.observed.Record
 	switch {

@@ -7,7 +7,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 )
 
-// reboot requests the reboot, if the host needs one. The record is saved first, so the request is never repeated (clause 12).
+// reboot requests the reboot, if the host needs one. The record is saved first, so the request is never repeated.
 func (p *planner) reboot() {
 	m := p.host.Machine
 	switch conditional := p.Options.Reboot == RebootIfRequired; {
@@ -46,7 +46,7 @@ func (p *planner) whyUnable() string {
 	return cmp.Or(m.Unable, m.Obstacle)
 }
 
-// noteDaemons adds the available DaemonSets to those that the end of the turn waits for (clause 12).
+// noteDaemons adds the available DaemonSets to those that the end of the turn waits for.
 func (p *planner) noteDaemons() {
 	names := slices.Clone(p.Record.Daemons)
 	for name, available := range p.host.Machine.Daemons {
@@ -58,7 +58,7 @@ func (p *planner) noteDaemons() {
 	p.Record.Daemons = slices.Compact(names)
 }
 
-// noteUnits records the systemd units for which the turn is not to blame (clause 12).
+// noteUnits records the systemd units for which the turn is not to blame.
 func (p *planner) noteUnits() {
 	if s := p.host.Machine.System; p.Reboots() {
 		p.Record.Units = append([]string{}, slices.Concat(s.Failed, s.Restarting)...)
@@ -77,7 +77,7 @@ func (p *planner) passes(c Check) bool {
 	return false
 }
 
-// skipReboot ends the turn of a host that requires no reboot, when the daemons that its pod may have disturbed are available (clause 13).
+// skipReboot ends the turn of a host that requires no reboot, when the daemons that its pod may have disturbed are available.
 func (p *planner) skipReboot() {
 	switch awaited := p.awaitedForService(); {
 	case awaited == "":
@@ -89,7 +89,7 @@ func (p *planner) skipReboot() {
 	}
 }
 
-// areTooManyDown reports whether other hosts have used up the parallelism since this host's turn began (clause 14). Of the hosts in their
+// areTooManyDown reports whether other hosts have used up the parallelism since this host's turn began. Of the hosts in their
 // turns, the first by name has priority. Hosts that yield to an older Job are not down, and that Job waits for the end of this turn.
 func (p *planner) areTooManyDown() bool {
 	down := p.names(func(h *host) bool {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// observeReboot ends the turn when the host is back in service, or the progress deadline has passed (clause 13).
+// observeReboot ends the turn when the host is back in service, or the progress deadline has passed.
 func (p *planner) observeReboot() {
 	r, m := &p.Record, p.host.Machine
 	switch {
@@ -115,7 +115,7 @@ func (p *planner) newUnits(units []string) []string {
 	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return slices.Contains(p.Record.Units, unit) })
 }
 
-// observeRelapse records that a host has broken soon after its turn, which fails the Job (clause 19).
+// observeRelapse records that a host has broken soon after its turn, which fails the Job.
 func (p *planner) observeRelapse() {
 	r, m := &p.Record, p.host.Machine
 	untouched := r.Cause == causeNotRequired && !p.HasPod

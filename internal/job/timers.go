@@ -16,11 +16,11 @@ const (
 	stalledAfter = 30 * time.Second
 )
 
-// Timers measure the progress deadline by this host's clock. They are saved, so that restarts do not postpone it (clause 10).
+// Timers measure the progress deadline by this host's clock. They are saved, so that restarts do not postpone it.
 type Timers struct {
 	// Lost has the hosts that count and are unreachable, and since when.
 	Lost map[string]time.Time `json:"lost,omitempty"`
-	// Overdue is the first host of Lost that has missed the deadline of a Job that reboots. It stays when that host returns (clause 18).
+	// Overdue is the first host of Lost that has missed the deadline of a Job that reboots. It stays when that host returns.
 	Overdue string `json:"overdue,omitempty"`
 	// Idle is since when no host has been in its turn although the Job is not paused; zero if that is not so. Only doors have it.
 	Idle time.Time `json:"idle,omitzero"`
@@ -69,7 +69,7 @@ func (p *planner) mayGoDown() bool {
 	return p.Reboots() && (state == Waiting || state == Running) && !p.common.Excluded(p.self)
 }
 
-// noteOverdue saves that a host has missed the deadline, because there may be no door that can write the finish (clause 18).
+// noteOverdue saves that a host has missed the deadline, because there may be no door that can write the finish.
 func (p *planner) noteOverdue() {
 	if t := &p.Record.Timers; t.Overdue == "" && p.mayGoDown() {
 		if nodes := p.overdueHosts(); len(nodes) > 0 {

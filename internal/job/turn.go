@@ -13,7 +13,7 @@ func (p *planner) awaitTurn() {
 	}
 	r, entry := &p.Record, max(p.common.Roster[p.self].Number, 1)
 	if p.Reboots() && r.Stale < entry && (p.yields() || p.isDoor && r.Stale == 0) {
-		r.Stale, p.Save = entry, true // clause 17
+		r.Stale, p.Save = entry, true // the host needs fresh acknowledgments, so it raises its entry before its turn
 	}
 	own := daemonset.SelfState{Placed: p.placement.ShouldRun, Aside: !p.Common.Stage.Admits(p.wave), Old: true, Unsure: entry <= r.Stale}
 	own.Wants = own.Placed && !own.Aside && !p.yields() && p.mayStart() && p.isConfirmed() && p.doorsAllow() && !p.Window.Closed
@@ -36,13 +36,13 @@ func (p *planner) awaitTurn() {
 	p.continueTurn()
 }
 
-// applyRule applies the rule without its clause 7: all hosts know each other from the scope.
+// applyRule applies the rule, but does not wait until the peers know this host: all hosts know each other from the scope.
 func applyRule(t daemonset.Turn, own daemonset.SelfState, away daemonset.Digest) daemonset.Ruling {
 	known := daemonset.AckedViews{Entry: t.View.Roster[t.Self].Number, KnownBy: t.View.Names}
 	return t.Rule(own, daemonset.Memory{Away: away}, known)
 }
 
-// isConfirmed reports whether a host that was absent at the start is counted again by all others (clause 5). At least one of them must
+// isConfirmed reports whether a host that was absent at the start is counted again by all others. At least one of them must
 // have been present, so that any two such hosts have a peer in common.
 func (p *planner) isConfirmed() bool {
 	if _, absent := p.Scope.Absent[p.self]; !absent {
@@ -56,10 +56,10 @@ func (p *planner) isConfirmed() bool {
 	return p.Scope.hasPresentHost()
 }
 
-// yields reports whether another Job that reboots comes first (clause 16).
+// yields reports whether another Job that reboots comes first.
 func (p *planner) yields() bool { return p.Reboots() && (p.Older != "" || p.host.Machine.OtherTurn) }
 
-// doorsAllow applies the rule a second time, to all doors and with a budget of one (clause 15).
+// doorsAllow applies the rule a second time, to all doors and with a budget of one.
 func (p *planner) doorsAllow() bool {
 	if !p.Reboots() || !p.isDoor {
 		return true

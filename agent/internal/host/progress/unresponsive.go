@@ -11,7 +11,7 @@ import (
 )
 
 // A host can answer gossip and still take no part in an update, because it cannot save, or because no connection to it works. Such a host is
-// unresponsive, and counts as failed: clause 16 of docs/design/rollouts.md.
+// unresponsive, and counts as failed. See "Unresponsive hosts" in docs/design/rollouts.md.
 
 const (
 	// patiencePerHost is added to LateAfter, because every host verifies the acknowledgments of all hosts.
