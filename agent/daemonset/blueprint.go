@@ -42,7 +42,8 @@ func NewOverrideBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, 
 		c(pod)
 	}
 	grace := int64(corev1.DefaultTerminationGracePeriodSeconds)
-	if own := pod.Spec.TerminationGracePeriodSeconds; own != nil {
+	own := pod.Spec.TerminationGracePeriodSeconds
+	if own != nil {
 		grace = *own
 	}
 	return &Blueprint{daemonSet: ds.Name, pod: pod, set: set, minReady: toDuration(int64(ds.Spec.MinReadySeconds)), grace: toDuration(grace)}, nil
@@ -50,7 +51,10 @@ func NewOverrideBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, 
 
 // Equal reports whether another blueprint creates equal pods.
 func (b *Blueprint) Equal(other *Blueprint) bool {
-	return other != nil && b.daemonSet == other.daemonSet && b.minReady == other.minReady && equality.Semantic.DeepEqual(b.pod, other.pod)
+	if other == nil {
+		return false
+	}
+	return b.daemonSet == other.daemonSet && b.minReady == other.minReady && equality.Semantic.DeepEqual(b.pod, other.pod)
 }
 
 // Labels returns the labels of the pods. They must not be changed.
@@ -74,10 +78,17 @@ func (b *Blueprint) Spec() *corev1.PodSpec { return &b.pod.Spec }
 
 // OfPod returns the status reduced to the fields that Blueprint.Pod reads. The result is unchanged by acknowledgements and wait reasons.
 func (s Status) OfPod() Status {
-	s.View, s.Tag, s.Generation, s.Kept = Digest{}, [4]byte{}, 0, false
-	s.Placed, s.Updated, s.Updating, s.Aside, s.Stuck, s.OnlyConfig = false, false, false, false, false, false
+	// Clear the acknowledgment.
+	s.View, s.Tag, s.Generation = Digest{}, [4]byte{}, 0
+
+	// Clear the host's part in the update.
+	s.Placed, s.Updating, s.Aside, s.Stuck = false, false, false, false
+
+	// Clear the pod's relation to the current revision.
+	s.Updated, s.Kept, s.OnlyConfig, s.LabelsChanged = false, false, false, false
 	s.Verdict = verdictNone
-	s.LabelsChanged, s.Job = false, JobStatus{ID: s.Job.ID, ExitCode: s.Job.ExitCode, Exited: s.Job.Exited}
+
+	s.Job = JobStatus{ID: s.Job.ID, ExitCode: s.Job.ExitCode, Exited: s.Job.Exited}
 	if s.Ready {
 		s.Code, s.Detail = CodeNone, ""
 	}
@@ -96,8 +107,12 @@ func (b *Blueprint) Pod(node, hostIP string, s Status) *corev1.Pod {
 		pod.Generation++
 	}
 	pod.Spec.NodeName = node
-	affinity, nodeAffinity := *pod.Spec.Affinity, *pod.Spec.Affinity.NodeAffinity
-	pod.Spec.Affinity, affinity.NodeAffinity = &affinity, &nodeAffinity
+
+	// bindTo changes the affinity, so this pod needs its own copy.
+	affinity := *pod.Spec.Affinity
+	nodeAffinity := *affinity.NodeAffinity
+	affinity.NodeAffinity = &nodeAffinity
+	pod.Spec.Affinity = &affinity
 	bindTo(&pod.Spec, node)
 
 	status := &pod.Status
@@ -142,7 +157,8 @@ func (b *Blueprint) podConditions(s Status, status *corev1.PodStatus) []corev1.P
 		}
 	case !s.Ready:
 		ready.Status = corev1.ConditionFalse
-		if names := unreadyNames(b.longLived(status)); len(names) > 0 {
+		names := unreadyNames(b.longLived(status))
+		if len(names) > 0 {
 			ready.Reason, ready.Message = reasons.ContainersNotReady, fmt.Sprintf("containers with unready status: [%s]", strings.Join(names, " "))
 		}
 	}

@@ -51,7 +51,10 @@ func (b *Blueprint) containerStatuses(
 	return list
 }
 
-func (s Status) readyContainer(i int) bool { return s.Ready || (i < 16 && s.ReadyContainers>>i&1 == 1) }
+func (s Status) readyContainer(i int) bool {
+	hasReadyBit := i < 16 && s.ReadyContainers>>i&1 == 1
+	return s.Ready || hasReadyBit
+}
 
 func (b *Blueprint) mainState(s Status, i int, ready bool) corev1.ContainerState {
 	switch {
@@ -68,10 +71,11 @@ func (b *Blueprint) mainState(s Status, i int, ready bool) corev1.ContainerState
 // initState returns the state of an init container or a sidecar.
 func (b *Blueprint) initState(s Status, i int, ready bool) corev1.ContainerState {
 	sidecar := podspec.IsSidecar(&b.pod.Spec.InitContainers[i])
+	letsPodProceed := ready || b.isInitialized(s) // a sidecar has started, or an init container has completed
 	switch {
-	case sidecar && !b.isFinishedJob(s) && (ready || b.isInitialized(s)):
+	case letsPodProceed && sidecar && !b.isFinishedJob(s):
 		return s.runningState()
-	case ready || b.isInitialized(s):
+	case letsPodProceed:
 		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: CodeCompleted.String()}}
 	case slices.IndexFunc(b.pod.Spec.InitContainers, b.notReady(s)) != i, s.Code == CodePodInitializing:
 		return waitingState(CodePodInitializing.String())

@@ -20,8 +20,10 @@ func bothFailCondition(ds *appsv1.DaemonSet, desired int32, statuses []Status, r
 	var failing, ofRestored int32
 	hasRestored := false
 	for i := range statuses {
-		if s := &statuses[i]; s.isFailing() {
-			failing, ofRestored = failing+1, ofRestored+oneIf(s.Updated)
+		s := &statuses[i]
+		if s.isFailing() {
+			failing++
+			ofRestored += oneIf(s.Updated)
 			hasRestored = hasRestored || s.Trial.Health.Has(trial.RestoredFailed)
 		}
 	}

@@ -82,8 +82,10 @@ func updateBudget(ds *appsv1.DaemonSet, desired int) (maxUnavailable, maxSurge i
 	if isOnDelete(ds) {
 		return 0, 0
 	}
-	if r := ds.Spec.UpdateStrategy.RollingUpdate; r != nil {
-		maxUnavailable, maxSurge = scaledValue(r.MaxUnavailable, desired), scaledValue(r.MaxSurge, desired)
+	rolling := ds.Spec.UpdateStrategy.RollingUpdate
+	if rolling != nil {
+		maxUnavailable = scaledValue(rolling.MaxUnavailable, desired)
+		maxSurge = scaledValue(rolling.MaxSurge, desired)
 	}
 	if desired > 0 && maxUnavailable == 0 && maxSurge == 0 {
 		maxUnavailable = 1

@@ -23,15 +23,27 @@ const (
 
 // Class returns the class of a status. revision is the current one; the fields that the receiver sets must be set.
 func (s Status) Class(ds *appsv1.DaemonSet, revision string) Class {
+	isOutdated := !s.Updated || s.Revision != revision
+	isStable := !s.Unstable && s.Verdict == verdictNone
 	switch {
-	case s.HasPod && (!s.Updated || s.Revision != revision), s.awaitsFirstPod(), s.Updating, s.Stuck, s.Aside, s.Code.isSoak(),
-		s.Verdict >= verdictFailing:
+	case s.HasPod && isOutdated, s.awaitsFirstPod():
+		// The update has yet to reach the host.
 		return ClassPending
-	case s.Silent != "", s.Unheard, s.Generation != ds.Generation, s.Placed != s.HasPod:
+	case s.Updating, s.Stuck, s.Aside:
+		// The host is in its turn, or cannot take it.
+		return ClassPending
+	case s.Code.isSoak(), s.Verdict >= verdictFailing:
+		// The new pod is on trial, or has failed.
+		return ClassPending
+	case s.Silent != "", s.Unheard, s.Generation != ds.Generation:
+		// The status may be out of date.
+		return ClassTroubled
+	case s.Placed != s.HasPod:
+		// The pod is missing or misscheduled.
 		return ClassTroubled
 	case !s.Placed:
 		return ClassAway
-	case s.Ready && s.Available && !s.Unstable && s.Verdict == verdictNone:
+	case s.Ready && s.Available && isStable:
 		return ClassDone
 	}
 	return ClassTroubled
@@ -45,9 +57,24 @@ func Concerns(settled bool, before, now Class) bool {
 
 // NeedsOthers reports whether Plan may need Others, which are expensive to collect, although no host is in ClassPending.
 func (v *View) NeedsOthers(o Observed) bool {
-	isOld := func(pod Pod) bool { return !v.isCurrent(pod) }
-	return len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 || o.Memory != o.Memory.afterTurn() || o.Memory.Watch.Revision != "" ||
-		o.Memory.Halted != "" || v.Window.Closed && o.Memory.Last == "" && len(o.Pods) == 0 || slices.ContainsFunc(o.Pods, isOld)
+	// Stages and exclusions depend on the statuses of all hosts.
+	if len(v.Waves) > 0 || len(v.Common.Exclusions) > 0 {
+		return true
+	}
+	// The host remembers a turn that has not ended.
+	if o.Memory != o.Memory.afterTurn() {
+		return true
+	}
+	// The verdict about a watched pod depends on the other pods, and so does the end of a halt.
+	if o.Memory.Watch.Revision != "" || o.Memory.Halted != "" {
+		return true
+	}
+	// Outside the window, a host that has no pod and remembers none takes the revision from the other hosts.
+	if v.Window.Closed && o.Memory.Last == "" && len(o.Pods) == 0 {
+		return true
+	}
+	// An old pod needs a turn.
+	return slices.ContainsFunc(o.Pods, func(pod Pod) bool { return !v.isCurrent(pod) })
 }
 
 // Rest summarizes the hosts in ClassDone and ClassAway for SumWith.

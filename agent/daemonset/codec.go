@@ -73,7 +73,8 @@ func (s Status) Encode() []byte {
 		s.Containers = ""
 		b = s.appendTo(b[:0])
 	}
-	if excess := len(b) - maxStatus; excess > 0 {
+	excess := len(b) - maxStatus
+	if excess > 0 {
 		s.Detail = shortenText(s.Detail, maxDetail-excess)
 		b = s.appendTo(b[:0])
 	}
@@ -92,7 +93,8 @@ func (s *Status) appendTo(b []byte) []byte {
 	if s.HasPod {
 		b = s.appendPod(b)
 	}
-	if b = s.Job.appendTo(b); s.HasPod && s.Containers != "" {
+	b = s.Job.appendTo(b)
+	if s.HasPod && s.Containers != "" {
 		b = appendText(append(b, containersTag), s.Containers)
 	}
 	return appendHealth(appendTrial(b, s.Trial), s.Trial.Health)
@@ -112,7 +114,9 @@ func (s *Status) appendPod(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, s.ReadyContainers)
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
-	if marks := s.marks(); marks != 0 || s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{}) {
+	marks := s.marks()
+	hasLaterFields := s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{})
+	if marks != 0 || hasLaterFields {
 		b = append(b, marks)
 	}
 	if s.Override != 0 {
@@ -158,7 +162,11 @@ func bitIf(set bool, mask uint16) uint16 {
 
 // encodableRevision returns the revision, or "" if it is too long or has characters that no revision has.
 func encodableRevision(revision string) string {
-	odd := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
+	odd := func(r rune) bool {
+		isDigit := '0' <= r && r <= '9'
+		isLetter := 'a' <= r && r <= 'z'
+		return !isDigit && !isLetter && r != '-'
+	}
 	if len(revision) > maxRevision || strings.ContainsFunc(revision, odd) {
 		return ""
 	}
@@ -184,7 +192,8 @@ func DecodeStatus(b []byte) (Status, error) {
 	}
 	r := reader{b[1:]}
 	s := r.readStatus()
-	if s.HasPod && s.PodUID == "" || !bytes.HasPrefix(b, s.appendTo(make([]byte, 0, maxStatus))) {
+	lacksUID := s.HasPod && s.PodUID == ""
+	if lacksUID || !bytes.HasPrefix(b, s.appendTo(make([]byte, 0, maxStatus))) {
 		return Status{}, errors.New("cannot read a status: it is damaged")
 	}
 	return s, nil
@@ -195,12 +204,18 @@ type reader struct{ rest []byte }
 
 func (r *reader) readStatus() Status {
 	var s Status
-	s.View, s.Tag = Digest(r.readBytes(len(s.View))), [4]byte(r.readBytes(len(s.Tag)))
+	s.View = Digest(r.readBytes(len(s.View)))
+	s.Tag = [4]byte(r.readBytes(len(s.Tag)))
 	bits := binary.BigEndian.Uint16(r.readBytes(2))
-	s.Placed, s.Updating, s.HasPod = bits&bitPlaced != 0, bits&bitUpdating != 0, bits&bitPod != 0
-	s.Aside, s.Stuck, s.OnlyConfig = bits&bitAside != 0, bits&bitStuck != 0, bits&bitOnlyConfig != 0
+	s.Placed = bits&bitPlaced != 0
+	s.Updating = bits&bitUpdating != 0
+	s.HasPod = bits&bitPod != 0
+	s.Aside = bits&bitAside != 0
+	s.Stuck = bits&bitStuck != 0
+	s.OnlyConfig = bits&bitOnlyConfig != 0
 	s.Generation = int64(r.readUvarint() & math.MaxInt64)
-	s.Code, s.Detail = Code(r.readBytes(1)[0]), r.readText()
+	s.Code = Code(r.readBytes(1)[0])
+	s.Detail = r.readText()
 	s.Since = r.readTime()
 	if s.HasPod {
 		r.readPod(&s, bits)
@@ -215,12 +230,16 @@ func (r *reader) readStatus() Status {
 }
 
 func (r *reader) readPod(s *Status, bits uint16) {
-	s.Ready, s.Available, s.Updated = bits&bitReady != 0, bits&bitAvailable != 0, bits&bitUpdated != 0
+	s.Ready = bits&bitReady != 0
+	s.Available = bits&bitAvailable != 0
+	s.Updated = bits&bitUpdated != 0
 	s.Terminating = bits&bitTerminating != 0
-	if phase := int(bits % bitAfterPhase / bitPhase); phase < len(phases) {
+	phase := int(bits % bitAfterPhase / bitPhase)
+	if phase < len(phases) {
 		s.Phase = phases[phase]
 	}
-	if id := uuid.UUID(r.readBytes(16)); id != (uuid.UUID{}) {
+	id := uuid.UUID(r.readBytes(16))
+	if id != (uuid.UUID{}) {
 		s.PodUID = types.UID(id.String())
 	}
 	six := bits&bitFirstIP6 != 0
@@ -233,9 +252,13 @@ func (r *reader) readPod(s *Status, bits uint16) {
 	s.Revision = r.readText()
 	s.Restarts = int32(r.readUvarint() & maxRestarts)
 	s.ReadyContainers = binary.BigEndian.Uint16(r.readBytes(2))
-	s.Created, s.LastRestart = r.readTime(), r.readTime()
-	if marks := r.readBytes(1)[0]; marks < markUnknown {
-		s.Unstable, s.LabelsChanged, s.Kept = marks&markUnstable != 0, marks&markLabelsChanged != 0, marks&markKept != 0
+	s.Created = r.readTime()
+	s.LastRestart = r.readTime()
+	marks := r.readBytes(1)[0]
+	if marks < markUnknown {
+		s.Unstable = marks&markUnstable != 0
+		s.LabelsChanged = marks&markLabelsChanged != 0
+		s.Kept = marks&markKept != 0
 		s.Verdict = verdict(marks / markVerdict)
 		if marks&markOverride != 0 {
 			s.Override = r.readBytes(1)[0]

@@ -56,8 +56,11 @@ func (r *reader) readTrial() (t trial.Report) {
 	}
 	b := r.readBytes(4)
 	flags := b[0]
-	t.Proven, t.WasDown, t.WasUnstable = flags&trialProven != 0, flags&trialWasDown != 0, flags&trialWasUnstable != 0
-	t.Disruptions, t.Cause = b[1], trial.Cause{Reason: trial.Reason(b[2]), ExitCode: b[3]}
+	t.Proven = flags&trialProven != 0
+	t.WasDown = flags&trialWasDown != 0
+	t.WasUnstable = flags&trialWasUnstable != 0
+	t.Disruptions = b[1]
+	t.Cause = trial.Cause{Reason: trial.Reason(b[2]), ExitCode: b[3]}
 	if flags&trialHasSince != 0 {
 		t.Since = r.readTime()
 	}

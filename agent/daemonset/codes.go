@@ -234,7 +234,13 @@ func (c Code) isContainerReason() bool { return c >= CodeContainerCreating && c.
 
 // isError reports whether a new pod with this code has an error, so that it will not become ready by waiting alone.
 func (c Code) isError() bool {
-	return c == CodeFinished || c == CodeOther || c.isContainerReason() && c != CodeContainerCreating && c != CodePodInitializing
+	switch c {
+	case CodeFinished, CodeOther:
+		return true
+	case CodeContainerCreating, CodePodInitializing:
+		return false // every pod passes through these states
+	}
+	return c.isContainerReason()
 }
 
 // codeOf returns the code of a container's reason.

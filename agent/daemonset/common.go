@@ -13,7 +13,7 @@ type Digest [12]byte
 const bitLapsed = 0x80
 
 // markLapsed returns the digest that a host sends while it acknowledges no view: that of its last acknowledged view, with a mark. It shows
-// that the host still knows the hosts in that view, which clause 7 of docs/design/rollouts.md requires.
+// that the host still knows the hosts in that view, which they need for their turns (Turn.isKnownBy).
 func (d Digest) markLapsed() Digest {
 	if d != (Digest{}) {
 		d[0] |= bitLapsed
@@ -33,10 +33,12 @@ func (d Digest) rosterTag() uint32 {
 	return binary.BigEndian.Uint32(d[:])
 }
 
-// rosterTagLevel is fleetlevel.Level7. Clauses 6 and 7 of docs/design/rollouts.md changed with it, and clause 13 was added.
+// rosterTagLevel is fleetlevel.Level7. From this level, a roster tag can show that a peer knows a host, a percentage includes the failed
+// peers, and a host steps aside if a failed peer does not know it.
 const rosterTagLevel = 7
 
-// unresponsiveLevel is fleetlevel.Level8. Clauses 16 and s of docs/design/rollouts.md were added with it.
+// unresponsiveLevel is fleetlevel.Level8. From this level, an unresponsive host counts as failed, and only a majority continues without
+// hosts that have the version.
 const unresponsiveLevel = 8
 
 func (c Common) hasRosterTag() bool { return c.Level >= rosterTagLevel }
@@ -66,8 +68,7 @@ type Entry struct {
 	Out bool
 }
 
-// Exclusion lets the update to a version continue without a host, as long as the host has this entry in the roster or a lower one:
-// clause 12 of docs/design/rollouts.md.
+// Exclusion lets the update to a version continue without a host, as long as the host has this entry in the roster or a lower one.
 type Exclusion struct {
 	Entry uint64
 	// Lifted is set if a door has lifted the exclusion. The host counts again, and is not excluded again with that entry.
@@ -117,7 +118,8 @@ func (c Common) Digest() Digest {
 	b = binary.AppendUvarint(b, uint64(len(c.Configs)))
 	b = append(b, c.Configs...)
 	for _, node := range sortedKeys(c.Exclusions) {
-		if e := c.Exclusions[node]; !c.isObsolete(node, e) {
+		e := c.Exclusions[node]
+		if !c.isObsolete(node, e) {
 			b = appendText(b, node)
 			b = binary.AppendUvarint(b, e.Entry<<1|uint64(oneIf(e.Lifted)))
 		}
@@ -130,9 +132,9 @@ func (c Common) Digest() Digest {
 	if c.Level > 0 { // the first release has none
 		b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
 	}
-	if s := c.Stage; s.Waves > 0 { // also before the first wave: hosts without support for waves must not get the same digest
-		b = binary.AppendUvarint(append(b, 0, 0), uint64(s.Number))
-		b = appendText(b, s.Stored)
+	if c.Stage.Waves > 0 { // also before the first wave: hosts without support for waves must not get the same digest
+		b = binary.AppendUvarint(append(b, 0, 0), uint64(c.Stage.Number))
+		b = appendText(b, c.Stage.Stored)
 	}
 	sum := sha256.Sum256(b)
 	if c.hasRosterTag() {

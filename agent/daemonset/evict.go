@@ -33,7 +33,8 @@ func runEvictionTimers(placed bool, taints []corev1.Taint, tolerations []corev1.
 		if !known || timer.Since.After(now) { // the clock was set back: an hour's jump must not add an hour
 			timer.Since = now
 		}
-		if end := timer.Since.Add(limit); now.Before(end) && !timer.Evicted {
+		end := timer.Since.Add(limit)
+		if now.Before(end) && !timer.Evicted {
 			out.next = earliest(out.next, end)
 		} else {
 			timer.Evicted = true
@@ -71,7 +72,10 @@ func toDuration(n int64) time.Duration {
 
 // earliest returns the earlier of two times; zero means never.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
+	if a.IsZero() {
+		return b
+	}
+	if !b.IsZero() && b.Before(a) {
 		return b
 	}
 	return a

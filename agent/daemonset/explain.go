@@ -118,8 +118,11 @@ func withPrefix(before, text string) string {
 func WaitingReason(p *corev1.Pod) string {
 	slow := ""
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		switch w, last := c.State.Waiting, c.LastTerminationState.Terminated; {
+		w := c.State.Waiting
+		last := c.LastTerminationState.Terminated
+		switch {
 		case w == nil || w.Reason == reasons.RestartingAllContainers:
+			// This container is not the cause.
 		case w.Reason == reasons.ContainerCreating || w.Reason == reasons.PodInitializing:
 			if w.Message != "" {
 				slow = w.Reason + ": " + w.Message
@@ -133,8 +136,9 @@ func WaitingReason(p *corev1.Pod) string {
 	if slow != "" && p.Status.Message == "" { // an error says more
 		return slow
 	}
-	if c := statusof.Pod(p, corev1.PodInitialized); c.Status == corev1.ConditionFalse {
-		return "PodInitializing: " + c.Message
+	initialized := statusof.Pod(p, corev1.PodInitialized)
+	if initialized.Status == corev1.ConditionFalse {
+		return "PodInitializing: " + initialized.Message
 	}
 	return p.Status.Message
 }
@@ -145,8 +149,11 @@ const maxExplained = 1024
 // ExplainPod returns why a pod waits or is unstable, as the host that runs it reports it. The text is complete, while Status.Explain has only
 // maxDetail bytes of the detail. It is "" for other pods.
 func ExplainPod(p *corev1.Pod) string {
-	reason, instability := WaitingReason(p), Instability(p)
-	if reason == "" && instability == nil || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+	reason := WaitingReason(p)
+	instability := Instability(p)
+	hasProblem := reason != "" || instability != nil
+	isFinished := p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
+	if !hasProblem || isFinished {
 		return ""
 	}
 	s := Status{HasPod: true, Phase: p.Status.Phase}
@@ -197,8 +204,11 @@ func shortenText(text string, size int) string {
 		return text
 	}
 	const mark = "…"
-	if slash := strings.IndexByte(text, '/'); slash > 0 && strings.IndexByte(text[:slash], ' ') < 0 {
-		if text = mark + text[slash:]; len(text) <= size {
+	slash := strings.IndexByte(text, '/')
+	hasDomain := slash > 0 && strings.IndexByte(text[:slash], ' ') < 0
+	if hasDomain {
+		text = mark + text[slash:]
+		if len(text) <= size {
 			return text
 		}
 	}

@@ -54,7 +54,12 @@ type ReceivedImage struct {
 
 // matchesImage reports whether i is the image with the reference and digest that a host reports.
 func (i FleetImage) matchesImage(reference, digest string) bool {
-	return i.Digest == digest || i.Digest == "" && (i.Reference == reference || i.Reference+":latest" == reference)
+	if i.Digest == digest {
+		return true
+	}
+	// An image without a digest is identified by its reference.
+	hasReference := i.Reference == reference || i.Reference+":latest" == reference
+	return i.Digest == "" && hasReference
 }
 
 // Pinned returns the reference with the digest.
@@ -97,6 +102,7 @@ func hostsByOverride(revision string, statuses []Status) (running, lacking map[i
 	for _, s := range statuses {
 		switch n := int(s.Override); {
 		case !s.HasPod || s.Revision != revision:
+			// The host has no pod of this revision.
 		case s.Code == CodeErrImagePull, s.Code == CodeImagePullBackOff, s.Code == CodeErrImageNeverPull:
 			lacking[n] = append(lacking[n], s.Node)
 		case s.Phase == corev1.PodRunning:
@@ -113,9 +119,12 @@ func MergeImages(list []FleetImage) []FleetImage {
 	})
 	merged := []FleetImage{}
 	for _, i := range list {
-		if n := len(merged); n > 0 && merged[n-1].Reference == i.Reference && merged[n-1].Digest == i.Digest {
+		n := len(merged)
+		if n > 0 && merged[n-1].Reference == i.Reference && merged[n-1].Digest == i.Digest {
 			last := &merged[n-1]
-			last.DaemonSets, last.Running, last.Lacking = sortedUnion(last.DaemonSets, i.DaemonSets), sortedUnion(last.Running, i.Running), sortedUnion(last.Lacking, i.Lacking)
+			last.DaemonSets = sortedUnion(last.DaemonSets, i.DaemonSets)
+			last.Running = sortedUnion(last.Running, i.Running)
+			last.Lacking = sortedUnion(last.Lacking, i.Lacking)
 			continue
 		}
 		merged = append(merged, i)
@@ -132,7 +141,8 @@ func HasOneOfSeveral(s appsv1.DaemonSetStatus) bool {
 func AddPrepared(list, prepared []FleetImage) []FleetImage {
 	hosts := map[string][]string{} // by digest and reference
 	for _, p := range prepared {
-		if key := p.Digest + " " + p.Reference; len(p.Prepared) > 0 {
+		if len(p.Prepared) > 0 {
+			key := p.Digest + " " + p.Reference
 			hosts[key] = append(hosts[key], p.Prepared...)
 		}
 	}
@@ -140,7 +150,8 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 		digest, reference, _ := strings.Cut(key, " ")
 		found := false
 		for n := range list {
-			if i := &list[n]; i.matchesImage(reference, digest) {
+			i := &list[n]
+			if i.matchesImage(reference, digest) {
 				found = true
 				i.Prepared = append(i.Prepared, hosts[key]...)
 			}
@@ -150,7 +161,8 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 		}
 	}
 	for n := range list {
-		i, runs := &list[n], map[string]bool{}
+		i := &list[n]
+		runs := map[string]bool{}
 		for _, host := range i.Running {
 			runs[host] = true
 		}

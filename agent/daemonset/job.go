@@ -24,7 +24,8 @@ func IsJob(daemonSet string) bool { return strings.HasPrefix(daemonSet, jobPrefi
 
 // isFinishedJob reports whether a status describes a Job's pod that has finished.
 func (b *Blueprint) isFinishedJob(s Status) bool {
-	return IsJob(b.daemonSet) && (s.Phase == corev1.PodSucceeded || s.Phase == corev1.PodFailed)
+	isFinished := s.Phase == corev1.PodSucceeded || s.Phase == corev1.PodFailed
+	return isFinished && IsJob(b.daemonSet)
 }
 
 // finishedState returns the state of main container i of such a pod. A status has one exit code, which is attributed to the first.
@@ -32,6 +33,7 @@ func (b *Blueprint) finishedState(s Status, i int) corev1.ContainerState {
 	end := &corev1.ContainerStateTerminated{Reason: CodeCompleted.String(), StartedAt: metav1.NewTime(s.Created), FinishedAt: metav1.NewTime(s.Since)}
 	switch {
 	case s.Phase == corev1.PodSucceeded:
+		// All containers have completed with exit code 0.
 	case s.Job.Exited && i == 0:
 		end.ExitCode, end.Reason = int32(s.Job.ExitCode), reasons.Error
 	default:

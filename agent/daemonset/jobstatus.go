@@ -43,8 +43,11 @@ func (r *reader) readJob() (j JobStatus) {
 	}
 	b := make([]byte, jobStatusSize-1)
 	r.rest = r.rest[1+copy(b, r.rest[1:]):] // if bytes are missing, the encoding of the result differs
-	j.ID, b = [6]byte(b), b[len(j.ID):]
+	j.ID = [6]byte(b)
+	b = b[len(j.ID):]
 	j.State, j.Cause, j.Wave, j.ExitCode = b[0], b[1], b[2], b[3]
-	j.Exited, j.Unavailable, j.Attempts = b[4]&jobExited != 0, b[4]&jobUnavailable != 0, binary.BigEndian.Uint16(b[5:])
+	j.Exited = b[4]&jobExited != 0
+	j.Unavailable = b[4]&jobUnavailable != 0
+	j.Attempts = binary.BigEndian.Uint16(b[5:])
 	return j
 }

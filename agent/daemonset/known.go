@@ -2,16 +2,21 @@ package daemonset
 
 import "slices"
 
-// This file decides whether the peers know this host: clause 7 of docs/design/rollouts.md. A dead peer acknowledges nothing more, so the
-// answer has to follow from its last status, however often the view has changed since then.
+// This file decides whether the peers know this host, which it needs for a turn. A dead peer acknowledges nothing more, so the answer has
+// to follow from its last status, however often the view has changed since then.
 
 // maxRosterTags limits AckedViews.Rosters.
 const maxRosterTags = 64
 
-// updateAcks brings the memory for clause 7 up to date with the view and the peers' statuses.
+// updateAcks brings the memory of acknowledged views up to date with the view and the peers' statuses.
 func (t Turn) updateAcks(own SelfState, acked AckedViews) AckedViews {
 	entry := t.View.Roster[t.Self].Number
-	if acked.Entry != entry && (own.LostDisk || acked.Entry == 0 && entry > 1) {
+
+	// A host that has lost its disk may have acknowledged views that it no longer remembers. So may a host that has no memory for this
+	// DaemonSet, although its entry is not its first.
+	lacksMemory := acked.Entry == 0 && entry > 1
+	mayHaveForgotten := own.LostDisk || lacksMemory
+	if acked.Entry != entry && mayHaveForgotten {
 		acked = AckedViews{Unconfirmed: true}
 	}
 	acked = t.dropStaleAcks(acked)
@@ -19,8 +24,10 @@ func (t Turn) updateAcks(own SelfState, acked AckedViews) AckedViews {
 	if entry == 0 || !t.View.hasRosterTag() {
 		return acked
 	}
-	if tag := t.Digest.rosterTag(); !slices.Contains(acked.Rosters, tag) {
-		acked.Rosters = append(slices.Clip(acked.Rosters[max(0, len(acked.Rosters)-maxRosterTags+1):]), tag)
+	tag := t.Digest.rosterTag()
+	if !slices.Contains(acked.Rosters, tag) {
+		excess := max(0, len(acked.Rosters)-maxRosterTags+1)
+		acked.Rosters = append(slices.Clip(acked.Rosters[excess:]), tag)
 	}
 	if len(t.Peers) > 0 {
 		acked.KnownBy = t.knowingDeadPeers(acked)
@@ -32,8 +39,11 @@ func (t Turn) updateAcks(own SelfState, acked AckedViews) AckedViews {
 
 // dropStaleAcks drops the views that were acknowledged with an earlier entry.
 func (t Turn) dropStaleAcks(acked AckedViews) AckedViews {
-	if entry := t.View.Roster[t.Self].Number; acked.Entry != entry {
-		acked.Entry, acked.Version, acked.Views = entry, Version{}, nil
+	entry := t.View.Roster[t.Self].Number
+	if acked.Entry != entry {
+		acked.Entry = entry
+		acked.Version = Version{}
+		acked.Views = nil
 	}
 	return acked
 }
@@ -58,8 +68,12 @@ func (t Turn) knowingDeadPeers(acked AckedViews) []string {
 	var peers []string
 	for _, node := range t.View.sortedNames() {
 		p := t.Peers[node]
-		missing := p.Failed || acked.remembers(node) && !p.hasAcked(t.Digest)
-		if missing && node != t.Self && !t.View.Roster[node].Out && t.isKnownBy(node, p, acked) {
+		staysListed := acked.remembers(node) && !p.hasAcked(t.Digest)
+		if !p.Failed && !staysListed {
+			continue
+		}
+		isOtherMember := node != t.Self && !t.View.Roster[node].Out
+		if isOtherMember && t.isKnownBy(node, p, acked) {
 			peers = append(peers, node)
 		}
 	}
@@ -70,22 +84,35 @@ func (t Turn) knowingDeadPeers(acked AckedViews) []string {
 func (t Turn) withoutFormerMembers(nodes []string) []string {
 	var members []string
 	for _, node := range nodes {
-		if e, listed := t.View.Roster[node]; listed && !e.Out {
+		e, listed := t.View.Roster[node]
+		if listed && !e.Out {
 			members = append(members, node)
 		}
 	}
 	return members
 }
 
-// isKnownBy reports whether a peer has acknowledged a view that contains this host (clause 7).
+// isKnownBy reports whether a peer has acknowledged a view that contains this host.
 func (t Turn) isKnownBy(node string, p Peer, acked AckedViews) bool {
-	switch {
-	case acked.hasViewOf(p), acked.remembers(node): // a and c
+	// Both hosts have acknowledged the peer's last view.
+	if acked.hasViewOf(p) {
 		return true
-	case acked.Unconfirmed, !p.Told, p.View == Digest{}, !t.View.Version().isAtLeast(p.Version):
+	}
+	// The peer knew this host when it failed.
+	if acked.remembers(node) {
+		return true
+	}
+
+	// Otherwise the roster tag of the peer's last view decides. A host that may have forgotten a later view cannot rely on that.
+	if acked.Unconfirmed {
 		return false
 	}
-	return slices.Contains(acked.Rosters, p.View.rosterTag()) // b
+	// The peer must have sent a view, for this host's version or an earlier version.
+	hasView := p.Told && p.View != Digest{}
+	if !hasView || !t.View.Version().isAtLeast(p.Version) {
+		return false
+	}
+	return slices.Contains(acked.Rosters, p.View.rosterTag())
 }
 
 // hasViewOf reports whether this host has acknowledged the peer's last view with its present entry.

@@ -14,20 +14,27 @@ const watchSlack = time.Minute
 // MayReturnTo returns the earlier revisions that an undo of an unfinished update, or an automatic rollback, may restore. ds has its
 // status. history is sorted, see NextHistory; statuses are those of all hosts.
 func MayReturnTo(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, now time.Time) []string {
-	last, sum := len(history)-1, &ds.Status
+	last := len(history) - 1
 	if last < 1 {
 		return nil
 	}
+	sum := &ds.Status
 	unfinished := sum.ObservedGeneration < ds.Generation || min(sum.UpdatedNumberScheduled, sum.NumberAvailable) < sum.DesiredNumberScheduled
-	mayRollBack := rollsBack(ds) && outcomeOf(history[last]) != revisionmeta.OutcomeAvailable
-	if !unfinished && !(mayRollBack && anyStatus(statuses, func(s *Status) bool { return s.mayBeWatched(ds, now) })) {
-		return nil
+	if !unfinished {
+		// After the update, only the failure of a watched pod starts a rollback.
+		mayRollBack := rollsBack(ds) && outcomeOf(history[last]) != revisionmeta.OutcomeAvailable
+		if !mayRollBack || !anyStatus(statuses, func(s *Status) bool { return s.mayBeWatched(ds, now) }) {
+			return nil
+		}
 	}
 	return []string{Fallback(withOutcome(history, last, "")), RevisionHash(history[last-1])}
 }
 
 // mayBeWatched reports whether a host may still watch its pod after an update has ended. A status does not show the watch of a healthy pod.
 func (s *Status) mayBeWatched(ds *appsv1.DaemonSet, now time.Time) bool {
+	if !s.hasPlacedPod() {
+		return false
+	}
 	length := max(progressDeadline(ds), minWatchTime, repeatTime) + time.Duration(ds.Spec.MinReadySeconds)*time.Second + watchSlack
-	return s.hasPlacedPod() && (s.Verdict != verdictNone || now.Before(s.Since.Add(length)))
+	return s.Verdict != verdictNone || now.Before(s.Since.Add(length))
 }

@@ -38,6 +38,9 @@ func (t Turn) othersNeedUpdate() bool {
 // hasPendingUpdate is Ruling.Pending without the misscheduled pods. Ruling.Pending itself includes them, because it decides when hosts
 // acknowledge a view, on which all releases must agree.
 func (p *planner) hasPendingUpdate() bool {
+	if !p.ruling.Pending {
+		return false
+	}
 	needsUpdate := p.own.Placed && p.own.Old
-	return p.ruling.Pending && (needsUpdate || p.rule.othersNeedUpdate())
+	return needsUpdate || p.rule.othersNeedUpdate()
 }

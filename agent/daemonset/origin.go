@@ -106,14 +106,16 @@ func addCopied(pod *metav1.ObjectMeta, set *overrides.Set, copied string) {
 func (o Origin) record(pod *metav1.ObjectMeta, set *overrides.Set) {
 	addCopied(pod, set, o.Copied)
 	setOrRemove(pod, AnnotationCopied, o.Copied)
-	if delete(pod.Annotations, AnnotationOverride); o.Override > 0 {
+	delete(pod.Annotations, AnnotationOverride)
+	if o.Override > 0 {
 		setOrRemove(pod, AnnotationOverride, strconv.Itoa(o.Override))
 	}
 }
 
 // setOrRemove sets an annotation, or removes it if the value is empty.
 func setOrRemove(pod *metav1.ObjectMeta, key, value string) {
-	if delete(pod.Annotations, key); value != "" {
+	delete(pod.Annotations, key)
+	if value != "" {
 		metav1.SetMetaDataAnnotation(pod, key, value)
 	}
 }

@@ -19,14 +19,15 @@ var discardLogger klog.Logger
 // that are tolerated for a limited time, because they need saved state and the time.
 func Place(ds *appsv1.DaemonSet, node *corev1.Node) Placement {
 	spec := &ds.Spec.Template.Spec
-	if why := nodeMismatch(spec, node); why.code != CodeNone {
+	why := nodeMismatch(spec, node)
+	if why.code != CodeNone {
 		return notPlaced(why)
 	}
 	tolerations := Tolerations(spec)
-	if taint, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); found {
+	if taint, ok := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); ok {
 		return notPlaced(cause{code: CodeTaint, detail: taint.ToString()})
 	}
-	if taint, found := untoleratedTaint(node, tolerations, corev1.TaintEffectNoSchedule); found {
+	if taint, ok := untoleratedTaint(node, tolerations, corev1.TaintEffectNoSchedule); ok {
 		p := notPlaced(cause{code: CodeTaint, detail: taint.ToString()})
 		p.ShouldContinue = true
 		return p
@@ -50,14 +51,16 @@ func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) cause {
 		return cause{code: CodeNodeName, detail: spec.NodeName}
 	}
 	// A kubelet would refuse such a pod after it was placed; here it is not placed at all.
-	if os := node.Labels[corev1.LabelOSStable]; spec.OS != nil && os != "" && string(spec.OS.Name) != os {
+	os := node.Labels[corev1.LabelOSStable]
+	if spec.OS != nil && os != "" && string(spec.OS.Name) != os {
 		return cause{code: CodeOS, detail: string(spec.OS.Name), localDetail: os}
 	}
 	ok, err := nodeaffinity.NewRequiredNodeAffinity(spec.NodeSelector, spec.Affinity).Match(node)
 	if ok {
 		return cause{}
 	}
-	if missing := missingLabels(spec.NodeSelector, node.Labels); missing != "" {
+	missing := missingLabels(spec.NodeSelector, node.Labels)
+	if missing != "" {
 		return cause{code: CodeNodeSelector, detail: missing}
 	}
 	if err != nil {

@@ -63,7 +63,8 @@ func renderRevision(rev *appsv1.ControllerRevision, override int) (*corev1.PodTe
 		return nil, nil, err
 	}
 	set, err := overrides.Parse(template)
-	if err == nil && (set != nil || override != 0) {
+	needsRendering := set != nil || override != 0
+	if err == nil && needsRendering {
 		template, err = set.Render(template, override)
 	}
 	if err != nil {

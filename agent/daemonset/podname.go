@@ -65,16 +65,18 @@ func chooseSuffix(id *uuid.UUID, daemonSet types.UID, node string, n uint64) {
 	for i := range suffixLength {
 		b := &id[len(id)-1-i]
 		low := *b & 0x7f
-		if low += byte(suffix%letters) - low%letters; low > 0x7f {
+		low += byte(suffix%letters) - low%letters
+		if low > 0x7f {
 			low -= letters
 		}
-		*b, suffix = *b&0x80|low, suffix/letters
+		*b = *b&0x80 | low
+		suffix /= letters
 	}
 }
 
 // bucketOf returns a host's bucket. Numbers in the name are added unhashed, so that numbered hosts do not collide.
 func bucketOf(node string) uint64 {
-	bucket, number, text := uint64(0), uint64(0), uint64(0)
+	var bucket, number, text uint64
 	for i := range len(node) {
 		c := node[i]
 		if '0' <= c && c <= '9' {
@@ -82,7 +84,8 @@ func bucketOf(node string) uint64 {
 			continue
 		}
 		if i > 0 && '0' <= node[i-1] && node[i-1] <= '9' {
-			bucket, number = (bucket+number)*1000%bucketCount, 0
+			bucket = (bucket + number) * 1000 % bucketCount
+			number = 0
 		}
 		text = (text*37 + uint64(c)) % bucketCount
 	}
@@ -94,7 +97,8 @@ type NameShare struct{ hosts, rank uint64 }
 
 // NewNameShare returns a host's share of its bucket. names lists all hosts.
 func NewNameShare(node string, names []string) NameShare {
-	share, bucket := NameShare{hosts: 1}, bucketOf(node)
+	share := NameShare{hosts: 1}
+	bucket := bucketOf(node)
 	for _, name := range names {
 		if name == node || bucketOf(name) != bucket {
 			continue

@@ -16,40 +16,69 @@ import (
 
 // revisionOutcome returns whether the DaemonSet's template has been available on all hosts or has failed, from the statuses of all hosts; ""
 // while that is not known. Hosts whose pod was broken before do not count, nor do failures after a change of only ConfigMaps or Secrets.
-// Unreachable hosts that do not run the template
-// are ignored only while they are a minority, because otherwise this host may be the one that is isolated. Relabeled pods have not
-// tried the template.
+// Unreachable hosts that do not run the template are ignored only while they are a minority, because otherwise this host may be the one that
+// is isolated. Relabeled pods have not tried the template.
 func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) string {
-	everywhere, able, unable := true, false, false
-	available, kept, reachable, missing := 0, 0, 0, 0
+	everywhere := true    // the template has been available on each host that counts
+	var able, unable bool // of the hosts on which it has not, some may still create the pod, or some cannot
+	var available, kept, reachable, missing int
 	for _, s := range normalizedCopy(ds, statuses, "") {
 		reachable += int(oneIf(s.Silent == ""))
+		behind := isBehind(ds, &s)
+		isRelabeled := s.Kept && s.Placed && !s.Updating
+		lacksProof := s.Placed && !s.OnlyConfig && !s.hasProof()
 		switch {
 		case isStuck(ds, &s) && !s.OnlyConfig:
 			return revisionmeta.OutcomeFailed
-		case s.Silent != "" && !s.Updating: // the host became unreachable, but not in its turn
-			missing += int(oneIf(!s.Updated && !s.OnlyConfig && (s.Placed || s.Generation == 0)))
-		case s.Trial.WasDown && !isBehind(ds, &s):
-		case s.Kept && s.Placed && !s.Updating && !isBehind(ds, &s):
-			everywhere, kept = everywhere && s.hasProof(), kept+1
-		case isBehind(ds, &s) || s.Placed && !s.OnlyConfig && !s.hasProof():
-			everywhere, able, unable = false, able || !s.Aside || s.hasSteppedAside(), unable || s.Aside && !s.isHeldByWave()
+		case s.Silent != "" && !s.Updating:
+			// The host became unreachable, but not in its turn.
+			hasTemplate := s.Updated || s.OnlyConfig
+			mayBePlaced := s.Placed || s.Generation == 0
+			missing += int(oneIf(mayBePlaced && !hasTemplate))
+		case s.Trial.WasDown && !behind:
+			// The pod was broken before, so it is no evidence about the template.
+		case isRelabeled && !behind:
+			everywhere = everywhere && s.hasProof()
+			kept++
+		case behind || lacksProof:
+			everywhere = false
+			if !s.Aside || s.hasSteppedAside() {
+				able = true
+			}
+			if s.Aside && !s.isHeldByWave() {
+				unable = true
+			}
 		case s.Placed:
 			available++
 		}
 	}
+
 	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
 	forConfig := anyStatus(statuses, func(s *Status) bool { return s.isOld() && s.OnlyConfig && s.Silent == "" })
-	inWaves := !stage.IsReleased() && (stage.Number > 0 && !forConfig || missing > 0)
-	removedAll := stage.IsLast() && protect.IsOn(ds.Annotations) // no pod is left to prove the revision, but a user has promoted it
-	switch {
-	case stage.Failed && !forConfig:
+	if stage.Failed && !forConfig {
 		return revisionmeta.OutcomeFailed
-	case missing >= reachable:
-	case (available > 0 || (kept > 0 || removedAll) && missing == 0) && everywhere && !inWaves:
+	}
+	// Without a majority, this host may be the one that is isolated.
+	if missing >= reachable {
+		return ""
+	}
+
+	// The outcome is open while later waves may have hosts that lack the template.
+	templateInWaves := stage.Number > 0 && !forConfig
+	mayHaveLaterHosts := templateInWaves || missing > 0
+	inWaves := !stage.IsReleased() && mayHaveLaterHosts
+
+	// A new pod proves the revision. It needs none if it only relabels pods, or if a user has promoted the removal of all pods.
+	removedAll := stage.IsLast() && protect.IsOn(ds.Annotations)
+	needsNoNewPod := kept > 0 || removedAll
+	provenWithoutNewPod := needsNoNewPod && missing == 0
+	isProven := available > 0 || provenWithoutNewPod
+	if isProven && everywhere && !inWaves {
 		return revisionmeta.OutcomeAvailable
-	case available == 0 && !able && unable:
-		return revisionmeta.OutcomeFailed // no host can create the pod
+	}
+	// No host can create the pod.
+	if available == 0 && !able && unable {
+		return revisionmeta.OutcomeFailed
 	}
 	return ""
 }
@@ -67,14 +96,21 @@ func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, st
 		return history
 	}
 	before := outcomeOf(history[last])
-	if before == revisionmeta.OutcomeAvailable { // a host whose pod was broken before cannot spoil that, even if no other host has tried
+	wasAvailable := before == revisionmeta.OutcomeAvailable
+	if wasAvailable { // a host whose pod was broken before cannot spoil that, even if no other host has tried
 		statuses = slices.DeleteFunc(slices.Clone(statuses), func(s Status) bool { return s.Trial.WasDown })
 	}
 	outcome := cmp.Or(revisionOutcome(ds, statuses, stage), before)
-	switch pods := healthOf(history[last], statuses); {
-	case pods.halting > 0, before != revisionmeta.OutcomeAvailable && pods.isMajority(pods.unstable):
+	pods := healthOf(history[last], statuses)
+	mostAreDisrupted := pods.disrupted > 1 && pods.isMajority(pods.disrupted)
+	switch {
+	case pods.halting > 0:
 		outcome = revisionmeta.OutcomeFailed
-	case before != revisionmeta.OutcomeAvailable && outcome != revisionmeta.OutcomeFailed && pods.disrupted > 1 && pods.isMajority(pods.disrupted):
+	case wasAvailable:
+		// Pods that halt nothing do not count against a revision that has been available on all hosts.
+	case pods.isMajority(pods.unstable):
+		outcome = revisionmeta.OutcomeFailed
+	case mostAreDisrupted && outcome != revisionmeta.OutcomeFailed:
 		outcome = "" // most pods have failed once, and have not had the time to fail again
 	}
 	return withOutcome(history, last, outcome)
@@ -89,6 +125,7 @@ func DeferOutcome(before, next []*appsv1.ControllerRevision, level uint) []*apps
 	was := before[len(before)-1]
 	switch i := slices.IndexFunc(next, func(r *appsv1.ControllerRevision) bool { return r.Name == was.Name }); {
 	case i < 0:
+		// The revision has left the history.
 	case i < len(next)-1 && outcomeOf(next[i]) == revisionmeta.OutcomeProvisional:
 		return withOutcome(next, i, revisionmeta.OutcomeAvailable)
 	case i == len(next)-1 && outcomeOf(next[i]) == revisionmeta.OutcomeAvailable && outcomeOf(was) != revisionmeta.OutcomeAvailable:
@@ -144,7 +181,11 @@ func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[Annot
 func Earlier(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (earlier []string, ran bool) {
 	for i, r := range history {
 		if i == len(history)-1 {
-			return earlier, outcomeOf(r) == revisionmeta.OutcomeAvailable && (!RestartsOnConfig(ds) || metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents))
+			if outcomeOf(r) != revisionmeta.OutcomeAvailable {
+				return earlier, false
+			}
+			hasSnapshots := metav1.HasAnnotation(r.ObjectMeta, revisionmeta.AnnotationContents)
+			return earlier, !RestartsOnConfig(ds) || hasSnapshots
 		}
 		earlier = append(earlier, RevisionHash(r))
 	}
@@ -182,7 +223,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	if last < 1 {
 		return nil, "", "there is no earlier revision"
 	}
-	current, to := history[last], revisionmeta.LastGood(withLateOutcomes(history, statuses))
+	current := history[last]
+	to := revisionmeta.LastGood(withLateOutcomes(history, statuses))
 	from = RevisionHash(current)
 	switch {
 	case outcomeOf(current) == revisionmeta.OutcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == revisionmeta.OutcomeAvailable:
@@ -200,6 +242,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	}
 	switch previous := history[last-1]; {
 	case to.Name == previous.Name || !reliesOnPrevious(ds, statuses):
+		// The rollback skips no revision that available pods come from.
 	case protect.IsOn(ds.Annotations) && outcomeOf(previous) != revisionmeta.OutcomeFailed:
 		to = previous
 	default:
@@ -221,7 +264,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 func withLateOutcomes(history []*appsv1.ControllerRevision, statuses []Status) []*appsv1.ControllerRevision {
 	last := len(history) - 1
 	for i := range last {
-		if pods := healthOf(history[i], statuses); pods.isMajority(pods.failing) {
+		pods := healthOf(history[i], statuses)
+		if pods.isMajority(pods.failing) {
 			history = withOutcome(history, i, revisionmeta.OutcomeFailed)
 		} else if stillWorks(history[i], history[last], statuses) {
 			history = withOutcome(history, i, revisionmeta.OutcomeAvailable)
@@ -237,6 +281,7 @@ func stillWorks(r, failed *appsv1.ControllerRevision, statuses []Status) bool {
 	for i := range statuses {
 		switch s := &statuses[i]; {
 		case !s.hasPlacedPod() || s.Revision == RevisionHash(failed):
+			// The host has no pod of an earlier revision.
 		case s.Revision != RevisionHash(r):
 			return false
 		case s.Available && !s.crashes() && s.Verdict < verdictFailing:
@@ -253,8 +298,10 @@ func oldPodsWorkBeside(failed *appsv1.ControllerRevision, statuses []Status) boo
 	var working, all int32
 	for i := range statuses {
 		s := &statuses[i]
-		if isReplaced := s.Revision == RevisionHash(failed) && !s.Kept; s.keepsPod() && s.Silent == "" && !isReplaced {
-			working, all = working+oneIf(s.works()), all+1
+		isReplaced := s.Revision == RevisionHash(failed) && !s.Kept
+		if s.keepsPod() && s.Silent == "" && !isReplaced {
+			working += oneIf(s.works())
+			all++
 		}
 	}
 	return 2*working > all
@@ -277,8 +324,11 @@ func reliesOnPrevious(ds *appsv1.DaemonSet, statuses []Status) (available bool) 
 
 // onlyConfigFailed reports whether all pods have the revision, and some have failed late after a change of only ConfigMaps or Secrets.
 func onlyConfigFailed(statuses []Status, revision string) bool {
-	return anyStatus(statuses, (*Status).failedLate) && onlyConfig(statuses, (*Status).failedLate) &&
-		!anyStatus(statuses, func(s *Status) bool { return s.Placed && s.HasPod && s.Silent == "" && s.Revision != revision })
+	if !anyStatus(statuses, (*Status).failedLate) || !onlyConfig(statuses, (*Status).failedLate) {
+		return false
+	}
+	hasOtherRevision := func(s *Status) bool { return s.hasPlacedPod() && s.Silent == "" && s.Revision != revision }
+	return !anyStatus(statuses, hasOtherRevision)
 }
 
 // isOutage reports whether stuck hosts have seen old pods fail too, and no stuck host blames the revision.
@@ -295,7 +345,8 @@ func isRevisionBlamed(ds *appsv1.DaemonSet, statuses []Status) bool {
 // sorted, see NextHistory.
 func RolledBackFrom(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) string {
 	from, to, _ := strings.Cut(ds.Annotations[AnnotationRolledBack], ">")
-	if last := len(history) - 1; last < 1 || RevisionHash(history[last]) != to || RevisionHash(history[last-1]) != from {
+	last := len(history) - 1
+	if last < 1 || RevisionHash(history[last]) != to || RevisionHash(history[last-1]) != from {
 		return ""
 	}
 	return from

@@ -28,11 +28,15 @@ func PlaceAt(ds *appsv1.DaemonSet, node *corev1.Node, timers map[string]Eviction
 
 // StatusOf returns a status that has only the placement and the fields that describe a pod. pod may be nil.
 func StatusOf(placement Placement, pod *Pod) Status {
-	s, why, name := Status{Placed: placement.ShouldRun, HasPod: pod != nil}, placement.cause, ""
+	s := Status{Placed: placement.ShouldRun, HasPod: pod != nil}
+	why := placement.cause
+	name := ""
 	if pod != nil {
 		p := planner{situation: situation{view: View{Revision: pod.Revision}}}
 		p.setPodFields(&s, *pod)
-		s.Ready, why, name = pod.Ready && !pod.Terminating, cause{}, pod.Name
+		s.Ready = pod.Ready && !pod.Terminating
+		name = pod.Name
+		why = cause{}
 		if !s.Ready && !pod.isFinished() && pod.Reason != "" {
 			why = notReadyCause(pod.Reason)
 		}

@@ -1,9 +1,7 @@
 package daemonset
 
-import "slices"
-
 // Waves add one number, the stage, to the view; the rule in turn.go is unchanged. A host whose wave is not open abstains, like a host that
-// cannot create its next pod. Clauses refer to the section on waves in docs/design/rollouts.md.
+// cannot create its next pod. See "Waves" in docs/design/rollouts.md.
 
 // Stage is the progress of an update through its waves; zero if there are none.
 type Stage struct {
@@ -27,7 +25,8 @@ func stageAwaiting(wave uint) uint { return 2*wave - 2 }
 
 // OpenWave returns the wave that has begun and has not ended, or 0.
 func (s Stage) OpenWave() uint {
-	if wave, open := s.currentWave(); open {
+	wave, open := s.currentWave()
+	if open {
 		return wave
 	}
 	return 0
@@ -38,7 +37,10 @@ func (s Stage) HasEnded(wave uint) bool { return s.Number > stageOpening(wave) }
 
 // isOpen reports whether hosts of a wave may start.
 func (s Stage) isOpen(wave uint) bool {
-	return s.Waves == 0 || s.Number == stageOpening(wave) && !s.Failed || s.IsLast()
+	if s.Waves == 0 || s.IsLast() {
+		return true
+	}
+	return s.Number == stageOpening(wave) && !s.Failed
 }
 
 // IsLast reports whether the last wave has begun, in which all hosts may start.
@@ -46,7 +48,10 @@ func (s Stage) IsLast() bool { return s.Waves > 0 && s.Number >= stageOpening(s.
 
 // isAhead reports whether a wave has not begun yet. Wave 0, of a host that is not placed, never begins.
 func (s Stage) isAhead(wave uint) bool {
-	return s.Waves > 0 && (wave == 0 || stageOpening(wave) > s.Number)
+	if s.Waves == 0 {
+		return false
+	}
+	return wave == 0 || stageOpening(wave) > s.Number
 }
 
 // currentWave returns the wave that is open or comes next.
@@ -76,39 +81,75 @@ func (s Stage) IsReleased() bool { return s.Waves == 0 || s.Number >= stageAwait
 // self is this host's last status. ran is whether the revision has been available on all hosts before, so that no wave has to try it.
 func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool) {
 	s := t.View.Stage
-	if s.Waves == 0 || s.IsLast() || s.Failed || !t.View.isCounted(t.Self) {
+
+	// No stage follows the last stage, and only a promotion ends a wave that has failed its check.
+	if s.Waves == 0 || s.IsLast() || s.Failed {
 		return 0, false
 	}
+	// A host that does not count writes no stage.
+	if !t.View.isCounted(t.Self) {
+		return 0, false
+	}
+
 	wave, open := s.currentWave()
-	next, pending := s.Waves, false
+	isRemainingGate := func(home uint) bool { return home >= wave && waves[home-1].isGate() }
+	next := s.Waves  // the first wave that must not be skipped
+	pending := false // a host that counts still needs the update
 	for _, node := range t.View.sortedNames() {
 		p := t.peerOrSelf(node, self)
-		if (p.Kept || p.Placed && t.View.isCounted(node)) && p.Home >= wave && waves[p.Home-1].isGate() && t.isMember(node) {
-			next = min(next, p.Home) // clause p
+		counts := t.View.isCounted(node)
+
+		// A wave with a soak time or Hold is not skipped because its hosts have no old pod.
+		countsAsPlaced := counts && p.Placed
+		belongsToWave := countsAsPlaced || p.Kept
+		if belongsToWave && isRemainingGate(p.Home) && t.isMember(node) {
+			next = min(next, p.Home)
 		}
-		switch {
-		case !t.View.isCounted(node):
-			if t.isMissing(node) && p.Home >= wave && waves[p.Home-1].isGate() {
-				next = min(next, p.Home) // clause m
+		// Nor is it skipped because its hosts are unreachable.
+		if !counts {
+			if t.isMissing(node) && isRemainingGate(p.Home) {
+				next = min(next, p.Home)
 			}
-		case !t.allowsStageEnd(p, open), open && p.FailedLate:
+			continue
+		}
+		// Each host that counts can keep the stage from ending.
+		if !t.allowsStageEnd(p, open) {
 			return 0, false
-		case p.needsUpdate():
+		}
+		// A late failure keeps the wave open.
+		if open && p.FailedLate {
+			return 0, false
+		}
+		if p.needsUpdate() {
 			pending = true
 			next = min(next, max(p.Wave, wave)) // an unavailable host does not report its wave
 		}
 	}
+
 	switch {
 	case s.Number > 0 && t.isFinished(self) && t.othersFinished():
-		return stageOpening(s.Waves), true // no host is left to update, by clause l: hosts that join later wait for no wave
-	case !pending, open && waves[wave-1].Hold, t.isUntried(self, waves): // clauses l, g, and f and m
+		// The update is over on all hosts, including excluded and reaped hosts. Hosts that join later wait for no wave.
+		return stageOpening(s.Waves), true
+	case !pending:
+		// A stage ends only while a host that counts has an older revision.
+		return 0, false
+	case open && waves[wave-1].Hold:
+		// Only a user ends this wave.
+		return 0, false
+	case t.isUntried(self, waves):
+		// One of the wave's own hosts must first run the revision for the soak time.
 		return 0, false
 	case s.Number == 0 && ran:
+		// The revision needs no trial, so the last wave is next.
 		return stageAwaiting(s.Waves), true
-	case s.Number == 0, open:
+	case s.Number == 0:
+		// The first wave begins even if it is empty, because its selector may be misspelled.
+		return s.Number + 1, true
+	case open:
+		// Between two waves, there is a stage in which no host may start.
 		return s.Number + 1, true
 	}
-	return stageOpening(next), true // an empty wave is skipped, except the first, whose selector may be misspelled
+	return stageOpening(next), true // empty waves are skipped
 }
 
 // peerOrSelf returns self for this host, and the Peer of any other host.
@@ -120,51 +161,84 @@ func (t Turn) peerOrSelf(node string, self Peer) Peer {
 }
 
 // isUntried reports whether the open wave needs one of its own hosts to run the revision for the soak time, and none has. The first wave
-// always needs that (clause f). A later wave needs it if the update continues without some of the wave's hosts (clause m).
-// A relabeled host counts only if no host of the wave is left that the revision may change (clause o).
+// always needs that. A later wave needs it if the update continues without some of the wave's hosts.
+// A relabeled host counts only if no host of the wave is left that the revision may change.
 func (t Turn) isUntried(self Peer, waves []Wave) bool {
 	wave, open := t.View.Stage.currentWave()
 	if !open || t.View.Stage.IsLast() {
 		return false
 	}
-	needed, kept, left := wave == 1, false, false
+	needsTrial := wave == 1
+	keptSoaked := false // a relabeled host has completed the soak time
+	hostsLeft := false  // the revision may still change a host of the wave
 	for _, node := range t.View.sortedNames() {
-		switch p := t.peerOrSelf(node, self); {
-		case p.Home != wave:
-		case t.View.isCounted(node) && t.hasSoaked(p):
+		p := t.peerOrSelf(node, self)
+		if p.Home != wave {
+			continue
+		}
+		counts := t.View.isCounted(node)
+		if counts && t.hasSoaked(p) {
+			// One new pod is enough for the trial.
 			if !p.Kept {
 				return false
 			}
-			kept = true
-		case !p.Reaped && t.isMissing(node), t.View.isCounted(node) && p.SteppedAside:
-			needed, left = needed || waves[wave-1].isGate(), true
-		case t.View.isCounted(node) && p.Placed:
-			left = true
+			keptSoaked = true
+			continue
+		}
+		isExcluded := !p.Reaped && t.isMissing(node)
+		stepsAside := counts && p.SteppedAside
+		switch {
+		case isExcluded, stepsAside:
+			// The update continues without this host, so a wave with a soak time or Hold needs the trial on another host.
+			needsTrial = needsTrial || waves[wave-1].isGate()
+			hostsLeft = true
+		case counts && p.Placed:
+			hostsLeft = true
 		}
 	}
-	return needed && (left || !kept)
+	passesUnchanged := keptSoaked && !hostsLeft
+	return needsTrial && !passesUnchanged
 }
 
 // isStuck reports whether the open wave is untried, and no reachable host of the wave is about to change that.
 func (t Turn) isStuck(self Peer, waves []Wave) bool {
+	if !t.isUntried(self, waves) {
+		return false
+	}
 	wave, _ := t.View.Stage.currentWave()
-	return t.isUntried(self, waves) && !slices.ContainsFunc(t.View.sortedNames(), func(node string) bool {
+	for _, node := range t.View.sortedNames() {
 		p := t.peerOrSelf(node, self)
-		unable := p.Failed || p.SteppedAside || p.isAbstaining() && p.Wave == 0 // with a wave, it only lacks the stage
-		return p.Home == wave && t.View.isCounted(node) && !unable && !t.hasSoaked(p)
-	})
+		if p.Home != wave || !t.View.isCounted(node) {
+			continue
+		}
+		// A host that reports a wave abstains only until it receives the stage.
+		keepsAbstaining := p.isAbstaining() && p.Wave == 0
+		unable := p.Failed || p.SteppedAside || keepsAbstaining
+		if !unable && !t.hasSoaked(p) {
+			return false
+		}
+	}
+	return true
 }
 
-// mayUpdateOutsideWave reports whether a host whose wave is closed may be in a turn that it began under another version (clause r). No
+// mayUpdateOutsideWave reports whether a host whose wave is closed may be in a turn that it began under another version. No
 // stage waited for the turns of the versions between the one that wrote an inherited stage and this one.
 func (t Turn) mayUpdateOutsideWave(p Peer) bool {
-	return t.View.Stage.Inherited && !t.View.Stage.isOpen(p.Home) && (p.Updating || p.Version != t.View.Version())
+	if !t.View.Stage.Inherited || t.View.Stage.isOpen(p.Home) {
+		return false
+	}
+	// Only a status for this version shows that the host is not in its turn.
+	return p.Updating || p.Version != t.View.Version()
 }
 
 // isMissing reports whether the update continues without a host that may still need it: the host is excluded or reaped, and can return.
 func (t Turn) isMissing(node string) bool {
+	if node == t.Self || t.View.isCounted(node) || !t.isMember(node) {
+		return false
+	}
 	p := t.Peers[node]
-	return node != t.Self && !t.View.isCounted(node) && t.isMember(node) && !t.isFinished(p) && (p.Placed || !p.Told)
+	mayBePlaced := p.Placed || !p.Told
+	return mayBePlaced && !t.isFinished(p)
 }
 
 // isMember reports whether a host is part of the fleet, reachable or not.
@@ -172,14 +246,29 @@ func (t Turn) isMember(node string) bool { return !t.View.Roster[node].Out || t.
 
 // isFinished reports whether a host has reported for this version that it has an available current pod, or that it needs no pod.
 func (t Turn) isFinished(p Peer) bool {
-	needsNothing := !p.Placed || (p.Done && !p.Old)
+	hasOnlyCurrentPod := p.Done && !p.Old
+	needsNothing := !p.Placed || hasOnlyCurrentPod
 	return p.Told && p.Version == t.View.Version() && needsNothing
 }
 
-// allowsStageEnd reports whether a host lets the current stage end, by clauses c and d. A failing pod may never complete its soak time.
+// allowsStageEnd reports whether a host lets the current stage end. open is whether a wave is open in that stage.
 func (t Turn) allowsStageEnd(p Peer, open bool) bool {
-	waitsForSoak := open && !(p.failing && t.fewFail)
-	return t.hasSoaked(p) || p.hasAcked(t.Digest) && !p.Updating && (p.isAbstaining() || p.Done && !waitsForSoak)
+	// A completed soak time counts even if the host has become unreachable since.
+	if t.hasSoaked(p) {
+		return true
+	}
+	// Any other host must have acknowledged the stage, and must not be in its turn.
+	if !p.hasAcked(t.Digest) || p.Updating {
+		return false
+	}
+	// A host that abstains or is not placed does not start in this stage.
+	if p.isAbstaining() {
+		return true
+	}
+	// An open wave waits for the soak time, except that of a few failing pods, which may never complete it.
+	isToleratedFailure := p.failing && t.fewFail
+	waitsForSoak := open && !isToleratedFailure
+	return p.Done && !waitsForSoak
 }
 
 // hasSoaked reports whether the host's pod of this version has been available for the soak time. The version alone does not distinguish
@@ -187,7 +276,8 @@ func (t Turn) allowsStageEnd(p Peer, open bool) bool {
 func (t Turn) hasSoaked(p Peer) bool {
 	hasPassed := p.Placed && p.Done && !p.Soaking // a host that is not placed never reports that its pod soaks
 	lastStatusCounts := p.Failed && p.Version == t.View.Version()
-	return hasPassed && (p.hasAcked(t.Digest) || lastStatusCounts)
+	statusCounts := p.hasAcked(t.Digest) || lastStatusCounts
+	return hasPassed && statusCounts
 }
 
 // othersFinished reports whether all other hosts are finished, including excluded and reaped hosts, which still need the update.
@@ -227,7 +317,12 @@ func (t Turn) isIsolated() bool {
 }
 
 // isUntouched reports whether a host last reported that it is not placed, waits for its wave, or is done without a new pod, so the update
-// did not break it (clauses i and q).
+// did not break it. Such a host may be excluded although it has acknowledged the version.
 func (t Turn) isUntouched(p Peer) bool {
-	return t.View.Stage.Waves > 0 && !p.Updating && (!p.Placed || p.Wave > 0 || p.Kept && p.Done && !p.Soaking)
+	if t.View.Stage.Waves == 0 || p.Updating {
+		return false
+	}
+	waitsForWave := p.Wave > 0
+	hasPassedUnchanged := p.Kept && p.Done && !p.Soaking
+	return !p.Placed || waitsForWave || hasPassedUnchanged
 }

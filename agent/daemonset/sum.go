@@ -4,16 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
@@ -26,24 +23,6 @@ const (
 	ConditionProgressing appsv1.DaemonSetConditionType = reasons.Progressing
 	// ConditionBlocked is True when an update needs a user. Its reason is a Blocked constant; its message lists the hosts and the remedy.
 	ConditionBlocked appsv1.DaemonSetConditionType = reasons.RolloutBlocked
-)
-
-// These are the reasons of ConditionBlocked, the most serious first.
-const (
-	BlockedByStuckHost   = reasons.HostStuck
-	BlockedByLostHost    = reasons.HostLost
-	BlockedByFailingHost = reasons.HostUnavailable
-	BlockedByLateHost    = reasons.HostBehind
-	BlockedByAsideHosts  = reasons.CannotMakePod
-	BlockedByWave        = reasons.WaveHeld  // a user decides whether the next wave begins
-	BlockedByStuckWave   = reasons.WaveStuck // see the constant WaveStuck
-	BlockedByPause       = reasons.Paused
-)
-
-// BlockedReasons and WaveReasons together list all of these reasons; the latter are for updates in waves.
-var (
-	BlockedReasons = [...]string{BlockedByStuckHost, BlockedByLostHost, BlockedByFailingHost, BlockedByLateHost, BlockedByAsideHosts, BlockedByPause}
-	WaveReasons    = [...]string{BlockedByWave, BlockedByStuckWave}
 )
 
 // maxNamed limits how many hosts a condition's message lists, maxReason the text about each of them, in bytes.
@@ -107,7 +86,8 @@ func normalizedCopy(ds *appsv1.DaemonSet, statuses []Status, current string) []S
 // another generation, Updated is set if the pod has the revision that other hosts now report as current.
 func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) {
 	for i := range statuses {
-		if s := &statuses[i]; s.Generation == ds.Generation && s.HasPod && s.Updated {
+		s := &statuses[i]
+		if s.Generation == ds.Generation && s.HasPod && s.Updated {
 			current = max(current, s.Revision) // all report the same, or one of them is wrong; max makes the result independent of their order
 		}
 	}
@@ -125,7 +105,8 @@ func normalizeStatuses(ds *appsv1.DaemonSet, statuses []Status, current string) 
 // observedGeneration returns the generation that every host has acted on, for which kubectl waits. Unreachable hosts do not count, because
 // one dead machine would delay every rollout.
 func observedGeneration(ds *appsv1.DaemonSet, statuses []Status, rest Rest) int64 {
-	observed, anyReachable := ds.Generation, rest.Done+rest.Away > 0
+	observed := ds.Generation
+	anyReachable := rest.Done+rest.Away > 0
 	for i := range statuses {
 		s := &statuses[i]
 		if s.Silent != "" {
@@ -167,7 +148,10 @@ func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, stat
 	c := appsv1.DaemonSetCondition{Type: ConditionProgressing, Status: corev1.ConditionTrue}
 	c.Message = fmt.Sprintf("%d of %d pods are updated", sum.UpdatedNumberScheduled, sum.DesiredNumberScheduled)
 	complete := isComplete(ds, sum)
-	named := func(s *Status) bool { return isBehind(ds, s) || (s.Placed && !s.Updated) }
+	named := func(s *Status) bool {
+		needsUpdate := s.Placed && !s.Updated
+		return needsUpdate || isBehind(ds, s)
+	}
 	switch {
 	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		c.Status, c.Reason = corev1.ConditionFalse, reasons.ProgressDeadlineExceeded
@@ -206,143 +190,24 @@ func isStuck(ds *appsv1.DaemonSet, s *Status) bool { return s.haltsUpdate() && !
 
 // isHeldByWave reports whether a host abstains because its wave is not open. A host that cannot create its next pod reports that instead.
 func (s *Status) isHeldByWave() bool {
-	return s.Code == CodeWave || s.Aside && s.Code != CodeAside && s.Code != CodeNone
+	if s.Code == CodeWave {
+		return true
+	}
+	// The code of a waiting host may describe its pod instead of its wave.
+	return s.Aside && s.Code != CodeAside && s.Code != CodeNone
 }
 
 // cannotUpdate reports whether a host keeps its older pod because it cannot create the next pod.
 // Outside the maintenance window it does not abstain.
 func (s *Status) cannotUpdate() bool {
-	return (s.Aside || s.Code == CodeAside) && s.Placed && !s.Updated && !s.isHeldByWave()
+	needsUpdate := s.Placed && !s.Updated
+	doesNotStart := s.Aside || s.Code == CodeAside
+	return needsUpdate && doesNotStart && !s.isHeldByWave()
 }
 
 // onlyConfig reports whether only ConfigMaps and Secrets have changed for the matching hosts. A rollback does not restore those.
 func onlyConfig(statuses []Status, match func(*Status) bool) bool {
 	return !anyStatus(statuses, func(s *Status) bool { return match(s) && !s.OnlyConfig })
-}
-
-// isLate reports whether a host is reachable but has not acted on the current version in time.
-func isLate(s *Status) bool { return s.Late && s.Unheard && !s.HostRebooting }
-
-// lostHosts returns a predicate for unreachable hosts that the update waits for: the update may have caused the failure, or other hosts
-// report waiting for them. Hosts that failed before their wave are skipped. No host matches if no pod is left to replace: a host that has
-// shut down has no pod, so the counts alone would look like an update.
-func lostHosts(ds *appsv1.DaemonSet, statuses []Status) func(*Status) bool {
-	waitedFor := awaitedHosts(ds, statuses, CodeFailed)
-	pending := anyStatus(statuses, func(s *Status) bool { return s.Updating || s.isOld() })
-	return func(s *Status) bool {
-		return pending && s.Silent != "" && !s.HostRebooting && (s.Updating || s.Placed && !isBehind(ds, s) && !s.isHeldByWave() && !s.Kept || waitedFor(s))
-	}
-}
-
-// failingHosts returns a predicate for hosts that have had no available pod for a while and that other hosts report waiting for,
-// or that keep their wave open.
-func failingHosts(ds *appsv1.DaemonSet, statuses []Status, stage Stage) func(*Status) bool {
-	waitedFor := awaitedHosts(ds, statuses, CodeUnavailable)
-	return func(s *Status) bool {
-		holdsWave := !stage.IsReleased() && s.staysBroken() && !s.isHeldByWave()
-		return s.Late && !s.Unheard && !s.HostRebooting && (waitedFor(s) || holdsWave)
-	}
-}
-
-// awaitedHosts returns a predicate for hosts that other hosts wait for with the code. A status lists only the first awaited host.
-func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Status) bool {
-	named := map[string]bool{}
-	for i := range statuses {
-		if s := &statuses[i]; s.Code == code && s.Placed && s.Silent == "" && !isBehind(ds, s) {
-			first, _, _ := strings.Cut(s.Detail, moreHostsSeparator)
-			named[first] = true
-		}
-	}
-	return func(s *Status) bool {
-		return len(named) > 0 && (named[shortenText(s.Node, maxDetail)] || named[shortenText(s.Node, maxFirstHostName)])
-	}
-}
-
-// blockedCondition returns ConditionBlocked with the hosts that need attention.
-func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, course WaveProgress, at Position) appsv1.DaemonSetCondition {
-	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: reasons.NotBlocked, Message: "the rollout is not blocked"}
-	explain := func(s *Status) string {
-		if isLate(s) {
-			return behindMessage
-		}
-		return cmp.Or(s.Silent, s.Explain(ds.Name))
-	}
-	wave, running := course.describePosition(at), !Paused(ds)
-	stuck := func(s *Status) bool { return isStuck(ds, s) }
-	isOpen := running && course.Stage.OpenWave() > 0 && !course.Stage.IsLast()
-	holdsWave := func(s *Status) bool { return isOpen && s.holdsWave() && !isBehind(ds, s) }
-	for _, blocker := range []struct {
-		reason, message string
-		hosts           func(*Status) bool // or nil, if the whole update waits
-		whole           bool
-	}{
-		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
-		{reasons.CheckFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
-		{reasons.RemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
-		{reasons.AnomalyHeld, anomalyHoldMessage, holdsWave, false},
-		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
-		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
-		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
-		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == WaveHeld},
-		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
-		{BlockedByStuckWave, wave, nil, running && at.State == WaveStuck},
-		{reasons.CheckNotPassed, wave, nil, running && course.isCheckBlocking(at)},
-		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
-		{reasons.WindowClosed, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
-	} {
-		if (blocker.whole || blocker.hosts != nil && anyStatus(statuses, blocker.hosts)) && (!isComplete(ds, sum) || blocker.reason == BlockedByStuckHost) {
-			c.Status, c.Reason, c.Message = corev1.ConditionTrue, blocker.reason, blocker.message
-			if blocker.hosts != nil {
-				c.Message += describeHosts(statuses, blocker.hosts, explain)
-			}
-			break
-		}
-	}
-	return c
-}
-
-// holdsRemoval reports whether the update waits for a user because it would remove most pods.
-func (c WaveProgress) holdsRemoval(ds *appsv1.DaemonSet) bool {
-	return protect.PlacementOf(ds.Annotations).Removes != "" && len(c.Waves) > 0 && c.Stage.OpenWave() == 1
-}
-
-func removalMessage(ds *appsv1.DaemonSet) string {
-	return "the new placement would remove the pods from " + protect.PlacementOf(ds.Annotations).Removes + " hosts. Check nodeSelector, affinity and tolerations"
-}
-
-// haltedMessage returns why hosts are stuck, and the remedy.
-func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
-	halted := "halted: a new pod did not become available within the progress deadline"
-	crash := describeCrash(ds, statuses)
-	switch limit, _ := MaxRestarts(ds); {
-	case hasCutoff(ds, statuses):
-		halted = "halted: a new pod disconnected its host from the other hosts"
-	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && int(s.Trial.Disruptions) > limit }):
-		halted = fmt.Sprintf("halted: %s more often than %s allows (%d)", cmp.Or(crash, "a new pod stopped being ready"), AnnotationMaxRestarts, limit)
-	case crash != "":
-		halted = "halted: " + crash
-	case hasLateFailure(ds, statuses):
-		halted = "halted: a new pod did not stay available"
-	}
-	switch {
-	case isOutage(ds, statuses):
-		return halted + ", and old pods fail too. Check the services that the pods depend on"
-	case !anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && !s.cannotSetUpPod() }):
-		return halted + ". " + failure.HostAdvice
-	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
-		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
-	case rollsBack(ds) && !protect.PlacementOf(ds.Annotations).New:
-		return halted + ". Apply a working version; meanwhile, picket rolls back if it can"
-	}
-	return halted + ". Apply a working version"
-}
-
-func hasCutoff(ds *appsv1.DaemonSet, statuses []Status) bool {
-	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.Code == CodeCutOff })
-}
-
-func hasLateFailure(ds *appsv1.DaemonSet, statuses []Status) bool {
-	return anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && s.failedLate() })
 }
 
 // behindMessage is the text for a host that is behind. It has no generation, because a change outside the spec has none that users know.
@@ -395,7 +260,8 @@ func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c ap
 		return c
 	}
 	latest := rest.Latest
-	if created := ds.CreationTimestamp.Time; created.After(latest) {
+	created := ds.CreationTimestamp.Time
+	if created.After(latest) {
 		latest = created // no host has reported a status yet
 	}
 	for i := range statuses {

@@ -30,7 +30,8 @@ func addOrUpdate(tolerations []corev1.Toleration, t corev1.Toleration) []corev1.
 	found := false
 	for i := range tolerations {
 		if t.MatchToleration(&tolerations[i]) {
-			tolerations[i], found = t, true
+			tolerations[i] = t
+			found = true
 		}
 	}
 	if found {

@@ -7,8 +7,8 @@ import (
 )
 
 // This file decides whether a host may stop its available pod of an older revision. Every host decides alone, from the statuses of
-// the others. The code is independent of Kubernetes: the simulator in the tests runs it unchanged. Clauses are those of the rule in
-// docs/design/rollouts.md.
+// the others. The code is independent of Kubernetes: the simulator in the tests runs it unchanged. docs/design/rollouts.md has the rule and
+// its proof.
 
 // Peer is the state of another host, as the rule reads it.
 type Peer struct {
@@ -30,7 +30,7 @@ type Peer struct {
 	Reaped    bool // it is out of the roster because it was unreachable for long, and can return by itself
 	// FailedLate is set if its pod of the current revision has failed after its turn, and halts the update. A pause does not clear it.
 	FailedLate bool
-	// SteppedAside is set if it abstains only because a failed peer does not know it (clause 13).
+	// SteppedAside is set if it abstains only because a failed peer does not know it.
 	SteppedAside bool
 	// Failed is set if the host is unreachable or unresponsive.
 	Failed bool
@@ -38,7 +38,7 @@ type Peer struct {
 	Quiet bool
 
 	failing bool // its pod of the current revision has failed after its turn, whether or not that halts the update
-	absent  bool // it waits for its first pod, so it has none that could be unavailable (clause t)
+	absent  bool // it waits for its first pod, so it has none that could be unavailable
 }
 
 // hasAcked reports whether the host's last status acknowledges the view.
@@ -125,7 +125,8 @@ func (m Memory) afterTurn() Memory {
 	}
 }
 
-// AckedViews is a host's memory for clause 7. It may be saved late or not at all: a host that forgets it only waits longer.
+// AckedViews is what a host needs to decide whether its peers know it. It may be saved late or not at all: a host that forgets it only
+// waits longer.
 type AckedViews struct {
 	Entry   uint64
 	Version Version
@@ -163,7 +164,8 @@ type Turn struct {
 	Budget func(placed int) int
 	// Overdue reports whether a host's pod has been unavailable for the progress deadline. It may be nil.
 	Overdue func(node string) bool
-	// AcksJoins is set if failed hosts are never excluded. Clause 7 then reads a status that a host sent long before the update.
+	// AcksJoins is set if failed hosts are never excluded. Whether such a host knows this host then follows from a status that it sent
+	// long before the update.
 	AcksJoins bool
 
 	protected bool // see package protect
@@ -180,7 +182,7 @@ type Ruling struct {
 	Raise bool
 	// Start: the host may start its update now; Memory.Updating is set.
 	Start bool
-	// Abstain: the host must report that it abstains, because a failed peer does not know it (clause 13).
+	// Abstain: the host must report that it abstains, because a failed peer does not know it.
 	Abstain bool
 	// Blockers, Stranger and Halted are why it may not start: awaited hosts, a host that does not know this host yet, a stuck host.
 	Blockers []Blocker
@@ -198,25 +200,36 @@ type Ruling struct {
 func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
 	r := Ruling{Memory: m, Said: t.updateAcks(own, acked), Lost: t.lostHosts(), Returned: t.returnedHosts(), Pending: t.hasOldPods(own)}
 	r.Acknowledge = r.Said.lastView().markLapsed()
+
+	// An excluded host raises its entry before it acknowledges anything, even if it waits for others: all hosts may be excluded at once.
 	if t.View.Excluded(t.Self) && t.View.Roster[t.Self].Number > 0 {
-		r.Raise = true // clause 12, even if this host waits for others: all hosts may be excluded at once
+		r.Raise = true
 		return r
 	}
-	if len(r.Returned) > 0 { // clause 12
+	// A host that knows that an exclusion is wrong acknowledges nothing and starts nothing.
+	if len(r.Returned) > 0 {
 		return r
 	}
 	r.ackView(t, own)
-	if !own.Wants || own.Stuck || m.Updating || !own.Placed || own.Aside {
+
+	// Only a placed host with a pod to replace needs a turn. A host that is stuck or abstains takes none.
+	needsTurn := own.Wants && own.Placed && !m.Updating
+	if !needsTurn || own.Stuck || own.Aside {
 		return r
 	}
-	switch may := r.canStart(t); {
+	mayStart := r.canStart(t)
+	switch {
 	case r.Abstain:
 		r.Memory.Away = r.Acknowledge
-	case !may:
+	case !mayStart:
+		// The host waits. Blockers, Stranger and Halted have the reason.
 	case r.Memory.Away == t.Digest, own.Unsure:
-		r.Raise = true // clause 10
+		// The peers may rely on a promise that this host does not start under this view, so it needs a new view first.
+		r.Raise = true
 	default:
-		r.Start, r.Memory.Updating = true, true // clause 9
+		// The host decides and starts in one step, and keeps no permission for later.
+		r.Start = true
+		r.Memory.Updating = true
 	}
 	return r
 }
@@ -227,11 +240,13 @@ func (r *Ruling) ackView(t Turn, own SelfState) {
 	r.Acknowledge = t.Digest
 	last := r.Said.lastView()
 	joined := t.AcksJoins && t.View.hasRosterTag() && last.rosterTag() != t.Digest.rosterTag()
-	if !r.Pending && !joined && r.Said.Version == t.View.Version() && last != (Digest{}) {
+	hasAckedVersion := r.Said.Version == t.View.Version() && last != (Digest{})
+	if hasAckedVersion && !r.Pending && !joined {
 		r.Acknowledge = last
 	}
 	if !slices.Contains(r.Said.Views, r.Acknowledge) {
-		r.Said.Views = append(slices.Clip(r.Said.Views[max(0, len(r.Said.Views)-ackedViewsLimit(t.View.Stage)+1):]), r.Acknowledge)
+		excess := max(0, len(r.Said.Views)-ackedViewsLimit(t.View.Stage)+1)
+		r.Said.Views = append(slices.Clip(r.Said.Views[excess:]), r.Acknowledge)
 	}
 	r.Said.Version = t.View.Version()
 	if !own.Placed || own.Aside {
@@ -252,9 +267,11 @@ func (t Turn) hasOldPods(own SelfState) bool {
 	return false
 }
 
-// canStart reports whether the host may stop its available old pod now (clauses 6 to 8, r, s). It sets the awaited hosts, and Abstain.
+// canStart reports whether the host may stop its available old pod now. It sets the awaited hosts, and Abstain.
 func (r *Ruling) canStart(t Turn) bool {
-	placed, failed, failedStranger := 1, 0, false
+	placed := 1 // this host
+	failed := 0
+	failedStranger := false
 	var outsideWave []Blocker
 	for _, node := range t.View.sortedNames() {
 		if node == t.Self || !t.View.isCounted(node) {
@@ -262,97 +279,107 @@ func (r *Ruling) canStart(t Turn) bool {
 		}
 		p := t.Peers[node]
 		if !t.isKnownBy(node, p, r.Said) {
-			r.Stranger, failedStranger = cmp.Or(r.Stranger, node), failedStranger || p.Failed
+			r.Stranger = cmp.Or(r.Stranger, node)
+			failedStranger = failedStranger || p.Failed
 		}
 		if t.isHaltedBy(p) && r.Halted == "" {
 			r.Halted = node
 		}
 		placed += int(oneIf(t.addsToBudget(p)))
-		if why := t.blockingCode(node, p); why != CodeNone {
-			r.Blockers = append(r.Blockers, Blocker{node, why})
-			failed += int(oneIf(why == CodeFailed))
-			if t.mayUpdateOutsideWave(p) {
-				outsideWave = append(outsideWave, Blocker{node, why})
-			}
+		why := t.blockingCode(node, p)
+		if why == CodeNone {
+			continue
+		}
+		r.Blockers = append(r.Blockers, Blocker{node, why})
+		failed += int(oneIf(why == CodeFailed))
+		if t.mayUpdateOutsideWave(p) {
+			outsideWave = append(outsideWave, Blocker{node, why})
 		}
 	}
 	budget := t.Budget(placed)
-	r.Abstain = t.View.hasRosterTag() && failedStranger && failed < budget // otherwise no host can start anyway
+
+	// A failed peer will not learn of this host, so this host steps aside and does not block the hosts after it. If the failed peers use up
+	// the budget, no host can start anyway.
+	r.Abstain = t.View.hasRosterTag() && failedStranger && failed < budget
+
+	// No host starts while a host of a closed wave may be in its turn, whatever the budget is.
 	if len(outsideWave) > 0 {
 		r.Blockers = outsideWave
 		return false
 	}
-	if skipped := t.skippedByMinority(); len(skipped) > 0 {
+	// Only a majority continues without hosts that have the version.
+	skipped := t.skippedByMinority()
+	if len(skipped) > 0 {
 		r.Blockers = skipped
 		return false
 	}
-	return t.View.isCounted(t.Self) && r.Stranger == "" && r.Halted == "" && len(r.Blockers) < budget
+	// All peers must count this host and know it.
+	if !t.View.isCounted(t.Self) || r.Stranger != "" {
+		return false
+	}
+	// A halt applies even if the budget has room.
+	if r.Halted != "" {
+		return false
+	}
+	return len(r.Blockers) < budget
 }
 
-// isHaltedBy reports whether a peer halts the update (clause 8). A late failure outlasts views and versions, so the peer need not have
-// acknowledged this view. But an unreachable peer cannot report that a later version has changed its Secrets.
+// isHaltedBy reports whether a peer halts the update.
 func (t Turn) isHaltedBy(p Peer) bool {
-	return p.hasAcked(t.Digest) && p.Stuck || p.FailedLate && (!p.Failed || p.Version == t.View.Version())
+	// A stuck peer halts the update only under the view that it has acknowledged.
+	if p.Stuck && p.hasAcked(t.Digest) {
+		return true
+	}
+	// A late failure outlasts views and versions, so the peer need not have acknowledged this view.
+	if !p.FailedLate {
+		return false
+	}
+	// But an unreachable peer cannot report that a later version has changed its Secrets.
+	return !p.Failed || p.Version == t.View.Version()
 }
 
-// addsToBudget reports whether a percentage refers to a peer (clause 6). A failed peer counts against the budget under all later views of
-// its version, so a change of the roster must not shrink the budget too.
+// addsToBudget reports whether a percentage in maxUnavailable or maxSurge refers to a peer.
 func (t Turn) addsToBudget(p Peer) bool {
-	return p.Placed && (p.hasAcked(t.Digest) || t.View.hasRosterTag() && p.Failed && p.Version == t.View.Version())
+	if !p.Placed {
+		return false
+	}
+	if p.hasAcked(t.Digest) {
+		return true
+	}
+	// A failed peer counts against the budget under all later views of its version, so a change of the roster must not shrink the budget too.
+	return t.View.hasRosterTag() && p.Failed && p.Version == t.View.Version()
 }
 
-// blockingCode returns why a host counts against the budget, by clauses 1 to 5.
+// blockingCode returns why a host counts against the budget; CodeNone if it does not. The first case that applies decides.
 func (t Turn) blockingCode(node string, p Peer) Code {
 	acknowledged := p.hasAcked(t.Digest)
+	willNotStart := acknowledged && p.isAbstaining() && !p.Updating
+	isDown := p.Placed && !p.Available && !p.absent
+	abstains := willNotStart && p.Aside
 	switch {
-	case acknowledged && p.isAbstaining() && !p.Updating && (!p.Placed || p.Available || p.absent):
-		return CodeNone // clause 5
+	case willNotStart && !isDown:
+		// The peer's own status excuses it, even if it has failed since.
+		return CodeNone
 	case p.Failed:
-		return CodeFailed // clause 4, also if there is no status of it: a user can delete its Node
+		// This is also the code if there is no status of the peer, because a user can delete its Node.
+		return CodeFailed
 	case !p.Told:
-		return CodeUnheard // clause 4
-	case acknowledged && p.Aside && !p.Updating && t.Overdue != nil && t.Overdue(node):
-		return CodeNone // clause n: only its wave can repair its pod, and that wave may wait for this host
+		return CodeUnheard
+	case abstains && t.Overdue != nil && t.Overdue(node):
+		// Only the peer's wave can repair its pod, and that wave may wait for this host.
+		return CodeNone
 	case !acknowledged && t.View.isLifted(node):
-		return CodeReturned // clause 1
+		return CodeReturned
 	case !acknowledged:
-		return CodeUnacknowledged // clause 1
+		// A status for another view does not show what the peer does under this view.
+		return CodeUnacknowledged
 	case p.Updating:
-		return CodeUpdating // clause 2
+		return CodeUpdating
 	case p.Placed && !p.Available:
-		return CodeUnavailable // clause 2
+		return CodeUnavailable
 	case p.Placed && !p.Done && t.Before(node, t.Self):
-		return CodeBefore // clause 3
+		// The peer may start at any moment, and does not count this host.
+		return CodeBefore
 	}
 	return CodeNone
-}
-
-// lostHosts returns the hosts that clause 12 may exclude: they have failed outside their turn and never acknowledged the version.
-func (t Turn) lostHosts() []string {
-	var lost []string
-	for _, node := range t.View.sortedNames() {
-		p := t.Peers[node]
-		if node != t.Self && t.View.isCounted(node) && p.Failed && (!t.mayHaveApplied(p) || t.isUntouched(p) && t.View.Stage.isAhead(p.Wave)) && !t.View.isLifted(node) {
-			lost = append(lost, node)
-		}
-	}
-	return lost
-}
-
-// mayHaveApplied reports whether the version may be the cause of a host's failure: the host was in its turn, or had acknowledged the version.
-func (t Turn) mayHaveApplied(p Peer) bool {
-	return p.Updating || p.Told && p.Version.isAtLeast(t.View.Version())
-}
-
-// returnedHosts returns the excluded hosts that are reachable or have acknowledged the version, which the excluding door did not know
-// (clause 12). If no host knows this, the update continues; rollouts.md describes which guarantees are lost then.
-func (t Turn) returnedHosts() []string {
-	var returned []string
-	for _, node := range sortedKeys(t.View.Exclusions) {
-		p := t.Peers[node]
-		if node != t.Self && !t.View.Roster[node].Out && t.View.Excluded(node) && (!p.Failed || t.mayHaveApplied(p) && !t.isUntouched(p)) {
-			returned = append(returned, node)
-		}
-	}
-	return returned
 }

@@ -2,22 +2,30 @@ package daemonset
 
 import "slices"
 
-// This file decides when an update continues without hosts that are alive, or may be: clauses 16 and s of docs/design/rollouts.md.
+// This file decides when an update continues without hosts that are alive, or may be. See "Unresponsive hosts" and "Partitions" in
+// docs/design/rollouts.md.
 
-// awaitedPeers returns the live peers whose acknowledgment is due (clause 16). The caller measures for how long, and then sets Peer.Failed.
+// awaitedPeers returns the live peers whose acknowledgment is due. The caller measures for how long, and then sets Peer.Failed.
 // pending is whether some pod is of an older revision, and idle whether hosts may hold back their acknowledgments.
 func (t Turn) awaitedPeers(pending, idle bool) []string {
 	if t.View.Level < unresponsiveLevel || len(t.Peers) == 0 {
 		return nil
 	}
 	var excluded, behind []string
-	current := 1
+	current := 1 // this host
+	versionIsEnough := !pending || idle
 	for _, node := range t.View.sortedNames() {
-		switch p := t.Peers[node]; {
+		p := t.Peers[node]
+		switch {
 		case node == t.Self || p.Failed || t.View.Roster[node].Out:
+			// It is not a live peer.
 		case t.View.Excluded(node):
+			// It must raise its entry.
 			excluded = append(excluded, node)
-		case p.hasAcked(t.Digest), (!pending || idle) && p.Told && p.Version == t.View.Version():
+		case p.hasAcked(t.Digest):
+			current++
+		case versionIsEnough && p.Told && p.Version == t.View.Version():
+			// It need not acknowledge each view of the version.
 			current++
 		default:
 			behind = append(behind, node)
@@ -39,11 +47,15 @@ func (t Turn) liftable(returned []string) []string {
 	})
 }
 
-// skippedByMinority returns the excluded hosts that had acknowledged the version, unless a majority has acknowledged the view (clause s).
+// skippedByMinority returns the excluded hosts that had acknowledged the version, unless a majority has acknowledged the view.
 // They may be alive behind a network partition, and have everything that they need to begin their wave.
 func (t Turn) skippedByMinority() (skipped []Blocker) {
+	if t.View.Level < unresponsiveLevel {
+		return nil
+	}
 	for _, node := range sortedKeys(t.View.Exclusions) {
-		if t.View.Level >= unresponsiveLevel && t.View.Excluded(node) && !t.View.Roster[node].Out && t.mayHaveApplied(t.Peers[node]) {
+		isExcludedMember := t.View.Excluded(node) && !t.View.Roster[node].Out
+		if isExcludedMember && t.mayHaveApplied(t.Peers[node]) {
 			skipped = append(skipped, Blocker{node, CodeFailed})
 		}
 	}
@@ -55,7 +67,8 @@ func (t Turn) skippedByMinority() (skipped []Blocker) {
 
 // isMajority reports whether this host and the matching peers are more than half of the members, or the half with the first name.
 func (t Turn) isMajority(match func(Peer) bool) bool {
-	lead, weight := 0, 3
+	lead := 0
+	weight := 3 // the first member weighs more than each of the others, and so decides a tie
 	for _, node := range t.View.sortedNames() {
 		switch {
 		case t.View.Roster[node].Out:

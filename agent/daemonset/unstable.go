@@ -28,7 +28,8 @@ const ReasonUnstable = reasons.Unstable
 // Instability returns a pod's condition PodUnstable; nil if the pod is stable.
 func Instability(p *corev1.Pod) *corev1.PodCondition {
 	for i := range p.Status.Conditions {
-		if c := &p.Status.Conditions[i]; c.Type == PodUnstable && c.Status == corev1.ConditionTrue {
+		c := &p.Status.Conditions[i]
+		if c.Type == PodUnstable && c.Status == corev1.ConditionTrue {
 			return c
 		}
 	}
@@ -37,7 +38,8 @@ func Instability(p *corev1.Pod) *corev1.PodCondition {
 
 // isUnstable reports whether a host has an unstable pod now. The status of an unreachable or rebooting host does not count.
 func (s *Status) isUnstable() bool {
-	return s.Unstable && s.Silent == "" && !s.Terminating && !s.HostRebooting
+	statusCounts := s.Silent == "" && !s.HostRebooting
+	return statusCounts && s.Unstable && !s.Terminating
 }
 
 // failsRepeatedly is all that other hosts know about the cause.

@@ -24,20 +24,24 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 	if waves == nil {
 		return nil
 	}
-	all, placed := make([]WaveHosts, len(waves)), false
+	all := make([]WaveHosts, len(waves))
+	placed := false
 	for i, w := range waves {
 		all[i] = WaveHosts{Wave: w, Hosts: []string{}}
 	}
 	for _, node := range nodes {
 		if Place(ds, node).ShouldRun {
 			w := &all[WaveOf(waves, labels.Set(node.Labels))-1]
-			w.Hosts, placed = append(w.Hosts, node.Name), true
+			w.Hosts = append(w.Hosts, node.Name)
+			placed = true
 		}
 	}
 	for i := range all[:len(all)-1] {
 		w := &all[i]
-		isNormal := w.share.Hosts > 0 || w.share.Percent > 0 && i > 0 // a door chooses the hosts, or the fleet is small
-		if placed && len(w.Hosts) == 0 && !isNormal {
+		doorChoosesHosts := w.share.Hosts > 0
+		isLaterPercentage := w.share.Percent > 0 && i > 0 // it has no hosts in a small fleet
+		mayBeEmpty := doorChoosesHosts || isLaterPercentage
+		if placed && len(w.Hosts) == 0 && !mayBeEmpty {
 			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.Wave, nodes)
 			if i == 0 {
 				w.Doubt += "; a new revision waits in this wave until you run picket rollout promote"
@@ -52,7 +56,8 @@ func whyEmpty(ds *appsv1.DaemonSet, w Wave, nodes []*corev1.Node) string {
 	if w.share.Percent > 0 {
 		return `a percentage may be empty in a small fleet, so begin with "1 host"`
 	}
-	selector, matching := w.selects, 0
+	selector := w.selects
+	matching := 0
 	for _, node := range nodes {
 		if selector.Matches(labels.Set(node.Labels)) {
 			matching++
@@ -66,7 +71,8 @@ func whyEmpty(ds *appsv1.DaemonSet, w Wave, nodes []*corev1.Node) string {
 	}
 	requirements, _ := selector.Requirements()
 	for _, r := range requirements {
-		if absent := r.Operator() == selection.NotIn || r.Operator() == selection.NotEquals || r.Operator() == selection.DoesNotExist; !absent && !anyHas(nodes, r.Key()) {
+		matchesWithoutLabel := r.Operator() == selection.NotIn || r.Operator() == selection.NotEquals || r.Operator() == selection.DoesNotExist
+		if !matchesWithoutLabel && !anyHas(nodes, r.Key()) {
 			return fmt.Sprintf("no host has the label %s", r.Key())
 		}
 	}

@@ -101,7 +101,8 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		return Position{}
 	}
 	wave, open := c.Stage.currentWave()
-	p, pending := Position{Wave: wave}, false
+	p := Position{Wave: wave}
+	pending := false         // a host that is reachable or awaited has an older revision
 	var unreachable []string // hosts with an older revision that the update continues without
 	for i := range statuses {
 		s := &statuses[i]
@@ -109,20 +110,30 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		if awaited {
 			p.WaitsFor = append(p.WaitsFor, s.Node)
 		} else if s.Code == CodeSoaking && s.Verdict < verdictFailing {
-			if end, _ := time.Parse(time.RFC3339, s.Detail); end.After(p.Until) {
+			end, _ := time.Parse(time.RFC3339, s.Detail)
+			if end.After(p.Until) {
 				p.Until = end
 			}
 		}
-		switch old := s.isOld(); {
-		case old && (awaited || s.Silent == ""):
-			pending = true
-		case old && !c.Stage.IsReleased():
-			unreachable = append(unreachable, s.Node)
+		if s.isOld() {
+			if awaited || s.Silent == "" {
+				pending = true
+			} else if !c.Stage.IsReleased() {
+				unreachable = append(unreachable, s.Node)
+			}
 		}
-		tried = tried || s.Placed && s.Updated && s.Available
+		if s.Placed && s.Updated && s.Available {
+			tried = true
+		}
 	}
-	if !pending && len(p.WaitsFor) == 0 && p.Until.IsZero() && !(open && c.Waves[wave-1].Hold) {
-		p.WaitsFor = unreachable // by clause l
+
+	// A stage ends only while a host that counts has an older revision. If only unreachable hosts have one, the stage waits for them.
+	waitsForNothing := len(p.WaitsFor) == 0 && p.Until.IsZero()
+	if !pending && waitsForNothing {
+		isHeld := open && c.Waves[wave-1].Hold
+		if !isHeld {
+			p.WaitsFor = unreachable
+		}
 	}
 	switch {
 	case !pending && len(unreachable) == 0:
@@ -153,9 +164,13 @@ func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (stat
 	state = WaveStuck
 	for i := range statuses {
 		s := &statuses[i]
-		waveUnknown := s.Generation == 0 || s.isHeldByWave() && !s.Available && s.Silent == ""
-		if s.HostRebooting && isBehind(ds, s) || c.Recent && waveUnknown {
-			state, waitsFor = WaveOpen, append(waitsFor, s.Node)
+		podHidesWave := s.isHeldByWave() && !s.Available && s.Silent == ""
+		waveUnknown := s.Generation == 0 || podHidesWave
+		mayStillReport := c.Recent && waveUnknown
+		rebootsBeforeUpdate := s.HostRebooting && isBehind(ds, s)
+		if rebootsBeforeUpdate || mayStillReport {
+			state = WaveOpen
+			waitsFor = append(waitsFor, s.Node)
 		}
 	}
 	return state, waitsFor
@@ -178,7 +193,8 @@ func (c WaveProgress) waitsFor(ds *appsv1.DaemonSet, s *Status) bool {
 	case s.Silent != "":
 		return !s.Updated || s.Code != CodeNone // its last status counts
 	}
-	return !s.Aside && !(s.Updated && s.Available)
+	isDone := s.Updated && s.Available
+	return !s.Aside && !isDone
 }
 
 // describePosition returns a position as text, or "" for the zero Position.
@@ -186,11 +202,17 @@ func (c WaveProgress) describePosition(p Position) string {
 	switch {
 	case p.Wave == 0:
 		return ""
-	case c.Check == nil || c.Check.At.IsZero() || c.Stage.Failed && c.Check.Outcome != wavecheck.Failed:
+	case !c.hasCheckResult():
+		return c.describeWave(p)
+	case c.Stage.Failed && c.Check.Outcome != wavecheck.Failed:
+		// This host's last round does not explain the failure.
 		return c.describeWave(p)
 	}
 	return c.describeWave(p) + "; " + c.Check.Message
 }
+
+// hasCheckResult reports whether this host has completed a round of the open wave's check.
+func (c WaveProgress) hasCheckResult() bool { return c.Check != nil && !c.Check.At.IsZero() }
 
 // awaitsCheck reports whether only its check keeps the open wave from ending.
 func (c WaveProgress) awaitsCheck(p Position) bool {
@@ -204,7 +226,7 @@ func (c WaveProgress) isCheckBlocking(p Position) bool {
 
 // isCheckInDoubt reports whether the check has had the time for a result, and has not passed.
 func (c WaveProgress) isCheckInDoubt() bool {
-	return c.Check != nil && !c.Check.At.IsZero() && !c.Check.Early && c.Check.Outcome != wavecheck.Passed
+	return c.hasCheckResult() && !c.Check.Early && c.Check.Outcome != wavecheck.Passed
 }
 
 func (c WaveProgress) describeWave(p Position) string {

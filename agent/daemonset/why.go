@@ -43,7 +43,8 @@ func (w *Why) OmitWell() {
 	all := len(w.Hosts)
 	w.Hosts = slices.DeleteFunc(w.Hosts, func(h WhyHost) bool {
 		isNotable := h.Reason != "" || h.LabelsChanged || h.Anomaly
-		return h.Placed && h.Current && h.State == HostAvailable && !isNotable
+		isDone := h.Placed && h.Current && h.State == HostAvailable
+		return isDone && !isNotable
 	})
 	w.Omitted = all - len(w.Hosts)
 }
@@ -147,7 +148,9 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 	}
 	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
-	why.Window, why.Check, why.Settings = course.Window, course.Check, protect.Settings(ds.Annotations)
+	why.Window = course.Window
+	why.Check = course.Check
+	why.Settings = protect.Settings(ds.Annotations)
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))
@@ -193,8 +196,10 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	h.Placed, h.Guess, h.By = b.hostPlacement(w, node)
 	if w.HasPod {
 		current, _ := b.currentRevision()
-		h.Pod, h.RevisionHash = PodName(b.ds.Name, w.PodUID), w.Revision
-		h.Current = w.Revision == current && (w.Updated || w.Unheard)
+		h.Pod = PodName(b.ds.Name, w.PodUID)
+		h.RevisionHash = w.Revision
+		mayBeUpdated := w.Updated || w.Unheard // in a status for an earlier generation, only the revision counts
+		h.Current = w.Revision == current && mayBeUpdated
 		h.Revision = b.revisionNumber(w.Revision)
 	}
 	b.addOverride(&h, w, node)
@@ -207,7 +212,8 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	}
 	h.Reason, h.Message = b.hostReason(w)
 	h.Disruptions = int(w.Trial.Disruptions)
-	h.Compared, h.Anomaly = w.Trial.Health.Has(trial.Compared), w.isAnomalous()
+	h.Compared = w.Trial.Health.Has(trial.Compared)
+	h.Anomaly = w.isAnomalous()
 	if w.isUnstable() && !w.Code.isError() { // a container's error is more specific
 		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
@@ -221,8 +227,10 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 
 func (b whyBuilder) addOverride(h *WhyHost, w Status, node *corev1.Node) {
 	var set *overrides.Set
-	if h.LabelsChanged = w.LabelsChanged; w.Override > 0 {
-		set, h.Override = b.overridesOf(w.Revision), int(w.Override)
+	h.LabelsChanged = w.LabelsChanged
+	if w.Override > 0 {
+		set = b.overridesOf(w.Revision)
+		h.Override = int(w.Override)
 	} else if !w.HasPod && h.Placed && node != nil {
 		set = overrides.Of(&b.ds.Spec.Template)
 		h.Override = set.Match(node.Labels)
@@ -236,7 +244,8 @@ func (b whyBuilder) overridesOf(hash string) *overrides.Set {
 	if known {
 		return set
 	}
-	if i := slices.IndexFunc(b.history, func(r *appsv1.ControllerRevision) bool { return RevisionHash(r) == hash }); i >= 0 {
+	i := slices.IndexFunc(b.history, func(r *appsv1.ControllerRevision) bool { return RevisionHash(r) == hash })
+	if i >= 0 {
 		if template, err := Template(b.history[i]); err == nil {
 			set = overrides.Of(template)
 		}
@@ -270,7 +279,8 @@ func (b whyBuilder) hostPlacement(w Status, node *corev1.Node) (placed, guess bo
 // chosenBy returns the node's labels that the pod's template refers to, and the taints that it tolerates.
 func chosenBy(spec *corev1.PodSpec, node *corev1.Node) string {
 	keys := sortedKeys(spec.NodeSelector)
-	if a := spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
+	a := spec.Affinity
+	if a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
 		for _, term := range a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
 			for _, r := range term.MatchExpressions {
 				keys = append(keys, r.Key)
@@ -318,20 +328,33 @@ func stateOf(w Status) string {
 
 // isAwayForReboot reports whether a reboot explains why a host is unreachable or has no available pod.
 func (s *Status) isAwayForReboot() bool {
-	return s.HostRebooting && !s.Stuck && (s.Silent != "" || s.Unheard || (s.Placed || s.HasPod) && !s.Available)
+	if !s.HostRebooting || s.Stuck {
+		return false
+	}
+	// The host has not reported since it went down.
+	if s.Silent != "" || s.Unheard {
+		return true
+	}
+	// The host is back, but its pod is not.
+	expectsPod := s.Placed || s.HasPod
+	return expectsPod && !s.Available
 }
 
 // newPodFails reports whether the pod of the current revision fails to start. A slow start is not a failure.
 func (s Status) newPodFails() bool {
-	return s.HasPod && s.Updated && !s.Unheard && !s.Terminating && !s.Ready && (s.Code.isError() || s.Restarts > 0)
+	hasCurrentPod := s.HasPod && s.Updated && !s.Unheard
+	isStarting := !s.Terminating && !s.Ready
+	hasError := s.Code.isError() || s.Restarts > 0
+	return hasCurrentPod && isStarting && hasError
 }
 
 const rebootingMessage = "the host is rebooting"
 
 // hostReason returns why the host is not available or not up to date, and which hosts it waits for.
 func (b whyBuilder) hostReason(w Status) (reason, message string) {
+	statusIsStale := w.Silent != "" || w.Unheard
 	switch {
-	case w.isAwayForReboot() && (w.Silent != "" || w.Unheard):
+	case w.isAwayForReboot() && statusIsStale:
 		return "", rebootingMessage
 	case w.isAwayForReboot():
 		return "", rebootingMessage + withPrefix("; ", w.Explain(b.ds.Name))

@@ -53,7 +53,8 @@ func (p *planner) describeUnversioned(revision string) string {
 	for part := range overrides.Parts(template) {
 		for _, ref := range podspec.Configs(p.view.DaemonSet.Namespace, part) {
 			entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
-			if _, isStored := stored[entry]; !isStored && !slices.Contains(entries, entry) {
+			_, isStored := stored[entry]
+			if !isStored && !slices.Contains(entries, entry) {
 				entries = append(entries, entry)
 			}
 		}

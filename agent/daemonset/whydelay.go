@@ -14,26 +14,33 @@ const manyChanges = 3
 
 // describeDelay completes the description of an update in waves that keeps waiting or beginning again, or that leaves old pods down.
 func (b whyBuilder) describeDelay(r WhyRollout) WhyRollout {
-	if b.course.Stage.IsReleased() || r.State != RolloutProgressing && r.State != RolloutBlocked {
+	isUnderway := r.State == RolloutProgressing || r.State == RolloutBlocked
+	if b.course.Stage.IsReleased() || !isUnderway {
 		return r
 	}
 	soaksAgain := func(s *Status) bool { return s.Code == CodeSoaking && s.Trial.Disruptions > 1 }
 	delaysWave := func(s *Status) bool { return s.Updating && s.isOldAndDown() }
 	switch overtaken := b.overtakenHosts(); {
 	case r.State == RolloutBlocked:
+		// What blocks the update is more important than a delay.
 	case len(overtaken) > 0:
 		r.State = reasons.Delayed
 		r.Message += fmt.Sprintf("; %s changes faster than the waves end, so no change reaches %s", b.describeLastChange(), Named(overtaken))
 		r.Command = promoteCommand(b.ds) + " --all  # skips the waves once; or make fewer changes, or shorten " + AnnotationWaveSoak
 	case anyStatus(b.statuses, soaksAgain):
-		r.State, r.Message = reasons.Delayed, r.Message+"; the soak time has begun again several times on "+Named(b.matchingHosts(soaksAgain))
+		r.State = reasons.Delayed
+		r.Message += "; the soak time has begun again several times on " + Named(b.matchingHosts(soaksAgain))
 		r.Command = promoteCommand(b.ds) + "  # if the new pod is not the cause"
 	case anyStatus(b.statuses, delaysWave):
 		r.State = reasons.Delayed
 	}
-	down, promoteAll := b.matchingHosts((*Status).isOldAndDown), promoteCommand(b.ds)+" --all"
+	down := b.matchingHosts((*Status).isOldAndDown)
+	promoteAll := promoteCommand(b.ds) + " --all"
 	switch {
-	case len(down) == 0, b.course.Stage.Failed, anyStatus(b.statuses, (*Status).hasBadNewPod):
+	case len(down) == 0:
+		// No host needs the change urgently.
+	case b.course.Stage.Failed, anyStatus(b.statuses, (*Status).hasBadNewPod):
+		// The change is no fix, so skipping the waves would not help.
 	case r.Command == "":
 		r.Message += "; the old pod is down on " + Named(down)
 		r.Command = promoteAll + "  # if the change is the fix; it skips the remaining waves"
@@ -80,19 +87,28 @@ func (b whyBuilder) replacesQuickly() bool {
 // describeLastChange returns what distinguishes the last two revisions, such as "ConfigMap conf".
 func (b whyBuilder) describeLastChange() string {
 	replaced, current := b.history[len(b.history)-2], b.history[len(b.history)-1]
-	if entries := revisionmeta.ContentsOf(current).Differing(revisionmeta.ContentsOf(replaced)); len(entries) > 0 {
+	entries := revisionmeta.ContentsOf(current).Differing(revisionmeta.ContentsOf(replaced))
+	if len(entries) > 0 {
 		return revisionmeta.Describe(entries)
 	}
 	return "the pod template"
 }
 
 func (s *Status) isOldAndDown() bool {
-	return s.keepsPod() && !s.Updated && s.Code != CodeNone && s.isDown()
+	keepsOldPod := s.keepsPod() && !s.Updated
+	return keepsOldPod && s.Code != CodeNone && s.isDown()
 }
 
 func (s *Status) isDown() bool { return s.Silent == "" && !s.HostRebooting && !s.Ready }
 
 // hasBadNewPod reports whether the host shows that the change is no fix.
 func (s *Status) hasBadNewPod() bool {
-	return s.Placed && (s.Stuck || (s.Updated && (s.crashes() || s.isFailing())))
+	if !s.Placed {
+		return false
+	}
+	if s.Stuck {
+		return true
+	}
+	podFails := s.crashes() || s.isFailing()
+	return s.Updated && podFails
 }

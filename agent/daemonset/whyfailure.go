@@ -26,7 +26,12 @@ func FirstFailed(ds *appsv1.DaemonSet, statuses []Status) (first Status, found b
 		func(s *Status) bool { return s.Code == CodeAside && !isBehind(ds, s) && s.Silent == "" },
 	} {
 		for i := range statuses {
-			if s := &statuses[i]; matches(s) && (!found || s.Stuck && s.Since.Before(first.Since)) {
+			s := &statuses[i]
+			if !matches(s) {
+				continue
+			}
+			isStuckLonger := s.Stuck && s.Since.Before(first.Since)
+			if !found || isStuckLonger {
 				first, found = *s, true
 			}
 		}
@@ -40,7 +45,8 @@ func FirstFailed(ds *appsv1.DaemonSet, statuses []Status) (first Status, found b
 // describeCrash returns how the host that has been stuck for the longest time has failed, if a container has exited; otherwise "".
 func describeCrash(ds *appsv1.DaemonSet, statuses []Status) string {
 	switch first, _ := FirstFailed(ds, statuses); {
-	case first.Code == CodeProbe: // the container runs, so an earlier exit is not the cause
+	case first.Code == CodeProbe:
+		// The container runs, so an earlier exit is not the cause.
 	case first.Trial.Cause.Reason == trial.OOMKilled:
 		return "a container of the new pod ran out of memory"
 	case first.Trial.Cause.Reason == trial.Exited:
@@ -108,8 +114,9 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 		running, waiting := status.State.Running, status.State.Waiting
 		exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
 		code, _ := codeOf(ptr.Deref(waiting, corev1.ContainerStateWaiting{}).Reason)
+		failedToStart := exit != nil && exit.Reason == CodeStartError.String()
 		switch {
-		case code.isCreationError() && (exit == nil || exit.Reason != CodeStartError.String()):
+		case code.isCreationError() && !failedToStart:
 			c = CauseOfTrouble(waiting.Reason + ": " + waiting.Message)
 			c.Container = status.Name
 			return c
@@ -121,11 +128,15 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 				continue // an earlier exit does not explain that
 			}
 		}
-		if exit != nil && exit.Reason == reasons.Unknown && s.Trial.Cause.Reason != trial.None {
+		if exit == nil {
+			continue
+		}
+		if exit.Reason == reasons.Unknown && s.Trial.Cause.Reason != trial.None {
 			return CauseOfStatus(ds, s) // a reboot is no cause, and has replaced the container's last state
 		}
-		if exit != nil && (last == nil || exit.FinishedAt.After(last.FinishedAt.Time)) {
-			last, c = exit, exitCause(status.Name, exit)
+		if last == nil || exit.FinishedAt.After(last.FinishedAt.Time) {
+			last = exit
+			c = exitCause(status.Name, exit)
 		}
 	}
 	if s.Trial.Cause.Reason == trial.NotReady {

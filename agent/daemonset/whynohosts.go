@@ -27,8 +27,9 @@ func (b whyBuilder) noHosts(hosts []WhyHost) (message, command string) {
 		return "this DaemonSet matches only hosts that have not reported on it yet: " + Named(unreported), "picket describe node " + unreported[0]
 	}
 	// A taint is checked last: these hosts match otherwise, so they are the ones that the user meant.
-	if i := slices.IndexFunc(b.statuses, b.isExcludedByTaint); i >= 0 {
-		command = "picket describe node " + b.statuses[i].Node
+	tainted := slices.IndexFunc(b.statuses, b.isExcludedByTaint)
+	if tainted >= 0 {
+		command = "picket describe node " + b.statuses[tainted].Node
 	}
 	var parts []string
 	for _, reason := range causes[:min(len(causes), maxExclusions)] {
@@ -43,7 +44,8 @@ func (b whyBuilder) noHosts(hosts []WhyHost) (message, command string) {
 // isExcludedByTaint reports whether hostPlacement names a taint for a host that is not placed.
 func (b whyBuilder) isExcludedByTaint(s Status) bool {
 	code := s.Code
-	if here := Place(b.ds, b.nodes[s.Node]); !here.ShouldRun {
+	here := Place(b.ds, b.nodes[s.Node])
+	if !here.ShouldRun {
 		code = here.cause.code
 	}
 	return code == CodeTaint || code == CodeEvicted

@@ -35,6 +35,7 @@ func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statu
 		at, ok := s.troubleShownAt(ds)
 		switch {
 		case !ok:
+			// The host's pod is in no trouble.
 		case at.After(now):
 			recheck = earliest(recheck, at)
 		default:
@@ -56,12 +57,23 @@ func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statu
 
 // troubleShownAt returns from when users are told about the host's new pod. ok is false if the pod is in no trouble.
 func (s *Status) troubleShownAt(ds *appsv1.DaemonSet) (at time.Time, ok bool) {
-	switch t := s.Trial; {
-	case s.Silent != "" || s.HostRebooting || isBehind(ds, s) || s.Code == CodeAside && !rollsBack(ds) || s.staysBroken():
+	t := s.Trial
+	switch {
+	case s.Silent != "" || s.HostRebooting || isBehind(ds, s):
+		// The status does not show how the new pod is doing now.
+		return at, false
+	case s.Code == CodeAside && !rollsBack(ds):
+		// Without Rollback, a pod that cannot be created has no deadline.
+		return at, false
+	case s.staysBroken():
+		// The pod was broken before the update.
 		return at, false
 	case t.FailsAt.IsZero():
-		return at, t.Disruptions > 0 && (s.Code == CodeSoaking || !s.Available)
+		// No deadline is running, so only disruptions can fail the pod.
+		isUnsettled := s.Code == CodeSoaking || !s.Available
+		return at, t.Disruptions > 0 && isUnsettled
 	case t.Cause.Reason != trial.None || s.Code == CodeAside || s.newPodFails():
+		// An error is shown at once, unlike a slow start.
 		return at, true
 	}
 	return s.Trial.Since.Add(slowStart), true
@@ -83,9 +95,13 @@ func (s *Status) describeTrouble(ds *appsv1.DaemonSet) string {
 	if !t.FailsAt.IsZero() {
 		limits = append(limits, "at "+formatTime(t.FailsAt)+" unless it becomes available")
 	}
-	limit, set := MaxRestarts(ds)
-	if t.Disruptions > 0 && (set || !slices.ContainsFunc(WavesOf(ds), func(w Wave) bool { return w.Hold }) || s.Code == CodeSoaking) {
-		limits = append(limits, fmt.Sprintf("after more than %d disruptions (%d so far)", limit, t.Disruptions))
+	if t.Disruptions > 0 {
+		// The default limit does not apply in a wave with Hold. A host that soaks is in no such wave.
+		limit, set := MaxRestarts(ds)
+		holds := func(w Wave) bool { return w.Hold }
+		if set || s.Code == CodeSoaking || !slices.ContainsFunc(WavesOf(ds), holds) {
+			limits = append(limits, fmt.Sprintf("after more than %d disruptions (%d so far)", limit, t.Disruptions))
+		}
 	}
 	if s.Available || t.Proven {
 		limits = append(limits, fmt.Sprintf("after two disruptions within %.0f minutes", trial.RepeatTime.Minutes()))

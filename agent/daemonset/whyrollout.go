@@ -56,7 +56,8 @@ func (b whyBuilder) describeRollout() WhyRollout {
 		}
 		r.Message += b.describeReboots()
 	}
-	if unstable := b.matchingHosts((*Status).isUnstable); len(unstable) > 0 {
+	unstable := b.matchingHosts((*Status).isUnstable)
+	if len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
 	if reasonOf(s, ConditionBlocked) != reasons.AnomalyHeld { // otherwise the message has the hosts already
@@ -71,7 +72,8 @@ func (b whyBuilder) describeRollout() WhyRollout {
 
 // describeFailure describes an update that was rolled back. r describes the rollout of the restored revision.
 func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
-	failed, number := "the update", b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed])
+	failed := "the update"
+	number := b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed])
 	if number > 0 {
 		failed = fmt.Sprintf("revision %d", number)
 	}
@@ -84,6 +86,7 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 		r.Message += "; " + both.Message
 		r.Command = fmt.Sprintf("%s --to-revision=%d  # tries the change again; or apply a corrected version", rolloutCommand(b.ds, "undo"), number)
 	case r.Command != "":
+		// The rollback itself needs a user, and its command comes first.
 	case r.Files != "":
 		r.Message += ". " + revisionmeta.CorrectFiles(r.Files)
 	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):
@@ -98,9 +101,18 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 
 // waitsOnlyForReboots reports whether hosts are rebooting, and all other hosts are up to date and available.
 func (b whyBuilder) waitsOnlyForReboots() bool {
-	return anyStatus(b.statuses, (*Status).isAwayForReboot) && !anyStatus(b.statuses, func(w *Status) bool {
-		return !w.isAwayForReboot() && (isBehind(b.ds, w) || w.Placed && (!w.Updated || !w.Available || w.Silent != ""))
-	})
+	if !anyStatus(b.statuses, (*Status).isAwayForReboot) {
+		return false
+	}
+	isAwaitedOtherwise := func(w *Status) bool {
+		if w.isAwayForReboot() {
+			return false
+		}
+		isDone := w.Updated && w.Available && w.Silent == ""
+		isUnfinished := w.Placed && !isDone
+		return isUnfinished || isBehind(b.ds, w)
+	}
+	return !anyStatus(b.statuses, isAwaitedOtherwise)
 }
 
 func (b whyBuilder) describeReboots() string {
@@ -110,7 +122,8 @@ func (b whyBuilder) describeReboots() string {
 // rolledBack returns a text if an automatic rollback made the current revision current.
 func (b whyBuilder) rolledBack() string {
 	from, to, _ := strings.Cut(b.ds.Annotations[AnnotationRolledBack], ">")
-	if current, _ := b.currentRevision(); to == "" || to != current {
+	current, _ := b.currentRevision()
+	if to == "" || to != current {
 		return ""
 	}
 	return fmt.Sprintf("; rolled back from revision %d, which failed", b.revisionNumber(from))
@@ -121,7 +134,8 @@ func (b whyBuilder) notRolledBack() string {
 	if !rollsBack(b.ds) {
 		return ""
 	}
-	if _, _, whyNot := Rollback(b.ds, b.history, b.statuses); whyNot != "" {
+	_, _, whyNot := Rollback(b.ds, b.history, b.statuses)
+	if whyNot != "" {
 		return ", and automatic rollback is not possible: " + whyNot
 	}
 	return ""
@@ -138,7 +152,8 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	switch reason := reasonOf(b.ds.Status, ConditionBlocked); {
 	case reason == BlockedByStuckHost && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
 		hint, command := b.undoAdvice(stuck)
-		hosts, crash := Named(b.matchingHosts(stuck)), describeCrash(b.ds, b.statuses)
+		hosts := Named(b.matchingHosts(stuck))
+		crash := describeCrash(b.ds, b.statuses)
 		failure := "the new pod on " + hosts + " did not become available in time"
 		switch {
 		case hasCutoff(b.ds, b.statuses):
@@ -158,23 +173,28 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	case reason == reasons.AnomalyHeld:
 		return b.describeAnomalyHold()
 	case len(b.updatingHosts()) > 0:
+		// The update still makes progress, so the remaining reasons do not block it yet.
 	case reason == reasons.CheckNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
-		if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
+		_, undo := b.undoAdvice((*Status).isOld)
+		if undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}
 		return wave, promoteCommand(b.ds) + "  # ends the wave without its check"
 	case reason == BlockedByLostHost:
-		if lost := b.matchingHosts(lostHosts(b.ds, b.statuses)); len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
+		lost := b.matchingHosts(lostHosts(b.ds, b.statuses))
+		if len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
 			return b.describeLostHosts(lost)
 		}
 	case reason == BlockedByFailingHost:
 		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses, b.course.Stage))), ""
 	case reason == BlockedByLateHost:
-		if late := b.matchingHosts(isLate); len(late) > 0 {
+		late := b.matchingHosts(isLate)
+		if len(late) > 0 {
 			return b.describeLateHosts(late)
 		}
 	case reason == BlockedByAsideHosts:
-		isAside, hint := (*Status).cannotUpdate, ""
+		isAside := (*Status).cannotUpdate
+		hint := ""
 		if b.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision
 			hint, command = b.undoAdvice(isAside)
 		}
@@ -189,7 +209,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	return "", ""
 }
 
-// describeLostHosts also says if the reachable hosts are too few to begin a wave (clause s).
+// describeLostHosts also says if the reachable hosts are too few to begin a wave, which needs a majority.
 func (b whyBuilder) describeLostHosts(lost []string) (why, command string) {
 	const maxDeleted = 10 // in one command
 	excess := b.excessHosts()
@@ -207,13 +227,16 @@ func (b whyBuilder) excessHosts() (excess []string) {
 	lead := len(b.statuses) - 2*len(b.matchingHosts(func(w *Status) bool { return w.Silent != "" }))
 	first := 0 // of the hosts that remain
 	for i, w := range b.statuses {
-		if lead > 0 || lead == 0 && b.statuses[first].Silent == "" {
+		winsTie := lead == 0 && b.statuses[first].Silent == ""
+		if lead > 0 || winsTie {
 			break
 		}
 		if w.Silent == "" || w.HostRebooting || w.Unheard { // an unheard host may be alive, and lack only its containerd
 			continue
 		}
-		if excess, lead = append(excess, w.Node), lead+1; i == first {
+		excess = append(excess, w.Node)
+		lead++
+		if i == first {
 			first++
 		}
 	}
@@ -222,7 +245,8 @@ func (b whyBuilder) excessHosts() (excess []string) {
 
 // describeLateHosts advises no deletion if most hosts are late, because this host is then the likely cause.
 func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
-	if reachable := b.matchingHosts(func(w *Status) bool { return w.Silent == "" }); 2*len(late) > len(reachable) {
+	reachable := b.matchingHosts(func(w *Status) bool { return w.Silent == "" })
+	if 2*len(late) > len(reachable) {
 		return "most hosts are reachable but have not confirmed the change: " + Named(late) + "; check the connections of the host that you have asked",
 			"picket status  # lists the connections that fail; meanwhile, apply changes on another door"
 	}
@@ -237,7 +261,8 @@ func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 		return hint, ""
 	}
 	if onlyConfig(b.statuses, cannot) {
-		if last := len(b.history) - 1; last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
+		last := len(b.history) - 1
+		if last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
 			return "; only Secrets changed, so fix them and apply them again. Secrets are never rolled back, and reach mounted files at once: " +
 				"for configuration in a Secret, use a new name for each content (with Helm, also helm.sh/resource-policy: keep)", ""
 		}
@@ -260,7 +285,10 @@ func (b whyBuilder) updatingHosts() []string {
 // describeProgress returns a text with the hosts that are updating, or with those that the rollout waits for.
 func (b whyBuilder) describeProgress() string {
 	unheard := b.matchingHosts(func(w *Status) bool { return isBehind(b.ds, w) && w.Silent == "" })
-	missing := b.matchingHosts(func(w *Status) bool { return w.Placed && (!w.Available || w.Silent != "") })
+	missing := b.matchingHosts(func(w *Status) bool {
+		isAvailable := w.Available && w.Silent == ""
+		return w.Placed && !isAvailable
+	})
 	switch updating := b.updatingHosts(); {
 	case len(updating) == 1:
 		return "; " + updating[0] + " is updating"
@@ -309,7 +337,8 @@ func inNamespace(ds *appsv1.DaemonSet) string {
 func (b whyBuilder) matchingHosts(match func(*Status) bool) []string {
 	var names []string
 	for i := range b.statuses {
-		if w := &b.statuses[i]; match(w) {
+		w := &b.statuses[i]
+		if match(w) {
 			names = append(names, w.Node)
 		}
 	}

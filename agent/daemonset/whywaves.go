@@ -50,7 +50,8 @@ func (b whyBuilder) addWaves(why *Why) {
 	}
 	for i := range why.Hosts {
 		h := &why.Hosts[i]
-		if node := b.nodes[h.Host]; h.Placed && node != nil {
+		node := b.nodes[h.Host]
+		if h.Placed && node != nil {
 			h.Wave = int(b.waveOf(h, node))
 			w := &waves[h.Wave-1]
 			w.Hosts++
@@ -60,7 +61,8 @@ func (b whyBuilder) addWaves(why *Why) {
 	}
 	at := b.wavePosition()
 	for i := range waves {
-		w, number := &waves[i], uint(i+1)
+		w := &waves[i]
+		number := uint(i + 1)
 		switch {
 		case number == at.Wave:
 			w.State = at.State
@@ -84,7 +86,10 @@ func (b whyBuilder) describeStuckWave(position string) (why, command string) {
 	mayBelong := func(s Status) bool {
 		node := b.nodes[s.Node]
 		placed, _, _ := b.hostPlacement(s, node)
-		return node == nil || placed && WaveOf(b.course.Waves, labels.Set(node.Labels)) == wave
+		if node == nil {
+			return true // its labels are unknown
+		}
+		return placed && WaveOf(b.course.Waves, labels.Set(node.Labels)) == wave
 	}
 	if slices.ContainsFunc(b.statuses, mayBelong) {
 		return position, promoteCommand(b.ds) + "  # the other hosts then get the revision untested"
@@ -96,7 +101,9 @@ func (b whyBuilder) describeStuckWave(position string) (why, command string) {
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
 func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 	wave := WaveOf(b.course.Waves, labels.Set(node.Labels))
-	if b.course.Stage.HasEnded(wave) && !h.Current && h.State != HostUpdating || h.Reason == CodeRemoval.String() {
+	missedWave := b.course.Stage.HasEnded(wave) && !h.Current && h.State != HostUpdating
+	losesPod := h.Reason == CodeRemoval.String()
+	if missedWave || losesPod {
 		return uint(len(b.course.Waves))
 	}
 	return wave
@@ -112,8 +119,10 @@ func (w *Why) PromotionWarning() string {
 	state := w.Waves[wave-1].State
 	var unreachable, failing, unable, problems []string
 	for _, h := range w.Hosts {
+		isNext := h.Wave == wave && state == WaveWaiting
 		switch {
-		case h.Wave == 0 || h.Wave > wave || h.Wave == wave && state == WaveWaiting:
+		case h.Wave == 0 || h.Wave > wave || isNext:
+			// The host is not placed, or its wave has not begun.
 		case h.State == HostSilent, h.State == HostRebooting:
 			unreachable = append(unreachable, h.Host)
 		case h.State != HostAvailable:
@@ -133,8 +142,11 @@ func (w *Why) PromotionWarning() string {
 	if len(problems) == 0 && state != WaveWaiting && w.Waves[wave-1].Available == 0 {
 		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", wave))
 	}
-	if w.Check != nil && (w.Check.Outcome != wavecheck.Passed || state == WaveStuck) {
-		problems = append(problems, fmt.Sprintf("wave %d has not passed its check", wave))
+	if w.Check != nil {
+		hasPassed := w.Check.Outcome == wavecheck.Passed && state != WaveStuck
+		if !hasPassed {
+			problems = append(problems, fmt.Sprintf("wave %d has not passed its check", wave))
+		}
 	}
 	if len(problems) == 0 {
 		return ""
