@@ -206,7 +206,7 @@ linters:
           allow: [*text, *sys, *protocol, *manifest, github.com/picketd/picket/agent$]
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/{job,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
+          files: ["**/agent/daemonset/*.go", "**/internal/{job,spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax

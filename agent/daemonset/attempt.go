@@ -1,9 +1,6 @@
 package daemonset
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // attempt is one revision with its contents on this host, from the end of the old pod to the end of the new pod's watch. Only it writes the
 // fields of Memory that describe this. The planner reports events to it, and asks for its verdict. This file has the events, and phase.go
@@ -159,8 +156,6 @@ func (a *attempt) settleTurn() {
 		a.onTurnOver()
 	}
 }
-
-func (m *Memory) clearStuck() { m.Stuck, m.StuckAt = false, time.Time{} }
 
 // isStuck reports whether the attempt has failed in a way that halts the update.
 func (a *attempt) isStuck() bool {

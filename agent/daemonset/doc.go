@@ -4,15 +4,16 @@
 //
 // docs/design/rollouts.md explains the rule of rolling updates: its clauses, their proof, and the tests of each. The main files are:
 //
-//	Subject                      Files
-//	One call of Plan             plan, situation, rollout, prepare, status
-//	Placement                    place, placewaves, evict, tolerations
-//	The rule of turns            turn, stage, common, known, unresponsive
-//	What withholds a turn        wavegate, window, halt, budget
-//	The attempt and its verdict  attempt, available, deadline, trial, watch, verdict, outage, cutoff, peersummary
-//	Checking the verdict         health, trouble, routine, bothfail
-//	History and rollback         revision, rollback, mayreturn, uncreatable
-//	Pods                         pod, blueprint, origin, images
-//	Statuses                     codec, codes, class, sum, waits
-//	Explanations                 why, explain, waveprogress
+//	Subject                       Files
+//	One call of Plan              plan, situation, rollout, prepare, nextrevision, status, wakeup, memory
+//	Placement                     place, placewaves, evict, tolerations
+//	The rule of turns             turn, exclusion, stage, common, known, unresponsive
+//	What withholds a turn         wavegate, soak, window, halt, budget
+//	The attempt and its phases    phase, attempt, available, deadline, watch, cutoff
+//	The verdict about a new pod   trial, judge, verdict, outage, peersummary
+//	Checking the verdict          health, trouble, routine, bothfail
+//	History and rollback          revision, failure, uncreatable, rollback, mayreturn
+//	Pods                          pod, blueprint, origin, images
+//	Statuses                      codec, codes, class, sum, blocked, waits
+//	Explanations                  why, explain, waveprogress
 package daemonset

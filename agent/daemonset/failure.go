@@ -12,7 +12,6 @@ func (p *planner) decideRollback() {
 	if !rollsBack(p.view.DaemonSet) {
 		return
 	}
-	p.awaitHostFault()
 	// This host is stuck.
 	if p.own.Stuck && p.attempt.blamesRevision() {
 		p.Rollback = true
@@ -32,6 +31,7 @@ func (p *planner) decideRollback() {
 		p.wakeAt(at)
 	}
 	// No host can create the pod.
+	p.awaitHostFault()
 	if at, ok := p.uncreatableAt(); ok {
 		p.wakeAt(at)
 		p.Rollback = p.hasPassed(at)

@@ -89,4 +89,3 @@ func (v *View) sinceLastGood() []string {
 	}
 	return v.Earlier
 }
-

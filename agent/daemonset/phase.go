@@ -8,7 +8,8 @@ package daemonset
 //	Idle -> Replacing -> Starting -> Soaking -> Watched -> Idle
 //
 // Two things are independent of the phase. The progress deadline (deadline.go) runs from Replacing until the new pod has been ready for
-// probationTime. And a pod that fails stays in its phase: it becomes stuck (Memory.Stuck) or gets a verdict (judge.go).
+// probationTime; a pod that the host finds outside its turn may start without one. And a pod that fails stays in its phase: its host becomes
+// stuck (Memory.Stuck), or it gets a verdict (judge.go).
 type phase uint8
 
 const (

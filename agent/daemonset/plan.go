@@ -40,14 +40,14 @@ func (p *planner) decide(o Observed) {
 	p.Failures = o.Failures.validAt(v.Generation, p.now)
 	p.Memory, p.Said = o.Memory, o.Said
 	p.startup, p.lostDisk = o.Found, o.LostDisk
-	eventReason := p.evaluatePlacement(p.retainPlacement(), o.Evictions)
+	p.evaluatePlacement(p.retainPlacement(), o.Evictions)
 	if v.Revision != "" {
 		p.applyRule()
 	}
 	needsPod := p.placement.ShouldRun && len(p.pods) == 0
 	switch {
 	case !p.placement.ShouldContinue:
-		p.deleteAll(eventReason)
+		p.deleteAll(p.deleteReason)
 	case v.Revision == "":
 		p.blocked = cause{code: CodeNoRevision} // no pod can be created, and no running one is known to be old
 	case p.attempt.phase() == phaseRestoring:
@@ -79,17 +79,18 @@ type planner struct {
 	summary *peerSummary    // see summarizePeers
 	warm    []Warm
 
-	startup    StartupState
-	lostDisk   bool
-	comparison anomaly.State
-	rule       Turn
-	ruling     Ruling
-	own        SelfState
-	turnIsNear bool            // this host is among the next to update
-	heldByWave bool            // see isHeldByWave
-	deleted    map[string]bool // uids that Actions delete
-	blocked    cause           // why an older revision's pod is not replaced
-	firstPod   cause           // see withholdFirstPod
+	startup      StartupState
+	lostDisk     bool
+	comparison   anomaly.State
+	rule         Turn
+	ruling       Ruling
+	own          SelfState
+	turnIsNear   bool            // this host is among the next to update
+	heldByWave   bool            // see isHeldByWave
+	deleted      map[string]bool // uids that Actions delete
+	blocked      cause           // why an older revision's pod is not replaced
+	firstPod     cause           // see withholdFirstPod
+	deleteReason string          // of the events for pods that must not continue
 }
 
 func (v *View) isCurrent(pod Pod) bool {
@@ -114,8 +115,8 @@ func byAge(a, b Pod) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name), cmp.Compare(a.UID, b.UID))
 }
 
-// evaluatePlacement sets Placement and Evictions. It returns the event reason for pods that must be deleted.
-func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Eviction) string {
+// evaluatePlacement sets Placement, Evictions and deleteReason.
+func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Eviction) {
 	node, spec := p.self.Node, &ds.Spec.Template.Spec
 	p.placement = Place(ds, node)
 	if p.retained != "" && len(p.livePods()) > 0 {
@@ -126,19 +127,20 @@ func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Evic
 	p.Evictions = timed.timers
 	if p.placement.ShouldContinue && timed.reason.code != CodeNone {
 		p.placement = notPlaced(timed.reason)
-		return ReasonEviction
+		p.deleteReason = ReasonEviction
+		return
 	}
 	p.wakeAt(timed.next)
+	p.deleteReason = ReasonDelete
 	if _, ok := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); ok {
-		return ReasonEviction
+		p.deleteReason = ReasonEviction
 	}
-	return ReasonDelete
 }
 
 // managePods plans for a host where pods may run. It deletes surplus pods first; an update begins only when there are none.
 func (p *planner) managePods() {
 	live := p.livePods()
-	backingOff := p.deleteFinished()
+	p.deleteFinished()
 	surging := usesSurge(p.view.DaemonSet)
 	if surging {
 		p.prunePair(live)
@@ -150,7 +152,7 @@ func (p *planner) managePods() {
 	}
 	switch {
 	case len(live) == 0:
-		if surging && !backingOff && p.canSurge() {
+		if surging && !p.isBackingOff() && p.canSurge() {
 			p.createPod("the only other pod on this host is terminating")
 		}
 	case len(live) == 1 && !p.isCurrent(live[0]):
@@ -159,14 +161,13 @@ func (p *planner) managePods() {
 }
 
 // deleteFinished deletes finished pods, one per back-off.
-func (p *planner) deleteFinished() (backingOff bool) {
+func (p *planner) deleteFinished() {
 	for _, pod := range p.pods {
 		if pod.Terminating || !pod.isFinished() {
 			continue
 		}
 		if !p.hasPassed(p.Failures.backoffEnd()) {
 			p.wakeAt(p.Failures.backoffEnd())
-			backingOff = true
 			continue
 		}
 		p.Failures = p.Failures.withFailure(p.view.Generation, p.now)
@@ -177,7 +178,11 @@ func (p *planner) deleteFinished() (backingOff bool) {
 		p.deletePod(pod, reason, fmt.Sprintf("Found %s daemon pod %s/%s on node %s, will try to %s it",
 			state, p.view.DaemonSet.Namespace, pod.Name, p.self.Node.Name, then))
 	}
-	return backingOff
+}
+
+// isBackingOff reports whether a finished pod stays until its back-off has passed.
+func (p *planner) isBackingOff() bool {
+	return slices.ContainsFunc(p.pods, func(pod Pod) bool { return pod.isFinished() && !p.isTerminating(pod) })
 }
 
 // pruneTo deletes all pods but the n oldest.

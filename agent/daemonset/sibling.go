@@ -22,8 +22,8 @@ type TimedPlacement struct {
 // PlaceAt is Place with the timers of NoExecute taints. timers are the Evictions of the previous result.
 func PlaceAt(ds *appsv1.DaemonSet, node *corev1.Node, timers map[string]Eviction, now time.Time) TimedPlacement {
 	p := planner{situation: situation{view: View{DaemonSet: ds}, self: Self{node}, now: now}}
-	reason := p.evaluatePlacement(ds, timers)
-	return TimedPlacement{p.placement, reason == ReasonEviction, p.Evictions, p.wakeUp}
+	p.evaluatePlacement(ds, timers)
+	return TimedPlacement{p.placement, p.deleteReason == ReasonEviction, p.Evictions, p.wakeUp}
 }
 
 // StatusOf returns a status that has only the placement and the fields that describe a pod. pod may be nil.

@@ -4,13 +4,13 @@ import "time"
 
 // This file decides whether other hosts wait for the soak time of this host's pod, and stops that time while the host is isolated.
 
-// abstainsForSoak reports whether only the soak time of its updated pod makes this host abstain.
-func (p *planner) abstainsForSoak() bool {
+// soakingPodOfClosedWave returns the host's updated pod, if only its soak time makes the host abstain.
+func (p *planner) soakingPodOfClosedWave() (pod Pod, ok bool) {
 	if !p.heldByWave {
-		return false
+		return Pod{}, false
 	}
-	pod, alone := p.attempt.soleAvailablePod()
-	return alone && p.isCurrent(pod)
+	pod, ok = p.attempt.soleAvailablePod()
+	return pod, ok && p.isCurrent(pod)
 }
 
 // isSoaking reports whether an available pod of the current revision is within its soak time, and an update still waits for that.
@@ -84,4 +84,3 @@ func (p *planner) remembersLastRevision() bool {
 	}
 	return p.view.Common.Stage.Waves > 0
 }
-

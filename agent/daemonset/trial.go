@@ -49,7 +49,8 @@ func (p phase) ofRecord() trial.Phase {
 		return trial.Running
 	case phaseResuming:
 		return trial.Resuming
-	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring, phaseRestored: // the pod has never been available
+	case phaseReplacing, phaseStarting: // the pod has never been available
+	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 	return trial.Starting
 }

@@ -22,6 +22,7 @@ func (p *planner) recordUnable() {
 		if p.triesToPrepare() {
 			p.awaitPreparation()
 		}
+		p.awaitHostFault()
 		m.Unable = p.unableSince()
 		m.OthersUnable = p.othersUnableSince()
 	}

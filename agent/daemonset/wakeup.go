@@ -75,6 +75,9 @@ func (a *attempt) awaitOldPods() { a.wakeAt(a.peers().recheck) }
 // awaitStatusChange requests a plan for when this host's status changes by time alone.
 func (p *planner) awaitStatusChange() {
 	s, a := &p.Status, &p.attempt
+	if pod, ok := p.soakingPodOfClosedWave(); ok {
+		a.awaitSoakEnd(pod)
+	}
 	pod, hasPod := p.reportedPod()
 	if !hasPod || s.Terminating {
 		return
@@ -94,25 +97,27 @@ func (p *planner) awaitStatusChange() {
 	if startsWithoutDeadline && !s.Ready {
 		a.awaitWitness()
 	}
-	if s.Code == CodeSoaking || p.abstainsForSoak() {
+	if s.Code == CodeSoaking {
 		a.awaitSoakEnd(pod)
 	}
 }
 
 // awaitOverduePeers requests a plan for when the first unavailable pod of a later wave stops counting against this host's budget.
 func (p *planner) awaitOverduePeers() {
-	waitsForBudget := p.own.Wants && len(p.ruling.Returned) == 0 && !p.view.Common.Excluded(p.rule.Self)
+	// The rule counts no peers while a host has to raise its entry.
+	mustRaise := p.view.Common.Excluded(p.rule.Self) && p.ruling.Raise
+	waitsForBudget := p.own.Wants && !mustRaise && len(p.ruling.Returned) == 0
 	if !waitsForBudget || len(p.view.Waves) == 0 {
 		return
 	}
-	for node, other := range p.others {
-		s := &other.Status
-		if !s.hasUnreadyPod() || !s.Placed {
+	for node, peer := range p.rule.Peers {
+		isDown := peer.Placed && !peer.Available && !peer.Failed
+		abstains := peer.Aside && !peer.Updating && peer.hasAcked(p.view.Digest)
+		if !isDown || !abstains || !p.view.Common.isCounted(node) {
 			continue
 		}
-		peer := p.rule.Peers[node]
-		abstains := peer.hasAcked(p.view.Digest) && peer.Aside && !peer.Updating
-		if abstains && !peer.Failed && p.view.Common.isCounted(node) {
+		s := p.others[node].Status
+		if s.hasUnreadyPod() {
 			p.wakeAt(p.deadlineAfter(s.Since))
 		}
 	}

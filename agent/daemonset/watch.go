@@ -171,7 +171,7 @@ func (a *attempt) updateWatch() {
 		pod = a.withoutRoutine(pod)
 		a.judge(pod)
 		a.endWatchIfOver(pod)
-	case phaseReplacing, phaseStarting: // checkDeadline judges the pod
+	case phaseReplacing, phaseStarting: // only the progress deadline can fail the pod
 	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 }

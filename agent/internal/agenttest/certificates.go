@@ -86,6 +86,7 @@ func Certify(t *testing.T, cfg wiring.Config, authority *pki.Authority, others .
 	}
 }
 
+// NewAuthority returns the certificate authority of a fleet named prod.
 func NewAuthority(t *testing.T) *pki.Authority {
 	t.Helper()
 	a, err := pki.NewAuthority("prod", time.Now())

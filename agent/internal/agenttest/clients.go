@@ -32,12 +32,14 @@ type RawClient struct {
 	HTTP *http.Client
 }
 
+// RawAnswer is the response to a request of a RawClient.
 type RawAnswer struct {
 	Code     int
 	Body     []byte
 	Warnings []string
 }
 
+// NewRawClient returns a client of the first host, with the role admin.
 func NewRawClient(t *testing.T, f *Fleet) RawClient {
 	return RawClient{t, f.Hosts[0], f.Caller(pki.User{Name: "admin", Role: pki.Admin}).HTTP}
 }
@@ -94,6 +96,7 @@ func (c RawClient) ExpectWarnings(verb, path, body string, fields ...string) {
 	}
 }
 
+// JSONOfYAML converts a manifest to the body of a request.
 func JSONOfYAML(t *testing.T, text string) []byte {
 	t.Helper()
 	body, err := yaml.YAMLToJSON([]byte(text))
@@ -111,6 +114,7 @@ const (
 	ApplyQuery  = "?fieldManager=test&force=true"
 )
 
+// DecodeMap decodes a JSON object.
 func DecodeMap(t *testing.T, text []byte) (object map[string]any) {
 	t.Helper()
 	if err := json.Unmarshal(text, &object); err != nil {
@@ -119,6 +123,7 @@ func DecodeMap(t *testing.T, text []byte) (object map[string]any) {
 	return object
 }
 
+// EncodeMap is the inverse of DecodeMap.
 func EncodeMap(object map[string]any) []byte {
 	text, _ := json.Marshal(object) // it holds only decoded JSON
 	return text
@@ -149,6 +154,7 @@ func (f *Fleet) Client(h *FleetHost, role pki.Role) *kubernetes.Clientset {
 // JSONMap is an object in a manifest.
 type JSONMap = map[string]any
 
+// ModelResource returns the resource of an object that is identified as Kind/name.
 func ModelResource(id string) schema.GroupResource { return objects.Resources[path.Dir(id)] }
 
 // leaseRole grants verbs on Leases to the pods of the DaemonSet web, and to an account that no DaemonSet uses.

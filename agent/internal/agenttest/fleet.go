@@ -46,6 +46,7 @@ type FleetHost struct {
 	PeerHandler func(*wiring.Agent) http.Handler // called at every start
 }
 
+// WithFleet runs f in virtual time with n doors that are ready and know each other.
 func WithFleet(t *testing.T, n int, f func(t *testing.T, f *Fleet)) {
 	t.Helper()
 	simtest.RunHosts(t, func(t *testing.T) {
@@ -272,6 +273,7 @@ func (h *FleetHost) ChangeNodeOf(name string, change func(*corev1.Node)) error {
 	return err
 }
 
+// NamesOf returns the names of hosts.
 func NamesOf(hosts []*FleetHost) []string {
 	var list []string
 	for _, h := range hosts {

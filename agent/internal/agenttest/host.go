@@ -73,6 +73,7 @@ func WithHost(t *testing.T, f func(t *testing.T, h *Host)) {
 	})
 }
 
+// NewHost returns a single host whose agent has not started.
 func NewHost(t *testing.T) *Host {
 	dir := t.TempDir()
 	cfg := wiring.DefaultConfig()
@@ -270,6 +271,7 @@ func (h *Host) OnlyPod() *corev1.Pod {
 	return pods[0]
 }
 
+// PodNames lists pods for a message.
 func PodNames(pods []*corev1.Pod) string {
 	var list []string
 	for _, p := range pods {

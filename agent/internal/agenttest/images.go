@@ -21,6 +21,7 @@ func (h *FleetHost) Imports(ref, version string) string {
 	return done[0]
 }
 
+// Collections returns, for each removal of unused images among the calls of a containerd, the images that it had to keep.
 func Collections(calls []string) (list []string) {
 	for _, c := range calls {
 		if rest, ok := strings.CutPrefix(c, "collect images but "); ok {

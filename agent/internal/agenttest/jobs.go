@@ -36,6 +36,7 @@ func (h *FleetHost) Firmware() *reboottest.Machine {
 // RebootJob returns a Job without a pod and without a settle time. Its deadline is two minutes.
 func RebootJob(when string) string { return RebootJobWith(when, "picket.io/reboot-settle: 0s") }
 
+// RebootJobWith returns a Job that reboots the hosts, with further annotations.
 func RebootJobWith(when, annotations string) string {
 	return `{apiVersion: batch/v1, kind: Job, metadata: {name: task, annotations:
   {picket.io/run-on: EveryHost, picket.io/progress-deadline: "120", picket.io/reboot: ` + when + `, ` + annotations + `}}}`

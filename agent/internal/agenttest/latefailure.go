@@ -88,11 +88,13 @@ const (
 	LateSoak     = `, picket.io/waves: "kubernetes.io/hostname=host-02", picket.io/wave-soak: 10m`
 )
 
+// LateWeb is WebUpdating with a readiness probe.
 func LateWeb(image, budget, annotations string) string {
 	probe := "{name: web, readinessProbe: {exec: {command: [ready]}, periodSeconds: 2}, image:"
 	return strings.Replace(WebUpdating(image, budget, annotations), "{name: web, image:", probe, 1)
 }
 
+// NewLateFleet adds two plain hosts to a fleet of one door.
 func NewLateFleet(fleet *Fleet) *LateFleet {
 	f := &LateFleet{Fleet: fleet, Door: fleet.Hosts[0], Canary: fleet.Add("host-02", false), Faults: map[string]LateFault{}, crashed: map[string]bool{}}
 	f.Add("host-03", false)
@@ -109,6 +111,7 @@ func NewLateFleet(fleet *Fleet) *LateFleet {
 	return f
 }
 
+// WithLateFleet runs a test with a LateFleet whose upgrade is finished.
 func WithLateFleet(t *testing.T, test func(t *testing.T, f *LateFleet)) {
 	WithFleet(t, 1, func(t *testing.T, fleet *Fleet) {
 		if _, err := fleet.Hosts[0].RaiseLevel(); err != nil {

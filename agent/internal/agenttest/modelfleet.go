@@ -34,6 +34,7 @@ type ModelFleet struct {
 	Warnings int // how many the client has received
 }
 
+// NewModelFleet adds a user's clients to a fleet.
 func NewModelFleet(f *Fleet) *ModelFleet {
 	return &ModelFleet{Fleet: f, Woken: make(chan struct{}, 1), began: time.Now()}
 }
@@ -109,4 +110,5 @@ func (m *ModelFleet) ThreeWayPatch(live api.Object, original, modified []byte) [
 	return patch
 }
 
+// ModelHostName returns the name of the host with an index from 0.
 func ModelHostName(index int) string { return fmt.Sprintf("host-%02d", index+1) }

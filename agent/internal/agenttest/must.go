@@ -13,6 +13,7 @@ func (f *Fleet) Must(err error) {
 	}
 }
 
+// MustSucceed ends the test if err is not nil.
 func MustSucceed(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -20,6 +21,7 @@ func MustSucceed(t *testing.T, err error) {
 	}
 }
 
+// ExpectErrorText expects an error that contains want, or no error if want is empty.
 func ExpectErrorText(t *testing.T, err error, want string) {
 	t.Helper()
 	if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -27,15 +29,13 @@ func ExpectErrorText(t *testing.T, err error, want string) {
 	}
 }
 
+// ReadText is MustRead for a text.
 func ReadText(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
+	return string(MustRead(t, path))
 }
 
+// MustRead returns the content of a file.
 func MustRead(t *testing.T, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -45,6 +45,7 @@ func MustRead(t *testing.T, path string) []byte {
 	return b
 }
 
+// MustWrite writes a file with a mode.
 func MustWrite(t *testing.T, path string, text []byte, mode os.FileMode) {
 	t.Helper()
 	if err := os.WriteFile(path, text, mode); err != nil {

@@ -94,6 +94,7 @@ func (h *Host) HasConfigMap(name string) bool {
 	return ok
 }
 
+// NamedConfigMap is Settings with another name.
 func NamedConfigMap(name, value string) string {
 	return strings.Replace(Settings(value), "settings", name, 1)
 }
@@ -173,6 +174,7 @@ func (h *Host) Edit(change func(*appsv1.DaemonSet)) {
 	}
 }
 
+// ConfigMapOfSize returns a ConfigMap whose only value has size bytes.
 func ConfigMapOfSize(name string, size int) *corev1.ConfigMap {
 	return &corev1.ConfigMap{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name},

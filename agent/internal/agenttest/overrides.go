@@ -32,6 +32,7 @@ spec:
 `, annotations, "["+strings.Join(list, ",\n")+"]", image)
 }
 
+// OverrideOf returns an override of the container web, for VariedWeb.
 func OverrideOf(selector, containerFields string) string {
 	return fmt.Sprintf("{nodes: %q, spec: {containers: [{name: web, %s}]}}", selector, containerFields)
 }

@@ -33,10 +33,12 @@ type QuickFleet struct {
 	clocks     sync.Map // the ClockOffset of each host, by name
 }
 
+// SecretOf returns the manifest of a Secret with one key, value.
 func SecretOf(name, value string) string {
 	return "{apiVersion: v1, kind: Secret, metadata: {name: " + name + "}, stringData: {value: " + value + "}}"
 }
 
+// WebWithSecret is WebOf with variables from the Secret named used.
 func WebWithSecret(image string) string {
 	return strings.Replace(WebOf(image, ""), "{name: web, image", "{name: web, envFrom: [{secretRef: {name: used}}], image", 1)
 }

@@ -22,6 +22,7 @@ const (
 	ProtectOff = `protect: "false"`
 )
 
+// DefaultsOf returns the manifest of the fleet's defaults, followed by a document separator.
 func DefaultsOf(data string) string {
 	return "{apiVersion: v1, kind: ConfigMap, metadata: {name: picket-defaults, namespace: kube-system}, data: {" + data + "}}\n---\n"
 }
@@ -37,6 +38,7 @@ func (h *FleetHost) ProbesExitWith(code int) {
 	h.Fake.SetExec(func(string, runtime.ExecConfig) (int, error) { return code, nil })
 }
 
+// WebRollingBack is the DaemonSet web with rollbacks, and with variables from Settings.
 func WebRollingBack(container, image string) string {
 	return WebWithSpec("Rollback", fmt.Sprintf(`containers: [{name: %s, image: %q, envFrom: [{configMapRef: {name: settings}}]}]`, container, image))
 }
@@ -50,6 +52,7 @@ func (h *FleetHost) Why() *daemonset.Why {
 	return why
 }
 
+// Web is the name of the DaemonSet of WebOf.
 var Web = types.NamespacedName{Namespace: "default", Name: "web"}
 
 // Own is this host's word on web.
@@ -162,12 +165,12 @@ func Settings(value string) string {
 	return fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: %q}\n", value)
 }
 
+// WebWithSettings is WebUpdating with variables from Settings, whose changes restart the pods.
 func WebWithSettings(image, annotations string) string {
 	return strings.Replace(WebUpdating(image, "1", `picket.io/restart-on-config: "true"`+annotations), `image: "`+image+`"}`,
 		`image: "`+image+`", envFrom: [{configMapRef: {name: settings}}]}`, 1)
 }
 
-var WebName = types.NamespacedName{Namespace: "default", Name: "web"}
 
 // PausedWeb is WebOf, paused: it is left to the test when a pod is replaced.
 func PausedWeb(image string) string {
@@ -179,7 +182,8 @@ func (h *Host) Act(actions ...daemonset.Action) {
 	h.T.Helper()
 	if err := h.Do(func() error {
 		for _, a := range actions {
-			h.Loop.Rollout.ExecuteAction(context.Background(), WebName, h.Loop.Specs.Entries[WebName], a, rollout.StopAlone, h.Loop.Now())
+			// A test may ask for an action that fails, and then checks the pods.
+			_ = h.Loop.Rollout.ExecuteAction(context.Background(), Web, h.Loop.Specs.Entries[Web], a, rollout.StopAlone, h.Loop.Now())
 		}
 		return nil
 	}); err != nil {
@@ -191,7 +195,7 @@ func (h *Host) Act(actions ...daemonset.Action) {
 func (h *Host) Observed() (o daemonset.Observed) {
 	h.T.Helper()
 	if err := h.Do(func() error {
-		o = h.Loop.LocalPods.Pods.Observed(WebName)
+		o = h.Loop.LocalPods.Pods.Observed(Web)
 		return nil
 	}); err != nil {
 		h.T.Fatal(err)

@@ -30,6 +30,7 @@ type TokenFleet struct {
 	AuditLog AuditBuffer
 }
 
+// AuditBuffer collects the audit log of several hosts.
 type AuditBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -53,6 +54,7 @@ func (b *AuditBuffer) Count(parts ...string) (n int) {
 	return n
 }
 
+// WithTokenFleet runs a test with a TokenFleet that has some doors.
 func WithTokenFleet(t *testing.T, doors int, test func(t *testing.T, f *TokenFleet)) {
 	WithFleet(t, 0, func(t *testing.T, fleet *Fleet) {
 		f := &TokenFleet{Fleet: fleet, Dir: t.TempDir(), Nat: fleet.Net.Host("nat")}
@@ -119,6 +121,7 @@ func (f *TokenFleet) Token(host string, changes ...func(join.Token, *join.Grant)
 	time.Sleep(time.Second)
 	return t
 }
+// ReinstallGrant lets a token take the name of an existing host.
 func ReinstallGrant(_ join.Token, g *join.Grant) { g.Reinstall = true }
 
 func (f *TokenFleet) DoorGrant(t join.Token, g *join.Grant) {
@@ -127,6 +130,7 @@ func (f *TokenFleet) DoorGrant(t join.Token, g *join.Grant) {
 	g.SealDoor(t, pair, f.RenewKey())
 }
 
+// NewHostKey returns the key of a host that wants to join.
 func NewHostKey() ed25519.PrivateKey {
 	_, key, _ := ed25519.GenerateKey(nil)
 	return key

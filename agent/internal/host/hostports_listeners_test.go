@@ -41,9 +41,9 @@ func webOnPort(h *agenttest.Host, tag, port string) {
 func restartFromRelease12(h *agenttest.Host, meanwhile func()) {
 	h.T.Helper()
 	agenttest.MustSucceed(h.T, h.Do(func() error {
-		memory := h.Loop.Specs.Entries[agenttest.WebName].Memory
+		memory := h.Loop.Specs.Entries[agenttest.Web].Memory
 		memory.Ports, memory.HeldPorts = []corev1.ContainerPort{{ContainerPort: 8080, HostPort: 80, Protocol: corev1.ProtocolTCP}}, nil
-		return h.Loop.State.SaveMemory(agenttest.WebName.String(), &memory)
+		return h.Loop.State.SaveMemory(agenttest.Web.String(), &memory)
 	}))
 	h.Stop()
 	meanwhile()
@@ -141,7 +141,7 @@ func TestUpdateToThePortOfAListenerKeepsTheOldPod(t *testing.T) {
 		if p := podOf(h, "web"); p.UID != before.UID || !wiring.PodReady(p) {
 			t.Errorf("%s has replaced %s: %+v", p.Name, before.Name, p.Status)
 		}
-		if why := h.Entries()[agenttest.WebName].OwnStatus.Reason; !strings.Contains(why, usedByProgram) {
+		if why := h.Entries()[agenttest.Web].OwnStatus.Reason; !strings.Contains(why, usedByProgram) {
 			t.Errorf("the reason is %q", why)
 		}
 		listenOn(h)

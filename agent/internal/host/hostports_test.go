@@ -251,7 +251,7 @@ func updateToATakenPort(t *testing.T, f *agenttest.Fleet, busy bool) {
 	if p := podOf(h.Host, "web"); p.UID != before.UID || !wiring.PodReady(p) {
 		t.Errorf("%s took the place of %s: %+v", p.Name, before.Name, p.Status)
 	}
-	if why := h.Entries()[agenttest.WebName].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
+	if why := h.Entries()[agenttest.Web].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
 		t.Errorf("it says %q", why)
 	}
 	if err := h.Do(func() error { h.Loop.Rollout.ObservePlan = planned; return nil }); err != nil {

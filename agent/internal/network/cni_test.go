@@ -56,7 +56,7 @@ func TestUpdateKeepsThePodWithoutTheCNI(t *testing.T) {
 	withCNIHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:1")))
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:2")))
-		revision := agenttest.InLoop(h, func() string { return specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.WebName].Revisions) })
+		revision := agenttest.InLoop(h, func() string { return specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions) })
 		h.Act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 		old := h.OnlyPod()
 		if warm := h.OnlyWarm(); !warm.Prepared {
@@ -78,7 +78,7 @@ func TestWarmPodIsDiscardedWithThePodRange(t *testing.T) {
 		f.Guard()
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:1")))
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:2")))
-		revision := agenttest.InLoop(h.Host, func() string { return specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.WebName].Revisions) })
+		revision := agenttest.InLoop(h.Host, func() string { return specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions) })
 		for _, cidr := range []string{"10.244.1.0/24", "10.244.2.0/24"} {
 			h.Act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 			before := h.OnlyWarm().UID

@@ -436,6 +436,7 @@ func (a *Agent) Summary() string {
 	return text
 }
 
+// PodReady reports whether a pod has the condition Ready.
 func PodReady(p *corev1.Pod) bool {
 	return statusof.Pod(p, corev1.PodReady).Status == corev1.ConditionTrue
 }

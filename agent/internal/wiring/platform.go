@@ -45,6 +45,7 @@ type Platform struct {
 	WatchManifests func(*manifest.Directory, context.Context)
 }
 
+// RealPlatform returns the platform of picketd.
 func RealPlatform() *Platform {
 	return &Platform{
 		NewRuntime:     func(c runtime.Config) (core.ContainerRuntime, error) { return runtime.New(c) },

@@ -95,6 +95,7 @@ func (c Config) ignoredNameError() error {
 		"move the host instead, run picket leave, which stops its pods, and start picketd again", c.configuredFleet, c.Cluster.Name, c.File)
 }
 
+// OpenFleet opens the replicated state and prepares the connection to the other hosts. It does not join yet.
 func OpenFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*fleet.Connection, error) {
 	c := cfg.Cluster
 	keys := c.GossipKeys

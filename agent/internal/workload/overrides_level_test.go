@@ -120,11 +120,11 @@ func TestUnusedZoneIsNotAChangeOfLabels(t *testing.T) {
 		h.Apply(webAnnotatedWith("picket.io/overrides", overrideOfAllHosts))
 		h.After(time.Minute)
 		h.LabelNode(map[string]string{"topology.kubernetes.io/zone": "z1"})
-		if h.After(time.Minute); h.Entries()[agenttest.WebName].OwnStatus.LabelsChanged {
+		if h.After(time.Minute); h.Entries()[agenttest.Web].OwnStatus.LabelsChanged {
 			t.Error("the pod is reported, although it lacks only the zone")
 		}
 		h.LabelNode(map[string]string{"none": "true"})
-		if h.After(time.Minute); !h.Entries()[agenttest.WebName].OwnStatus.LabelsChanged {
+		if h.After(time.Minute); !h.Entries()[agenttest.Web].OwnStatus.LabelsChanged {
 			t.Error("the pod is not reported, although its override no longer matches")
 		}
 	})

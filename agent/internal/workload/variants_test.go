@@ -84,7 +84,7 @@ func TestPodKeepsItsOrigin(t *testing.T) {
 			h.Fake.Exit(expectContainer(h, "after "+step.name, "cuda:1").ID, 1)
 			h.After(10 * time.Minute)
 			expectContainer(h, "restarted after "+step.name, "cuda:1", "PLACE=z1/r1", "UPLINK="+uplink)
-			p, s := h.OnlyPod(), h.Entries()[agenttest.WebName].OwnStatus
+			p, s := h.OnlyPod(), h.Entries()[agenttest.Web].OwnStatus
 			if p.UID != uid || p.Annotations[daemonset.AnnotationOverride] != "1" || s.Override != 1 || !s.LabelsChanged {
 				t.Errorf("after %s: pod %s, status %+v", step.name, p.Name, s)
 			}
@@ -94,7 +94,7 @@ func TestPodKeepsItsOrigin(t *testing.T) {
 		}
 		h.After(time.Minute)
 		expectContainer(h, "in a new pod", "busybox:1", "PLACE=z2/r2")
-		if s := h.Entries()[agenttest.WebName].OwnStatus; s.Override != 0 || s.LabelsChanged || len(h.EventsOf("NodeKeyMissing")) > 0 {
+		if s := h.Entries()[agenttest.Web].OwnStatus; s.Override != 0 || s.LabelsChanged || len(h.EventsOf("NodeKeyMissing")) > 0 {
 			t.Errorf("the new pod has the status %+v", s)
 		}
 	})
@@ -113,7 +113,7 @@ func TestMissingKeyOfNodeIsReported(t *testing.T) {
 		if err := h.ChangeNode(func(n *corev1.Node) { n.Annotations["uplink"] = "eth1" }); err != nil {
 			t.Fatal(err)
 		}
-		if !h.Entries()[agenttest.WebName].OwnStatus.LabelsChanged {
+		if !h.Entries()[agenttest.Web].OwnStatus.LabelsChanged {
 			t.Error("the status does not report the new annotation")
 		}
 	})
@@ -135,8 +135,8 @@ func TestAllNewPodsGetZoneAndRegion(t *testing.T) {
 				t.Errorf("pod %s: labels %v, annotations %v", p.Name, p.Labels, p.Annotations)
 			}
 		}
-		if len(h.Pods()) != 2 || h.Entries()[agenttest.WebName].OwnStatus.LabelsChanged {
-			t.Errorf("pods %s, status %+v", agenttest.PodNames(h.Pods()), h.Entries()[agenttest.WebName].OwnStatus)
+		if len(h.Pods()) != 2 || h.Entries()[agenttest.Web].OwnStatus.LabelsChanged {
+			t.Errorf("pods %s, status %+v", agenttest.PodNames(h.Pods()), h.Entries()[agenttest.Web].OwnStatus)
 		}
 	})
 }

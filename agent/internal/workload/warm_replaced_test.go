@@ -29,7 +29,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 					}
 					var revision string
 					_ = h.Do(func() error {
-						revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.WebName].Revisions)
+						revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions)
 						return nil
 					})
 					h.Act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})

@@ -23,7 +23,7 @@ func update(h *agenttest.Host, image string) (revision string) {
 	h.T.Helper()
 	h.Apply(agenttest.PausedWeb(image))
 	_ = h.Do(func() error {
-		revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.WebName].Revisions)
+		revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions)
 		return nil
 	})
 	return revision
@@ -245,7 +245,7 @@ func TestWarmPodFollowsConfigMaps(t *testing.T) {
 		h.Apply(strings.Replace(text, "busybox:1", "busybox:2", 1))
 		var revision string
 		_ = h.Do(func() error {
-			revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.WebName].Revisions)
+			revision = specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions)
 			return nil
 		})
 		h.Act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
