@@ -47,27 +47,6 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 	}
 }
 
-// hasNewSecrets reports whether an update may bring a Secret that the waves have not tried with the revision, although the revision was
-// available on all hosts before.
-func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Observed) bool {
-	if v.Config == "" {
-		return false
-	}
-	hasOldSecrets := func(s daemonset.Status) bool { return s.OnlyConfig && s.Revision == v.Revision && !s.Updated }
-	for _, other := range v.Others {
-		if s := other.Status; s.Placed && hasOldSecrets(s) {
-			return true
-		}
-	}
-	if m.specs.LastRestart(d) != "" {
-		return true
-	}
-	if here := daemonset.Place(d.Object, m.Node.Current); here.ShouldContinue && !here.ShouldRun {
-		return false // no update replaces this host's pod
-	}
-	return slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
-}
-
 // WriteStage stores the stage of an update in waves, unless a later stage is stored.
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))

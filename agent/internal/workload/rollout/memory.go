@@ -1,0 +1,75 @@
+package rollout
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/state"
+)
+
+// This file saves the planner's memory, which must outlast the agent.
+
+func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory state.Memory) error {
+	if reflect.DeepEqual(memory, d.Memory) && !d.MemoryUnsaved {
+		return nil
+	}
+	kept := &memory
+	if reflect.DeepEqual(memory, state.Memory{}) {
+		kept = nil
+	}
+	if err := m.State.SaveMemory(name.String(), kept); err != nil {
+		return fmt.Errorf("cannot save the rollout state: %w", err)
+	}
+	d.Memory, d.MemoryUnsaved = memory, false
+	return nil
+}
+
+// setAcknowledged keeps the decision's memory for clause 7 of docs/design/rollouts.md.
+func (m *Manager) setAcknowledged(d *specs.Entry, decision daemonset.Decision, now time.Time) {
+	d.Acknowledged = decision.Said
+	if decision.Said.Entry == m.hosts.Roster[m.Node.Name].Number { // otherwise the rule was not applied
+		d.OtherBumps = m.otherBumps
+	}
+	if decision.Status.View != d.OwnStatus.View {
+		d.ScheduleConfirmation(now)
+	}
+}
+
+// saveAcknowledged saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,
+// a restarted agent would not recognize the last view of a host that has died since (clause 7 of docs/design/rollouts.md), and might
+// give the ports to another DaemonSet.
+func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, placed bool) {
+	memory := d.Memory
+	memory.Said, memory.Ports = d.Acknowledged, m.localPods.PortsOf(name, placed)
+	memory.HeldPorts = pods.RememberPorts(memory.HeldPorts, memory.Ports)
+	if err := m.saveMemory(name, d, memory); err != nil {
+		m.Log.Error("cannot save the state of the rollout", "daemonset", name, "error", err)
+	}
+}
+
+// retryDisk clears a failed start as soon as the planner's memory and the pod records can be saved again.
+func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.Time) {
+	if d.Failed.Reason == "" {
+		return
+	}
+	if !now.Before(d.Failed.Retry) {
+		d.MemoryUnsaved = true // write it although it has not changed
+		err := m.saveMemory(name, d, d.Memory)
+		for _, h := range m.localPods.Pods.ByOwner.Of(name) {
+			err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
+		}
+		if err == nil {
+			d.Failed = specs.FailedStart{}
+			return
+		}
+		d.Failed.Retry = now.Add(specs.RetryStartAfter)
+	}
+	d.WakeUpBy(d.Failed.Retry)
+}

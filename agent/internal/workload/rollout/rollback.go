@@ -1,0 +1,80 @@
+package rollout
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/core"
+	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+)
+
+// This file lets a door roll back a failed revision. return.go can revert that rollback.
+
+// rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same
+// version.
+func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
+	if m.CheckWritable(core.AnyKey) != nil {
+		return
+	}
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
+	back, from, whyNot := daemonset.Rollback(d.Object, m.historyForRollback(d), statuses)
+	if back == nil {
+		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", d.CurrentTitle(), whyNot); d.NoRollback != text {
+			d.NoRollback = text
+			m.Log.Warn(text, "daemonset", name)
+			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RollbackFailed, text)
+		}
+		return
+	}
+	_, to, _ := strings.Cut(back.Annotations[daemonset.AnnotationRolledBack], ">")
+	text := fmt.Sprintf("revision %s failed and was rolled back to revision %s", d.CurrentTitle(), revisionmeta.Title(d.Revisions, to))
+	api.Manage(d.Object, back, restored.ByRollback)
+	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not end the failure
+		back.Annotations[revisionmeta.AnnotationFailed] = from
+		restored.RequestPatch(back)
+	}
+	if err := m.registry.PutEarlier(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
+		d.MarkDirty() // the loop is about to read another host's change of it
+		return
+	} else if err != nil {
+		m.ReportFailure(reasons.RollbackFailed, fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
+		d.WakeUpBy(m.Now().Add(core.Tick))
+		return
+	}
+	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Placed && s.Stuck }); i >= 0 {
+		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Explain(name.Name)) // the rollback removes the pod that shows it
+	}
+	m.Log.Warn(text, "daemonset", name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RolledBack, text)
+}
+
+// historyForRollback returns the revisions from which all doors choose the same target. Doors below level 10 do not avoid an unproven one.
+func (m *Manager) historyForRollback(d *specs.Entry) []*appsv1.ControllerRevision {
+	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
+		return d.Revisions
+	}
+	history := slices.Clone(d.Revisions)
+	for i, r := range history {
+		history[i] = r.DeepCopy()
+		revisionmeta.SetUnproven(history[i], false)
+	}
+	return history
+}
