@@ -165,15 +165,21 @@ func (d *Entry) ScheduleConfirmation(now time.Time) {
 	}
 }
 
-// TakeConfirmation reports whether this is the plan that ScheduleConfirmation has scheduled.
-func (d *Entry) TakeConfirmation(now time.Time) bool {
-	if now.Before(d.confirmAt) {
-		d.WakeUpBy(d.confirmAt)
+// IsConfirmationDue reports whether this is the plan that ScheduleConfirmation has scheduled, and the confirmation is still needed.
+func (d *Entry) IsConfirmationDue(now time.Time) bool {
+	if d.confirmAt.IsZero() || now.Before(d.confirmAt) {
 		return false
 	}
-	due := !d.confirmAt.IsZero() && d.Acknowledged.Unconfirmed
+	return d.Acknowledged.Unconfirmed
+}
+
+// FollowConfirmation keeps the plan that ScheduleConfirmation has scheduled, which BeginPlan clears, or forgets it once its time has come.
+func (d *Entry) FollowConfirmation(now time.Time) {
+	if now.Before(d.confirmAt) {
+		d.WakeUpBy(d.confirmAt)
+		return
+	}
 	d.confirmAt = time.Time{}
-	return due
 }
 
 // RestartConfig returns the current value of daemonset.View.Config.

@@ -27,11 +27,15 @@ import (
 // check allows that stage too, and otherwise 0.
 func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *specs.Entry, next uint, now time.Time) uint {
 	wave, stage, c := d.CheckedWave(), d.Common.Stage, &d.Check
-	if wave == 0 || next > stage.Number+1 || !d.IsPending() {
+	skipsStages := next > stage.Number+1
+	if wave == 0 || skipsStages || !d.IsPending() {
 		*c = specs.WaveCheck{}
 		return next
 	}
-	if plan := d.PlanOf(); c.Plan != plan || c.Stage != stage.Number {
+
+	// A round is valid only for the plan and the stage in which it ran.
+	plan := d.PlanOf()
+	if c.Plan != plan || c.Stage != stage.Number {
 		*c = specs.WaveCheck{Plan: plan, Stage: stage.Number}
 	}
 	if next == 0 {
@@ -39,53 +43,92 @@ func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *s
 	} else if c.Soaked.IsZero() {
 		c.Soaked = now
 	}
-	switch {
-	case m.CheckWritable(core.AnyKey) != nil:
+
+	if !m.isActiveDoor() {
 		noteOverdue(d, now)
-	case stage.Failed, daemonset.Paused(d.Object):
-	case c.Round.FailsRevision:
+		return 0
+	}
+	// No result could end a failed or paused wave.
+	if stage.Failed || daemonset.Paused(d.Object) {
+		return 0
+	}
+	if c.Round.FailsRevision {
 		m.failWave(name, d, now)
-	case m.followRounds(ctx, d, wave, now):
+		return 0
+	}
+
+	w := m.checkedWave(d, wave)
+	setCheckedPods(d, w)
+	switch checkPhaseOf(c, now) {
+	case checkPassed:
 		return next
+	case checkDue:
+		m.startRound(ctx, d, w, now)
+	case checkBetweenRounds:
+		d.WakeUpBy(nextRoundAt(c))
+	case checkRunning, checkAwaitsPods: // the result, or a status, will cause the next plan
 	}
 	return 0
 }
 
-// followRounds starts a round when one is due. It reports whether a round has passed that began after the wave could have ended.
-func (m *Manager) followRounds(ctx context.Context, d *specs.Entry, wave uint, now time.Time) (passed bool) {
-	c, w := &d.Check, m.checkedWave(d, wave)
+// checkPhase is the state of a door's check of the open wave.
+type checkPhase int
+
+const (
+	checkAwaitsPods    checkPhase = iota // the wave has no pod to check yet
+	checkDue                             // a round must start
+	checkRunning                         // a round waits for Prometheus
+	checkBetweenRounds                   // the last round has not ended the wave, and the next round is not due
+	checkPassed                          // a recent round has passed that began after the wave could have ended
+)
+
+func checkPhaseOf(c *specs.WaveCheck, now time.Time) checkPhase {
+	isSoaked := !c.Soaked.IsZero()
+	switch {
+	case c.Running:
+		return checkRunning
+	case len(c.Pods) == 0 && !isSoaked:
+		return checkAwaitsPods
+	case !now.Before(nextRoundAt(c)):
+		return checkDue
+	case !isSoaked || c.Round.Outcome != wavecheck.Passed:
+		return checkBetweenRounds
+	case c.Round.At.Before(c.Soaked):
+		return checkDue // the round has not covered the end of the soak time, so it is repeated at once
+	}
+	return checkPassed
+}
+
+func nextRoundAt(c *specs.WaveCheck) time.Time {
+	if c.Round.Early {
+		return c.Round.At.Add(wavecheck.EarlyInterval)
+	}
+	return c.Round.At.Add(wavecheck.Interval)
+}
+
+// setCheckedPods records which pods must pass. If they have changed, it discards the last round: a promotion must not rely on a round
+// for other pods.
+func setCheckedPods(d *specs.Entry, w wavecheck.Wave) {
 	var pods []wavecheck.Target
 	for _, p := range w.Pods() {
 		pods = append(pods, p.Target)
 	}
-	if !slices.Equal(pods, c.Pods) { // a promotion must not rely on a round for other pods
-		c.Pods, c.Round, d.StatusStale = pods, wavecheck.Round{}, true
-		if len(pods) > 0 {
-			c.Round = wavecheck.Round{Outcome: wavecheck.Unknown, Message: "the check is about to run for the new pods", Early: true}
-		}
+	c := &d.Check
+	if slices.Equal(pods, c.Pods) {
+		return
 	}
-	due := c.Round.At.Add(wavecheck.Interval)
-	if c.Round.Early {
-		due = c.Round.At.Add(wavecheck.EarlyInterval)
+	c.Pods, c.Round = pods, wavecheck.Round{}
+	if len(pods) > 0 {
+		c.Round = wavecheck.Round{Outcome: wavecheck.Unknown, Message: "the check is about to run for the new pods", Early: true}
 	}
-	soaked := !c.Soaked.IsZero()
-	confirms := soaked && c.Round.Outcome == wavecheck.Passed
-	switch {
-	case c.Running, len(pods) == 0 && !soaked: // the result, or a status, will cause the next plan
-	case confirms && !c.Round.At.Before(c.Soaked) && now.Before(due):
-		return true
-	case confirms, !now.Before(due):
-		m.startRound(ctx, d, w, now)
-	default:
-		d.WakeUpBy(due)
-	}
-	return false
+	d.StatusStale = true
 }
 
 // noteOverdue lets a host that runs no queries report a wave that the doors should have ended by now.
 func noteOverdue(d *specs.Entry, now time.Time) {
 	c := &d.Check
-	switch due := c.Soaked.Add(wavecheck.Interval); {
+	due := c.Soaked.Add(wavecheck.Interval)
+	switch {
 	case c.Soaked.IsZero():
 		c.Round = wavecheck.Round{}
 	case now.Before(due):
@@ -110,10 +153,12 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wa
 		round.At = now
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
 			c := &d.Check
-			if !c.Running || c.Plan != began.Plan || c.Stage != began.Stage {
+			isSameCheck := c.Running && c.Plan == began.Plan && c.Stage == began.Stage
+			if !isSameCheck {
 				return nil
 			}
 			c.Running = false
+			// Any pod of the wave can fail the revision. Other outcomes count only for the pods that the round has checked.
 			if round.FailsRevision || slices.Equal(c.Pods, began.Pods) {
 				c.Round = round
 			}
@@ -133,16 +178,27 @@ func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
 	revision := specs.CurrentRevision(d.Revisions)
 	var unreachable, old []wavecheck.Pod
 	for _, s := range m.progress.StatusesOf(d) {
-		list := &w.Replaced
-		switch current := s.Updated && s.Revision == revision; {
-		case !s.Placed || !s.Available || current && m.progress.WaveOf(d, s.Node) != wave || (!current || s.Kept) && s.Silent != "":
+		if !s.Placed || !s.Available {
 			continue
-		case !current:
-			list = &old
-		case s.Kept:
-			list = &w.Kept
-		case s.Silent != "":
+		}
+		// A new pod is checked only in its own wave. The old pods of all waves serve as the baseline.
+		isCurrent := s.Updated && s.Revision == revision
+		if isCurrent && m.progress.WaveOf(d, s.Node) != wave {
+			continue
+		}
+		isReplaced, isReachable := isCurrent && !s.Kept, s.Silent == ""
+		var list *[]wavecheck.Pod
+		switch {
+		case isReplaced && isReachable:
+			list = &w.Replaced
+		case isReplaced:
 			list = &unreachable
+		case !isReachable:
+			continue
+		case isCurrent:
+			list = &w.Kept
+		default:
+			list = &old
 		}
 		if len(*list) < wavecheck.MaxHosts {
 			*list = append(*list, checkedPod(d.Object, s))
@@ -167,7 +223,8 @@ func checkedPod(ds *appsv1.DaemonSet, s daemonset.Status) wavecheck.Pod {
 		Available:   s.Since,
 		Disruptions: int(s.Trial.Disruptions),
 	}
-	if first := s.Trial.Since; !first.IsZero() && first.Before(p.Began) { // an earlier pod of this attempt was disrupted
+	first := s.Trial.Since
+	if !first.IsZero() && first.Before(p.Began) { // an earlier pod of this attempt was disrupted
 		p.Began = first
 	}
 	if s.LastRestart.After(p.Available) { // the pod stayed ready, but its soak time began again
@@ -195,7 +252,8 @@ func (m *Manager) failWave(name types.NamespacedName, d *specs.Entry, now time.T
 	before, _ := m.Store.Get(objects.StageKey(name))
 	stored := objects.Stage(before.Version)
 	stage, ok := objects.NewFailedStage(d.Common, d.Check.Plan, d.Check.Stage, stored)
-	if !ok || stored.Identity() != d.Common.Stage.Stored || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+	isViewCurrent := ok && stored.Identity() == d.Common.Stage.Stored
+	if !isViewCurrent || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		return // the loop is about to apply a later version or stage
 	}
 	if err := m.commitFailedCheck(name, d, stage.Write(name)); err != nil {

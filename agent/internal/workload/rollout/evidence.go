@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -52,11 +51,14 @@ func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
 func (m *Manager) Evidence(ctx context.Context, name types.NamespacedName, revision int64) (state.Evidence, error) {
 	var e state.Evidence
 	err := m.Do(ctx, func() error {
-		if d, ok := m.specs.Entries[name]; ok && d.Object != nil {
-			e = m.evidenceOf(ctx, name, d, revision)
-			if isRestoring(d) && e.Revision == numberOf(d, specs.CurrentRevision(d.Revisions)) {
-				e.Cause = failure.Cause{Reason: failure.CutOff, Pod: e.Cause.Pod}
-			}
+		d, ok := m.specs.Entries[name]
+		if !ok || d.Object == nil {
+			return nil
+		}
+		e = m.evidenceOf(ctx, name, d, revision)
+		// The pod of a canary that has lost contact may look healthy, so the pod does not show that cause.
+		if isRestoring(d) && e.Revision == numberOf(d, specs.CurrentRevision(d.Revisions)) {
+			e.Cause = failure.Cause{Reason: failure.CutOff, Pod: e.Cause.Pod}
 		}
 		return nil
 	})
@@ -73,8 +75,13 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 	if err != nil {
 		m.Log.Warn("cannot read the saved cause of a failed update", "daemonset", name, "error", err)
 	}
+	isSaved := saved.Revision == revision
 	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
-		if numberOf(d, hashOf(h)) != revision || h.Stop != nil && saved.Revision == revision {
+		if numberOf(d, revisionOf(h.Pod)) != revision {
+			continue
+		}
+		// A pod that picket is stopping adds nothing to the saved evidence.
+		if h.Stop != nil && isSaved {
 			continue
 		}
 		p := h.APIPod()
@@ -82,13 +89,14 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 		if h.Stop == nil { // picket's own signal is no cause
 			cause = daemonset.CauseOfPod(d.Object, d.OwnStatus, p, m.Now())
 		}
-		if cause.Reason != "" || saved.Revision != revision {
+		if cause.Reason != "" || !isSaved {
 			return state.Evidence{Revision: revision, Cause: cause, Log: m.readLogEnd(ctx, p, cause)}
 		}
 	}
-	if saved.Revision == revision {
+	if isSaved {
 		return saved
 	}
+	// The revision may have failed before its pod could start, for example because of its image.
 	for _, w := range m.localPods.Observed(name, d).Warm {
 		if w.Trouble != "" && numberOf(d, w.Revision) == revision {
 			return state.Evidence{Revision: revision, Cause: daemonset.CauseOfTrouble(w.Trouble)}
@@ -101,21 +109,23 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 // its revision.
 func (m *Manager) keepEvidence(ctx context.Context, name types.NamespacedName, d *specs.Entry, uid types.UID) {
 	h, ok := m.localPods.Pods.ByUID[uid]
-	if !ok || d.Object == nil || d.Job != nil || !m.storesFailures() {
+	isDaemonSet := d.Object != nil && d.Job == nil
+	if !ok || !isDaemonSet || !m.storesFailures() {
 		return
 	}
-	if h.Evicted == nil && !isRestoring(d) && d.Object.Annotations[revisionmeta.AnnotationFailed] != hashOf(h) {
+	hash := revisionOf(h.Pod)
+	isGivenUp := isRestoring(d) || d.Object.Annotations[revisionmeta.AnnotationFailed] == hash
+	if h.Evicted == nil && !isGivenUp {
 		return
 	}
-	if err := m.State.SaveEvidence(name.String(), m.evidenceOf(ctx, name, d, numberOf(d, hashOf(h)))); err != nil {
+	evidence := m.evidenceOf(ctx, name, d, numberOf(d, hash))
+	if err := m.State.SaveEvidence(name.String(), evidence); err != nil {
 		m.Log.Warn("cannot save the log of a failed pod", "daemonset", name, "pod", h.Pod.Name, "error", err)
 	}
 }
 
 // isRestoring reports whether this host is a canary that has given up the current revision because it had lost contact.
 func isRestoring(d *specs.Entry) bool { return !d.Memory.Rollout.Cutoff.Restored.IsZero() }
-
-func hashOf(h *pods.Pod) string { return h.Pod.Labels[appsv1.ControllerRevisionHashLabelKey] }
 
 // numberOf returns the number of a revision; -1 if it is not in the history.
 func numberOf(d *specs.Entry, hash string) int64 {
@@ -135,7 +145,9 @@ func (m *Manager) readLogEnd(ctx context.Context, p *corev1.Pod, cause failure.C
 	}
 	status := &statuses[i]
 	id := status.ContainerID
-	if exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated); exit != nil && cause.ExitCode != nil {
+	// If an exit is the cause, the log of the container that has exited shows it, and not the log of its successor.
+	exit := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated)
+	if exit != nil && cause.ExitCode != nil {
 		id = exit.ContainerID
 	}
 	attempt, ok := pod.Attempt(p, status, id)

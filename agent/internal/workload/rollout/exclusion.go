@@ -16,7 +16,7 @@ import (
 
 // excludeHosts lets a DaemonSet's update continue without the given hosts, if this host is a door and has caught up.
 func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts map[string]uint64) {
-	if len(hosts) == 0 || m.CheckWritable(core.AnyKey) != nil {
+	if len(hosts) == 0 || !m.isActiveDoor() {
 		return
 	}
 	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
@@ -25,16 +25,22 @@ func (m *Manager) excludeHosts(name types.NamespacedName, d *specs.Entry, hosts 
 	}
 	var writes []cluster.Write
 	for node, entry := range hosts {
-		if _, reported := m.progress.ReportedStatus(d, node); !reported && d.Common.Version() == d.LoadedVersion {
-			continue // its last status may be lost, and the host may have been in its turn
-		}
-		if member := m.hosts.Members[node]; !m.hosts.EverAlive[node] && m.Now().Before(member.Since.Add(progress.LateAfter)) {
-			d.WakeUpBy(member.Since.Add(progress.LateAfter))
+		// If the version is older than this agent's start, the host's last status may be lost, and the host may have been in its turn.
+		_, hasReported := m.progress.ReportedStatus(d, node)
+		if !hasReported && d.Common.Version() == d.LoadedVersion {
 			continue
 		}
+		// A host that this agent has never seen alive may only be slow to connect.
+		lateAt := m.hosts.Members[node].Since.Add(progress.LateAfter)
+		if !m.hosts.EverAlive[node] && m.Now().Before(lateAt) {
+			d.WakeUpBy(lateAt)
+			continue
+		}
+		// An exclusion of this entry may be stored already, by a host that was deleted. The next even attempt supersedes it; an odd attempt
+		// would lift it.
 		attempt := uint32(0)
 		if e, ok := m.progress.ExclusionOf(name, node, d.Common); ok && e.Entry() == entry {
-			attempt = (e.Attempt() | 1) + 1 // the host that wrote it was deleted
+			attempt = (e.Attempt() | 1) + 1
 		}
 		writes = append(writes, objects.NewExclusion(d.Common, entry, attempt).Write(name, node))
 		state := "unreachable"
@@ -63,12 +69,13 @@ func (m *Manager) liftExclusions(name types.NamespacedName, d *specs.Entry, host
 	if d.ReturnedSince.IsZero() {
 		d.ReturnedSince = now
 	}
-	if at := d.ReturnedSince.Add(liftAfter); now.Before(at) {
-		d.WakeUpBy(at)
+	liftAt := d.ReturnedSince.Add(liftAfter)
+	if now.Before(liftAt) {
+		d.WakeUpBy(liftAt)
 		return
 	}
 	d.WakeUpBy(now.Add(core.Tick))
-	if m.CheckWritable(core.AnyKey) != nil {
+	if !m.isActiveDoor() {
 		return
 	}
 	var writes []cluster.Write

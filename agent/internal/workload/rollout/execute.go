@@ -26,12 +26,14 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if !decision.WakeUp.IsZero() {
 		d.WakeUpBy(decision.WakeUp)
 	}
+
+	// A turn begins only if that is on disk, because other hosts rely on it after a crash. Everything else continues on a full disk.
 	memory := d.Memory
 	memory.Failures, memory.Evictions, memory.Rollout = decision.Failures, decision.Evictions, decision.Memory
-	begins := d.Memory.BeginsTurn(memory)
+	beginsTurn := d.Memory.BeginsTurn(memory)
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
-		if begins {
+		if beginsTurn {
 			m.ReportFailure(reasons.NotRemembered, fmt.Errorf("cannot start the update of DaemonSet %s on this host: %w", name, err))
 			d.StartFailed(err, now)
 			return
@@ -39,15 +41,18 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		d.Memory, d.MemoryUnsaved = memory, true
 	}
 	m.setAcknowledged(d, decision, now)
+
 	mode := StopAlone
 	switch {
-	case begins:
+	case beginsTurn:
 		mode = StopForUpdate
 	case !decision.Placement.ShouldContinue:
 		mode = StopInOrder
 	}
 	for _, action := range decision.Actions {
-		if err := m.ExecuteAction(ctx, name, d, action, mode, now); err != nil && begins { // otherwise the next plan comes sooner
+		// ExecuteAction schedules a retry. Only a turn that cannot begin makes the host abstain, so that other hosts do not wait for it.
+		err := m.ExecuteAction(ctx, name, d, action, mode, now)
+		if err != nil && beginsTurn {
 			d.StartFailed(err, now)
 		}
 	}
@@ -56,15 +61,18 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		m.forgetWhenGone(name, d)
 		return
 	}
+
+	// The event and the recipients depend on how the status has changed, so they come before SetOwnStatus.
 	m.recordRollout(d, d.OwnStatus, decision.Status)
-	waiting := m.DirectRecipients(d, decision)
+	recipients := m.DirectRecipients(d, decision)
 	d.SetOwnStatus(decision.Status)
 	d.Stage.Untried = decision.Untried
 	if decision.Untried {
 		m.registry.CheckDefaultsSoon() // the first wave may need other canaries
 	}
 	m.startProbe(ctx, name, d)
-	if err := m.Fleet.SetStatus(name.String(), d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode(), waiting...); err != nil {
+	status := d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()
+	if err := m.Fleet.SetStatus(name.String(), status, recipients...); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
 	}
 	m.saveAcknowledged(name, d, decision.Placement.ShouldRun)
@@ -72,36 +80,43 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if decision.Raise {
 		m.BumpRosterEntry(d, now)
 	}
+
+	// The remaining steps move the update of the whole fleet. Every host takes them, but only a door writes their results.
 	m.excludeHosts(name, d, decision.Exclude)
 	m.liftExclusions(name, d, decision.Returned, now)
-	m.AdvanceStage(name, d, m.checkWave(ctx, name, d, decision.Stage, now), now)
+	nextStage := m.checkWave(ctx, name, d, decision.Stage, now)
+	m.AdvanceStage(name, d, nextStage, now)
 	d.FollowWindow(now)
 	if d.Tentative(now) == nil {
 		m.tags.ResolveImages(ctx, name, d, now)
 	}
-	if m.recordFailure(ctx, name, d, decision.Rollback) && decision.Rollback {
+
+	// A rollback removes the failed pod, so it waits until the failed host has reported the cause.
+	awaitsCause := m.recordFailure(ctx, name, d, decision.Rollback)
+	if decision.Rollback && !awaitsCause {
 		m.rollBack(name, d)
 	}
 	m.reviewRollback(name, d, now)
 }
 
 // recordRollout records an event when an update becomes stuck or blocked on this host.
-func (m *Manager) recordRollout(d *specs.Entry, before, now daemonset.Status) {
-	reason := ""
+func (m *Manager) recordRollout(d *specs.Entry, before, after daemonset.Status) {
+	becomesStuck := after.Stuck && !before.Stuck
+	isBlocked := after.Code == daemonset.CodeFailed || after.Code == daemonset.CodeHalted || after.Code == daemonset.CodeAside
+	hasNewReason := after.Code != before.Code || after.Detail != before.Detail
+	var reason string
 	switch {
-	case now.Stuck && !before.Stuck && d.Memory.Rollout.Watch.Verdict.Halts():
+	case becomesStuck && d.Memory.Rollout.Watch.Verdict.Halts():
 		reason = reasons.FailedAfterUpdate
-	case now.Stuck && !before.Stuck:
+	case becomesStuck:
 		reason = reasons.ProgressDeadlineExceeded
-	case now.Code == before.Code && now.Detail == before.Detail:
-	case now.Code == daemonset.CodeFailed, now.Code == daemonset.CodeHalted, now.Code == daemonset.CodeAside:
+	case isBlocked && hasNewReason:
 		reason = reasons.RolloutBlocked
-	}
-	if reason == "" {
+	default:
 		return
 	}
-	m.Log.Warn(now.Reason, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
-	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, now.Reason)
+	m.Log.Warn(after.Reason, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, after.Reason)
 }
 
 // StopMode is how an action of the kind Delete stops its pod.

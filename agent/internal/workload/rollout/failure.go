@@ -28,33 +28,41 @@ const (
 	maxCauseBytes  = 64 << 10
 )
 
-// recordFailure stores why the current revision has failed, if it has and this host is a door. It returns false while it waits for the
-// failed host, because a rollback would remove the pod.
-func (m *Manager) recordFailure(ctx context.Context, name types.NamespacedName, d *specs.Entry, rollsBack bool) (done bool) {
-	if !m.storesFailures() || m.CheckWritable(core.AnyKey) != nil {
-		return true
+// recordFailure stores why the current revision has failed, if it has and this host is a door. It first asks the failed host for the cause,
+// and returns true while it waits for the response.
+func (m *Manager) recordFailure(ctx context.Context, name types.NamespacedName, d *specs.Entry, rollsBack bool) (awaitsCause bool) {
+	if !m.storesFailures() || !m.isActiveDoor() {
+		return false
 	}
 	if d.HasRetryPassed() {
 		m.storeFailures(name, d, d.Failures.Without(specs.CurrentRevision(d.Revisions)))
 	}
+	// Most plans end here, before newFailure collects the statuses of all hosts.
 	if !rollsBack && !hasStuckHost(d) {
-		return true
+		return false
 	}
 	f, isNew := m.newFailure(d, rollsBack)
 	if !isNew {
-		return true
+		return false
 	}
-	if asked := d.Inquiry.Failure; asked.Revision != f.Revision || asked.Host != f.Host {
+	if !isInquiryAbout(&d.Inquiry, f) {
 		m.inquire(ctx, name, d, f)
 	}
 	if d.Inquiry.Running {
-		return false
+		return true
 	}
+
+	// The response is kept until it is stored, so that a retry does not ask again.
 	f.Cause = d.Inquiry.Failure.Cause
-	if m.storeFailures(name, d, d.Failures.With(f)) {
+	isStored := m.storeFailures(name, d, d.Failures.With(f))
+	if isStored {
 		d.Inquiry = specs.Inquiry{}
 	}
-	return true
+	return false
+}
+
+func isInquiryAbout(q *specs.Inquiry, f failure.Failure) bool {
+	return q.Failure.Revision == f.Revision && q.Failure.Host == f.Host
 }
 
 func (m *Manager) storesFailures() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
@@ -72,17 +80,23 @@ func hasStuckHost(d *specs.Entry) bool {
 // than once: its pod may recover, or a Secret may change.
 func (m *Manager) newFailure(d *specs.Entry, rollsBack bool) (f failure.Failure, isNew bool) {
 	s, found := daemonset.FirstFailed(d.Object, m.progress.StatusesOf(d))
-	if !found || !s.Stuck && !rollsBack {
+	if !found {
+		return f, false
+	}
+	// The trouble of a host that is not stuck is a failure of the revision only if it causes a rollback.
+	if !s.Stuck && !rollsBack {
 		return f, false
 	}
 	f = ofCurrentRevision(d, failure.Failure{At: m.Now(), Host: s.Node, Cause: daemonset.CauseOfStatus(d.Object, s).Printable()})
-	dated := s.Stuck && !s.Terminating
-	if dated {
+	hasFailureTime := s.Stuck && !s.Terminating
+	if hasFailureTime {
 		f.At = s.Since
 	}
 	f.At = f.At.UTC().Truncate(time.Second) // as in the statuses of other hosts
 	stored, _ := d.Failures.Of(f.RevisionHash)
-	return f, stored.Revision < f.Revision || dated && f.At.After(stored.At)
+	isFirst := stored.Revision < f.Revision
+	hasFailedAgain := hasFailureTime && f.At.After(stored.At)
+	return f, isFirst || hasFailedAgain
 }
 
 func ofCurrentRevision(d *specs.Entry, f failure.Failure) failure.Failure {
@@ -100,13 +114,14 @@ func (m *Manager) inquire(ctx context.Context, name types.NamespacedName, d *spe
 			m.Log.Warn("cannot get the details of a failed update from its host", "daemonset", name, "host", f.Host, "error", err)
 		}
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
-			if q := &d.Inquiry; q.Failure.Revision == f.Revision && q.Failure.Host == f.Host {
-				q.Running = false
-				if err == nil && cause.Reason != "" {
-					q.Failure.Cause = cause.Printable()
-				}
-				d.MarkDirty()
+			if !isInquiryAbout(&d.Inquiry, f) {
+				return nil
 			}
+			d.Inquiry.Running = false
+			if err == nil && cause.Reason != "" { // otherwise the cause from the status remains
+				d.Inquiry.Failure.Cause = cause.Printable()
+			}
+			d.MarkDirty()
 			return nil
 		})
 	}()

@@ -34,9 +34,10 @@ func (m *Manager) lookUpLocalImages(ctx context.Context, d *specs.Entry, h *pods
 		}
 		_ = m.Do(ctx, func() error { // fails only when the agent stops
 			if h.Compared.Next != next {
-				return nil
+				return nil // the revision or the Node has changed meanwhile
 			}
-			if h.Compared.Local = local; err != nil {
+			h.Compared.Local = local
+			if err != nil {
 				h.Compared.Next = nil
 				m.Log.Warn("cannot look up the images of a pod, so the update replaces it", "pod", h.Pod.Name, "error", err)
 			}
@@ -51,7 +52,8 @@ func localImages(ctx context.Context, containerd core.ContainerRuntime, p *corev
 	local := map[string]runtime.ResolvedImage{}
 	for _, i := range taggedImages(p) {
 		image, err := containerd.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Reference, Policy: runtime.PullNever})
-		if err != nil && !errors.Is(err, runtime.ErrImageNeverPull) && !errors.Is(err, runtime.ErrInvalidImageName) {
+		isAbsent := errors.Is(err, runtime.ErrImageNeverPull) || errors.Is(err, runtime.ErrInvalidImageName)
+		if err != nil && !isAbsent {
 			return nil, err
 		}
 		local[i.Reference] = image

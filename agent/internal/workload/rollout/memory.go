@@ -22,7 +22,7 @@ func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory s
 	}
 	kept := &memory
 	if reflect.DeepEqual(memory, state.Memory{}) {
-		kept = nil
+		kept = nil // deletes the record
 	}
 	if err := m.State.SaveMemory(name.String(), kept); err != nil {
 		return fmt.Errorf("cannot save the rollout state: %w", err)
@@ -31,10 +31,12 @@ func (m *Manager) saveMemory(name types.NamespacedName, d *specs.Entry, memory s
 	return nil
 }
 
-// setAcknowledged keeps the decision's memory for clause 7 of docs/design/rollouts.md.
+// setAcknowledged keeps the views that the decision acknowledges. The planner needs them to establish that each peer knows this host.
 func (m *Manager) setAcknowledged(d *specs.Entry, decision daemonset.Decision, now time.Time) {
 	d.Acknowledged = decision.Said
-	if decision.Said.Entry == m.hosts.Roster[m.Node.Name].Number { // otherwise the rule was not applied
+
+	// A plan that has not applied the update rule keeps the old entry. It has not dealt with a lost disk, so the next plan must do that.
+	if decision.Said.Entry == m.hosts.Roster[m.Node.Name].Number {
 		d.OtherBumps = m.otherBumps
 	}
 	if decision.Status.View != d.OwnStatus.View {
@@ -43,8 +45,7 @@ func (m *Manager) setAcknowledged(d *specs.Entry, decision daemonset.Decision, n
 }
 
 // saveAcknowledged saves which views this host has acknowledged, after it has done so, and the host ports of the DaemonSet. Without them,
-// a restarted agent would not recognize the last view of a host that has died since (clause 7 of docs/design/rollouts.md), and might
-// give the ports to another DaemonSet.
+// a restarted agent would not recognize the last view of a host that has died since, and might give the ports to another DaemonSet.
 func (m *Manager) saveAcknowledged(name types.NamespacedName, d *specs.Entry, placed bool) {
 	memory := d.Memory
 	memory.Said, memory.Ports = d.Acknowledged, m.localPods.PortsOf(name, placed)
@@ -59,17 +60,19 @@ func (m *Manager) retryDisk(name types.NamespacedName, d *specs.Entry, now time.
 	if d.Failed.Reason == "" {
 		return
 	}
-	if !now.Before(d.Failed.Retry) {
-		d.MemoryUnsaved = true // write it although it has not changed
-		err := m.saveMemory(name, d, d.Memory)
-		for _, h := range m.localPods.Pods.ByOwner.Of(name) {
-			err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
-		}
-		if err == nil {
-			d.Failed = specs.FailedStart{}
-			return
-		}
-		d.Failed.Retry = now.Add(specs.RetryStartAfter)
+	if now.Before(d.Failed.Retry) {
+		d.WakeUpBy(d.Failed.Retry)
+		return
 	}
-	d.WakeUpBy(d.Failed.Retry)
+	d.MemoryUnsaved = true // write it although it has not changed
+	err := m.saveMemory(name, d, d.Memory)
+	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
+		err = errors.Join(err, m.localPods.Pods.Records.Save(h.Record, true))
+	}
+	if err != nil {
+		d.Failed.Retry = now.Add(specs.RetryStartAfter)
+		d.WakeUpBy(d.Failed.Retry)
+		return
+	}
+	d.Failed = specs.FailedStart{}
 }

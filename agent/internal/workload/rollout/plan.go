@@ -10,7 +10,6 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -28,7 +27,7 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 			return 0 // events and requests come first
 		}
 		if daemonset.IsJob(name.Name) {
-			continue
+			continue // package jobs plans it
 		}
 		m.progress.RefreshClasses(d)
 		if d.IsDue(now) {
@@ -36,8 +35,9 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 			m.PlanSafely(name, d, now, func() { m.planDaemonSet(ctx, name, d, now) })
 			m.ObservePlan(m.Now().Sub(began))
 		}
-		if at := d.WakeUp(); !at.IsZero() {
-			sleep = min(sleep, max(at.Sub(now), 0))
+		wakeUp := d.WakeUp()
+		if !wakeUp.IsZero() {
+			sleep = min(sleep, max(wakeUp.Sub(now), 0))
 		}
 	}
 	return sleep
@@ -62,20 +62,23 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		m.stopAll(name, d, now)
 		return
 	}
-	if m.OutdatedReason != "" {
-		return // this agent cannot read the fleet's objects: decide nothing
+	if !m.mayPlan(name, d) {
+		return
 	}
-	if !d.Known || (m.hosts.Status.GoingDown || m.isBehind(name)) && m.localPods.Pods.ByOwner.HasActive(name) {
-		return // the DaemonSet is unknown or outdated, or its pods are about to be stopped
-	}
-	for _, until := range []time.Time{
-		m.conflicts.WaitForMergeUntil(d), m.localPods.AwaitNode(name, d, now), m.secrets.AwaitContents(d, now), m.reviewStage(name, d, now),
-	} {
+
+	// Some input may be about to arrive. A wait can begin or end in its call, so all calls are made before the first wait delays the plan.
+	mergeWait := m.conflicts.WaitForMergeUntil(d)
+	nodeWait := m.localPods.AwaitNode(name, d, now)
+	contentsWait := m.secrets.AwaitContents(d, now)
+	stageWait := m.reviewStage(name, d, now)
+	for _, until := range []time.Time{mergeWait, nodeWait, contentsWait, stageWait} {
 		if now.Before(until) {
 			d.WakeUpBy(until)
 			return
 		}
 	}
+
+	// The planner would create a second pod next to a running pod whose record is lost.
 	if d.Object != nil {
 		if err := m.localPods.ClaimStrays(name, d, now); err != nil {
 			m.Log.Error("cannot reconcile a DaemonSet", "daemonset", name, "error", err)
@@ -84,8 +87,10 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 			return
 		}
 	}
+
 	began := m.Now()
 	view := m.plannerView(name, d)
+
 	// A host acknowledges a tentative revision without acting on it. Otherwise the sides of a new partition would exclude each other.
 	tentative := d.Object != nil && d.Tentative(now) != nil
 	if tentative {
@@ -95,47 +100,76 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		m.localPods.DiscardOutdatedWarm(name, d)
 		m.relabelUnchanged(ctx, name, d, now)
 	}
-	observed := m.localPods.Observed(name, d)
-	if tentative {
-		for i := range observed.Pods {
-			observed.Pods[i].Undecided = true
-		}
-	}
-	observed.Failures, observed.Evictions, observed.Memory, observed.Said = d.Memory.Failures, d.Memory.Evictions, d.Memory.Rollout, d.Acknowledged
-	m.retryDisk(name, d, now)
-	d.Failed.MarkWarm(observed.Warm)
-	d.Probe.MarkWarm(observed.Warm)
-	observed.Found = daemonset.StartupState{Version: d.LoadedVersion, Entry: m.initialEntry}
-	observed.LostDisk = m.mayHaveLostDisk(d)
-	observed.Comparison = m.Comparison.StateOf(name, d, observed.Pods)
-	// With Count, an idle host records that a failed peer knew it, before joins push that peer's roster out of its memory.
-	counted := d.Object != nil && daemonset.CountsUnreachable(d.Object) && d.Classes.Count[daemonset.ClassTroubled] > 0
-	late := d.Object != nil && d.Object.Status.ObservedGeneration < d.Object.Generation && !now.Before(d.ChangedAt.Add(progress.LateAfter))
-	if confirm := d.TakeConfirmation(now); d.Object != nil && (confirm || counted || late || d.Classes.Count[daemonset.ClassPending] > 0 || view.NeedsOthers(observed)) {
+	observed := m.observeHost(name, d, tentative, now)
+
+	// A large fleet has thousands of statuses, so the planner gets them only if it can use them.
+	withPeers := needsPeers(d, &view, observed, now)
+	d.FollowConfirmation(now)
+	if withPeers {
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
-	view.Ran = view.Ran && !m.hasNewSecrets(d, view, observed)
+
+	// The waves need not try a revision that has run on all hosts, unless it returns with a new Secret.
+	if view.Ran && m.hasNewSecrets(d, view, observed) {
+		view.Ran = false
+	}
+
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
 	m.Comparison.NameAnomaly(name, &decision.Status)
-	d.PlanPace = m.PaceSince(began) // excludes the disk writes of executeDecision
-	if !decision.Status.WaitsForTurn() && (len(d.Waves) == 0 || !m.Fleet.SelfIsDoor()) {
-		d.PlanPace = d.PlanPace.AtLeast(core.BatchPause(len(m.hosts.Roster))) // no status lets this host start a turn or a wave
+
+	// The pace excludes the disk writes of executeDecision. A host that no status lets act can collect statuses for longer.
+	d.PlanPace = m.PaceSince(began)
+	if !m.mayActOnNextStatus(d, decision.Status) {
+		d.PlanPace = d.PlanPace.AtLeast(core.BatchPause(len(m.hosts.Roster)))
 	}
+
 	if m.hosts.Status.GoingDown || tentative {
 		decision = statusOnly(decision, d.Memory)
 	}
 	m.executeDecision(ctx, name, d, decision, now)
 }
 
+// mayPlan reports whether this host knows enough to decide about the pods of a DaemonSet.
+func (m *Manager) mayPlan(name types.NamespacedName, d *specs.Entry) bool {
+	// This agent cannot read the fleet's objects.
+	if m.OutdatedReason != "" {
+		return false
+	}
+	// An unknown DaemonSet is not a deleted DaemonSet, so its pods keep running.
+	if !d.Known {
+		return false
+	}
+	// The shutdown stops the pods itself, and no pod may be stopped because of outdated objects.
+	if m.hosts.Status.GoingDown || m.isBehind(name) {
+		return !m.localPods.Pods.ByOwner.HasActive(name)
+	}
+	return true
+}
+
 // isBehind reports whether a plan would use an outdated DaemonSet, or outdated labels and taints.
 func (m *Manager) isBehind(name types.NamespacedName) bool {
-	return len(m.Behind) > 0 && (m.Behind[objects.WorkloadKey(name)] || m.Behind[objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: m.Node.Name})])
+	if len(m.Behind) == 0 {
+		return false // the usual case, which needs no keys
+	}
+	ownNode := manifest.Ref{Kind: manifest.KindNode, Name: m.Node.Name}
+	return m.Behind[objects.WorkloadKey(name)] || m.Behind[objects.Key(ownNode)]
+}
+
+// mayActOnNextStatus reports whether the status of another host can let this host begin its turn, or begin the next wave.
+func (m *Manager) mayActOnNextStatus(d *specs.Entry, own daemonset.Status) bool {
+	if own.WaitsForTurn() {
+		return true
+	}
+	return len(d.Waves) > 0 && m.Fleet.SelfIsDoor()
 }
 
 // markPodConfigs records which contents of ConfigMaps and Secrets the pods of a DaemonSet count as having.
 func (m *Manager) markPodConfigs(name types.NamespacedName, d *specs.Entry, now time.Time) {
 	m.localPods.Pods.BackfillConfig(name, m.specs.InitialConfigOf)
-	if adopted := protect.CopyOf(d.Object.Annotations).Adopted; adopted > 0 && adopted == d.Common.Changes {
+
+	// Switching protection on restarts no pod: until the next change, the pods count as having the current contents.
+	adopted := protect.CopyOf(d.Object.Annotations).Adopted
+	if adopted > 0 && adopted == d.Common.Changes {
 		m.localPods.Pods.AdoptConfig(name, m.specs.InitialConfigOf)
 	}
 	if d.RestartConfig() != "" {
@@ -145,5 +179,8 @@ func (m *Manager) markPodConfigs(name types.NamespacedName, d *specs.Entry, now 
 
 // statusOnly returns a decision without actions. Other hosts still get the status of the pods, and the planner's memory stays as it was.
 func statusOnly(d daemonset.Decision, m state.Memory) daemonset.Decision {
-	return daemonset.Decision{Placement: d.Placement, Status: d.Status, Failures: m.Failures, Evictions: m.Evictions, Memory: m.Rollout, Said: d.Said, Next: d.Next}
+	return daemonset.Decision{
+		Placement: d.Placement, Status: d.Status, Said: d.Said, Next: d.Next,
+		Failures: m.Failures, Evictions: m.Evictions, Memory: m.Rollout,
+	}
 }

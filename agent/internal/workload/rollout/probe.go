@@ -20,8 +20,18 @@ const (
 
 // needsProbe reports whether the host has a next pod and its wave and the window are open. At other times no host waits for its containerd.
 func (m *Manager) needsProbe(name types.NamespacedName, d *specs.Entry) bool {
-	return d.Object != nil && d.OwnStatus.HasPod && !d.OwnStatus.Updated && d.OwnStatus.Code != daemonset.CodeWave &&
-		!d.Window(m.Now()).Holds(d.OwnStatus.Revision) && len(m.localPods.Pods.Observed(name).Warm) > 0
+	own := &d.OwnStatus
+	hasOldPod := own.HasPod && !own.Updated
+	if d.Object == nil || !hasOldPod {
+		return false
+	}
+	if own.Code == daemonset.CodeWave {
+		return false
+	}
+	if d.Window(m.Now()).Holds(own.Revision) {
+		return false
+	}
+	return len(m.localPods.Pods.Observed(name).Warm) > 0
 }
 
 // startProbe probes containerd in the background for as long as that is needed. It is called in the loop.
@@ -39,6 +49,7 @@ func (m *Manager) startProbe(ctx context.Context, name types.NamespacedName, d *
 			if last && !m.needsProbe(name, d) {
 				p.Running, silent = false, time.Time{}
 			}
+			// Only the first missed probe sets the time, so that later probes do not extend the wait before the host abstains.
 			if silent.IsZero() != p.SilentSince.IsZero() {
 				p.SilentSince = silent
 				d.MarkDirty()
@@ -50,15 +61,19 @@ func (m *Manager) startProbe(ctx context.Context, name types.NamespacedName, d *
 	}
 	go func() {
 		for {
-			asked, silent := m.Now(), time.Time{}
-			if !probeRuntime(ctx, runtime, func() { report(asked, false) }) {
+			asked := m.Now()
+			responded := probeRuntime(ctx, runtime, func() { report(asked, false) })
+			var silent time.Time
+			if !responded {
 				silent = asked
 			}
-			if !report(silent, true) {
+			isNeeded := report(silent, true)
+			if !isNeeded {
 				return
 			}
-			if !chans.Sleep(ctx, probeInterval) {
-				return
+			slept := chans.Sleep(ctx, probeInterval)
+			if !slept {
+				return // the agent is stopping
 			}
 		}
 	}()

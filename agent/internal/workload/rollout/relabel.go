@@ -32,47 +32,58 @@ const (
 
 func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisionHashLabelKey] }
 
-// relabelUnchanged gives the current revision to a pod that this revision does not change: clause 14 of docs/design/rollouts.md. It runs
-// before every plan, so that the planner never replaces such a pod.
+// relabelUnchanged gives the current revision to a pod that this revision does not change, which needs no turn. It runs before every
+// plan, so that the planner never replaces such a pod. See "Unchanged pods" in docs/design/rollouts.md.
 func (m *Manager) relabelUnchanged(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
 	if len(d.Revisions) == 0 || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
 		return
 	}
-	live := slices.DeleteFunc(m.localPods.Pods.ByOwner.Of(name), func(h *pods.Pod) bool {
+	all := m.localPods.Pods.ByOwner.Of(name)
+	for _, h := range all {
 		h.Compared.Undecided = false
-		return h.StopRequest() != nil || pods.IsFinished(h.Pod)
-	})
-	current := specs.CurrentRevision(d.Revisions)
-	if i := slices.IndexFunc(live, func(h *pods.Pod) bool { return revisionOf(h.Pod) == current }); i >= 0 {
-		m.followConfig(d, live[i])
-		return
 	}
+	live := slices.DeleteFunc(all, func(h *pods.Pod) bool { return h.StopRequest() != nil || pods.IsFinished(h.Pod) })
+
+	// A host keeps only one pod, so no other pod is relabeled once a pod has the current revision.
+	current := specs.CurrentRevision(d.Revisions)
 	for _, h := range live {
-		next := m.compare(ctx, d, h)
+		if revisionOf(h.Pod) == current {
+			m.followConfig(d, h)
+			return
+		}
+	}
+
+	for _, h := range live {
+		m.refreshComparison(ctx, d, h)
+		next := h.Compared.Next
 		if next == nil || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
 			continue
 		}
+		// The spec is unchanged, but a tag may refer to another image now. The planner leaves an undecided pod alone.
 		if h.Compared.Local == nil {
 			h.Compared.Undecided = true // until lookUpLocalImages has ended
 			continue
 		}
-		switch same, known := sameImages(m.tags.Digests.Digest, h.Compared.Local, h.Pod, next); {
-		case !same:
-		case known:
+		switch compareImages(m.tags.Digests.Digest, h.Compared.Local, h.Pod, next) {
+		case imagesSame:
 			m.relabel(d, h, next, now)
 			return
-		case now.Before(d.ChangedAt.Add(digestTimeout)):
-			h.Compared.Undecided = true
-			d.WakeUpBy(now.Add(digestPoll))
+		case imagesUnresolved:
+			if now.Before(d.ChangedAt.Add(digestTimeout)) {
+				h.Compared.Undecided = true
+				d.WakeUpBy(now.Add(digestPoll))
+			}
+		case imagesChanged: // the update replaces the pod
 		}
 	}
 }
 
-// compare returns the result of unchanged.Next for a pod and the current revision. A pod whose revision is unknown counts as changed.
-func (m *Manager) compare(ctx context.Context, d *specs.Entry, h *pods.Pod) *corev1.Pod {
+// refreshComparison sets h.Compared to the result of unchanged.Next for the current revision and Node, unless it has that result already.
+// A pod whose revision is unknown counts as changed.
+func (m *Manager) refreshComparison(ctx context.Context, d *specs.Entry, h *pods.Pod) {
 	c, to := &h.Compared, d.Revisions[len(d.Revisions)-1]
 	if c.Revision == daemonset.RevisionHash(to) && c.Node == m.Node.Current {
-		return c.Next
+		return
 	}
 	*c = pods.Comparison{Revision: daemonset.RevisionHash(to), Node: m.Node.Current}
 	from, err := specs.RevisionNamed(d.Revisions, revisionOf(h.Pod))
@@ -85,7 +96,6 @@ func (m *Manager) compare(ctx context.Context, d *specs.Entry, h *pods.Pod) *cor
 	if c.Next != nil {
 		m.lookUpLocalImages(ctx, d, h)
 	}
-	return c.Next
 }
 
 // relabel relabels a pod. If its record cannot be saved, the pod stays old: the host cannot save the start of a turn either, and abstains.
@@ -105,44 +115,65 @@ func (m *Manager) relabel(d *specs.Entry, h *pods.Pod, next *corev1.Pod, now tim
 // Otherwise it must not count as a trial of the change.
 func (m *Manager) followConfig(d *specs.Entry, h *pods.Pod) {
 	config := d.RestartConfig()
-	if config == "" || config == h.SeenConfig || !overrides.Used(d.Object.Spec.Template.Annotations) {
+	isNewConfig := config != "" && config != h.SeenConfig
+	if !isNewConfig || !overrides.Used(d.Object.Spec.Template.Annotations) {
 		return
 	}
-	h.Kept, h.SeenConfig = h.Kept || h.SeenConfig != "", config
+	if h.SeenConfig != "" { // the first config of a pod is no change
+		h.Kept = true
+	}
+	h.SeenConfig = config
 	if err := m.localPods.Pods.Records.Save(h.Record, false); err != nil {
 		m.Log.Warn("cannot save the version of the DaemonSet's ConfigMaps and Secrets in the pod's record", "pod", h.Pod.Name, "error", err)
 	}
 }
 
-// sameImages reports whether the tags of next refer to the images that a pod with the same spec runs. known is false if that depends on a
-// lookup that has not ended. digestOf is pod.Tags.Digest, and local is the result of localImages.
-func sameImages(digestOf func(*corev1.Pod, string) (string, bool), local map[string]runtime.ResolvedImage, running, next *corev1.Pod) (same, known bool) {
+// imageMatch is whether a new pod would run the same images as the running pod.
+type imageMatch int
+
+const (
+	imagesSame       imageMatch = iota
+	imagesChanged               // at least one image differs, or may differ after a pull
+	imagesUnresolved            // no image differs so far, but the lookup of a tag has not ended
+)
+
+// compareImages compares the images that the tags of next refer to with those of a running pod that has the same spec. digestOf is
+// pod.Tags.Digest, and local is the result of localImages.
+func compareImages(digestOf func(*corev1.Pod, string) (string, bool), local map[string]runtime.ResolvedImage, running, next *corev1.Pod) imageMatch {
 	runs := map[string]string{}
 	for _, c := range pods.ContainerStatuses(running) {
 		if _, digest, ok := strings.Cut(c.ImageID, "@"); ok {
 			runs[c.Image] = digest
 		}
 	}
-	known = true
+	match := imagesSame
 	for _, i := range taggedImages(next) {
 		ref, own := i.Reference, local[i.Reference]
 		digest, resolved := digestOf(next, ref)
-		if own.Imported || i.PullPolicy == corev1.PullNever || resolved && digest == "" && i.PullPolicy != corev1.PullAlways {
+
+		// In these cases a new pod would get the host's own image.
+		isNeverPulled := own.Imported || i.PullPolicy == corev1.PullNever
+		isUnpinned := resolved && digest == ""
+		prefersOwn := isUnpinned && i.PullPolicy != corev1.PullAlways
+		if isNeverPulled || prefersOwn {
 			if own.Digest != "" && own.Digest != runs[ref] {
-				return false, true // a new pod would get the host's own image
+				return imagesChanged
 			}
 			continue
 		}
+
 		current := runs[ref]
 		if current == "" { // an image volume, or a container without an image yet
 			current, _ = digestOf(running, ref)
 		}
 		switch {
 		case !resolved:
-			known = false
-		case digest == "", digest != current:
-			return false, true // with policy Always and without a digest, only a pull can show what the tag refers to
+			match = imagesUnresolved
+		case isUnpinned: // with policy Always, only a pull can show what the tag refers to
+			return imagesChanged
+		case digest != current:
+			return imagesChanged
 		}
 	}
-	return true, known
+	return match
 }

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/failure"
@@ -31,26 +30,30 @@ const (
 
 // reviewRollback returns to the change that was rolled back, if that is due and this host is a door.
 func (m *Manager) reviewRollback(name types.NamespacedName, d *specs.Entry, now time.Time) {
-	if d.BothFail() != reasons.MostPodsFail || !mayReturn(d) || m.CheckWritable(core.AnyKey) != nil {
+	if d.BothFail() != reasons.MostPodsFail || !mayReturn(d) || !m.isActiveDoor() {
 		d.MostFailSince = time.Time{}
 		return
 	}
 	statuses := m.progress.StatusesOf(d)
-	hasRestored := slices.ContainsFunc(statuses, isRestoredAndFailing)
-	if hasRestored || now.Sub(d.ChangedAt) < protect.WatchTime(d.Object.Annotations) {
+	restoredPodFails := slices.ContainsFunc(statuses, isRestoredAndFailing)
+	isWatched := now.Sub(d.ChangedAt) < protect.WatchTime(d.Object.Annotations)
+	if restoredPodFails || isWatched {
 		d.WakeUpBy(now.Add(returnRecheck))
 	}
-	if !hasRestored {
+	// Only a restored pod that fails shows that the rollback does not help.
+	if !restoredPodFails {
 		d.MostFailSince = time.Time{}
 		return
 	}
 	if d.MostFailSince.IsZero() {
 		d.MostFailSince = now
 	}
-	if now.Sub(d.MostFailSince) < returnAfter || !areMostDown(statuses, now) || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+	isDue := now.Sub(d.MostFailSince) >= returnAfter && areMostDown(statuses, now)
+	if !isDue || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		return
 	}
-	switch err := m.registry.ReturnToFailed(d); {
+	err := m.registry.ReturnToFailed(d)
+	switch {
 	case errors.Is(err, cluster.ErrUnseen): // the loop is about to read another host's change of it
 	case err != nil:
 		m.ReportFailure(reasons.RollbackFailed, fmt.Errorf("cannot revert the rollback of DaemonSet %s: %w", name, err))
@@ -76,14 +79,15 @@ func isRestoredAndFailing(s daemonset.Status) bool {
 
 // areMostDown reports whether most pods are down now, or have just crashed. A pod counts as failing for some time after it has recovered.
 func areMostDown(statuses []daemonset.Status, now time.Time) bool {
-	lead := 0
+	var down, others int
 	for _, s := range statuses {
 		isDown := !s.Ready || now.Sub(s.LastRestart) < 2*returnRecheck
-		if isDown && s.Silent == "" && s.Trial.Health.Has(trial.Failing) {
-			lead++
+		reportsFailing := s.Silent == "" && s.Trial.Health.Has(trial.Failing)
+		if isDown && reportsFailing {
+			down++
 		} else if s.Placed {
-			lead--
+			others++
 		}
 	}
-	return lead > 0
+	return down > others
 }

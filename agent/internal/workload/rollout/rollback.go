@@ -27,7 +27,7 @@ import (
 // rollBack writes an earlier revision as a new version, if this host is a door. Doors that do this at the same time write the same
 // version.
 func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
-	if m.CheckWritable(core.AnyKey) != nil {
+	if !m.isActiveDoor() {
 		return
 	}
 	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
@@ -37,7 +37,8 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
 	back, from, whyNot := daemonset.Rollback(d.Object, m.historyForRollback(d), statuses)
 	if back == nil {
-		if text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", d.CurrentTitle(), whyNot); d.NoRollback != text {
+		text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", d.CurrentTitle(), whyNot)
+		if d.NoRollback != text { // every plan gets here, so each reason is reported once
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
 			m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RollbackFailed, text)
@@ -51,16 +52,21 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		back.Annotations[revisionmeta.AnnotationFailed] = from
 		restored.RequestPatch(back)
 	}
-	if err := m.registry.PutEarlier(restored.ByRollback, back); errors.Is(err, cluster.ErrUnseen) {
+	err := m.registry.PutEarlier(restored.ByRollback, back)
+	if errors.Is(err, cluster.ErrUnseen) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
-	} else if err != nil {
+	}
+	if err != nil {
 		m.ReportFailure(reasons.RollbackFailed, fmt.Errorf("cannot roll back DaemonSet %s: %w", name, err))
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	if i := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Placed && s.Stuck }); i >= 0 {
-		text += fmt.Sprintf("; on %s: %s", statuses[i].Node, statuses[i].Explain(name.Name)) // the rollback removes the pod that shows it
+
+	// The event includes the cause, because the rollback removes the pod that shows it.
+	stuck := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Placed && s.Stuck })
+	if stuck >= 0 {
+		text += fmt.Sprintf("; on %s: %s", statuses[stuck].Node, statuses[stuck].Explain(name.Name))
 	}
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RolledBack, text)

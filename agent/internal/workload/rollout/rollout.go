@@ -53,6 +53,9 @@ func New(
 	return m
 }
 
+// isActiveDoor reports whether this host may write the fleet's objects: it is a door, is still in the fleet, and can read its objects.
+func (m *Manager) isActiveDoor() bool { return m.CheckWritable(core.AnyKey) == nil }
+
 // RecordLoadedVersions records the version of each DaemonSet that the agent has found in the store at startup.
 func (m *Manager) RecordLoadedVersions() {
 	for name, d := range m.specs.Entries {

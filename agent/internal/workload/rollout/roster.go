@@ -14,8 +14,9 @@ const bumpInterval = time.Second
 // BumpRosterEntry increments this host's roster entry, so that all hosts acknowledge the host again. Gossip announces the entry to them,
 // and to this host's loop.
 func (m *Manager) BumpRosterEntry(d *specs.Entry, now time.Time) {
-	if soon := m.LastBump.Add(bumpInterval); now.Before(soon) {
-		d.WakeUpBy(soon)
+	earliest := m.LastBump.Add(bumpInterval)
+	if now.Before(earliest) {
+		d.WakeUpBy(earliest)
 		return
 	}
 	m.LastBump = now
@@ -27,11 +28,20 @@ func (m *Manager) BumpRosterEntry(d *specs.Entry, now time.Time) {
 	d.WakeUpBy(now.Add(bumpInterval))
 }
 
+// countOtherBumps updates otherBumps from the roster. Only an agent that started with an empty disk counts them.
+func (m *Manager) countOtherBumps() {
+	if m.initialEntry != 0 {
+		return
+	}
+	entry := m.hosts.Roster[m.Node.Name].Number
+	explained := 1 + m.bumps + m.otherBumps // the first entry of a host is 1
+	if entry > explained {
+		m.otherBumps += entry - explained
+	}
+}
+
 // mayHaveLostDisk reports whether the agent started with an empty disk, and this host's entry has risen since the DaemonSet's last plan
 // for another reason than a rolling update. That includes a new certificate and a return after a reap, which can hide a lost disk.
 func (m *Manager) mayHaveLostDisk(d *specs.Entry) bool {
-	if entry := m.hosts.Roster[m.Node.Name].Number; m.initialEntry == 0 && entry > 1+m.bumps+m.otherBumps {
-		m.otherBumps = entry - 1 - m.bumps
-	}
 	return d.OtherBumps < m.otherBumps
 }

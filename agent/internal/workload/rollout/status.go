@@ -14,11 +14,16 @@ import (
 
 // mustFlush reports whether a status must not be held back: this host is shutting down, or proxies send traffic to a pod that is not ready.
 func (m *Manager) mustFlush(d *specs.Entry, s daemonset.Status) bool {
-	if m.hosts.Status.GoingDown || !d.InvalidatesEndpoint(s) {
-		return m.hosts.Status.GoingDown
+	if m.hosts.Status.GoingDown {
+		return true
 	}
+	if !d.InvalidatesEndpoint(s) {
+		return false
+	}
+	// Proxies send traffic only to a pod that a Service selects.
 	podLabels := d.Object.Spec.Template.Labels
-	if h := m.localPods.Pods.ByUID[s.PodUID]; h != nil {
+	h := m.localPods.Pods.ByUID[s.PodUID]
+	if h != nil {
 		podLabels = labels.Merge(podLabels, h.Pod.Labels) // with those of its Node
 	}
 	return endpoints.AnySelects(m.Cache, d.Object.Namespace, podLabels)
@@ -35,12 +40,24 @@ const MaxDirectNext = 4
 // new view, the host where the DaemonSet was written, because users watch the update there.
 func (m *Manager) DirectRecipients(d *specs.Entry, decision daemonset.Decision) []string {
 	next := slices.Clip(decision.Next[:min(len(decision.Next), MaxDirectNext)])
-	switch s := decision.Status; {
-	case s.View == d.OwnStatus.View && s.Stuck == d.OwnStatus.Stuck && (s.Updating || s.WaitsForTurn() && d.OwnStatus.Available):
-		return nil // they keep waiting for this host
-	case s.View == d.OwnStatus.View || len(decision.Next) == 0 && (len(d.Waves) == 0 || !d.IsPending()):
+	before, after := d.OwnStatus, decision.Status
+
+	// Under the same view, only the next hosts wait for a status, and only for a status that can end their wait.
+	if after.View == before.View {
+		stillAwaitsTurn := after.WaitsForTurn() && before.Available
+		holdsUpNext := after.Updating || stillAwaitsTurn
+		if holdsUpNext && after.Stuck == before.Stuck {
+			return nil
+		}
 		return next
-	case len(m.hosts.Roster) > MaxDirect:
+	}
+
+	// The status acknowledges a new view. That is urgent only if a host waits for its turn or for a wave.
+	hasPendingWaves := len(d.Waves) > 0 && d.IsPending()
+	if len(next) == 0 && !hasPendingWaves {
+		return next
+	}
+	if len(m.hosts.Roster) > MaxDirect {
 		return nil
 	}
 	return append(next, m.specs.OriginOf(d))

@@ -27,17 +27,18 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 		d.StageDoneSince = time.Time{}
 		return
 	}
-	if m.CheckWritable(core.AnyKey) != nil {
+	if !m.isActiveDoor() {
 		return
 	}
 	if d.StageDoneSince.IsZero() {
 		d.StageDoneSince = now
 	}
-	switch at := d.StageDoneSince.Add(m.hosts.Doors.Delay(m.Node.Name, m.specs.OriginOf(d))); {
-	case now.Before(at):
-		d.WakeUpBy(at)
+	writeAt := d.StageDoneSince.Add(m.hosts.Doors.Delay(m.Node.Name, m.specs.OriginOf(d)))
+	if now.Before(writeAt) {
+		d.WakeUpBy(writeAt)
 		return
-	case !m.Fleet.CatchUp.Has(cluster.InitialSync):
+	}
+	if !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		d.WakeUpBy(now.Add(core.Tick))
 		return
 	}
@@ -51,7 +52,9 @@ func (m *Manager) AdvanceStage(name types.NamespacedName, d *specs.Entry, stage 
 func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number uint, author string) error {
 	before, exists := m.Store.Get(objects.StageKey(name))
 	plan, stored := d.PlanOf(), objects.Stage(before.Version)
-	if exists && (stored.Number(plan) >= number || stored.HasFailed(plan) && !d.Common.Stage.Failed) {
+	isReached := stored.Number(plan) >= number
+	hasJustFailed := stored.HasFailed(plan) && !d.Common.Stage.Failed
+	if exists && (isReached || hasJustFailed) {
 		return nil // another door was faster, and the loop is about to apply its write
 	}
 	stage, ok := objects.NewStage(d.Common, plan, number, stored)
@@ -88,18 +91,33 @@ func (m *Manager) reviewStage(name types.NamespacedName, d *specs.Entry, now tim
 		return until
 	}
 	stored, _ := m.Store.Get(objects.StageKey(name))
-	writer, known := m.hosts.Nodes[stored.Origin]
-	if known && !fleetlevel.HostBelow7(writer.Report.Level) || !m.skipsGate(d) || !now.Before(c.JumpedAt.Add(progress.LateAfter)) && m.CheckWritable(core.AnyKey) != nil {
+	if !m.isStageInDoubt(d, stored, now) {
 		c.JumpedAt = time.Time{}
 		return until
 	}
-	if at := c.JumpedAt.Add(restoreAfter); now.Before(at) {
-		return at
+	restoreAt := c.JumpedAt.Add(restoreAfter)
+	if now.Before(restoreAt) {
+		return restoreAt
 	}
-	if m.CheckWritable(core.AnyKey) == nil {
+	if m.isActiveDoor() {
 		m.restoreStage(name, d, stored)
 	}
 	return now.Add(core.Tick)
+}
+
+// isStageInDoubt reports whether this host must not act on the stored stage, to which the update has jumped.
+func (m *Manager) isStageInDoubt(d *specs.Entry, stored cluster.Object, now time.Time) bool {
+	// Only a door of an older release ends the waves too early.
+	writer, known := m.hosts.Nodes[stored.Origin]
+	if known && !fleetlevel.HostBelow7(writer.Report.Level) {
+		return false
+	}
+	// The jump does no harm unless it has ended a hold or a soak time.
+	if !m.skipsGate(d) {
+		return false
+	}
+	// Only a door can restore the earlier stage, and other hosts do not wait for that forever.
+	return now.Before(d.Stage.JumpedAt.Add(progress.LateAfter)) || m.isActiveDoor()
 }
 
 // skipsGate reports whether the jump has passed a wave with a hold or a soak time, after which some hosts still run an older revision and
@@ -114,17 +132,27 @@ func (m *Manager) skipsGate(d *specs.Entry) bool {
 		waves[i] = m.progress.WaveOf(d, statuses[i].Node)
 	}
 	for gate := d.Stage.Before/2 + 1; gate < uint(len(d.Waves)); gate++ {
-		if w := d.Waves[gate-1]; !w.Hold && w.Soak == 0 || gate > 1 && !slices.Contains(waves, gate) {
+		w := d.Waves[gate-1]
+		if !w.Hold && w.Soak == 0 {
 			continue
 		}
-		var old, updated bool
+		// A wave without hosts holds nothing back, unless it is the first wave.
+		if gate > 1 && !slices.Contains(waves, gate) {
+			continue
+		}
+		var anyOld, anyUpdated bool
 		for i, s := range statuses {
-			if waves[i] > gate && s.Placed && s.HasPod {
-				current := s.Updated && s.Generation == d.Object.Generation
-				old, updated = old || !current, updated || current
+			hasPod := s.Placed && s.HasPod
+			if waves[i] <= gate || !hasPod {
+				continue
+			}
+			if s.Updated && s.Generation == d.Object.Generation {
+				anyUpdated = true
+			} else {
+				anyOld = true
 			}
 		}
-		if old && !updated {
+		if anyOld && !anyUpdated {
 			return true
 		}
 	}
