@@ -106,10 +106,12 @@ func (m *Manager) subjectOf(d *specs.Entry) subject {
 	}
 	s.pod, s.podName, s.revision, s.available, s.works = own.PodUID, h.Pod.Name, own.Revision, own.Available, works(own)
 	s.kept = own.Kept
-	switch wave, stage := daemonset.WaveOf(d.Waves, m.Node.Current.Labels), d.Common.Stage; {
+	wave, stage := daemonset.WaveOf(d.Waves, m.Node.Current.Labels), d.Common.Stage
+	isWaveOver := stage.HasEnded(wave) || stage.IsReleased()
+	switch {
 	case own.Trial.Health.Has(trial.Compared):
 		s.phase, s.soak = phaseCompared, anomaly.SoakOf(d.Waves[wave-1].Soak)
-	case own.Updated && (stage.HasEnded(wave) || stage.IsReleased()):
+	case own.Updated && isWaveOver:
 		s.phase = phasePassed
 	}
 	return s

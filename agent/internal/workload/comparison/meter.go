@@ -54,7 +54,10 @@ func (m *meter) measure(ctx context.Context, s subject) {
 	}
 	if s.phase == phaseCompared || !now.Before(m.nextUsage) {
 		m.readUsage(ctx, now)
-		m.nextUsage = now.Add(min(max(4*now.Sub(m.created()), 2*anomaly.Interval), usageInterval)) // the first readings show only the start
+		// The first readings show only the start of the pod, so the pause grows with its age.
+		age := now.Sub(m.created())
+		pause := max(4*age, 2*anomaly.Interval)
+		m.nextUsage = now.Add(min(pause, usageInterval))
 	}
 }
 
@@ -67,7 +70,8 @@ func (m *meter) created() time.Time {
 
 func (m *meter) readTraffic(now time.Time) (err error) {
 	if m.counter == nil {
-		if m.counter, err = m.env.Runtime.CountSent(string(m.subject.pod)); err != nil {
+		m.counter, err = m.env.Runtime.CountSent(string(m.subject.pod))
+		if err != nil {
 			return err
 		}
 	}
@@ -92,7 +96,8 @@ func (m *meter) readUsage(ctx context.Context, now time.Time) {
 	}
 	var cores, bytes float64
 	for id, u := range all {
-		cores, bytes = cores+u.CPUUsage.Seconds()/ages[id].Seconds(), bytes+float64(u.MemoryWorking)
+		cores += u.CPUUsage.Seconds() / ages[id].Seconds()
+		bytes += float64(u.MemoryWorking)
 	}
 	m.CPU, m.Memory = &cores, &bytes
 }

@@ -76,16 +76,21 @@ func (m *Manager) appendNeighbor(list []anomaly.Neighbor, d, changed *specs.Entr
 	} else {
 		n.OnTrial = isUpdating && mayBeRolledBack(d)
 	}
-	isExplained := (isGone || isUpdating) && !n.OnTrial && !n.Restored
+	isBeingReplaced := isGone || isUpdating
+	concernsRollback := n.OnTrial || n.Restored
+	isExplained := isBeingReplaced && !concernsRollback
 	if isExplained && !hasFailed {
 		return list
 	}
 	if h != nil && n.Crashes {
 		n.Since = statusof.Pod(h.APIPod(), daemonset.PodUnstable).LastTransitionTime.Time
 	}
+
+	// The neighbor's pods on the hosts without the change show whether the neighbor also fails without it.
 	for i, other := range m.progress.StatusesOf(changed) { // both lists have all hosts in the same order
 		hasChange := other.Updated && !other.Kept
-		if hasChange || !hasPlacedPod(statuses[i]) || statuses[i].Silent != "" {
+		reportsNeighbor := hasPlacedPod(statuses[i]) && statuses[i].Silent == ""
+		if hasChange || !reportsNeighbor {
 			continue
 		}
 		n.Elsewhere++

@@ -37,7 +37,8 @@ func (m *Manager) isReturn(ctx context.Context, w *watch, revision string) (bool
 	hasOldSecrets := func(s daemonset.Status) bool { return s.Placed && s.OnlyConfig && !s.Updated }
 	var bringsSecrets bool
 	err := m.Do(ctx, func() error {
-		if d := m.specs.Entries[w.name]; d != nil && d.Object != nil {
+		d := m.specs.Entries[w.name]
+		if d != nil && d.Object != nil {
 			bringsSecrets = slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Revision == revision && hasOldSecrets(s) })
 		}
 		return nil

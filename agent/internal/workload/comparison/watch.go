@@ -94,6 +94,7 @@ func (m *Manager) advance(ctx context.Context, w *watch, s subject) {
 	w.current.measure(ctx, s)
 	switch s.phase {
 	case phaseCompared:
+		// A relabeled pod is not new, so it begins no comparison.
 		if w.Pod != s.pod && !s.kept {
 			w.begin(ctx, s.pod, m.Now())
 		}
@@ -101,8 +102,10 @@ func (m *Manager) advance(ctx context.Context, w *watch, s subject) {
 			m.compare(ctx, w, s)
 		}
 	case phasePassed:
-		w.unsaved = w.unsaved || w.Unproven
-		w.Unproven, w.previous = false, nil
+		if w.Unproven {
+			w.Unproven, w.unsaved = false, true
+		}
+		w.previous = nil
 	case phaseWaiting:
 	}
 }
@@ -111,25 +114,33 @@ func (m *Manager) advance(ctx context.Context, w *watch, s subject) {
 func (w *watch) begin(ctx context.Context, pod types.UID, now time.Time) {
 	old := w.previous
 	switch {
-	case w.Unproven:
+	case w.Unproven: // the old pod has not passed its wave, so its baseline remains
 	case old == nil:
 		w.Old, w.OldRevision, w.NoBaseline = anomaly.Activity{}, "", "picketd has observed no old pod on this host"
 	case !old.subject.works:
 		w.Old, w.OldRevision, w.NoBaseline = anomaly.Activity{}, "", "the old pod was down"
-	case w.hasBetterBaseline(old, now):
+	case w.hasBetterBaseline(old, now): // the last baseline remains
 	default:
 		w.Old, w.OldRevision, w.NoBaseline = old.conclude(ctx), old.subject.revision, ""
 	}
 	if !w.Unproven {
 		w.Began = w.current.created()
 	}
-	w.Pod, w.Unproven, w.Started, w.Result, w.previous, w.unsaved = pod, true, time.Time{}, anomaly.Result{}, nil, true
+	w.Pod, w.Unproven = pod, true
+	w.Started, w.Result = time.Time{}, anomaly.Result{}
+	w.previous = nil
+	w.unsaved = true
 }
 
 // hasBetterBaseline reports whether an undo has just restored the revision of the last baseline.
 func (w *watch) hasBetterBaseline(old *meter, now time.Time) bool {
 	const validFor = time.Hour
-	return old.subject.revision == w.OldRevision && old.Traffic.Span() < w.Old.Traffic.Span()/2 && now.Sub(w.Began) < validFor
+	if old.subject.revision != w.OldRevision {
+		return false
+	}
+	ranBriefly := old.Traffic.Span() < w.Old.Traffic.Span()/2
+	isBaselineRecent := now.Sub(w.Began) < validFor
+	return ranBriefly && isBaselineRecent
 }
 
 // compare updates the result of a pod that has been available.
@@ -156,12 +167,16 @@ func (m *Manager) compare(ctx context.Context, w *watch, s subject) {
 		IsReturn: isReturn,
 	}, now).Sustaining(w.Result)
 	was, is := w.Result.State(), r.State()
-	if was == anomaly.Anomalous && is == anomaly.Pending && w.Result.At.Before(w.current.since) {
+	isFromEarlierAgent := w.Result.At.Before(w.current.since)
+	if isFromEarlierAgent && was == anomaly.Anomalous && is == anomaly.Pending {
 		return // a restarted agent cannot tell yet whether the anomaly has ended
 	}
 	beginsToWarn := len(r.Findings()) > 0 && len(w.Result.Findings()) == 0
 	beginsToHold := is == anomaly.Anomalous && was != is
-	w.Result, w.unsaved = r, w.unsaved || was != is || beginsToWarn
+	w.Result = r
+	if was != is || beginsToWarn {
+		w.unsaved = true
+	}
 	if beginsToWarn || beginsToHold {
 		text := "pod " + s.podName + " has an anomaly: " + strings.Join(r.Findings(), "; ")
 		m.Log.Warn(text, "daemonset", w.name)
