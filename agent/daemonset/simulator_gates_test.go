@@ -17,7 +17,7 @@ type simPlan struct {
 
 // simFacts is what has really happened to a revision so far. Each field has one bit per host.
 type simFacts struct {
-	settled uint8 // the host ran the revision, or needed no pod
+	settled uint8 // the host ran the revision, or was not placed
 	soaked  uint8 // the host ran the revision for the soak time
 }
 
@@ -40,7 +40,8 @@ func (s *simulation) record(i int) {
 	h.excused = h.excused || h.aside || !s.places(i)
 	h.wasUnplaced = h.wasUnplaced || !s.places(i)
 	facts := s.facts[revision]
-	if h.runs == revision || h.runs == noPod && !s.places(i) {
+	// A pod on a host that is not placed decides nothing.
+	if h.runs == revision || !s.places(i) {
 		facts.settled |= 1 << i
 	}
 	if h.proved == revision+1 {
