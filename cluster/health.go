@@ -66,7 +66,7 @@ func (r *Replication) Isolated() bool {
 		return r.monitor.links.allFailed.Load()
 	}
 	members, known := m.otherMembers()
-	return members > 0 || !known && m.hasOthers() && len(m.joins.failures.All())+len(m.members.aliveUnlisted()) > 0
+	return members > 0 || (!known && m.hasOthers() && len(m.joins.failures.All())+len(m.members.aliveUnlisted()) > 0)
 }
 
 // monitor maintains the Health of a host.

@@ -51,7 +51,7 @@ func (m *Membership) otherMembers() (members int, known bool) {
 // reviewOwn describes why this host finds no other host. It also sends the causes to the API port of the hosts that it dials.
 func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool) {
 	m := c.r.config.Membership
-	joined := len(c.r.scheduler.neighbours()) > 0 || m.overload.isLargeFleet() && m.members.aliveCount() > 1
+	joined := len(c.r.scheduler.neighbours()) > 0 || (m.overload.isLargeFleet() && m.members.aliveCount() > 1)
 	failures := m.joins.failures.Prune(func(streak.Streak) bool { return joined })
 	if len(failures) == 0 {
 		return "", false
@@ -65,7 +65,7 @@ func (c *joinChecker) reviewOwn(ctx context.Context) (message string, open bool)
 	failures = failures[:min(len(failures), joinsPerRound)]
 	c.notifyIfDue(ctx, failures)
 	// If the only other host is down, that is all there is to report.
-	if members == 1 && !c.peerAnswered || time.Since(since) < confirmAfter {
+	if (members == 1 && !c.peerAnswered) || time.Since(since) < confirmAfter {
 		return "", true
 	}
 	causes := make([]string, len(failures))
@@ -140,7 +140,7 @@ func (c *joinChecker) reviewOthers() (_ finding.Finding, open bool) {
 	}
 	// All hosts see an unlisted host, so only the one with the lowest name reports it. Without a gossip key anybody could pose as it.
 	var unlisted []hostState
-	if c.r.hasLowestName() && (m.keys != nil || m.hasOthers() && len(c.r.scheduler.neighbours()) == 0) {
+	if c.r.hasLowestName() && (m.keys != nil || (m.hasOthers() && len(c.r.scheduler.neighbours()) == 0)) {
 		unlisted = m.members.aliveUnlisted()
 	}
 	for _, f := range unlisted {

@@ -163,7 +163,7 @@ func (m *Membership) applyNotices(notices []Notice) {
 	if len(changed) <= maxRelayed {
 		meeting := m.joins.isMeetingFleet()
 		for _, n := range changed {
-			if !n.isFirst() || !meeting && len(changed)+m.queues.Roster.NumQueued() <= maxRelayedJoins {
+			if !n.isFirst() || (!meeting && len(changed)+m.queues.Roster.NumQueued() <= maxRelayedJoins) {
 				m.gossipNotice(n)
 			}
 		}

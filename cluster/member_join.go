@@ -135,7 +135,7 @@ func (j *rejoiner) rejoinRound() {
 	j.pruneFailures(missing)
 	j.dialMissing(missing)
 	j.syncWithUnawarePeer()
-	if j.isGathering() || j.isMeetingFleet() && j.m.backlog.isAwaited() {
+	if j.isGathering() || (j.isMeetingFleet() && j.m.backlog.isAwaited()) {
 		return // the initial sync does the rest
 	}
 	if refused := j.m.refusedUnlisted.Swap(false); refused || j.m.conflicts.hasOwnConflict() {

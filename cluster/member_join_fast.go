@@ -113,7 +113,7 @@ func (j *rejoiner) runInitialSync() {
 			roster, alive = version, max(alive, count)
 			quiet, wait = 0, soon
 		}
-		if quiet == stableRounds || (count > hugeFleet || j.m.overload.isStarved()) && quiet >= stableRounds/2 {
+		if quiet == stableRounds || ((count > hugeFleet || j.m.overload.isStarved()) && quiet >= stableRounds/2) {
 			return
 		}
 		if !j.isDialingLiveHost() && !j.m.backlog.isAwaited() { // otherwise the last exchange is not over

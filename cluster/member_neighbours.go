@@ -72,7 +72,7 @@ func (s *scheduler) isUnsettled() bool {
 	if unlisted := s.size.alive - s.size.listed; unlisted > smallFleet/2 {
 		wait = settleTime
 	}
-	return s.size.alive > smallFleet && time.Since(s.resizedAt) < wait || s.config.Membership.joins.isGathering()
+	return (s.size.alive > smallFleet && time.Since(s.resizedAt) < wait) || s.config.Membership.joins.isGathering()
 }
 
 // setNeighbours schedules a comparison with each new neighbour. The caller holds mu.

@@ -195,7 +195,7 @@ func (i *incarnation) advanceAbove(floor uint64) error {
 func (i *incarnation) isSuperseded(remembered uint64, here bool) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return here && remembered > i.current || i.freshDisk && remembered != i.current
+	return (here && remembered > i.current) || (i.freshDisk && remembered != i.current)
 }
 
 // otherIncarnation is the event that peers remember a higher incarnation of this host, or any other one if the disk was empty.

@@ -301,7 +301,7 @@ func (a *aheadObjects) countBehind(store *Store) int {
 	defer a.mu.Unlock()
 	maps.DeleteFunc(a.versions, func(key string, v aheadVersion) bool {
 		o, ok := store.Get(key)
-		return time.Since(v.at) > aheadFor || ok && o.Version.Generation >= v.generation
+		return time.Since(v.at) > aheadFor || (ok && o.Version.Generation >= v.generation)
 	})
 	return len(a.versions)
 }

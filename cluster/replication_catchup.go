@@ -251,7 +251,7 @@ func (c *CatchUp) randomHosts(n int) []string {
 // isRosterKnown implements RosterKnown. A failed check counts until the next contact. The caller holds rosterCheck's lock.
 func (c *CatchUp) isRosterKnown() bool {
 	r := &c.rosterCheck
-	return r.gaps == c.contact.gapCount(time.Now())+1 || !r.failedAt.IsZero() && r.failedAt.Equal(c.contact.lastContact())
+	return r.gaps == c.contact.gapCount(time.Now())+1 || (!r.failedAt.IsZero() && r.failedAt.Equal(c.contact.lastContact()))
 }
 
 // startRosterCheck returns a channel that is closed when the running check ends; nil if the roster is known or the Replication is closed.

@@ -241,7 +241,7 @@ func (r *Replication) requestItems(ctx context.Context, node string, set int, bu
 		return nil, false, err
 	}
 	for _, i := range theirs {
-		if _, asked := slices.BinarySearch(buckets, merkle.BucketOf(i.Key)); !asked || after != "" && merkle.CompareKeys(i.Key, after) <= 0 {
+		if _, asked := slices.BinarySearch(buckets, merkle.BucketOf(i.Key)); !asked || (after != "" && merkle.CompareKeys(i.Key, after) <= 0) {
 			return nil, false, errUnexpectedResponse
 		}
 		after = i.Key
@@ -267,7 +267,7 @@ func (sets *replicas) answerItems(body []byte) ([]byte, error) {
 	var buckets []uint16
 	for rest := f.Rest; len(rest) > 0; rest = rest[2:] {
 		bucket := binary.BigEndian.Uint16(rest)
-		if bucket >= merkle.BucketCount || len(buckets) > 0 && bucket <= buckets[len(buckets)-1] {
+		if bucket >= merkle.BucketCount || (len(buckets) > 0 && bucket <= buckets[len(buckets)-1]) {
 			return nil, errors.New("the requested buckets are not sorted")
 		}
 		buckets = append(buckets, bucket)
@@ -302,7 +302,7 @@ func (r *Replication) diffItems(set int, buckets []uint16, after, last string, t
 	for _, i := range theirs {
 		own, known := mine[i.Key]
 		delete(mine, i.Key)
-		if !known || i.Sequence >= own.Sequence && i.Digest != own.Digest {
+		if !known || (i.Sequence >= own.Sequence && i.Digest != own.Digest) {
 			fetch = append(fetch, i.Key)
 			if set == setObjects {
 				r.ahead.recordVersion(i)

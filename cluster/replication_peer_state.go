@@ -96,7 +96,7 @@ func (d *peerState) recordResult(now time.Time, o comparisonResult) {
 	case o.gained > 0 && o.err != nil: // it takes long, or the sets change meanwhile
 		d.failures = 0
 		d.scheduleAt(now.Add(mismatchDelay))
-	case o.err != nil || o.gained == 0 && o.slow:
+	case o.err != nil || (o.gained == 0 && o.slow):
 		d.failures++
 		d.scheduleAt(now.Add(d.backoff()))
 	default:

@@ -312,5 +312,5 @@ func (p *pusher) dropKnown(from string, records []wire.Record) {
 func (r *Replication) mayBeNewer(i merkle.Item) bool {
 	mine, ok := r.config.Store.Get(i.Key)
 	order := mine.Version.Generation
-	return !ok || i.Sequence > order || i.Sequence == order && i.Digest != digestOfObject(mine)
+	return !ok || i.Sequence > order || (i.Sequence == order && i.Digest != digestOfObject(mine))
 }

@@ -91,7 +91,7 @@ func (s *scheduler) gossipDue(now, regular time.Time) time.Time {
 // each comparison would need a new connection. Regular comparisons find what ignored hints have shown. The caller holds mu.
 func (s *scheduler) allowHint(now time.Time) bool {
 	overload := &s.config.Membership.overload
-	if s.isUnsettled() || s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+overload.patience() {
+	if s.isUnsettled() || (s.pace.hints > 0 && now.Sub(s.hintedAt) < s.pace.hints+overload.patience()) {
 		return false
 	}
 	if now.Sub(instant.Max(s.hintedAt, s.changedAt)) < starvedHintPause*overload.starvation() {
@@ -202,7 +202,7 @@ func (s *scheduler) startComparison(node string, d *peerState) {
 			running++
 		}
 	}
-	if running < maxRetrying || running < maxComparing && d.failures == 0 {
+	if running < maxRetrying || (running < maxComparing && d.failures == 0) {
 		d.due, d.comparing = time.Time{}, true
 		s.start(func() { s.compare(node) })
 	}

@@ -149,7 +149,7 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	if !added {
 		merged, added = r.mergeResigned(w, n)
 	}
-	if !added || r.isSignerRefused(n) || r.supportsEphemeral() && w.isExpired(n, time.Now()) {
+	if !added || r.isSignerRefused(n) || (r.supportsEphemeral() && w.isExpired(n, time.Now())) {
 		refused.Stale++
 		return w, false
 	}

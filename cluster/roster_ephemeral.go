@@ -83,7 +83,7 @@ func (w hostNotices) isExpired(n Notice, now time.Time) bool {
 // withoutExpired returns the notices that are not forgotten. With keepOwn, it keeps the host's own notice in any case.
 func (w hostNotices) withoutExpired(now time.Time, keepOwn bool) (kept hostNotices) {
 	for _, source := range []int{sourceSelf, sourceFormer, sourceReaper, sourceDoors} {
-		if n := w[source]; keepOwn && source == sourceSelf || !kept.isExpired(n, now) {
+		if n := w[source]; (keepOwn && source == sourceSelf) || !kept.isExpired(n, now) {
 			kept, _ = kept.merge(n)
 		}
 	}

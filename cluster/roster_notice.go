@@ -204,7 +204,7 @@ func (w hostNotices) deletedUpTo(now time.Time, fleetAdmits bool) int64 {
 	issued := max(w[sourceSelf].Issued, w[sourceDoors].Issued)
 	cert, err := x509.ParseCertificate(w[sourceSelf].Credential)
 	isDoor := err == nil && slices.Contains(cert.Subject.Organization, pki.GroupDoors)
-	if fleetAdmits && !isDoor || pki.TokenOf(cert) != "" {
+	if (fleetAdmits && !isDoor) || pki.TokenOf(cert) != "" {
 		return max(issued, pki.ValidFrom(now).Unix()-1)
 	}
 	return issued

@@ -37,7 +37,7 @@ func (p *noticePusher) isLeftToGossip(n Notice) bool {
 	host, _ := m.members.get(n.Node)
 	isKnownAlive := host.alive && time.Since(host.since) >= gossipGracePeriod
 	isReturn := n.source() == sourceSelf && n.State == RosterMember && !isKnownAlive
-	return n.isFirst() || isReturn && !m.overload.isLargeFleet()
+	return n.isFirst() || (isReturn && !m.overload.isLargeFleet())
 }
 
 // push sends a notice in the background.

@@ -53,7 +53,7 @@ func (s Status) digest() merkle.Digest { return merkle.DigestOf(s.encode()) }
 
 // decodeStatus reads a status that fills b. It shares no memory with b.
 func decodeStatus(b []byte) (Status, error) {
-	if len(b) == 0 || b[0] != statusFormat && b[0] != statusFormatExtended {
+	if len(b) == 0 || (b[0] != statusFormat && b[0] != statusFormatExtended) {
 		return Status{}, errors.New("the status has an unknown format")
 	}
 	r := &wire.Reader{Rest: b[1:]}

@@ -234,7 +234,7 @@ func (s *Statuses) canStore(st Status) (newer, room bool) {
 	old, known := w.get(st.Unit)
 	newer, room = !known || k.outranks(old.toSigned(), k.certificate), true
 	if known && st.Node == s.node { // this host may have used the sequence before a restart
-		newer = st.Sequence > old.sequence || st.Sequence == old.sequence && st.digest() != old.digest
+		newer = st.Sequence > old.sequence || (st.Sequence == old.sequence && st.digest() != old.digest)
 	}
 	if newer && (!known || old.isWithdrawn() != st.isWithdrawn()) {
 		lowest, full := w.evictionCandidate(st.isWithdrawn(), k.certificate)

@@ -102,7 +102,7 @@ func (s *Statuses) Say(unit string, body []byte) (signed Status, changed bool, e
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	last, known := s.get(statusID{s.node, unit})
-	if !known && len(body) == 0 || known && string(last.Body) == string(body) {
+	if (!known && len(body) == 0) || (known && string(last.Body) == string(body)) {
 		return last, false, nil
 	}
 	signed, err = s.signNext(Status{Unit: unit, Body: body}, 0)

@@ -201,7 +201,7 @@ func (d *Deletions) coveredDamage() (keys []string) {
 	d.store.mu.RLock()
 	defer d.store.mu.RUnlock()
 	for key, record := range d.store.damaged {
-		if IsDeletionList(key) || record.head != nil && d.entryOf(key).covers(record.head.version) {
+		if IsDeletionList(key) || (record.head != nil && d.entryOf(key).covers(record.head.version)) {
 			keys = append(keys, key)
 		}
 	}

@@ -125,7 +125,7 @@ func decodeDeletionList(b []byte) (l deletionList, err error) {
 		var id [8]byte
 		copy(id[:], r.Take(uint64(len(id))))
 		e := deletionEntry{id: keyID(binary.BigEndian.Uint64(id[:])), generation: r.Uvarint(), ancestry: r.Bytes()}
-		if r.Failed || e.generation == 0 || e.generation > maxListedGeneration || len(l) > 0 && e.id <= l[len(l)-1].id {
+		if r.Failed || e.generation == 0 || e.generation > maxListedGeneration || (len(l) > 0 && e.id <= l[len(l)-1].id) {
 			return nil, errInvalidDeletionList
 		}
 		l = append(l, e)

@@ -91,7 +91,7 @@ func (s *Store) succeedsEarlierHost(o, current Object) bool {
 		return false
 	}
 	own := s.seal != nil && s.seal.checkPermitted(Signer{Node: o.Origin}, o.Key) == nil // even as a plain host
-	return s.isObsolete(current) || own && !s.isAccepted(current) && s.isAccepted(o)
+	return s.isObsolete(current) || (own && !s.isAccepted(current) && s.isAccepted(o))
 }
 
 // winsOver is a total order of the versions of one object. Two hosts that write the same content at once make the same Version, but
@@ -140,7 +140,7 @@ type Overwrite struct{ Winner, Loser Object }
 // isConcurrent reports whether the winner's author did not know the loser, or whether that cannot be ruled out. Where a release without
 // ancestry has written, the hashes of earlier contents decide.
 func isConcurrent(winner, loser Object) bool {
-	if loser.Withheld || winner.Withheld && !loser.Deleted {
+	if loser.Withheld || (winner.Withheld && !loser.Deleted) {
 		return false // their ancestry is not here
 	}
 	switch known, sure := winner.DescendsFrom(loser); {

@@ -57,7 +57,7 @@ func (p *Privacy) keepsAllContents() bool { return p.Private == nil || p.Door() 
 
 // needsContent reports whether an object came without its content, and this host needs it and may have it.
 func (p *Privacy) needsContent(o Object) bool {
-	return o.Withheld && (p.keepsAllContents() || !o.Deleted && p.Needs(o.Key) && (p.Denied == nil || !p.Denied(o.Key)))
+	return o.Withheld && (p.keepsAllContents() || (!o.Deleted && p.Needs(o.Key) && (p.Denied == nil || !p.Denied(o.Key))))
 }
 
 // awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that
@@ -113,7 +113,7 @@ func (s *Store) Spare() []Object {
 		return nil
 	}
 	return slices.DeleteFunc(s.All(), func(o Object) bool {
-		return !o.private || o.Withheld || !o.Deleted && s.privacy.Needs(o.Key)
+		return !o.private || o.Withheld || (!o.Deleted && s.privacy.Needs(o.Key))
 	})
 }
 

@@ -350,7 +350,7 @@ func (l *replacedLog) ForgetReplaced(before time.Time) error {
 	l.file.writing.Lock()
 	defer l.file.writing.Unlock()
 	return l.deleteReplaced(func(_ string, v []byte) bool {
-		return !hasReplacedFormat(v) || v[1] == 0 && int64(binary.BigEndian.Uint64(v[2:])) < before.Unix()
+		return !hasReplacedFormat(v) || (v[1] == 0 && int64(binary.BigEndian.Uint64(v[2:])) < before.Unix())
 	})
 }
 

@@ -85,7 +85,7 @@ func (k *containerCache) setOOMBaseline(key string, kills int, pod bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for other, c := range k.byKey {
-		if other == key || pod && c.podUID == k.byKey[key].podUID {
+		if other == key || (pod && c.podUID == k.byKey[key].podUID) {
 			c.oomBaseline = kills
 			k.byKey[other] = c
 		}

@@ -155,7 +155,7 @@ func checkSysctls(pod PodConfig) error {
 	for name := range pod.Sysctls {
 		name = strings.ReplaceAll(name, "/", ".")
 		ipc := strings.HasPrefix(name, "kernel.shm") || strings.HasPrefix(name, "kernel.msg") || name == "kernel.sem" || strings.HasPrefix(name, "fs.mqueue.")
-		if pod.HostNetwork && strings.HasPrefix(name, "net.") || pod.HostIPC && ipc {
+		if (pod.HostNetwork && strings.HasPrefix(name, "net.")) || (pod.HostIPC && ipc) {
 			return fmt.Errorf("%w: sysctl %s is not allowed in the host's namespace", ErrConfig, name)
 		}
 	}
@@ -185,7 +185,7 @@ func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerCo
 		taken[filepath.Clean(m.Destination)] = true
 	}
 	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool {
-		return taken[m.Destination] || taken["/dev"] && strings.HasPrefix(m.Destination, "/dev/")
+		return taken[m.Destination] || (taken["/dev"] && strings.HasPrefix(m.Destination, "/dev/"))
 	})
 	for _, m := range mounts {
 		m.Source = b.cfg.resolveSocketAlias(m.Source)

@@ -44,7 +44,7 @@ func (u identity) userInfo() authenticationv1.UserInfo {
 func (a *accountAuthorizer) reviewAccess(u identity, spec authorizationv1.SelfSubjectAccessReviewSpec) (allowed bool, reason string) {
 	var r rbac.Request
 	switch path, attrs := spec.NonResourceAttributes, spec.ResourceAttributes; {
-	case u.account == nil || path == nil && attrs == nil:
+	case u.account == nil || (path == nil && attrs == nil):
 		return u.reviewAccess(spec)
 	case path != nil:
 		r = rbac.Request{Verb: path.Verb, Path: cmp.Or(path.Path, "/")}
@@ -87,7 +87,7 @@ func isForOtherServer(r rbac.Request) bool {
 	}
 	name, sub, _ := strings.Cut(r.Resource, "/")
 	served := routedResource(r.Group, name)
-	return slices.Contains(allVerbs, r.Verb) && (served == nil || sub != "" && served.findSubresource(sub) == nil)
+	return slices.Contains(allVerbs, r.Verb) && (served == nil || (sub != "" && served.findSubresource(sub) == nil))
 }
 
 // reviewRules lists what a user may do in a namespace. For a service account, these are its rules within the ceiling.
@@ -120,7 +120,7 @@ func (a *accountAuthorizer) reviewRules(u identity, namespace string) authorizat
 	for _, rule := range clusterRules {
 		paths := slices.DeleteFunc(slices.Clone(rule.NonResourceURLs), func(path string) bool {
 			r := rbac.Request{Verb: verbGet, Path: path}
-			return !rbac.Allows([]rbacv1.PolicyRule{rule}, r) || !isForOtherServer(r) && rbac.Ceiling(r, reach) != ""
+			return !rbac.Allows([]rbacv1.PolicyRule{rule}, r) || (!isForOtherServer(r) && rbac.Ceiling(r, reach) != "")
 		})
 		if len(paths) > 0 {
 			status.NonResourceRules = append(status.NonResourceRules, authorizationv1.NonResourceRule{Verbs: []string{verbGet}, NonResourceURLs: paths})

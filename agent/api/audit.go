@@ -78,7 +78,7 @@ func (c *call) skipsAudit(err error) bool {
 	case c.isStoredLease() && c.user.pod() == nil:
 		return c.dryRun
 	}
-	return c.dryRun || c.resource != nil && c.isForKeeper() && !apierrors.IsForbidden(err)
+	return c.dryRun || (c.resource != nil && c.isForKeeper() && !apierrors.IsForbidden(err))
 }
 
 func (r *auditEntry) Unwrap() http.ResponseWriter { return r.ResponseWriter }

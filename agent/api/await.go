@@ -49,7 +49,7 @@ func (h *hostClient) awaitPodDeletion(ctx context.Context, pod Object, terminati
 		return
 	}
 	h.cache.await(ctx, remoteReadTimeout, corev1.Resource("pods"), objectKey{pod.GetNamespace(), pod.GetName()}, func(cached Object) bool {
-		return cached == nil || cached.GetUID() != pod.GetUID() || terminating && cached.GetDeletionTimestamp() != nil
+		return cached == nil || cached.GetUID() != pod.GetUID() || (terminating && cached.GetDeletionTimestamp() != nil)
 	})
 }
 
@@ -104,5 +104,5 @@ func (s *Server) readsOnlyOwnHost(c *call) bool {
 	}
 	obj, _ := c.cachedObject(s.cache)
 	pod, found := obj.(*corev1.Pod)
-	return found && pod.Spec.NodeName == s.node || err == nil && s.cache.sourceOf(sel) == localPodsKey
+	return (found && pod.Spec.NodeName == s.node) || (err == nil && s.cache.sourceOf(sel) == localPodsKey)
 }

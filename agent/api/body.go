@@ -53,7 +53,7 @@ func (c *call) readBodyWithLimits(w http.ResponseWriter, limits decodelimit.Limi
 	media := types.PatchType(mediaType(c.Header.Get("Content-Type")))
 	isYAML := (media == mediaYAML || media == types.ApplyYAMLPatchType) && !json.Valid(body)
 	expanded := len(body) + c.objectSize
-	if isYAML && bytes.ContainsRune(body, '*') || media == types.JSONPatchType && mayHaveCopyOp(body) {
+	if (isYAML && bytes.ContainsRune(body, '*')) || (media == types.JSONPatchType && mayHaveCopyOp(body)) {
 		expanded = limits.Bytes
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), decodeWait)
@@ -98,7 +98,7 @@ func checkYAML(body []byte, limits decodelimit.Limits) error {
 
 // targetObjectSize returns the encoded size of the object that an update or a patch changes, and 0 for other requests.
 func (c *call) targetObjectSize(cache *Cache) int {
-	if c.resource == nil || c.verb != verbUpdate && c.verb != verbPatch {
+	if c.resource == nil || (c.verb != verbUpdate && c.verb != verbPatch) {
 		return 0
 	}
 	obj, _ := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)

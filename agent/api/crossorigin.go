@@ -20,7 +20,7 @@ var sameOrigin = http.NewCrossOriginProtection()
 // `kubectl proxy` does not, so a request through a local proxy must come from a local origin.
 func checkCrossOrigin(r *http.Request) error {
 	through := r.Header.Get("X-Forwarded-For")
-	if !strings.HasPrefix(r.UserAgent(), "Mozilla/") || through != "" && (!areLoopbackHosts(strings.Split(through, ",")...) || hasLocalOrigin(r)) {
+	if !strings.HasPrefix(r.UserAgent(), "Mozilla/") || (through != "" && (!areLoopbackHosts(strings.Split(through, ",")...) || hasLocalOrigin(r))) {
 		return nil
 	}
 	asked := r

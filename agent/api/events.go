@@ -64,7 +64,7 @@ func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []
 		}
 		return true
 	})
-	if len(all) <= maxAskedHosts || !one && len(all) < maxListedHosts {
+	if len(all) <= maxAskedHosts || (!one && len(all) < maxListedHosts) {
 		return all
 	}
 	likely := e.likelyHosts(c.Context(), sel, name)

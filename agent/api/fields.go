@@ -127,7 +127,7 @@ func newSelection(r *resource, namespace, labelSelector, fieldSelector string) (
 }
 
 func (f selectableFields) supports(field string, namespaced bool) bool {
-	if field == "metadata.name" || field == "metadata.namespace" && namespaced {
+	if field == "metadata.name" || (field == "metadata.namespace" && namespaced) {
 		return true
 	}
 	return slices.Contains(f.names, field)
@@ -139,7 +139,7 @@ func (s selection) isEmpty() bool {
 
 // matchesEntry reports whether an entry is selected. It builds the object of a Recipe only if necessary.
 func (s selection) matchesEntry(e entry) bool {
-	if e.named == nil || s.namespace != "" && e.GetNamespace() != s.namespace || s.name != "" && e.GetName() != s.name {
+	if e.named == nil || (s.namespace != "" && e.GetNamespace() != s.namespace) || (s.name != "" && e.GetName() != s.name) {
 		return false
 	}
 	if s.only != nil && !s.only[objectKey{e.GetNamespace(), e.GetName()}] {
@@ -156,7 +156,7 @@ func (s selection) matchesEntry(e entry) bool {
 
 // matches reports whether the object is selected. It is on the hot path of lists and watches, so it builds the field set lazily.
 func (s selection) matches(obj Object) bool {
-	if obj == nil || s.namespace != "" && obj.GetNamespace() != s.namespace || s.name != "" && obj.GetName() != s.name {
+	if obj == nil || (s.namespace != "" && obj.GetNamespace() != s.namespace) || (s.name != "" && obj.GetName() != s.name) {
 		return false
 	}
 	if s.labels != nil && !s.labels.Empty() && !s.labels.Matches(labels.Set(obj.GetLabels())) {

@@ -56,7 +56,7 @@ func (s *resourceStore) recordChange(ch change) {
 	h := &s.history
 	h.changes = append(h.changes, ch)
 	h.bytes += ch.previous.size()
-	for len(h.changes) > 1 && (h.bytes > max(maxHistoryBytes, s.bytes) || len(h.changes) > maxChanges && ch.at.Sub(h.changes[0].at) > minHistoryAge) {
+	for len(h.changes) > 1 && (h.bytes > max(maxHistoryBytes, s.bytes) || (len(h.changes) > maxChanges && ch.at.Sub(h.changes[0].at) > minHistoryAge)) {
 		h.dropOldest()
 	}
 	if s.changed != nil {
@@ -119,7 +119,7 @@ func (h *history) expire(now time.Time, settledBytes int) {
 	before := len(h.changes)
 	for len(h.changes) > 0 {
 		age := now.Sub(h.changes[0].at)
-		if age <= burstAge || age <= maxHistoryAge && h.bytes <= settledBytes {
+		if age <= burstAge || (age <= maxHistoryAge && h.bytes <= settledBytes) {
 			break
 		}
 		h.dropOldest()

@@ -165,7 +165,7 @@ func acceptsJSON(accept string) bool {
 func acceptsGzip(encodings string) bool {
 	for clause := range strings.SplitSeq(encodings, ",") {
 		coding, params, err := mime.ParseMediaType(clause)
-		if err != nil || coding != "gzip" && coding != "*" {
+		if err != nil || (coding != "gzip" && coding != "*") {
 			continue
 		}
 		q, err := strconv.ParseFloat(params["q"], 64)

@@ -181,7 +181,7 @@ func successStatus(code int32, message string, details *metav1.StatusDetails) me
 // revealsSecretData reports whether the response includes the data of Secrets: the caller requests whole objects, and is an admin or a
 // service account, which is authorized for each Secret.
 func (c *call) revealsSecretData() bool {
-	return (c.user.role >= admin || c.user.account != nil) && (c.format.as == "" || c.format.as == "Table" && c.format.include == metav1.IncludeObject)
+	return (c.user.role >= admin || c.user.account != nil) && (c.format.as == "" || (c.format.as == "Table" && c.format.include == metav1.IncludeObject))
 }
 
 // view returns an object as the caller sees it.

@@ -110,7 +110,7 @@ func (c *call) maintainRevisionMeta(change objectChange, before Object) {
 	}
 	was, exists := before.(*appsv1.DaemonSet)
 	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped} {
-		if !exists || was.Annotations[key] == "" || !change.undo && !revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template) {
+		if !exists || was.Annotations[key] == "" || (!change.undo && !revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template)) {
 			delete(ds.Annotations, key)
 		} else if metav1.HasAnnotation(ds.ObjectMeta, key) { // a client can only remove it
 			ds.Annotations[key] = was.Annotations[key]

@@ -44,7 +44,7 @@ func (o *objectWriter) beginRelease(c *call, created Object) (warnings []string)
 	for _, obj := range o.cache.List(appsv1.Resource("daemonsets"), "", nil, nil) {
 		if ds := obj.(*appsv1.DaemonSet); helm.IsPending(secret, helm.ReleaseOf(ds)) && restored.IsPending(ds) {
 			release, err := helm.Read(secret)
-			for attempt := 0; attempt == 0 && err == nil || apierrors.IsConflict(err) && attempt < writeAttempts; attempt++ {
+			for attempt := 0; (attempt == 0 && err == nil) || (apierrors.IsConflict(err) && attempt < writeAttempts); attempt++ {
 				err = o.adoptUnpatched(c, manifest.RefOf(ds), release)
 			}
 			if err != nil {

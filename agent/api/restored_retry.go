@@ -16,7 +16,7 @@ import (
 // helped. applied is any object.
 func (o *objectWriter) retrySkipped(c *call, applied Object) (warnings []string) {
 	kind := c.resource.Kind
-	if c.dryRun || kind != manifest.KindConfigMap && kind != manifest.KindSecret {
+	if c.dryRun || (kind != manifest.KindConfigMap && kind != manifest.KindSecret) {
 		return nil
 	}
 	for _, ds := range o.cache.List(appsv1.Resource("daemonsets"), applied.GetNamespace(), nil, nil) {

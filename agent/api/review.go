@@ -100,7 +100,7 @@ func (u identity) pathRefusal(path, verb string) string {
 // requiredRoleFor returns the role that a resource needs, or why no role has access.
 func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
 	for _, r := range routedResources {
-		if r.Name != a.Resource || r.Group != a.Group && a.Group != "*" {
+		if r.Name != a.Resource || (r.Group != a.Group && a.Group != "*") {
 			continue
 		}
 		verbs, sub := r.Verbs, (*subresource)(nil)

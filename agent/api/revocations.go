@@ -67,7 +67,7 @@ func (s *Server) revokeSerial(w http.ResponseWriter, c *call) error {
 const maxUserName = 64
 
 func (s *Server) revoke(w http.ResponseWriter, c *call, r Revocation) error {
-	if len(r.User) > maxUserName || r.Serial == "" && r.User == "" || strings.ContainsFunc(r.User, func(c rune) bool { return c < ' ' || c == 0x7f }) {
+	if len(r.User) > maxUserName || (r.Serial == "" && r.User == "") || strings.ContainsFunc(r.User, func(c rune) bool { return c < ' ' || c == 0x7f }) {
 		return apierrors.NewBadRequest("user: must be 1 to 64 characters without control characters")
 	}
 	return s.runAction(w, c, &action{run: func(ctx context.Context, author string) (string, error) {

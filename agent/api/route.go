@@ -74,11 +74,11 @@ func (c *call) parsePath() {
 		c.namespace, parts = parts[1], parts[2:]
 	}
 	r := lookupResource(gv, parts[0])
-	if r == nil || len(parts) > 3 || legacyWatch && len(parts) > 2 || namespaced && (!r.Namespaced || c.namespace == "") {
+	if r == nil || len(parts) > 3 || (legacyWatch && len(parts) > 2) || (namespaced && (!r.Namespaced || c.namespace == "")) {
 		return
 	}
 	if len(parts) > 1 {
-		if c.name = parts[1]; c.name == "" || r.Namespaced && !namespaced {
+		if c.name = parts[1]; c.name == "" || (r.Namespaced && !namespaced) {
 			return
 		}
 	}
@@ -171,7 +171,7 @@ func (c *call) checkVerb() error {
 	case verbUpdate, verbPatch:
 		known = known && !onCollection
 	case verbCreate:
-		known = known && (c.sub != nil || onCollection && (c.namespace != "" || !c.resource.Namespaced))
+		known = known && (c.sub != nil || (onCollection && (c.namespace != "" || !c.resource.Namespaced)))
 	case verbDeleteCollection:
 		known = known && (c.namespace != "" || !c.resource.Namespaced)
 	}

@@ -75,7 +75,7 @@ func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) 
 		e, found := s.entries.Get(entry{named: key})
 		complete := s.supply == nil || s.complete
 		c.mu.RUnlock()
-		if _, isRecipe := e.named.(Recipe); isRecipe || !found && !complete {
+		if _, isRecipe := e.named.(Recipe); isRecipe || (!found && !complete) {
 			s.lastAccess.Store(time.Now().UnixNano())
 		}
 		if found || complete || asked {

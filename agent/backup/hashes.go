@@ -113,7 +113,7 @@ func (o Object) hasContentOf(object manifest.Object) bool {
 // applied the manifest, because other managers may have changed the rest.
 func verifyAppliedFields(object manifest.Object, stored, applied map[string]any) error {
 	for _, entry := range object.GetManagedFields() {
-		if entry.FieldsV1 == nil || entry.Manager != "kubectl-client-side-apply" && !strings.HasPrefix(entry.Manager, "file:") {
+		if entry.FieldsV1 == nil || (entry.Manager != "kubectl-client-side-apply" && !strings.HasPrefix(entry.Manager, "file:")) {
 			continue
 		}
 		fields := entry.FieldsV1.GetRawBytes()

@@ -14,7 +14,7 @@ func findEncryption(text []byte) string {
 		return "the file is encrypted with Ansible Vault: deploy it with the Ansible role, or run: ansible-vault view FILE | picket apply -f -"
 	}
 	var root yamlv3.Node
-	if !bytes.Contains(text, []byte("!vault")) && !bytes.Contains(text, []byte("ENC[")) || yamlv3.Unmarshal(text, &root) != nil {
+	if (!bytes.Contains(text, []byte("!vault")) && !bytes.Contains(text, []byte("ENC["))) || yamlv3.Unmarshal(text, &root) != nil {
 		return ""
 	}
 	if hasVaultTag(&root) {

@@ -84,14 +84,14 @@ func jsonName(f reflect.StructField) (name string, inline bool) {
 // checkField applies the rules to a field that is set, and checks the fields below it unless a rule covers them.
 func (e *supportChecker) checkField(parent, v reflect.Value, pattern string, path *field.Path) {
 	v = reflect.Indirect(v)
-	if v.Kind() == reflect.Slice && v.Len() == 0 || v.Kind() == reflect.Map && v.Len() == 0 {
+	if (v.Kind() == reflect.Slice && v.Len() == 0) || (v.Kind() == reflect.Map && v.Len() == 0) {
 		return
 	}
 	for _, r := range rules[pattern] {
 		if r.subtree || r.verdict == forbidden {
 			return
 		}
-		if r.verdict == honoured || r.when != nil && !r.when(fieldValue{v.Interface(), parent.Interface(), e.pod}) {
+		if r.verdict == honoured || (r.when != nil && !r.when(fieldValue{v.Interface(), parent.Interface(), e.pod})) {
 			continue
 		}
 		if r.key == nil {

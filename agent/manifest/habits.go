@@ -64,7 +64,7 @@ const becomesDirectory = "%s would be a directory; to mount a single file, add s
 func (d *linter) checkConfigMounts(c *corev1.Container, pod *corev1.PodSpec, at *field.Path) {
 	for i, m := range c.VolumeMounts {
 		v := volumeNamed(pod, m.Name)
-		if m.SubPath != "" || m.SubPathExpr != "" || v.ConfigMap == nil && v.Secret == nil && v.Projected == nil {
+		if m.SubPath != "" || m.SubPathExpr != "" || (v.ConfigMap == nil && v.Secret == nil && v.Projected == nil) {
 			continue
 		}
 		switch dir := path.Clean(m.MountPath); {

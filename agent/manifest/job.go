@@ -65,7 +65,7 @@ func CopyJobStatus(to, from *batchv1.Job) {
 		from = &batchv1.Job{}
 	}
 	_, served := to.Annotations[job.AnnotationHosts]
-	if to.Spec.Completions == nil || served && (from.Spec.Completions == nil || !apiequality.Semantic.DeepEqual(to.Status, from.Status)) {
+	if to.Spec.Completions == nil || (served && (from.Spec.Completions == nil || !apiequality.Semantic.DeepEqual(to.Status, from.Status))) {
 		to.Spec.Completions = from.Spec.Completions // to has none, or those of another moment
 	}
 	from.Status.DeepCopyInto(&to.Status)

@@ -137,7 +137,7 @@ func kindOf(obj Object) kind {
 // error means that picket has the kind, but not in this version.
 func lookupKind(apiVersion, name string) (k kind, known bool, err error) {
 	k, ok := kindNamed(name)
-	if !ok || k.inert || isThirdPartyAPI(apiVersion) && apiVersion != k.gv.String() {
+	if !ok || k.inert || (isThirdPartyAPI(apiVersion) && apiVersion != k.gv.String()) {
 		return kind{}, false, nil
 	}
 	if apiVersion == k.gv.String() {

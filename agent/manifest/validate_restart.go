@@ -47,7 +47,7 @@ func validateRestartPolicy(c *corev1.Container, path *field.Path) field.ErrorLis
 // restart rules. Earlier releases would run such a pod with the pod's policy.
 func OverridesRestartPolicy(spec *corev1.PodSpec) bool {
 	overrides := func(c corev1.Container) bool {
-		return len(c.RestartPolicyRules) > 0 || c.RestartPolicy != nil && corev1.RestartPolicy(*c.RestartPolicy) != spec.RestartPolicy
+		return len(c.RestartPolicyRules) > 0 || (c.RestartPolicy != nil && corev1.RestartPolicy(*c.RestartPolicy) != spec.RestartPolicy)
 	}
 	return slices.ContainsFunc(spec.Containers, overrides) || slices.ContainsFunc(spec.InitContainers, func(c corev1.Container) bool {
 		return overrides(c) && (!podspec.IsSidecar(&c) || len(c.RestartPolicyRules) > 0)

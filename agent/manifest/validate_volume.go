@@ -84,7 +84,7 @@ func validateRequired(value string, path *field.Path) field.ErrorList {
 // isWindowsPath reports whether a path is absolute on Windows. Published manifests often have a DaemonSet for Windows hosts beside
 // the others.
 func isWindowsPath(path string) bool {
-	return strings.HasPrefix(path, `\`) || len(path) > 1 && path[1] == ':' && unicode.IsLetter(rune(path[0]))
+	return strings.HasPrefix(path, `\`) || (len(path) > 1 && path[1] == ':' && unicode.IsLetter(rune(path[0])))
 }
 
 func validateHostPath(h *corev1.HostPathVolumeSource, at *field.Path) field.ErrorList {

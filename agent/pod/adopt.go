@@ -65,7 +65,7 @@ func (d adopter) restoreInit() {
 		c.complete = left && c.role == roleInit && c.state == exited && ended && !c.restartsAll()
 		c.crashLoop = c.crashLoop && !c.complete // an agent that found no task of it has saved a time for a restart
 		c.unblocked = left && c.role == roleSidecar && later
-		later = later || c.isInit() && (c.state != waiting || c.terminated != nil && !c.reset)
+		later = later || (c.isInit() && (c.state != waiting || (c.terminated != nil && !c.reset)))
 	}
 }
 
@@ -160,7 +160,7 @@ func (d adopter) adoptContainer(c *container) {
 	}
 	c.attempt, c.id = a.Attempt, a.ID
 	// In a pod that may run, a created process may have been released already: it is replaced only if it is known to be outdated.
-	c.createdAhead = d.stage != StageRun || a.State == runtime.ContainerCreated && !c.createsLate && known.Attempt == a.Attempt && known.Inputs != ""
+	c.createdAhead = d.stage != StageRun || (a.State == runtime.ContainerCreated && !c.createsLate && known.Attempt == a.Attempt && known.Inputs != "")
 	before := latestAttempt(d.adopted, c.spec.Name, a.Attempt)
 	if before != nil && before.State == runtime.ContainerExited && (c.terminated == nil || c.terminated.ContainerID != statusID(a.ID)) {
 		c.restoreLastTermination(before, d.now)
@@ -203,7 +203,7 @@ func (d adopter) adoptSilent(c *container, a *runtime.ContainerStatus, known con
 	case ended:
 		c.state = exited
 		return
-	case d.stage != StageRun || d.saved != nil && neverRan(a, known):
+	case d.stage != StageRun || (d.saved != nil && neverRan(a, known)):
 		c.state = created
 	default:
 		d.adoptRunning(c, a, known)
@@ -219,7 +219,7 @@ func neverRan(a *runtime.ContainerStatus, known containerCheckpoint) bool {
 // restoreLastTermination reads the termination state of the previous attempt from its container, which still exists.
 func (c *container) restoreLastTermination(before *runtime.ContainerStatus, now time.Time) {
 	id := statusID(before.ID)
-	if c.terminated != nil && c.terminated.ContainerID == id || c.last != nil && c.last.ContainerID == id {
+	if (c.terminated != nil && c.terminated.ContainerID == id) || (c.last != nil && c.last.ContainerID == id) {
 		return
 	}
 	e := exitOf(*before, now)

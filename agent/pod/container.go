@@ -301,7 +301,7 @@ func checkRecursiveReadOnly(vm corev1.VolumeMount) error {
 
 // recursiveReadOnly reports whether a mount is recursively read-only. IfPossible depends on the kernel.
 func recursiveReadOnly(mode *corev1.RecursiveReadOnlyMode, possible bool) bool {
-	return mode != nil && (*mode == corev1.RecursiveReadOnlyEnabled || *mode == corev1.RecursiveReadOnlyIfPossible && possible)
+	return mode != nil && (*mode == corev1.RecursiveReadOnlyEnabled || (*mode == corev1.RecursiveReadOnlyIfPossible && possible))
 }
 
 func mountPropagation(p *corev1.MountPropagationMode) string {

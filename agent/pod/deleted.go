@@ -72,6 +72,6 @@ func losesContent(pod *corev1.Pod, container string) bool {
 	c := containerNamed(pod, container)
 	return c != nil && slices.ContainsFunc(c.VolumeMounts, func(vm corev1.VolumeMount) bool {
 		volume := volumes{resolver{pod: pod}}.byName(vm.Name)
-		return volume != nil && (volume.EmptyDir != nil || isPayload(volume) && hasSubPath(vm))
+		return volume != nil && (volume.EmptyDir != nil || (isPayload(volume) && hasSubPath(vm)))
 	})
 }

@@ -209,7 +209,7 @@ func (m *machine) containerdConnected() {
 		r.resumeAfterReconnect()
 	}
 	for _, c := range m.containers {
-		if c.state == running || c.state == created && m.stage != StageRun {
+		if c.state == running || (c.state == created && m.stage != StageRun) {
 			c.needsInspect = true
 		}
 	}

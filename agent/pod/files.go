@@ -192,7 +192,7 @@ func (r resolver) podDNS(host dns) (d dns) {
 // usesClusterDNS follows the kubelet: ClusterFirst means Default for a pod on the host's network, and on a host without a cluster DNS.
 func (r resolver) usesClusterDNS() bool {
 	policy := r.pod.Spec.DNSPolicy
-	return len(r.host.ClusterDNS) > 0 && (policy == corev1.DNSClusterFirstWithHostNet || policy == corev1.DNSClusterFirst && !r.pod.Spec.HostNetwork)
+	return len(r.host.ClusterDNS) > 0 && (policy == corev1.DNSClusterFirstWithHostNet || (policy == corev1.DNSClusterFirst && !r.pod.Spec.HostNetwork))
 }
 
 // dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf.

@@ -22,7 +22,7 @@ func (s *containerSet) isDone(c *container) bool {
 	case c.role == roleSidecar:
 		return s.isFinished()
 	case c.role == roleInit:
-		return c.complete || c.exitedWithError() && !c.shouldRestart(s.pod.Spec.RestartPolicy)
+		return c.complete || (c.exitedWithError() && !c.shouldRestart(s.pod.Spec.RestartPolicy))
 	}
 	return !c.shouldRestart(s.pod.Spec.RestartPolicy)
 }

@@ -53,7 +53,7 @@ func NeedsToken(pod *corev1.Pod, api API) bool {
 		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
 	}
 	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || podspec.Account(&pod.Spec) != podspec.DefaultAccount
-	return asks && resolver{pod: pod, api: api}.automountsToken() || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
+	return (asks && resolver{pod: pod, api: api}.automountsToken()) || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
 }
 
 // apiHostsEntry returns the lines of /etc/hosts for the API. It omits the names that the pod's hostAliases define.
@@ -66,7 +66,7 @@ func (r resolver) apiHostsEntry() string {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		aliased := func(a corev1.HostAlias) bool { return slices.Contains(a.Hostnames, strings.TrimSuffix(name, ".")) }
 		// As with a cluster DNS, the Service's name alone resolves only in its own namespace.
-		return name == "kubernetes" && r.pod.Namespace != metav1.NamespaceDefault || slices.ContainsFunc(r.pod.Spec.HostAliases, aliased)
+		return (name == "kubernetes" && r.pod.Namespace != metav1.NamespaceDefault) || slices.ContainsFunc(r.pod.Spec.HostAliases, aliased)
 	})
 	if len(names) == 0 {
 		return ""
@@ -77,7 +77,7 @@ func (r resolver) apiHostsEntry() string {
 // nodeHostsEntry returns the lines of /etc/hosts for the Node's name, which many charts use as the kubelet's address. It returns "" if the
 // other lines define the name, or if it is the pod's hostname: the line would replace the full name that DNS has for the host.
 func (r resolver) nodeHostsEntry(others string) string {
-	if r.api == nil || len(r.host.IPs) == 0 || r.pod.Spec.HostNetwork && strings.EqualFold(r.host.Hostname, r.host.NodeName) {
+	if r.api == nil || len(r.host.IPs) == 0 || (r.pod.Spec.HostNetwork && strings.EqualFold(r.host.Hostname, r.host.NodeName)) {
 		return ""
 	}
 	for line := range strings.Lines(strings.ToLower(others)) {

@@ -36,7 +36,7 @@ func (x *executor) makeNestedMountPoints(v volumes, mounts []runtime.Mount) erro
 // isPayloadDir reports whether a path on the host is that of a whole volume of API objects.
 func (v volumes) isPayloadDir(path string) bool {
 	volume := v.byName(filepath.Base(path))
-	return volume != nil && isPayload(volume) && v.path(volume) == path || path == v.path(&corev1.Volume{Name: tokenVolume})
+	return (volume != nil && isPayload(volume) && v.path(volume) == path) || path == v.path(&corev1.Volume{Name: tokenVolume})
 }
 
 // addMountPoint creates a file or directory in a volume that writePayload maintains.

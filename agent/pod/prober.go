@@ -125,7 +125,7 @@ func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool
 	if changed || report.failed || report.warned || report.errored {
 		p.report(report)
 	}
-	final := x.kind == startupProbe || x.kind == livenessProbe && !t.passing
+	final := x.kind == startupProbe || (x.kind == livenessProbe && !t.passing)
 	return !changed || !final
 }
 
@@ -158,7 +158,7 @@ func (t *thresholds) addResult(passed bool) (changed bool) {
 	if passed {
 		need = t.success
 	}
-	if t.streak < need || passed == t.passing && !t.unknown {
+	if t.streak < need || (passed == t.passing && !t.unknown) {
 		return false
 	}
 	t.passing, t.unknown = passed, false

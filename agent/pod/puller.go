@@ -56,7 +56,7 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 	if !known {
 		i, err := p.localCopy(ctx, r)
 		isUnusable := errors.Is(err, runtime.ErrImageNeverPull) || errors.Is(err, wellknown.ErrImageRejected) // the tag may have moved since
-		if err == nil && i.Imported || err != nil && !isUnusable {
+		if (err == nil && i.Imported) || (err != nil && !isUnusable) {
 			return i, err // an image imported on this host takes precedence over the fleet's digest
 		}
 		ctx, cancel := context.WithDeadline(ctx, p.startedAt.Add(tagLookupTimeout))
@@ -98,7 +98,7 @@ func (p *imagePuller) ensureUnpinned(ctx context.Context, r runtime.ImageRequest
 	}
 	i, failed := p.cfg.Runtime.EnsureImage(ctx, imported)
 	// All hosts of a Job run the same image. That does not apply to a debug container.
-	if failed == nil || IsOfJob(p.pod) && slices.Contains(podspec.ImageReferences(&p.pod.Spec), r.Ref) {
+	if failed == nil || (IsOfJob(p.pod) && slices.Contains(podspec.ImageReferences(&p.pod.Spec), r.Ref)) {
 		return i, failed
 	}
 	i, err := p.ensureByPolicy(ctx, r)
@@ -145,7 +145,7 @@ func (p *imagePuller) ensureByPolicy(ctx context.Context, r runtime.ImageRequest
 	case err != nil:
 	case i.Warning == "":
 		p.reportDigest(r.Ref, i)
-	case !strings.Contains(r.Ref, "@") && (replaces || lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref)):
+	case !strings.Contains(r.Ref, "@") && (replaces || (lookups != nil && !lookups.AllowsLocalCopy(p.latest(), r.Ref))):
 		return runtime.Image{}, fmt.Errorf("%s; this host's copy is not used, because it may be outdated and imagePullPolicy is Always", i.PullError)
 	case IsOfJob(p.pod): // the other hosts must run the copy that this host tries
 		p.reportDigest(r.Ref, i)

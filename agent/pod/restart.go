@@ -104,7 +104,7 @@ func (s *containerSet) resetContainers() {
 
 // awaitsRestartOfAll reports whether a container has stopped and will run again as part of a restart of all containers.
 func (s *containerSet) awaitsRestartOfAll(c *container) bool {
-	return c.reset || c.state == exited && !c.complete && c.role != roleEphemeral && s.isRestartingAll()
+	return c.reset || (c.state == exited && !c.complete && c.role != roleEphemeral && s.isRestartingAll())
 }
 
 // setRestartingCondition sets AllContainersRestarting as the kubelet does: only on a pod that has a rule for it.

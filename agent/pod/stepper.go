@@ -180,9 +180,9 @@ func (n *stepper) advanceAll() {
 		switch {
 		case c.role == roleEphemeral:
 			n.advanceContainer(c)
-		case wait || n.initialized && c.role == roleInit:
+		case wait || (n.initialized && c.role == roleInit):
 		default:
-			wait = n.advanceContainer(c) || !n.initialized && c.isInit() && !c.unblocked
+			wait = n.advanceContainer(c) || (!n.initialized && c.isInit() && !c.unblocked)
 		}
 	}
 }
@@ -192,7 +192,7 @@ func (c *container) isInit() bool { return c.role == roleInit || c.role == roleS
 
 // unblocksNext reports whether the container after this init container may start.
 func (c *container) unblocksNext() bool {
-	return c.complete || c.role == roleSidecar && c.state == running && c.started && c.postStart == stepDone
+	return c.complete || (c.role == roleSidecar && c.state == running && c.started && c.postStart == stepDone)
 }
 
 func (n *stepper) readMessages() {
@@ -316,7 +316,7 @@ func (n *stepper) beginCreate(c *container) bool {
 	}
 	trial := (c.createsLate || c.followsInit) && n.stage != StageRun
 	target, hasTarget := n.targetOf(c)
-	if !hasTarget || trial && (c.trialPassed || n.hasTrial(c)) || !n.isDue(c.create.at) {
+	if !hasTarget || (trial && (c.trialPassed || n.hasTrial(c))) || !n.isDue(c.create.at) {
 		return false
 	}
 	a := n.actionOn(actionCreate, c, createReason(c))
@@ -342,7 +342,7 @@ func createReason(c *container) string {
 // delay it.
 func (n *stepper) removeOldAttempts(all bool) {
 	busy := !all && slices.ContainsFunc(n.containers, func(c *container) bool {
-		return c.state == creating || c.state == created && n.stage == StageRun || c.state == starting
+		return c.state == creating || (c.state == created && n.stage == StageRun) || c.state == starting
 	})
 	newest := map[string]int{}
 	for _, r := range n.removals {
@@ -351,7 +351,7 @@ func (n *stepper) removeOldAttempts(all bool) {
 	for _, r := range n.removals {
 		c := n.byName(r.container)
 		replaced := c == nil || c.state == running || r.attempt < newest[r.container]
-		if r.removing || busy && !r.outdated || n.messages[r.id] != nil && !all || !(all || r.immediate || replaced) || !n.isDue(r.retry.at) {
+		if r.removing || (busy && !r.outdated) || (n.messages[r.id] != nil && !all) || !(all || r.immediate || replaced) || !n.isDue(r.retry.at) {
 			continue
 		}
 		r.removing = true

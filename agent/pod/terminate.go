@@ -137,7 +137,7 @@ func (n *stepper) syncTerminating() {
 	if slices.ContainsFunc(n.containers, func(c *container) bool { return c.state != waiting }) {
 		return
 	}
-	if n.endedAt.IsZero() && !n.releasePorts() || !n.isDue(n.endedAt.Add(n.stop.Linger)) {
+	if (n.endedAt.IsZero() && !n.releasePorts()) || !n.isDue(n.endedAt.Add(n.stop.Linger)) {
 		return
 	}
 	n.removeOldAttempts(true)

@@ -104,7 +104,7 @@ func (v volumes) refreshAll(ctx context.Context) error {
 			return err
 		}
 		volume := &v.pod.Spec.Volumes[i]
-		if !isPayload(volume) || v.isSkipped(volume) && !isDirectory(v.path(volume)) {
+		if !isPayload(volume) || (v.isSkipped(volume) && !isDirectory(v.path(volume))) {
 			continue
 		}
 		if err := v.mountOne(volume); err != nil {

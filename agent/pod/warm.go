@@ -126,7 +126,7 @@ func (p *publisher) publishWarm(m *machine) {
 	})
 	m.events = slices.Compact(m.events) // every try to pull an image adds the same events
 	prepared, trouble := m.warmProgress()
-	if p.published && prepared == p.prepared && trouble == p.trouble || m.stop != nil {
+	if (p.published && prepared == p.prepared && trouble == p.trouble) || m.stop != nil {
 		return
 	}
 	p.published, p.prepared, p.trouble = true, prepared, trouble

@@ -150,7 +150,7 @@ func (id *Identity) Successor(changes []AuthorityChange, certificate []byte, onl
 	valid := slices.ContainsFunc([]*tls.Certificate{&id.Certificate, id.original}, func(c *tls.Certificate) bool {
 		return c != nil && next.verifyHost(c.Leaf, now) == nil
 	})
-	if certificate == nil || valid && onlyIfNeeded {
+	if certificate == nil || (valid && onlyIfNeeded) {
 		if s.Authorities != nil && !valid {
 			return Successor{}, fmt.Errorf("this host's certificate is not valid under the fleet's new %s, and the door has no replacement: join again "+
 				"with a new token", FileCA)

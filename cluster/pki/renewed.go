@@ -267,7 +267,7 @@ func readRenewed(dir, renewed string, now time.Time) (id *Identity, early bool, 
 			next.original = &id.Certificate
 			return &next, false, nil
 		}
-		early = early || i == 0 && errors.Is(refused, ErrNotNow)
+		early = early || (i == 0 && errors.Is(refused, ErrNotNow))
 	}
 	return id, early, err
 }

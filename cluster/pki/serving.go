@@ -157,7 +157,7 @@ func (s *Serving) reloadIfChanged() (changed bool, err error) {
 	id, renewedEarly, err := readRenewed(s.dir, s.renewed, s.now())
 	reported := s.invalidTime
 	s.fileInfos, s.invalidTime, s.renewedInvalidTime = now, errors.Is(err, ErrNotNow), renewedEarly
-	if unchanged && (s.invalidTime || renewedEarly && !reported) { // nothing is new
+	if unchanged && (s.invalidTime || (renewedEarly && !reported)) { // nothing is new
 		return false, nil
 	}
 	if err == nil && id.Node() != s.id.Node() {

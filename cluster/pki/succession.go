@@ -207,7 +207,7 @@ func (s Succession) Drop() (Succession, error) {
 			return err
 		}
 		left := slices.DeleteFunc(slices.Clone(a.trusted), func(c *x509.Certificate) bool {
-			return slices.Contains(s.Old, AuthorityFingerprint(c)) || r != nil && isRenewer(c) && !isKeyOf(c, r.key)
+			return slices.Contains(s.Old, AuthorityFingerprint(c)) || (r != nil && isRenewer(c) && !isKeyOf(c, r.key))
 		})
 		if err := a.replaceTrusted(s.dir, left, time.Now()); err != nil {
 			return err

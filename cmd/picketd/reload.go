@@ -71,7 +71,7 @@ func (r *reloader) reload(ctx context.Context, requested bool) error {
 	if err == nil {
 		err = r.checkNotLost(now, requested)
 	}
-	if !requested && r.isUnchanged(now, err) || ctx.Err() != nil {
+	if (!requested && r.isUnchanged(now, err)) || ctx.Err() != nil {
 		return nil
 	}
 	r.notify.send(reloadingState())

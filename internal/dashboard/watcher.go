@@ -133,7 +133,7 @@ func (w *watcher) run(ctx context.Context) {
 		case <-publishTimer.C:
 			scheduled = false
 			began := time.Now()
-			if (w.nodes != nil && w.sets != nil && w.jobs != nil || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
+			if ((w.nodes != nil && w.sets != nil && w.jobs != nil) || w.apiError != "") && w.publish(w.buildSnapshot(ctx)) {
 				messages.charge(batchInterval)
 			}
 			messages.charge(4 * time.Since(began)) // a large report takes at most a fifth of a processor
@@ -354,7 +354,7 @@ func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 
 // newInput returns the daemon set for the health report. Valid overrides are rendered once per generation, and not for every report.
 func (f *watchedSet) newInput(why *daemonset.Why) report.DaemonSet {
-	valid := f.validated != nil && f.validated.UID == f.ds.UID && f.validated.Generation == f.ds.Generation || report.ValidateOverrides(f.ds) == nil
+	valid := (f.validated != nil && f.validated.UID == f.ds.UID && f.validated.Generation == f.ds.Generation) || report.ValidateOverrides(f.ds) == nil
 	if valid {
 		f.validated = f.ds
 	}

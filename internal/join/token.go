@@ -217,7 +217,7 @@ func (t Token) validate() error {
 func checkAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	number, _ := strconv.ParseUint(port, 10, 16)
-	if err != nil || number == 0 || len(address) > 255 || net.ParseIP(host) == nil && len(validation.IsDNS1123Subdomain(strings.ToLower(host))) > 0 {
+	if err != nil || number == 0 || len(address) > 255 || (net.ParseIP(host) == nil && len(validation.IsDNS1123Subdomain(strings.ToLower(host))) > 0) {
 		return fmt.Errorf("%q is not the address of a door, such as 10.0.0.1:9746", address)
 	}
 	return nil

@@ -157,7 +157,7 @@ func findBlocker(in Input, door Door, deletes bool) Blocker {
 		return blocker(TooManyObjects, fmt.Sprintf("the files in %s define more than %d objects: remove the files of deleted objects", inv.Directory, MaxObjects), "")
 	case deletes && len(inv.Defined) == 0 && len(inv.Dropped) > 0 && !in.AllowEmpty && !inv.Changing:
 		return blocker(DirectoryEmpty, "no manifest is left in "+inv.Directory, "picket prune --allow-empty  # only if you removed them on purpose")
-	case inv.Changing || deletes && inv.Quiet < in.Quiet:
+	case inv.Changing || (deletes && inv.Quiet < in.Quiet):
 		return blocker(DirectoryChanging, "the files in "+inv.Directory+" are still changing", "picket prune  # when they are complete")
 	case deletes && differs(in.Doors[0].Inventory, inv):
 		return blocker(DoorsDiffer, "its objects differ from those on "+in.Doors[0].Name+": a change has not been replicated yet", "picket status")

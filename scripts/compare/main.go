@@ -93,7 +93,7 @@ func parseFlags() (o options, err error) {
 	flag.StringVar(&o.charts, "charts", "", "with -pods: a directory of unpacked charts, each under its name")
 	flag.StringVar(&o.helm, "helm", "helm", "with -charts: the path of Helm")
 	flag.Parse()
-	if o.manifests = flag.Args(); o.rounds < 1 || o.idle <= 0 || flag.NArg() > 0 && !o.pods {
+	if o.manifests = flag.Args(); o.rounds < 1 || o.idle <= 0 || (flag.NArg() > 0 && !o.pods) {
 		return o, errors.New("-rounds and -idle must be positive, and only -pods takes arguments")
 	}
 	selected, systemsErr := parseList("-systems", *systems, ids)

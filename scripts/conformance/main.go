@@ -108,7 +108,7 @@ func loadSpecs(ctx context.Context, o options) ([]*spec, error) {
 	if err := expectFailures(specs, expectedYAML); err != nil {
 		return nil, fmt.Errorf("expected.yaml: %w", err)
 	}
-	specs = slices.DeleteFunc(specs, func(s *spec) bool { return !o.focus.MatchString(s.Name) || o.sample && !s.isInSample() })
+	specs = slices.DeleteFunc(specs, func(s *spec) bool { return !o.focus.MatchString(s.Name) || (o.sample && !s.isInSample()) })
 	if len(specs) == 0 {
 		return nil, fmt.Errorf("no spec matches %s", o.focus)
 	}

@@ -71,7 +71,7 @@ func querySuite(ctx context.Context, suite, flag string) ([]byte, error) {
 // for in-place resize.
 func (s *spec) isSelected() bool {
 	common := strings.HasPrefix(s.File, "common/node/") || strings.HasPrefix(s.File, "common/storage/")
-	return s.isForDaemonSets() || common && (s.has("Conformance") || s.has("NodeConformance")) && !strings.Contains(s.File, "resize")
+	return s.isForDaemonSets() || (common && (s.has("Conformance") || s.has("NodeConformance")) && !strings.Contains(s.File, "resize"))
 }
 
 func (s *spec) isForDaemonSets() bool {

@@ -23,7 +23,7 @@ func Block(path, first string) (string, error) {
 			return strings.Join(block, "\n"), nil
 		case isFence:
 			indent, fenced = before, !fenced
-		case block != nil || fenced && strings.HasPrefix(line, first):
+		case block != nil || (fenced && strings.HasPrefix(line, first)):
 			block = append(block, line)
 		}
 	}

@@ -24,7 +24,7 @@ func MustSucceed(t *testing.T, err error) {
 // ExpectErrorText expects an error that contains want, or no error if want is empty.
 func ExpectErrorText(t *testing.T, err error, want string) {
 	t.Helper()
-	if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+	if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 		t.Errorf("got the error %v, want %q", err, want)
 	}
 }

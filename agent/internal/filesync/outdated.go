@@ -124,7 +124,7 @@ func (f *Consumer) compareFile(file *appliedFile, patience time.Duration) {
 		now, _ := f.manager.Store.Get(objects.Key(manifest.RefOf(object)))
 		age := f.manager.Now().Sub(now.Time)
 		versions = append(versions, now.Version)
-		isRecent, isDeleted = isRecent || age < patience, isDeleted || now.Deleted && age >= deletedAfter
+		isRecent, isDeleted = isRecent || age < patience, isDeleted || (now.Deleted && age >= deletedAfter)
 	}
 	mayBeReplaced := file.outdated == "" && isRecent && !isDeleted
 	if mayBeReplaced || slices.Equal(versions, file.compared) {

@@ -30,7 +30,7 @@ func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manif
 		ref := manifest.RefOf(o)
 		_, applied := record.Older[objects.Key(ref)]
 		isRange := ref.Kind == manifest.KindServiceCIDR || ref.Kind == clustercidr.Kind
-		return applied || !slices.Contains(skippedKinds, ref.Kind) || isRange && !fleetlevel.Level7.EnabledAt(m.Fleet.Level())
+		return applied || !slices.Contains(skippedKinds, ref.Kind) || (isRange && !fleetlevel.Level7.EnabledAt(m.Fleet.Level()))
 	})
 	if len(skipped) == 0 {
 		return

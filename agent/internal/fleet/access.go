@@ -52,7 +52,7 @@ func CheckAnnounced(roster *cluster.Roster, cert *x509.Certificate) error {
 func withdrawsAccess(o cluster.Object) bool {
 	if !o.Deleted {
 		node := readEphemeralNode(o)
-		return objects.IsRevocation(o.Key) || node != nil && nodes.IsCleared(node)
+		return objects.IsRevocation(o.Key) || (node != nil && nodes.IsCleared(node))
 	}
 	ref, err := objects.RefOf(o.Key)
 	return err == nil && ref.Kind == manifest.KindNode

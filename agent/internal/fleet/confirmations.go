@@ -54,7 +54,7 @@ func (c Confirmations) listConfirmers(plain bool) []cluster.Confirmer {
 	var doors, others []cluster.Confirmer
 	for _, s := range c.Fleet.Roster.All() {
 		door := c.Fleet.IsDoor(s.Node)
-		if s.State >= cluster.RosterLeft || !door && !plain {
+		if s.State >= cluster.RosterLeft || (!door && !plain) {
 			continue
 		}
 		level, known := c.levelOf(s.Node)

@@ -130,14 +130,14 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 		set := overrides.Of(current)
 		matched := set.Match(nodeLabels)
 		// Hosts of earlier releases ignore overrides, which their doors may have stored.
-		if placed && (named(current, matched) || matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0)) {
+		if placed && (named(current, matched) || (matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0))) {
 			return true
 		}
 		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.
 		status := PodHosts{g.Fleet}.StatusOf(node, ds)
 		t, claimed := g.templateOf(ds, status.Revision), int(status.Override)
 		isCurrent := set.Len() > 0 && equality.Semantic.DeepEqual(t, current)
-		if t == nil || isCurrent && claimed == matched || !overrides.Of(t).CanClaim(claimed, nodeLabels, nodes.IsTrustedLabel) {
+		if t == nil || (isCurrent && claimed == matched) || !overrides.Of(t).CanClaim(claimed, nodeLabels, nodes.IsTrustedLabel) {
 			continue
 		}
 		inCurrent := func(spec *corev1.PodSpec) bool { return names(labels.Merge(ds.Annotations, current.Annotations), spec) }

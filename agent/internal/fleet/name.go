@@ -21,7 +21,7 @@ func CertifiedFleet(id *pki.Identity) string {
 func (f *Connection) FleetMismatch() error {
 	id, name := f.Identity(), f.Settings.Name
 	certified := CertifiedFleet(id)
-	if !f.Settings.NameConfigured || certified == name || certified == "" || !f.Settings.SeeksOthers && id.InitialLevel() == 0 || len(f.Roster.All()) > 1 {
+	if !f.Settings.NameConfigured || certified == name || certified == "" || (!f.Settings.SeeksOthers && id.InitialLevel() == 0) || len(f.Roster.All()) > 1 {
 		return nil
 	}
 	return fmt.Errorf("cluster.name is %s, but the certificates in %s are for the fleet %s, and no other host was found: remove cluster.name from %s and restart picketd; "+

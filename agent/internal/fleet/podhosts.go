@@ -78,8 +78,8 @@ func usedBy(pod *corev1.Pod) func(key string) bool {
 	links := ptr.Deref(spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks)
 	return func(key string) bool {
 		ref, _ := objects.RefOf(key)
-		linked := ref.Kind == manifest.KindService && ref.Namespace == pod.Namespace || ref.Kind == manifest.KindServiceCIDR
-		return key == imports || objects.IsUserKey(key) && (links && linked || slices.Contains(refs, podspec.Ref(ref)))
+		linked := (ref.Kind == manifest.KindService && ref.Namespace == pod.Namespace) || ref.Kind == manifest.KindServiceCIDR
+		return key == imports || (objects.IsUserKey(key) && ((links && linked) || slices.Contains(refs, podspec.Ref(ref))))
 	}
 }
 
@@ -104,7 +104,7 @@ func (h PodHosts) missingKey(version string) string {
 	generation, err := strconv.ParseUint(number, 10, 64)
 	key, invalid := url.PathUnescape(escaped)
 	o, stored := h.Fleet.Store.Get(key)
-	if err != nil || invalid != nil || o.Version.Generation >= generation || deleted && !stored { // tombstones are compacted
+	if err != nil || invalid != nil || o.Version.Generation >= generation || (deleted && !stored) { // tombstones are compacted
 		return ""
 	}
 	return key

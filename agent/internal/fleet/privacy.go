@@ -54,7 +54,7 @@ func (f *Connection) isDenied(key string) bool {
 
 // PartialWarning implements api.Options.Partial.
 func (f *Connection) PartialWarning(resource schema.GroupResource) string {
-	if f.SelfIsDoor() || !f.IsProtected() || resource != objects.ResourceConfigMaps && resource != objects.ResourceSecrets {
+	if f.SelfIsDoor() || !f.IsProtected() || (resource != objects.ResourceConfigMaps && resource != objects.ResourceSecrets) {
 		return ""
 	}
 	return fmt.Sprintf("%s is a plain host and has only the %s that its pods use; to list all, run the command on a door", f.Settings.Node, resource.Resource)

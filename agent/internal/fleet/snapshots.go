@@ -37,7 +37,7 @@ func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 	runsUser := slices.ContainsFunc(g.Cache.List(objects.ResourceDaemonSets, s.DaemonSet.Namespace, nil, nil), func(o api.Object) bool {
 		ds := o.(*appsv1.DaemonSet)
 		stored, _ := g.Fleet.Store.Get(objects.Key(manifest.RefOf(ds)))
-		uses := ds.Name == s.DaemonSet.Name || s.IsShared() && s.IsListedIn(stored.Body)
+		uses := ds.Name == s.DaemonSet.Name || (s.IsShared() && s.IsListedIn(stored.Body))
 		return uses && (daemonset.Place(ds, placement).ShouldContinue || g.retainsPod(ds, placement))
 	})
 	return runsUser && g.MayRead(node, objects.Key(s.Source()))
@@ -81,9 +81,9 @@ func (f *Connection) isUnusedSnapshot(s objects.Snapshot, o cluster.Object) bool
 	if !s.IsShared() {
 		shared, exists := f.Store.Get(s.Shared().Key())
 		isReplaced := exists && (!shared.Withheld || o.Withheld)
-		return isReplaced || !isAhead && !s.IsListedIn(parent.Body) && !f.IsUsedHere(s)
+		return isReplaced || (!isAhead && !s.IsListedIn(parent.Body) && !f.IsUsedHere(s))
 	}
 	age := f.now().Sub(o.Time).Abs()
-	isAwaited := isAhead && age < awaitRestore || parent.Version.Generation == o.Birth && age < awaitListing
+	isAwaited := (isAhead && age < awaitRestore) || (parent.Version.Generation == o.Birth && age < awaitListing)
 	return !isAwaited && !f.IsUsedHere(s) && !s.IsListedBy(f.Store.All()) // the cache is cheaper to search, but lags behind the store
 }

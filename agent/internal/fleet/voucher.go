@@ -117,7 +117,7 @@ func (f *Connection) hasContentVoucher(node string, p *corev1.Pod) bool {
 
 // hasImageVoucher is hasContentVoucher for images.
 func (f *Connection) hasImageVoucher(node string, p *corev1.Pod) bool {
-	return f.isVoucherFor(p.Annotations[annotationImageVoucher], f.imageMessage(node, p)) || !f.hasAllVouchers() && f.hasContentVoucher(node, p)
+	return f.isVoucherFor(p.Annotations[annotationImageVoucher], f.imageMessage(node, p)) || (!f.hasAllVouchers() && f.hasContentVoucher(node, p))
 }
 
 // HasDebugVoucher reports whether a door has sent a debug container to a host, for a pod in the namespace, which may be NamespaceAll.

@@ -137,7 +137,7 @@ func (k *Kubelet) setYielded(why string) {
 // ensureCertificate issues a new certificate when the host's addresses have changed.
 func (k *Kubelet) ensureCertificate(issuer *Issuer) error {
 	addresses, err := hostAddresses(issuer)
-	if err != nil || k.certificate.Load() != nil && slices.Equal(addresses, k.addresses) {
+	if err != nil || (k.certificate.Load() != nil && slices.Equal(addresses, k.addresses)) {
 		return err
 	}
 	keys := issuer.keys.Load()

@@ -117,7 +117,7 @@ func (s *Refusals) sweep(own []*corev1.Pod, now time.Time) (found []finding.Find
 	for _, p := range own {
 		actions := s.byPod[p.UID]
 		maps.DeleteFunc(actions, func(_ string, r *refusal) bool {
-			return now.Sub(r.last) > r.retention || r.granted != nil && r.granted()
+			return now.Sub(r.last) > r.retention || (r.granted != nil && r.granted())
 		})
 		if len(actions) == 0 || pods.IsFinished(p) {
 			continue

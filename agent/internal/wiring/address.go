@@ -136,7 +136,7 @@ func (c Config) apiAddress() string {
 // assumed.
 func (c Config) hostIP() string {
 	ip, err := netip.ParseAddr(c.apiAddress())
-	if err != nil || c.address.From > FromInterface && !slices.Contains(c.platform().localIPs(), ip) {
+	if err != nil || (c.address.From > FromInterface && !slices.Contains(c.platform().localIPs(), ip)) {
 		return c.address.IP
 	}
 	return ip.String()
@@ -267,7 +267,7 @@ func SplitAddress(address string) (host string, port int, ok bool) {
 // checkListen checks an address to listen on. An empty host means every address.
 func (f *validator) checkListen(key, value, example string) {
 	host, _, ok := SplitAddress(value)
-	if _, err := netip.ParseAddr(host); !ok || err != nil && host != "" && host != "localhost" {
+	if _, err := netip.ParseAddr(host); !ok || (err != nil && host != "" && host != "localhost") {
 		f.add(key, "%q is not IP:port, such as %s", value, example)
 	}
 }
@@ -300,7 +300,7 @@ func (f *validator) checkPeer(key, value string, name func(host string) bool, fo
 	host, port, ok := SplitAddress(value)
 	ip, err := netip.ParseAddr(host)
 	switch {
-	case !ok || port == 0 || err != nil && !name(host):
+	case !ok || port == 0 || (err != nil && !name(host)):
 		f.add(key, "%q is not %s", value, form)
 	case ip.IsUnspecified():
 		f.add(key, "%q is a wildcard address, which other hosts cannot connect to: use %s", value, form)
@@ -326,7 +326,7 @@ func addressesOverlap(a, b string) bool {
 
 func isWildcardHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.IsUnspecified()
+	return host == "" || (err == nil && ip.IsUnspecified())
 }
 
 // checkReachable reports addresses that the hosts of cluster.join cannot reach. With profile local, agents on one machine may use

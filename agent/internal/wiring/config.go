@@ -300,7 +300,7 @@ func (c *Config) hostCert() string { return filepath.Join(c.API.PKI, "host.crt")
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return err == nil && (host == "localhost" || (ip != nil && ip.IsLoopback()))
 }
 
 // ImageSources returns a text for each source of registry mirrors and logins that this host uses, and the problems of their files.

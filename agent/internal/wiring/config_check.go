@@ -156,7 +156,7 @@ func (f *validator) checkPrometheus(p PrometheusConfig) {
 	f.checkOptionalPath("prometheus.httpConfig", p.HTTPConfig)
 	switch u, err := url.Parse(p.URL); {
 	case p.URL == "":
-	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		f.add("prometheus.url", "must be a URL, such as http://prometheus.lan:9090")
 	case u.User != nil:
 		f.add("prometheus.url", "must have no credentials, because messages show the URL: move them to the file prometheus.httpConfig")

@@ -66,7 +66,7 @@ func (l *Loop) applyDaemonSet(o userObject) error {
 	l.Specs.PublishRevisions(d)
 	l.Registry.CheckConfigsSoon()
 	gotSnapshots := !hadSnapshots && len(configs.Current(d.Revisions)) > 0 // they may have arrived before the DaemonSet
-	if gotSnapshots || hadSnapshots && !daemonset.RestartsOnConfig(object) {
+	if gotSnapshots || (hadSnapshots && !daemonset.RestartsOnConfig(object)) {
 		l.LocalPods.Pods.ByUID.ObjectsChanged(object.Namespace)
 	}
 	l.LocalPods.Pods.UpdateOwner(object)

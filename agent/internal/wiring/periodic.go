@@ -318,7 +318,7 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 		case c.State == runtime.ContainerSilent:
 			return false, fmt.Errorf("the shim of container %s does not answer", c.Name)
 		case c.State == runtime.ContainerRunning:
-			if deleted, err := pod.HasDeletedVolume(p, c.Name, c.Pid); deleted || err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if deleted, err := pod.HasDeletedVolume(p, c.Name, c.Pid); deleted || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
 				return deleted, err
 			}
 		}

@@ -118,7 +118,7 @@ func configCopyPath(dataDir string) string { return filepath.Join(dataDir, "pick
 func copyTrailer(file string) []byte { return []byte("\n# " + file + ", as picketd took it last\n") }
 
 func (c Config) saveCopy() error {
-	if last, ok := LastConfig(c.DataDir, c.File); c.File == "" || ok && bytes.Equal(last, c.Text) {
+	if last, ok := LastConfig(c.DataDir, c.File); c.File == "" || (ok && bytes.Equal(last, c.Text)) {
 		return nil
 	}
 	if err := file.ReplaceState(configCopyPath(c.DataDir), slices.Concat(c.Text, copyTrailer(c.File)), true); err != nil {
@@ -156,8 +156,8 @@ var reloadable = []string{"node.labels", "node.taints", "cluster.join", "prometh
 func (c Config) keysNeedingRestart(other Config) []string {
 	var keys []string
 	forEachDifference("", reflect.ValueOf(c), reflect.ValueOf(other), func(key string) {
-		covers := func(r string) bool { return key == r || strings.HasSuffix(r, ".") && strings.HasPrefix(key, r) }
-		if key == "cluster.join" && c.Cluster.Name != other.Cluster.Name || !slices.ContainsFunc(reloadable, covers) {
+		covers := func(r string) bool { return key == r || (strings.HasSuffix(r, ".") && strings.HasPrefix(key, r)) }
+		if (key == "cluster.join" && c.Cluster.Name != other.Cluster.Name) || !slices.ContainsFunc(reloadable, covers) {
 			keys = append(keys, key)
 		}
 	})

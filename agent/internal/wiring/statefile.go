@@ -44,7 +44,7 @@ func (n FleetNamer) chooseName() string {
 	id := n.Trust.Identity()
 	certified := fleet.CertifiedFleet(id)
 	switch {
-	case n.Trust.own != "" || certified == "" || n.current != "" && !n.isolated:
+	case n.Trust.own != "" || certified == "" || (n.current != "" && !n.isolated):
 		return cmp.Or(n.current, DefaultFleet)
 	case id.InitialLevel() > 0: // no fleet of an older release has this authority
 		return certified
@@ -52,7 +52,7 @@ func (n FleetNamer) chooseName() string {
 		return n.current
 	case certified == DefaultFleet || n.hasOldState(certified):
 		return certified
-	case n.hasOldState(DefaultFleet) || !n.HasSeedIn(certified) && n.HasSeedIn(DefaultFleet):
+	case n.hasOldState(DefaultFleet) || (!n.HasSeedIn(certified) && n.HasSeedIn(DefaultFleet)):
 		return DefaultFleet
 	}
 	return certified
@@ -124,7 +124,7 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 		paths = slices.Insert(paths, 0, filepath.Join(dir, pki.FileStateKey))
 	}
 	for _, path := range slices.Compact(paths) {
-		if path == "" || path != c.StateKey && !file.Exists(path) {
+		if path == "" || (path != c.StateKey && !file.Exists(path)) {
 			continue
 		}
 		keys, err := pki.ReadStateKeys(path)
@@ -199,7 +199,7 @@ func openState(cfg *Config, t *Trust) (*bbolt.DB, error) {
 		return nil, closeOnError(db, err)
 	}
 	is, alone := archive.Owner{Fleet: cfg.Cluster.Name, Authorities: archive.AuthoritySums(t.Identity())}, t.own != ""
-	same := was.Shares(is) || (was.Fleet == is.Fleet || is.Fleet == "") && archive.FollowedAuthority(db, cfg.Node.Name, was, t.Identity) // of the same authority or its successor
+	same := was.Shares(is) || ((was.Fleet == is.Fleet || is.Fleet == "") && archive.FollowedAuthority(db, cfg.Node.Name, was, t.Identity)) // of the same authority or its successor
 	if alone {
 		same, is.Authorities = same || len(was.Authorities) == 0, nil
 	}
@@ -221,7 +221,7 @@ func openState(cfg *Config, t *Trust) (*bbolt.DB, error) {
 		}
 	case same && (alone || was.Fleet == is.Fleet):
 		return db, closeOnError(db, archive.SaveBinding(db, was, is))
-	case isolated && (is.Fleet == fleet.CertifiedFleet(t.Identity()) || cfg.data().hasPods() && cfg.joinsOtherHosts()):
+	case isolated && (is.Fleet == fleet.CertifiedFleet(t.Identity()) || (cfg.data().hasPods() && cfg.joinsOtherHosts())):
 		to = path + archive.RenamedSuffix + was.Fleet + time.Now().UTC().Format(".20060102T150405.000") // see archive.Manager.RecoverArchived
 	case same && cfg.data().hasPods():
 		cfg.Cluster.Name, is.Fleet = was.Fleet, was.Fleet

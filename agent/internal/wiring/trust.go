@@ -250,7 +250,7 @@ func (t *Trust) serverAddress() string {
 		return t.cfg.API.Advertise
 	}
 	host, port, err := net.SplitHostPort(t.cfg.API.Listen)
-	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if ip := net.ParseIP(host); err == nil && (host == "" || (ip != nil && ip.IsUnspecified())) {
 		host = t.host.Addresses[0]
 	}
 	return net.JoinHostPort(host, port)

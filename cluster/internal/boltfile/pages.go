@@ -276,7 +276,7 @@ func forEachElement(b []byte, keys keyRange, each func(header, key, value []byte
 		}
 		key := b[next : next+uint64(keySize)]
 		order := bytes.Compare(previous, key)
-		if order > 0 || order == 0 && i > 0 || keys.to != nil && bytes.Compare(key, keys.to) >= 0 {
+		if order > 0 || (order == 0 && i > 0) || (keys.to != nil && bytes.Compare(key, keys.to) >= 0) {
 			return corruptionError("key %q is out of order", key)
 		}
 		if err := each(header, key, b[next+uint64(keySize):end]); err != nil {

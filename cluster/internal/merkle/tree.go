@@ -216,12 +216,12 @@ func (t *Tree) List(buckets []uint16, after, last string, room int) (list []Item
 			if after != "" && bucket == first && e.CompareKey(after) <= 0 {
 				continue
 			}
-			if last != "" && (bucket > end || bucket == end && e.CompareKey(last) > 0) {
+			if last != "" && (bucket > end || (bucket == end && e.CompareKey(last) > 0)) {
 				return list, true
 			}
 			i := e.Item()
 			size := len(i.Key) + ItemOverhead
-			if len(list) > 0 && size > room || len(list) == wire.MaxElements {
+			if (len(list) > 0 && size > room) || len(list) == wire.MaxElements {
 				return list, false
 			}
 			room -= size

@@ -22,7 +22,7 @@ func (w Warning) String() string { return w.Field + ": " + w.Text }
 
 // Applies reports whether Warnings can return anything, so that callers need not list the Nodes otherwise. before may be nil.
 func Applies(before, after *appsv1.DaemonSet) bool {
-	return overrides.Used(after.Spec.Template.Annotations) || before != nil && overrides.Used(before.Spec.Template.Annotations)
+	return overrides.Used(after.Spec.Template.Annotations) || (before != nil && overrides.Used(before.Spec.Template.Annotations))
 }
 
 // Warnings returns the warnings about a valid DaemonSet that replaces before, which is nil for a new DaemonSet.

@@ -60,7 +60,7 @@ func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Probl
 // foldDetails shows what happens next, and which contents a rollback has restored, with the problem of a daemon set that causes it.
 func foldDetails(problems []Problem) {
 	isDetail := func(p Problem) bool {
-		return p.Reason == reasons.UpdateAtRisk || p.Reason == reasons.ConfigOutdated && p.Consequence
+		return p.Reason == reasons.UpdateAtRisk || (p.Reason == reasons.ConfigOutdated && p.Consequence)
 	}
 	cause := slices.IndexFunc(problems, func(p Problem) bool { return !isDetail(p) && !p.Consequence && !p.IsProgress() })
 	for i, p := range problems {

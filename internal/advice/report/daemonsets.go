@@ -136,7 +136,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 			s.add(p)
 		}
 	}
-	if why.Rollout.State == daemonset.RolloutProgressing && !explained || why.Rollout.State == reasons.Delayed {
+	if (why.Rollout.State == daemonset.RolloutProgressing && !explained) || why.Rollout.State == reasons.Delayed {
 		rollout.SoakSeconds = soakAhead(why.Waves)
 		s.add(rollout)
 	}

@@ -87,7 +87,7 @@ func resumeCommand(j *batchv1.Job, state, reason, target string) string {
 
 // isWaitExpected reports whether reboots explain why a Job is blocked: it waits for an older Job, or all missing hosts are rebooting.
 func (s *Status) isWaitExpected(reason string) bool {
-	return reason == reasons.OtherReboot || s.Hosts.Rebooting > 0 && s.Hosts.NotHeard+s.Hosts.NotReady == 0
+	return reason == reasons.OtherReboot || (s.Hosts.Rebooting > 0 && s.Hosts.NotHeard+s.Hosts.NotReady == 0)
 }
 
 // JobHostGroup holds the hosts that have the same state and reason for a Job.

@@ -198,7 +198,7 @@ var (
 
 func (m *meter) checkQuantity(text []byte) {
 	text = bytes.TrimSpace(text)
-	if len(text) > maxQuantity && quantitySyntax.Match(text) || bytes.ContainsAny(text, "eE") && largeExponent.Match(text) {
+	if (len(text) > maxQuantity && quantitySyntax.Match(text)) || (bytes.ContainsAny(text, "eE") && largeExponent.Match(text)) {
 		m.fail(fmt.Errorf("the quantity in %.63q is out of range: use at most %d digits, and an exponent from -99 to 99", m.keyAt(0), maxQuantity))
 	}
 }

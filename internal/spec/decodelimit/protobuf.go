@@ -50,7 +50,7 @@ func (m *meter) scanMapEntry(data []byte, value reflect.Type) {
 	var values [][]byte // the key can follow its value
 	m.eachField(data, func(number protowire.Number, data []byte) {
 		switch {
-		case data == nil || number != 1 && len(values) > 0: // the decoder would read a number as a length
+		case data == nil || (number != 1 && len(values) > 0): // the decoder would read a number as a length
 			m.fail(errProtobuf)
 		case number == 1:
 			m.setKey(data)
@@ -72,7 +72,7 @@ func (m *meter) scanMessage(data []byte, fields map[protowire.Number]messageFiel
 	items := map[protowire.Number]int{}
 	m.eachField(data, func(number protowire.Number, data []byte) {
 		f, known := fields[number]
-		if !known || data == nil && !f.isList { // Go clients also send numbers that are zero
+		if !known || (data == nil && !f.isList) { // Go clients also send numbers that are zero
 			return
 		}
 		m.setKey(f.name)

@@ -68,7 +68,7 @@ func mergeCost(base, patch map[string]any) (cost int) {
 	for key, value := range patch {
 		items, isList := value.([]any)
 		old, _ := base[strings.TrimPrefix(key, "$setElementOrder/")].([]any)
-		if !isList || !hasObjects(items) && !hasObjects(old) {
+		if !isList || (!hasObjects(items) && !hasObjects(old)) {
 			continue
 		}
 		cost += (len(old) + len(items)) * (len(old) + len(items))

@@ -14,7 +14,7 @@ import (
 func (r *renderer) patchedEnv(list, container string) (names map[string]bool, byName bool) {
 	names = map[string]bool{}
 	containers, _ := r.patch[list].([]any)
-	if value, given := r.patch[list]; given && value == nil || r.patch["$patch"] != nil || r.patch["$retainKeys"] != nil {
+	if value, given := r.patch[list]; (given && value == nil) || r.patch["$patch"] != nil || r.patch["$retainKeys"] != nil {
 		return nil, false
 	}
 	for _, item := range containers {
@@ -25,7 +25,7 @@ func (r *renderer) patchedEnv(list, container string) (names map[string]bool, by
 		env, given := patch["env"]
 		variables, isList := env.([]any)
 		_, replace := findItem(env, "$patch", "replace")
-		if given && !isList || replace != nil || patch["$setElementOrder/env"] != nil || patch["$retainKeys"] != nil {
+		if (given && !isList) || replace != nil || patch["$setElementOrder/env"] != nil || patch["$retainKeys"] != nil {
 			return nil, false
 		}
 		for _, v := range variables {

@@ -107,7 +107,7 @@ func OfConfigMap(data map[string]string) Values {
 
 // For returns the defaults that apply to a DaemonSet; nil if it is not protected.
 func (v Values) For(annotations map[string]string) Values {
-	if optsOut(annotations) || !v.ProtectsFleet() && !strings.EqualFold(annotations[Annotation], "true") {
+	if optsOut(annotations) || (!v.ProtectsFleet() && !strings.EqualFold(annotations[Annotation], "true")) {
 		return nil
 	}
 	return v

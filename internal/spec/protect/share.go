@@ -30,7 +30,7 @@ func ParseShare(wave string) (Share, error) {
 		return Share{Percent: n}, nil
 	}
 	words := strings.Fields(strings.ToLower(wave))
-	if len(words) != 2 || words[1] != "host" && words[1] != "hosts" || strings.ContainsAny(words[0], "=!,") {
+	if len(words) != 2 || (words[1] != "host" && words[1] != "hosts") || strings.ContainsAny(words[0], "=!,") {
 		return Share{}, nil
 	}
 	n, err := strconv.Atoi(words[0])

@@ -74,12 +74,12 @@ func includes(list []string, value string) bool {
 // matchesResource also accepts "*/status", which means that subresource of every resource.
 func matchesResource(list []string, resource string) bool {
 	_, sub, isSub := strings.Cut(resource, "/")
-	return includes(list, resource) || isSub && slices.Contains(list, "*/"+sub)
+	return includes(list, resource) || (isSub && slices.Contains(list, "*/"+sub))
 }
 
 // matchesPath treats a pattern that ends with "*" as a prefix.
 func matchesPath(patterns []string, path string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		return pattern == path || strings.HasSuffix(pattern, "*") && strings.HasPrefix(path, strings.TrimRight(pattern, "*"))
+		return pattern == path || (strings.HasSuffix(pattern, "*") && strings.HasPrefix(path, strings.TrimRight(pattern, "*")))
 	})
 }

@@ -44,7 +44,7 @@ func (r remover) fromMap(live map[string]any, manifest any, restored *fieldpath.
 	for name, field := range live {
 		unwanted := wanted[name] == nil && !r.isPatch && !slices.Contains(unwritten, name)
 		below := restored.WithPrefix(fieldNamed(name))
-		if below.Empty() || unwanted && slices.Contains(indivisible, name) {
+		if below.Empty() || (unwanted && slices.Contains(indivisible, name)) {
 			if unwanted && restored.Members.Has(fieldNamed(name)) {
 				delete(live, name)
 			}
@@ -72,7 +72,7 @@ func (r remover) fromList(live []any, wanted, order any, restored *fieldpath.Set
 		}
 	}
 	for key := range restored.Members.All() {
-		if !r.isPatch && findItem(wanted, key) == nil || order != nil && !isInOrder(order, findItem(live, key)) {
+		if (!r.isPatch && findItem(wanted, key) == nil) || (order != nil && !isInOrder(order, findItem(live, key))) {
 			live = slices.DeleteFunc(live, func(item any) bool { return hasKey(item, key) })
 		}
 	}

@@ -43,7 +43,7 @@ func handOver(ds *appsv1.DaemonSet, manager string) {
 		return
 	}
 	combined := func(e metav1.ManagedFieldsEntry) bool {
-		return isRestorer(e) || e.Manager == manager && e.Operation == metav1.ManagedFieldsOperationUpdate
+		return isRestorer(e) || (e.Manager == manager && e.Operation == metav1.ManagedFieldsOperationUpdate)
 	}
 	entry, fields := ds.ManagedFields[i], fieldsOf(ds, combined)
 	ds.ManagedFields = slices.DeleteFunc(ds.ManagedFields, combined)

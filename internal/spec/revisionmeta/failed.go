@@ -35,7 +35,7 @@ const (
 
 // IsFailedRevision reports whether an earlier revision of a DaemonSet is known to have failed.
 func IsFailedRevision(ds *appsv1.DaemonSet, r *appsv1.ControllerRevision) bool {
-	return r.Annotations[AnnotationOutcome] == OutcomeFailed || HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey]
+	return r.Annotations[AnnotationOutcome] == OutcomeFailed || (HasFailed(ds) && ds.Annotations[AnnotationFailed] == r.Labels[appsv1.ControllerRevisionHashLabelKey])
 }
 
 // WasAvailable reports whether a revision was available on all hosts when another one replaced it.

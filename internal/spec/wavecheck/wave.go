@@ -103,7 +103,7 @@ func (w Wave) Judge(now time.Time, ask func([]Question) ([]Answer, error)) Round
 	for i, p := range pods {
 		results[i] = w.judgePod(now, p, answers[i], old)
 		lacksSamples := results[i].Outcome == Unknown && !results[i].Error
-		early = early || lacksSamples && now.Before(p.Started.Add(FirstScrape))
+		early = early || (lacksSamples && now.Before(p.Started.Add(FirstScrape)))
 	}
 	silentSince := w.failSilent(now, answers, results, ask)
 	round := w.summarize(now, results, old)

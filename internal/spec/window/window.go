@@ -102,7 +102,7 @@ func (s span) contains(local time.Time) bool {
 	if s.from < s.to {
 		return s.days[today] && s.from <= clock && clock < s.to
 	}
-	return s.days[today] && s.from <= clock || s.days[(today+6)%7] && clock < s.to
+	return (s.days[today] && s.from <= clock) || (s.days[(today+6)%7] && clock < s.to)
 }
 
 func sinceMidnight(t time.Time) time.Duration {

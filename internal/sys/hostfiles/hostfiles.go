@@ -113,7 +113,7 @@ func (p Paths) SaveCopy() (err error) {
 func (p Paths) Repair() (restored []string, err error) {
 	inPKI := func(name string) string { return filepath.Join(p.PKI, name) }
 	last, _ := pki.ReadIdentity(p.copyOf(""), time.Now())
-	if last == nil || !pki.IsManaged(p.PKI) || isMissing(inPKI(pki.FileHost)) && isMissing(inPKI(pki.FileHostKey)) {
+	if last == nil || !pki.IsManaged(p.PKI) || (isMissing(inPKI(pki.FileHost)) && isMissing(inPKI(pki.FileHostKey))) {
 		return nil, nil
 	}
 	restore := func(from, to string) {

@@ -169,7 +169,7 @@ func (c Host) parentBelow(root, podUID string) string {
 // exists reports whether a pod's cgroup has been created, or has limits.
 func (c Host) exists(root, parent string) bool {
 	if c.Unified {
-		return file.Exists(filepath.Join(root, c.podDir(parent))) || c.Systemd && file.Exists(filepath.Join(systemdControl, sliceOf(parent)+".d"))
+		return file.Exists(filepath.Join(root, c.podDir(parent))) || (c.Systemd && file.Exists(filepath.Join(systemdControl, sliceOf(parent)+".d")))
 	}
 	return slices.ContainsFunc([]string{"cpu", "memory", "devices"}, func(hierarchy string) bool {
 		return file.Exists(filepath.Join(root, hierarchy, parent))

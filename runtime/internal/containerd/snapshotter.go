@@ -152,7 +152,7 @@ func criSnapshotter(ctx context.Context, containerd *client.Client, all []*intro
 	for _, fs := range protoFields(response, 1) { // the default one's comes first
 		dir := string(protoField(protoField(fs, 2), 1)) // the mount point in the file system's id
 		for _, p := range all {
-			if filepath.Base(dir) == p.Type+"."+p.ID || dir != "" && dir == p.Exports["root"] {
+			if filepath.Base(dir) == p.Type+"."+p.ID || (dir != "" && dir == p.Exports["root"]) {
 				return p.ID, nil
 			}
 		}

@@ -125,7 +125,7 @@ func (c dockerConfig) queryHelper(ctx context.Context, registry string, env []st
 		return run
 	}, server)
 	switch {
-	case credentials.IsErrCredentialsNotFound(err) || err == nil && found.Secret == "":
+	case credentials.IsErrCredentialsNotFound(err) || (err == nil && found.Secret == ""):
 		return nil, nil
 	case err != nil: // it quotes the helper's output
 		return nil, fmt.Errorf("%s: the credential helper failed: %w: run `echo %s | %s get` to see why",

@@ -31,7 +31,7 @@ func isUnreachable(err error) bool {
 	}
 	// A plain EOF may come from containerd. One from the registry is wrapped in a url.Error.
 	request, silent := (*url.Error)(nil), (*idleTimeoutError)(nil)
-	return errors.As(err, &silent) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &request) && errors.Is(request, io.EOF)
+	return errors.As(err, &silent) || errors.Is(err, io.ErrUnexpectedEOF) || (errors.As(err, &request) && errors.Is(request, io.EOF))
 }
 
 // isUnavailableStatus reports whether an HTTP status is about the registry's state and not about the image or the login.

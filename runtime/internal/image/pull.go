@@ -140,7 +140,7 @@ func (p *puller) classifyError(ctx context.Context, g *registryClient, err error
 		return ctx.Err()
 	case broken != nil:
 		return broken
-	case isUnreachable(err) || errdefs.IsNotFound(err) && g.lastFailed.Load():
+	case isUnreachable(err) || (errdefs.IsNotFound(err) && g.lastFailed.Load()):
 		// A mirror's "not found" does not mean that the upstream registry lacks the image.
 		err = fmt.Errorf("%w: %w", errUnreachable, err)
 	}

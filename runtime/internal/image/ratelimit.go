@@ -73,7 +73,7 @@ func (r *rateLimits) add(l limit) {
 	now := time.Now()
 	maps.DeleteFunc(r.byServer, func(_ string, l limit) bool { return !l.Until.After(now) })
 	known, ok := r.byServer[l.Server]
-	if !l.Until.After(now) || ok && l.Until.Sub(known.Until) < time.Second {
+	if !l.Until.After(now) || (ok && l.Until.Sub(known.Until) < time.Second) {
 		return
 	}
 	if r.byServer == nil {

@@ -118,7 +118,7 @@ func (s *Store) ensureImage(ctx context.Context, ref, policy string, logins []Cr
 	case err == nil:
 		s.Local.preloadConfig(ctx, name.pinnedRef(result.digest))
 		return name.toImage(result), nil
-	case present.digest != "" && (isOutage(err) || name.digest != "" && errors.Is(err, errUnreachable)): // a digest cannot be outdated
+	case present.digest != "" && (isOutage(err) || (name.digest != "" && errors.Is(err, errUnreachable))): // a digest cannot be outdated
 		image := name.toImage(pullResult{digest: present.digest})
 		image.PullError = err.Error()
 		image.Warning = image.PullError + "; the image that is present on this host is used instead"

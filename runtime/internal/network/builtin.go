@@ -89,7 +89,7 @@ func (n *Network) execBuiltin(ctx context.Context, stdin []byte, env map[string]
 	}
 	command, podUID := env["CNI_COMMAND"], env["CNI_CONTAINERID"]
 	switch {
-	case json.Unmarshal(stdin, &conf) != nil || command != "ADD" && command != "DEL":
+	case json.Unmarshal(stdin, &conf) != nil || (command != "ADD" && command != "DEL"):
 		return nil, errNeedsPlugin
 	case conf.Type == pluginPortmap && conf.Name == n.cfg.Bridge+portsSuffix && command == "ADD" && n.cfg.CNIConf == "":
 		return n.nat.publishPorts(ctx, podUID, stdin)

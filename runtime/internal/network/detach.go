@@ -23,7 +23,7 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 	path := n.namespaces.Paths(podUID).Net
 	_, gone := os.Stat(path)
 	attachments, err := n.cni.GetCachedAttachments(podUID)
-	if err != nil || len(attachments) == 0 && gone != nil {
+	if err != nil || (len(attachments) == 0 && gone != nil) {
 		return err
 	}
 	if err := n.exec.acquireLock(ctx); err != nil {

@@ -147,7 +147,7 @@ func (f *forwarding) sync(request forwardingRequest) error {
 		return err
 	}
 	r := f.record
-	needed := r.Guarded || f.cfg.CNIConf == "" && (len(inFamily(f.iptables, request.subnets)) > 0 || f.isOnBridge())
+	needed := r.Guarded || (f.cfg.CNIConf == "" && (len(inFamily(f.iptables, request.subnets)) > 0 || f.isOnBridge()))
 	switch {
 	case !needed:
 		return f.guard.remove()
@@ -205,7 +205,7 @@ func (f *forwarding) enableForPods(skipNewLinks bool) error {
 	rules, links := guardRules{ranges: inFamily(f.iptables, f.cfg.ranges().Host)}, []int(nil)
 	for _, link := range all {
 		isNew := f.ipFamily == ipv4 && f.record.Guarded && !slices.Contains(f.record.Links, link.Attrs().Index)
-		if !f.mustClose(link, all) || isNew && skipNewLinks && readSysctl(f.linkSwitch(link.Attrs().Name)) == "0" {
+		if !f.mustClose(link, all) || (isNew && skipNewLinks && readSysctl(f.linkSwitch(link.Attrs().Name)) == "0") {
 			continue
 		}
 		links, rules.closed = append(links, link.Attrs().Index), append(rules.closed, link.Attrs().Name)
@@ -235,7 +235,7 @@ func (f *forwarding) enableForPods(skipNewLinks bool) error {
 func (f *forwarding) enableIPv4(closed []string) error {
 	var errs []error
 	for _, name := range closed {
-		if value := readSysctl(f.linkSwitch(name)); value == "0" || value == "1" && !f.record.Marked {
+		if value := readSysctl(f.linkSwitch(name)); value == "0" || (value == "1" && !f.record.Marked) {
 			errs = append(errs, writeSysctl(f.linkSwitch(name), forPods))
 		}
 	}
@@ -277,7 +277,7 @@ func (f *forwarding) mustClose(link netlink.Link, all []netlink.Link) bool {
 
 // forwardsForPods reports whether picketd has turned on the IPv4 switch of an interface, and no other program has done so since.
 func (f *forwarding) forwardsForPods(index int, name string) bool {
-	return readSysctl(f.linkSwitch(name)) == forPods || !f.record.Marked && slices.Contains(f.record.Links, index)
+	return readSysctl(f.linkSwitch(name)) == forPods || (!f.record.Marked && slices.Contains(f.record.Links, index))
 }
 
 // isLocalBridge reports whether a link is a bridge that connects only the containers and virtual machines of this host.

@@ -81,7 +81,7 @@ func (t *natTable) removeChains(ctx context.Context, chains ...string) error {
 	result := errNoIptables
 	for _, iptables := range []string{"iptables", "ip6tables"} { // podCIDR may have changed since the chains were created
 		rules, err := t.listRules(ctx, iptables)
-		if errors.Is(err, errNoIptables) || err != nil && !slices.Contains(t.cfg.iptablesCommands(), iptables) {
+		if errors.Is(err, errNoIptables) || (err != nil && !slices.Contains(t.cfg.iptablesCommands(), iptables)) {
 			continue
 		}
 		if err != nil {
@@ -164,5 +164,5 @@ func (e *cniExec) applyRules(ctx context.Context, iptables, table string, lines 
 
 // isIptablesUnusable reports whether an error of iptables means that it is not installed, or is not made for this kernel.
 func isIptablesUnusable(err error) bool {
-	return errors.Is(err, exec.ErrNotFound) || err != nil && strings.Contains(err.Error(), noLegacyTables)
+	return errors.Is(err, exec.ErrNotFound) || (err != nil && strings.Contains(err.Error(), noLegacyTables))
 }

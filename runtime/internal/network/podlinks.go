@@ -81,7 +81,7 @@ func readLink(netns string) (link podLink, port int, err error) {
 		return podLink{}, 0, err
 	}
 	eth, err := netlink.LinkByName(podInterface)
-	if errors.As(err, &netlink.LinkNotFoundError{}) || err == nil && eth.Type() != "veth" {
+	if errors.As(err, &netlink.LinkNotFoundError{}) || (err == nil && eth.Type() != "veth") {
 		return podLink{}, 0, nil
 	}
 	if err != nil {

@@ -68,7 +68,7 @@ func (t *natTable) publishTo(ctx context.Context, podUID string, pod netip.Prefi
 	listeners, _ := hostport.Listeners() // exemptListeners reports the error
 	lines = append(lines, exemptionChanges(chain, exemptionsFor(iptables, ports, listeners), nil)...)
 	for _, p := range ports {
-		if !slices.Contains([]string{"tcp", "udp", "sctp"}, p.Protocol) || p.HostIP != "" && net.ParseIP(p.HostIP) == nil {
+		if !slices.Contains([]string{"tcp", "udp", "sctp"}, p.Protocol) || (p.HostIP != "" && net.ParseIP(p.HostIP) == nil) {
 			return fmt.Errorf("host port %d has an invalid protocol %q or hostIP %q", p.HostPort, p.Protocol, p.HostIP)
 		}
 		lines = append(lines, fmt.Sprintf("-A %s -p %s%s -m multiport --dports %d -j %s", chainPorts, p.Protocol, comment, p.HostPort, chain))

@@ -45,7 +45,7 @@ func (r *rangeRules) sync(ctx context.Context, ranges Ranges) error {
 			r.update(ctx, iptables, "filter", "-A", func([]string) []string { return r.acceptRules(host) }),
 			r.update(ctx, iptables, "nat", "-I", func(rules []string) []string { return r.sourceRules(rules, host, fleet) }),
 		)
-		if len(host) > 0 || !isIptablesUnusable(err) && slices.Contains(r.cfg.iptablesCommands(), iptables) {
+		if len(host) > 0 || (!isIptablesUnusable(err) && slices.Contains(r.cfg.iptablesCommands(), iptables)) {
 			errs = append(errs, err)
 		}
 	}

@@ -118,7 +118,7 @@ func (c Config) checkCollision(ranges []netip.Prefix) error {
 	for _, a := range addresses {
 		theirs := prefixOf(a.IPNet)
 		for _, subnet := range ranges {
-			if !theirs.Overlaps(subnet) || theirs.IsSingleIP() && theirs.Addr() == subnet.Addr() { // tunnels take this address, which no pod gets
+			if !theirs.Overlaps(subnet) || (theirs.IsSingleIP() && theirs.Addr() == subnet.Addr()) { // tunnels take this address, which no pod gets
 				continue
 			}
 			if i, err := net.InterfaceByIndex(a.LinkIndex); err == nil && i.Name != c.Bridge {

@@ -33,7 +33,7 @@ func (n *Network) NotReady() error { return n.cfg.CheckReady() }
 // requireReady returns ErrNotReady if a pod has no network and cannot get one. An attached pod does not depend on the configuration.
 func (n *Network) requireReady(podUID string) error {
 	err := n.cfg.CheckReady()
-	if err == nil || n.links.hasNetNS(podUID) && n.isAttached(podUID) {
+	if err == nil || (n.links.hasNetNS(podUID) && n.isAttached(podUID)) {
 		return nil
 	}
 	return fmt.Errorf("%w: %w", ErrNotReady, err)

@@ -49,7 +49,7 @@ func runAll(ctx context.Context, rules []redirectRule, command string) bool {
 // insertMissing inserts the rules that the host lacks. They come first in their chains: a published port 443 matches every local address,
 // and ufw may end its chains with a reject. With isNew, the host is expected to have all of the rules or none.
 func insertMissing(ctx context.Context, rules []redirectRule, isNew bool) error {
-	if runAll(ctx, rules, "--check") || isNew && runAll(ctx, rules, "--insert") {
+	if runAll(ctx, rules, "--check") || (isNew && runAll(ctx, rules, "--insert")) {
 		return nil
 	}
 	for _, rule := range rules {

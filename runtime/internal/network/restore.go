@@ -81,7 +81,7 @@ func containsPodRules(rules, network, podUID string) bool {
 		return strings.Contains(rules, "-j "+utils.FormatChainName(network, podUID)) || strings.Contains(rules, ", id: "+podUID+`"`)
 	}
 	shared := strings.Count(rules, "-j CNI-HOSTPORT-DNAT") >= 2 && strings.Contains(rules, "-j CNI-HOSTPORT-MASQ") // PREROUTING and OUTPUT have the first
-	return shared && strings.Contains(rules, "-j "+utils.MustFormatChainNameWithPrefix(network, podUID, "DN-")) || strings.Contains(rules, ` comment "`+podUID+`"`)
+	return (shared && strings.Contains(rules, "-j "+utils.MustFormatChainNameWithPrefix(network, podUID, "DN-"))) || strings.Contains(rules, ` comment "`+podUID+`"`)
 }
 
 // natRules lists the host's IPv4 and IPv6 NAT rules. Without iptables it lists the nftables rules that newer plugins create.

@@ -99,7 +99,7 @@ func (w *watcher) reconcile(ctx context.Context) {
 	if missing || err != nil || w.rangeRulesErr != nil { // the next pass retries
 		w.lastFlush = time.Now()
 	}
-	if changed || slow && (w.needsReprobe || rules.legacy != "") { // a probe shows in the logs of udev and NetworkManager
+	if changed || (slow && (w.needsReprobe || rules.legacy != "")) { // a probe shows in the logs of udev and NetworkManager
 		rules.generation += w.probeForwarding(ctx)
 	}
 	w.rules, w.routing, w.lastCheck = rules, routing, time.Now()

@@ -92,7 +92,7 @@ func (r *reader) read() error {
 	if err := r.seekToStart(); err != nil {
 		return err
 	}
-	for len(r.files) > 1 || len(r.files) == 1 && !r.o.Follow {
+	for len(r.files) > 1 || (len(r.files) == 1 && !r.o.Follow) {
 		if err := r.readFile(r.files[0]); err != nil {
 			return err
 		}

@@ -132,7 +132,7 @@ func parseRecord(record []byte) (head recordHead, text []byte, ok bool) {
 	at, rest, _ := bytes.Cut(bounded, []byte{' '})
 	stream, rest, _ := bytes.Cut(rest, []byte{' '})
 	tags, rest, ok := bytes.Cut(rest, []byte{' '})
-	if !ok || string(stream) != "stdout" && string(stream) != "stderr" {
+	if !ok || (string(stream) != "stdout" && string(stream) != "stderr") {
 		return head, nil, false
 	}
 	var err error

@@ -30,7 +30,7 @@ const releaseTimeout = 50 * time.Millisecond
 // may keep other files there, or wrap runc and do work of its own before the start.
 func CanRelease(runtime containers.RuntimeInfo) bool {
 	var o options.Options
-	if runtime.Name != plugins.RuntimeRuncV2 || runtime.Options != nil && typeurl.UnmarshalTo(runtime.Options, &o) != nil {
+	if runtime.Name != plugins.RuntimeRuncV2 || (runtime.Options != nil && typeurl.UnmarshalTo(runtime.Options, &o) != nil) {
 		return false
 	}
 	usual, _ := exec.LookPath("runc")
@@ -50,7 +50,7 @@ func (t *Tasks) Release(ctx context.Context, key string) bool {
 	state := filepath.Join(runcRoot, t.client.Config.Namespace, key)
 	path := filepath.Join(state, "exec.fifo")
 	_, crun := os.Stat(filepath.Join(state, "state.json")) // only runc has this file
-	if crun == nil && !t.readFifo(ctx, key, path) || crun != nil && !writeFifo(path) {
+	if (crun == nil && !t.readFifo(ctx, key, path)) || (crun != nil && !writeFifo(path)) {
 		return false
 	}
 	if err := file.ReplaceState(path, []byte{'0'}, false); err != nil {

@@ -220,7 +220,7 @@ const (
 // it: then the next step, whichever it is, fails with "no such file or directory".
 func isRollingBack(err error) bool {
 	why, failed := startFailure(err)
-	return failed && (strings.Contains(why, "file exists") || strings.Contains(why, "no such file or directory") && !strings.Contains(why, "connect: "))
+	return failed && (strings.Contains(why, "file exists") || (strings.Contains(why, "no such file or directory") && !strings.Contains(why, "connect: ")))
 }
 
 // directoryFailed matches the errors of containerd 2 about a task's directory. containerd 1 puts "failed to start shim" before them.
@@ -245,7 +245,7 @@ func removeLeftover(err error, key string, age time.Duration) {
 	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool {
 		return slices.Contains([]string{"runtime", "address", "bootstrap.json"}, e.Name()) // the last is containerd 2's
 	})
-	if !exists || filepath.Base(dir) != key || readErr != nil || age < unusedAfter || used && age < abandonedAfter {
+	if !exists || filepath.Base(dir) != key || readErr != nil || age < unusedAfter || (used && age < abandonedAfter) {
 		return
 	}
 	_ = unix.Unmount(filepath.Join(dir, "rootfs"), unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)

@@ -62,7 +62,7 @@ func printMetrics(path, text, pod string) {
 	for _, match := range sample.FindAllStringSubmatch(text, -1) {
 		name, labels := match[1], match[2]
 		ofPod := strings.HasPrefix(name, "container_network_") || strings.HasPrefix(name, "pod_")
-		if (ofPod || strings.HasPrefix(name, "container_")) && (!strings.Contains(labels, pod) || !ofPod && strings.Contains(labels, `container=""`)) {
+		if (ofPod || strings.HasPrefix(name, "container_")) && (!strings.Contains(labels, pod) || (!ofPod && strings.Contains(labels, `container=""`))) {
 			continue
 		}
 		var parts []string

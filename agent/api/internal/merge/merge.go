@@ -96,7 +96,7 @@ func fieldOf(path fieldpath.Path, oneSided *fieldpath.Set) fieldpath.Path {
 		case element.FieldName != nil && slices.Contains(atomicFields, *element.FieldName):
 			return path[:i+1]
 		case element.FieldName != nil || i == 0:
-		case path[i-1].FieldName == nil || *path[i-1].FieldName != "containers" && *path[i-1].FieldName != "initContainers" || oneSided.Has(path[:i+1]):
+		case path[i-1].FieldName == nil || (*path[i-1].FieldName != "containers" && *path[i-1].FieldName != "initContainers") || oneSided.Has(path[:i+1]):
 			return path[:i+1]
 		}
 	}

@@ -98,7 +98,7 @@ func (p *Pruner) ServeInventory(w http.ResponseWriter, r *http.Request) {
 // fleet.
 func (p *Pruner) takeInventory(ctx context.Context, rescan bool) *prune.Inventory {
 	inventory := &prune.Inventory{Directory: p.Directory.Path, Changing: true}
-	if _, started := p.Directory.LastScan(); !started || rescan && p.Directory.ScanNow(ctx) != nil {
+	if _, started := p.Directory.LastScan(); !started || (rescan && p.Directory.ScanNow(ctx) != nil) {
 		return inventory
 	}
 	scan, _ := p.Directory.LastScan()

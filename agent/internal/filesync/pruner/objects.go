@@ -31,7 +31,7 @@ func (p *Pruner) readDropped(doors []prune.Door) map[prune.Ref]prune.Stored {
 			continue
 		}
 		for _, d := range door.Inventory.Dropped {
-			if _, done := stored[d.Ref]; done || d.Kind == manifest.KindNamespace && slices.Contains(permanentNamespaces, d.Name) {
+			if _, done := stored[d.Ref]; done || (d.Kind == manifest.KindNamespace && slices.Contains(permanentNamespaces, d.Name)) {
 				continue
 			}
 			if o, ok := p.Store.Get(objects.Key(manifest.Ref(d.Ref))); ok && objects.IsUserObject(o) {

@@ -116,7 +116,7 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 		seen, isSeen := skipped[name]
 		// No pod starts without a required ConfigMap, so its absence is not a content. A stored revision keeps the last content.
 		switch missing := id == revisionmeta.Absent && b.isRequired(template, name); {
-		case isUsed && (stored >= 0 && (undo || missing) || isSeen && seen == id):
+		case isUsed && ((stored >= 0 && (undo || missing)) || (isSeen && seen == id)):
 			contents[name] = used
 		case !missing:
 			contents[name] = id
@@ -157,7 +157,7 @@ func (b *Binding) liveContents(template *corev1.PodTemplateSpec) revisionmeta.Co
 	live, known := revisionmeta.Contents{}, listedSnapshots(b.DaemonSet, b.History)
 	for _, name := range b.entries(template) {
 		seen := cmp.Or(skippedContents(b.DaemonSet)[name], Current(b.History)[name])
-		if o, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored || o.Withheld && !o.Deleted && seen != revisionmeta.Absent {
+		if o, stored := b.tx.Get(objects.Key(b.refOf(name))); !stored || (o.Withheld && !o.Deleted && seen != revisionmeta.Absent) {
 			live[name] = seen // a ConfigMap that is damaged, late or locked is neither deleted nor known to have other data
 			continue
 		}
@@ -190,7 +190,7 @@ func (b *Binding) versionID(name string) string {
 func (b *Binding) entries(template *corev1.PodTemplateSpec) (entries []string) {
 	for _, ref := range manifest.ConfigRefs(b.with(template)) {
 		entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
-		if ref.Kind == manifest.KindConfigMap && ref.Name != podspec.RootCAConfigMap || ref.Kind == manifest.KindSecret && b.followsSecret(entry) {
+		if (ref.Kind == manifest.KindConfigMap && ref.Name != podspec.RootCAConfigMap) || (ref.Kind == manifest.KindSecret && b.followsSecret(entry)) {
 			entries = append(entries, entry)
 		}
 	}

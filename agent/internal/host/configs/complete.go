@@ -78,7 +78,7 @@ func (b *Binding) formerContent(r *appsv1.ControllerRevision, isCurrent bool, na
 	}
 	isOfThisChange := func(o cluster.Object) bool { return isLater(o) && b.tx.Now.Sub(o.Time) < sameChangeWithin }
 	if !isOfThisChange(live) || protect.IsFromFleet(b.DaemonSet.Annotations, protect.RestartOnConfig) { // protection begins no update
-		return idOf(live), isFirstContent(live) || isCurrent && b.tx.Changes(b.refOf(name))
+		return idOf(live), isFirstContent(live) || (isCurrent && b.tx.Changes(b.refOf(name)))
 	}
 	for _, o := range slices.Backward(b.tx.Store.Ancestors(live)) {
 		if !isOfThisChange(o) || isFirstContent(o) {

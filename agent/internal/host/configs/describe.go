@@ -28,7 +28,7 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 	delete(current.Annotations, revisionmeta.AnnotationContents) // a new revision has the annotations of its DaemonSet
 	for i, r := range history {
 		isNew := !slices.ContainsFunc(b.History, func(stored *appsv1.ControllerRevision) bool { return stored.Name == r.Name })
-		if isNew || r.Name == b.proven && i < last { // a later undo restores what its pods have run with until now
+		if isNew || (r.Name == b.proven && i < last) { // a later undo restores what its pods have run with until now
 			delete(r.Annotations, revisionmeta.AnnotationUnknown)
 		}
 	}
@@ -36,7 +36,7 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 		return
 	}
 	metav1.SetMetaDataAnnotation(current, revisionmeta.AnnotationContents, b.Contents.String())
-	if last == 0 || len(b.History) > 0 && b.History[len(b.History)-1].Name == current.Name {
+	if last == 0 || (len(b.History) > 0 && b.History[len(b.History)-1].Name == current.Name) {
 		return
 	}
 	var changes []string

@@ -47,5 +47,5 @@ func (c *ClusterDNS) responds(ctx context.Context, server string) bool {
 	}}
 	_, err := resolver.LookupTXT(ctx, "dns-version."+c.Domain+".") // Kubernetes' DNS specification requires this record
 	var failed *net.DNSError
-	return err == nil || errors.As(err, &failed) && failed.IsNotFound
+	return err == nil || (errors.As(err, &failed) && failed.IsNotFound)
 }

@@ -27,7 +27,7 @@ type Member struct {
 // InFleet reports whether a host is shown and counted: members, including those that were reaped.
 func (m *Manager) InFleet(name string) bool {
 	member, ok := m.Members[name]
-	return name == m.Node.Name || ok && member.Listed && member.State <= cluster.RosterReaped
+	return name == m.Node.Name || (ok && member.Listed && member.State <= cluster.RosterReaped)
 }
 
 // StorageErrorOf returns why another host cannot save, according to its last status; "" if it can.
@@ -61,7 +61,7 @@ func (m *Manager) RefreshMembers() {
 	m.Members = make(map[string]Member, len(snapshot.Members))
 	for _, member := range snapshot.Members {
 		m.Members[member.Node] = Member{State: member.State, Listed: member.Listed, Alive: member.Alive, Since: member.Since}
-		m.EverAlive[member.Node] = m.EverAlive[member.Node] || member.Alive && member.Listed
+		m.EverAlive[member.Node] = m.EverAlive[member.Node] || (member.Alive && member.Listed)
 		m.NodeEntry(member.Node)
 	}
 	for _, d := range m.specs.Entries {

@@ -14,7 +14,7 @@ func (m *Manager) FindRenewers() (doors []string, err error) {
 	trusted := map[string]error{}
 	for name, n := range m.Nodes {
 		by := n.Report.Certificates.Renews
-		if by == "" || n != m.Node && !(m.InFleet(name) && m.Members[name].Alive) {
+		if by == "" || (n != m.Node && !(m.InFleet(name) && m.Members[name].Alive)) {
 			continue
 		}
 		if _, asked := trusted[by]; !asked {

@@ -87,7 +87,7 @@ func (m *Manager) ApplyReport(name string) {
 // SetProblem publishes a condition of this host to all hosts. An empty message removes the condition. Findings are needed only if the
 // health report must know more than the type of the condition.
 func (m *Manager) SetProblem(row condition.Row, reason, message string, findings ...finding.Finding) {
-	if message == "" || len(findings) > 0 && !fleetlevel.Level8.EnabledAt(m.Fleet.Level()) {
+	if message == "" || (len(findings) > 0 && !fleetlevel.Level8.EnabledAt(m.Fleet.Level())) {
 		findings = nil
 	}
 	all := m.Node.Report.Problems

@@ -141,7 +141,7 @@ func (m *Manager) releaseDebugContainers(h *pods.Pod, now time.Time) {
 func (m *Manager) ReleaseWaitingPods(now time.Time) {
 	for _, h := range m.Pods.ByUID {
 		m.releaseDebugContainers(h, now)
-		if h.ContentsDeadline.IsZero() || now.Before(h.ContentsDeadline) && len(m.missingContents(h.Pod.Namespace, &h.Pod.Spec)) > 0 {
+		if h.ContentsDeadline.IsZero() || (now.Before(h.ContentsDeadline) && len(m.missingContents(h.Pod.Namespace, &h.Pod.Spec)) > 0) {
 			continue
 		}
 		if h.ContentsDeadline = (time.Time{}); h.PortWait.Taken == "" && h.Worker != nil {

@@ -40,7 +40,7 @@ func (m *Manager) takenPort(p *corev1.Pod) string {
 	}
 	var taken []string
 	for uid, h := range m.Pods.ByUID {
-		if uid == p.UID || pods.IsDaemon(p) && pods.Owner(h.Pod) == owner || !h.HasPorts() {
+		if uid == p.UID || (pods.IsDaemon(p) && pods.Owner(h.Pod) == owner) || !h.HasPorts() {
 			continue
 		}
 		if port := pods.CommonPort(wanted, pod.HostPorts(h.Pod)); port != "" {

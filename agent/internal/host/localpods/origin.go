@@ -137,7 +137,7 @@ func hasCopies(all pods.Index) bool {
 func reportedPods(all pods.Index) map[types.NamespacedName]*pods.Pod {
 	reported := map[types.NamespacedName]*pods.Pod{}
 	for _, h := range all.OldestFirst(func(h *pods.Pod) bool { return !h.Warm && !pods.IsBare(h.Pod) }) {
-		if older := reported[pods.Owner(h.Pod)]; older == nil || older.Stop != nil && h.Stop == nil {
+		if older := reported[pods.Owner(h.Pod)]; older == nil || (older.Stop != nil && h.Stop == nil) {
 			reported[pods.Owner(h.Pod)] = h
 		}
 	}

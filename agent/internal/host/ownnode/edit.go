@@ -63,7 +63,7 @@ func (e edit) applyTo(before nodes.DaemonFields) (nodes.DaemonFields, error) {
 // removeOwn removes the fields of the writer's daemon that are in keys, or that come from its previous apply.
 func removeOwn[T any](e edit, fields map[string]nodes.DaemonField[T], keys []string) {
 	maps.DeleteFunc(fields, func(key string, f nodes.DaemonField[T]) bool {
-		return f.Daemon == e.writer.Daemon && (slices.Contains(keys, key) || e.Applier != "" && f.Applier == e.Applier)
+		return f.Daemon == e.writer.Daemon && (slices.Contains(keys, key) || (e.Applier != "" && f.Applier == e.Applier))
 	})
 }
 

@@ -19,10 +19,10 @@ const lostAfter = 30 * time.Second
 // EnsureHashKey writes objects.HashKey if the fleet has none. It returns false if it must be retried soon.
 func (m *Manager) EnsureHashKey() bool {
 	o, exists := m.Store.Get(objects.HashKey)
-	if exists && !m.lacksContent(o.Key) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
+	if (exists && !m.lacksContent(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
 		return true
 	}
-	if exists && !m.IsContentLost(o.Key) || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
+	if (exists && !m.IsContentLost(o.Key)) || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {
 		return false
 	}
 	if err := m.Commit([]cluster.Write{objects.NewHashKey(LevelAuthor)}); err != nil {

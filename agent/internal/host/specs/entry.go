@@ -115,7 +115,7 @@ func (d *Entry) InvalidateView() { d.ViewStale, d.dirty = true, true }
 
 // IsDue reports whether the DaemonSet must be planned now.
 func (d *Entry) IsDue(now time.Time) bool {
-	return d.dirty || !d.wakeUp.IsZero() && !now.Before(d.wakeUp)
+	return d.dirty || (!d.wakeUp.IsZero() && !now.Before(d.wakeUp))
 }
 
 // WakeUp returns the earliest time given to WakeUpBy since BeginPlan; zero if there is none.
@@ -144,7 +144,7 @@ func (d *Entry) IsPending() bool {
 // followsRoster reports whether a change of the roster needs a plan although no update is pending: to forget a failed host that has left,
 // or to acknowledge a host that has joined (daemonset.Turn.AcksJoins).
 func (d *Entry) followsRoster() bool {
-	return len(d.Acknowledged.KnownBy) > 0 || d.Object != nil && daemonset.CountsUnreachable(d.Object)
+	return len(d.Acknowledged.KnownBy) > 0 || (d.Object != nil && daemonset.CountsUnreachable(d.Object))
 }
 
 // PlanSoon plans the DaemonSet because the status of another host has changed.

@@ -78,7 +78,7 @@ func (d *Entry) Failure() *failure.Failure {
 		return nil
 	case revisionmeta.HasFailed(d.Object):
 		f.State = failure.RolledBack
-	case (f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision || !d.IsRetry()) && statusof.IsHalted(d.Object.Status):
+	case ((f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision) || !d.IsRetry()) && statusof.IsHalted(d.Object.Status):
 		f.State = failure.Halted
 	case d.IsRetry() && !d.HasRetryPassed():
 		f.State = failure.Retrying

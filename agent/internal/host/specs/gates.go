@@ -47,8 +47,8 @@ func (d *Entry) undoneRevisions() (undone []string) {
 	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
 	for i, hash := range earlier {
 		from, to := d.Revisions[i], d.Revisions[len(earlier)]
-		riskier := revisionmeta.IsFailedRevision(d.Object, to) || revisionmeta.WasAvailable(from) && !revisionmeta.WasAvailable(to)
-		if ran || hash == failed || from.CreationTimestamp.After(to.CreationTimestamp.Time) && !riskier {
+		riskier := revisionmeta.IsFailedRevision(d.Object, to) || (revisionmeta.WasAvailable(from) && !revisionmeta.WasAvailable(to))
+		if ran || hash == failed || (from.CreationTimestamp.After(to.CreationTimestamp.Time) && !riskier) {
 			undone = append(undone, hash)
 		}
 	}

@@ -106,7 +106,7 @@ func (m *Manager) ConfigOf(p *corev1.Pod) string {
 func (m *Manager) InitialConfigOf(p *corev1.Pod) string {
 	contents := objects.PodContents(m.Cache, p)
 	for _, ref := range manifest.NeededConfigs(&appsv1.DaemonSet{ObjectMeta: p.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}) {
-		provided := ref.Kind == manifest.KindConfigMap && ref.Name == podspec.RootCAConfigMap ||
+		provided := (ref.Kind == manifest.KindConfigMap && ref.Name == podspec.RootCAConfigMap) ||
 			contents[revisionmeta.EntryOf(ref.Kind, ref.Name)] != revisionmeta.Absent
 		if o, ok := m.Store.Get(objects.Key(ref)); !provided && (!ok || o.Deleted) {
 			return ""

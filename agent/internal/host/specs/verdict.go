@@ -61,7 +61,7 @@ func (d *Entry) DoubtsOf(statuses []daemonset.Status) (doubts Doubts) {
 	lenient := d.Object.Annotations["meta.helm.sh/release-name"] != "" // Helm 3 accepts maxUnavailable pods that are not ready
 	for i := range statuses {
 		s := &statuses[i]
-		fails := s.Stuck || s.Verdict.Halts() || lenient && !s.Available && (s.Silent == "" || s.Updating)
+		fails := s.Stuck || s.Verdict.Halts() || (lenient && !s.Available && (s.Silent == "" || s.Updating))
 		if fails && s.Placed && s.HasPod && s.Updated {
 			doubts.Failing++
 		}
@@ -80,7 +80,7 @@ func (d *Entry) LacksConfig(s *daemonset.Status) bool {
 // addVerdict corrects the status of the DaemonSet that clients see.
 func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 	s, failed := &shown.Status, revisionmeta.HasFailed(shown)
-	if d.Doubts.ConfigUnobserved || failed && s.DesiredNumberScheduled == 0 {
+	if d.Doubts.ConfigUnobserved || (failed && s.DesiredNumberScheduled == 0) {
 		s.ObservedGeneration = min(s.ObservedGeneration, shown.Generation-1)
 	}
 	if s.UpdatedNumberScheduled == s.DesiredNumberScheduled {

@@ -33,7 +33,7 @@ type limitEnds map[string]time.Time
 // extend stores the end of a limit, and reports whether it is later than the stored end.
 func (e limitEnds) extend(server string, end time.Time) bool {
 	before, known := e[server]
-	if !end.After(before) || !known && len(e) >= maxLimits {
+	if !end.After(before) || (!known && len(e) >= maxLimits) {
 		return false
 	}
 	e[server] = end

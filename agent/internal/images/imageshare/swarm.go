@@ -173,7 +173,7 @@ func (s *swarm) applyReport(h *host, r *report, now time.Time) {
 		s.markSourceBusy(h, digest)
 	}
 	for i, name := range r.Known {
-		if o, known := s.hosts[name]; known && o.lastReport.IsZero() || !known && len(s.hosts) < maxHosts {
+		if o, known := s.hosts[name]; (known && o.lastReport.IsZero()) || (!known && len(s.hosts) < maxHosts) {
 			places := h.localities
 			if i >= r.Beside {
 				places = localitiesOf(nil)
@@ -333,7 +333,7 @@ func (s *swarm) assignSources(h *host, m *matchRound) (list []source) {
 		case !h.failed[failure{Blob: b.Digest}] && s.mayAskRegistry(c, m.now):
 			c.startFetch(h, b.Digest, "", m.now)
 			list = append(list, source{Blob: b.Digest})
-		case c.isStuck(m.now) || h.failed[failure{Blob: b.Digest}] && len(c.registryPulls) == 0 && !s.hasUntriedHost(b.Digest, m):
+		case c.isStuck(m.now) || (h.failed[failure{Blob: b.Digest}] && len(c.registryPulls) == 0 && !s.hasUntriedHost(b.Digest, m)):
 			list = append(list, source{Blob: b.Digest, Nowhere: true, Why: c.lastError})
 		case h.failed[failure{Blob: b.Digest}]: // other hosts may still try the registry
 		default:

@@ -83,7 +83,7 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 // lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
 	revision := revisionOf(p)
-	if !isInTemplate(p, ref) || revision == "" || pod.IsOfJob(p) && !i.pinsJobs() {
+	if !isInTemplate(p, ref) || revision == "" || (pod.IsOfJob(p) && !i.pinsJobs()) {
 		return "", true, nil
 	}
 	i.mu.Lock()
@@ -107,7 +107,7 @@ func isInTemplate(p *corev1.Pod, ref string) bool {
 // Imported returns the digest of the image that a user has imported under a tag, for a pod whose Digest is "". A DaemonSet's own tags
 // have none: imports reach them as the digests of a revision.
 func (i *digestCache) Imported(p *corev1.Pod, ref string) string {
-	if hasDigest(ref) || pods.IsDaemon(p) && isInTemplate(p, ref) {
+	if hasDigest(ref) || (pods.IsDaemon(p) && isInTemplate(p, ref)) {
 		return ""
 	}
 	return i.Get(objects.Imports).Latest(runtime.NormalImage(ref))
@@ -154,7 +154,7 @@ func (i *digestCache) Throttled(p *corev1.Pod, ref string) error {
 func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
 	images := i.Get(pods.Owner(p))
 	f, failed := images.Failures(p.Labels[appsv1.ControllerRevisionHashLabelKey])[ref]
-	return !isInTemplate(p, ref) || pod.IsOfJob(p) || f.Fallback || images.Latest(ref) == "" && (!failed || f.Unreachable)
+	return !isInTemplate(p, ref) || pod.IsOfJob(p) || f.Fallback || (images.Latest(ref) == "" && (!failed || f.Unreachable))
 }
 
 // PrefetchLocal resolves the tags of a DaemonSet in this host's containerd, so that the loop need not wait for that when it writes the

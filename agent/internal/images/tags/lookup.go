@@ -129,8 +129,8 @@ func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.Lookup
 	case f.Unreachable || h.isImported(t.ref, previous.digest):
 		digest = previous.digest
 	}
-	f.Imported = h.isImported(t.ref, digest) || t.failure.Imported && digest == t.digest // the importing door may be gone by now
-	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || t.failed && f.Unreachable && !q.archived && h.hasRunningPod(t.revision)
+	f.Imported = h.isImported(t.ref, digest) || (t.failure.Imported && digest == t.digest) // the importing door may be gone by now
+	f.Fallback = objects.IsDigest(digest) || t.failure.Fallback || (t.failed && f.Unreachable && !q.archived && h.hasRunningPod(t.revision))
 	return digest
 }
 
@@ -138,5 +138,5 @@ func (t tagState) fallbackDigest(h imageHistory, q *tagLookup, f *objects.Lookup
 func (t tagState) isNewFailure(f objects.LookupFailure) bool {
 	was := t.failure
 	return f.Fallback != was.Fallback || f.Imported != was.Imported || f.RetryAfterSeconds > 0 ||
-		f.Unreachable != was.Unreachable || f.Host == was.Host && f.Message != was.Message
+		f.Unreachable != was.Unreachable || (f.Host == was.Host && f.Message != was.Message)
 }

@@ -66,7 +66,7 @@ func (m *Manager) addHolders(holders, candidates []string, d *specs.Entry, repos
 			break
 		}
 		s, ok := m.progress.ReportedStatus(d, name)
-		hasNewest := s.HasPod && s.Updated && s.Phase == corev1.PodRunning || s.WaitsForTurn()
+		hasNewest := (s.HasPod && s.Updated && s.Phase == corev1.PodRunning) || s.WaitsForTurn()
 		if ok && hasNewest && uses(int(s.Override)) && !slices.Contains(holders, name) {
 			holders = append(holders, name)
 		}

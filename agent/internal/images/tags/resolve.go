@@ -53,7 +53,7 @@ func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
 func doubtDigests(r *specs.Resolving, before, after revisionImages) {
 	for ref, digest := range after.digests {
 		_, failed := before.failures[ref]
-		if r.Doubted != nil && objects.IsDigest(digest) && (failed || r.InProgress && !objects.IsDigest(before.digests[ref])) {
+		if r.Doubted != nil && objects.IsDigest(digest) && (failed || (r.InProgress && !objects.IsDigest(before.digests[ref]))) {
 			r.Doubted[ref] = true
 		}
 	}
@@ -72,7 +72,7 @@ func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, 
 		return
 	}
 	revision := currentRevision(d)
-	if !m.Digests.IsEnabled() && m.Digests.Get(name).Of(revision) == nil || revision == "" || m.CheckWritable(core.AnyKey) != nil {
+	if (!m.Digests.IsEnabled() && m.Digests.Get(name).Of(revision) == nil) || revision == "" || m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
 	if d.Resolving.Revision != revision {
@@ -126,7 +126,7 @@ func (r tagResolver) dueTags(now time.Time) []tagState {
 			at = now.Add(wait)
 		}
 	}
-	if r.mustWait(now, at) || !r.mayAsk(now) && r.mustWait(now, now.Add(time.Second)) {
+	if r.mustWait(now, at) || (!r.mayAsk(now) && r.mustWait(now, now.Add(time.Second))) {
 		return nil
 	}
 	return tags
@@ -268,7 +268,7 @@ func (r tagResolver) storeResults(lookups []tagLookup) {
 	moved, at := map[string]string{}, time.Time{}
 	for _, t := range tags {
 		n := slices.IndexFunc(lookups, func(q tagLookup) bool { return q.request.Ref == t.ref })
-		if n < 0 || t.isFinal() && unpullable[t.ref] == "" || errors.Is(lookups[n].err, runtime.ErrUnavailable) {
+		if n < 0 || (t.isFinal() && unpullable[t.ref] == "") || errors.Is(lookups[n].err, runtime.ErrUnavailable) {
 			continue
 		}
 		switch q := &lookups[n]; {

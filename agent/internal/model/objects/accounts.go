@@ -28,7 +28,7 @@ func (a Accounts) PullSecrets(ds *appsv1.DaemonSet) []corev1.LocalObjectReferenc
 	template := &ds.Spec.Template
 	all := manifest.PullSecrets(template)
 	for part := range overrides.Parts(template) {
-		if len(template.Spec.ImagePullSecrets) > 0 || part != &template.Spec && part.ServiceAccountName == "" {
+		if len(template.Spec.ImagePullSecrets) > 0 || (part != &template.Spec && part.ServiceAccountName == "") {
 			continue
 		}
 		for _, secret := range podspec.WithAccountSecrets(a, ds.Namespace, part).ImagePullSecrets {

@@ -128,7 +128,7 @@ func (h history) byHand(object Hashes) bool {
 func (h history) HasFileContent() bool {
 	marked := false
 	for _, c := range h {
-		if strings.HasPrefix(string(c[:]), markFile) || !marked && !IsMark(c) {
+		if strings.HasPrefix(string(c[:]), markFile) || (!marked && !IsMark(c)) {
 			return true
 		}
 		marked = IsMark(c)

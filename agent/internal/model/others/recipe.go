@@ -74,8 +74,8 @@ func (r *recipe) ofPod() daemonset.Status {
 
 // samePod reports whether both hosts give the same pods.
 func (h *Host) samePod(o *Host) bool {
-	return h == o || h.Name == o.Name && h.Address == o.Address && h.Unreachable == o.Unreachable && h.Since.Equal(o.Since) &&
-		bytes.Equal(h.Copied, o.Copied)
+	return h == o || (h.Name == o.Name && h.Address == o.Address && h.Unreachable == o.Unreachable && h.Since.Equal(o.Since) &&
+		bytes.Equal(h.Copied, o.Copied))
 }
 
 // Excluded implements api.Recipe.

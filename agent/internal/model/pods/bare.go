@@ -27,7 +27,7 @@ func IsFinished(p *corev1.Pod) bool {
 func (s *Set) ExtraPods() []*corev1.Pod {
 	var list []*corev1.Pod
 	for _, h := range s.ByUID {
-		if h.Warm || !IsBare(h.Pod) && !h.Labelled && len(h.Pod.Spec.EphemeralContainers) == 0 {
+		if h.Warm || (!IsBare(h.Pod) && !h.Labelled && len(h.Pod.Spec.EphemeralContainers) == 0) {
 			continue
 		}
 		p := h.APIPod()

@@ -40,7 +40,7 @@ func (h *Pod) StopRequest() *pod.Stop {
 
 // effectivePhase returns the phase that the worker reports, but Failed for an evicted pod whose last process has ended.
 func (h *Pod) effectivePhase() corev1.PodPhase {
-	if h.Evicted != nil && (h.exited || pod.IsOfJob(h.Pod) && (h.Retired || IsFinished(h.Pod))) {
+	if h.Evicted != nil && (h.exited || (pod.IsOfJob(h.Pod) && (h.Retired || IsFinished(h.Pod)))) {
 		return corev1.PodFailed
 	}
 	return h.Pod.Status.Phase
@@ -80,7 +80,7 @@ func SetObservedGeneration(p *corev1.Pod, generation int64) {
 
 // isReplaceable reports whether a new pod may replace this pod. The planner must delete an evicted or retired pod first.
 func (h *Pod) isReplaceable() bool {
-	return h.exited && (h.Evicted == nil && !h.Retired || h.Stop != nil)
+	return h.exited && ((h.Evicted == nil && !h.Retired) || h.Stop != nil)
 }
 
 // Evict stops a pod permanently. It saves the record before it notifies the worker, unless the disk is full.

@@ -99,7 +99,7 @@ type Pod struct {
 func (s *Set) IsNameOrUIDInUse(p *corev1.Pod) bool {
 	_, known := s.ByUID[p.UID]
 	for _, h := range s.ByUID {
-		known = known || h.Pod.Name == p.Name && h.Pod.Namespace == p.Namespace // warm pods are not in the cache
+		known = known || (h.Pod.Name == p.Name && h.Pod.Namespace == p.Namespace) // warm pods are not in the cache
 	}
 	_, shown := s.cache.Get(Resource, p.Namespace, p.Name)
 	return known || shown

@@ -187,7 +187,7 @@ func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 // the agent restarts before the record is saved, the pod may run again until the planner stops it again. No planner does that for a bare
 // pod, whose record cannot be removed from a read-only disk either.
 func mayStopUnsaved(err error, bare bool) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) && !bare
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || (errors.Is(err, syscall.EROFS) && !bare)
 }
 
 // RetrySaves saves the records that could not be saved before.

@@ -124,5 +124,5 @@ func (f *fleet) nodeOf(host string) node {
 // the same addresses. A local pod that is older than the ranges may even have an address from another host's range.
 func (f *fleet) identifies(address netip.Addr, pod *corev1.Pod) bool {
 	host := pod.Spec.NodeName
-	return host == f.Node || pod.Spec.HostNetwork || f.nodeOf(host).owns(address) && !f.local[address]
+	return host == f.Node || pod.Spec.HostNetwork || (f.nodeOf(host).owns(address) && !f.local[address])
 }

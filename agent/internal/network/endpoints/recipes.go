@@ -141,7 +141,7 @@ func nilIfEmpty(s *string) *string {
 // hints returns the hints with which a proxy implements a Service's trafficDistribution.
 func (t *target) hints(distribution string) *discoveryv1.EndpointHints {
 	sameNode := distribution == corev1.ServiceTrafficDistributionPreferSameNode
-	if distribution == "" || t.zone == "" && !sameNode {
+	if distribution == "" || (t.zone == "" && !sameNode) {
 		return nil
 	}
 	hints := &discoveryv1.EndpointHints{}

@@ -83,7 +83,7 @@ func (f *fleet) targetsOf(svc *corev1.Service, host string, candidates []*corev1
 			}
 			t := &target{host: host, pod: pod.Name, address: address, primary: i == 0, omitted: !f.identifies(address, pod)}
 			if !t.omitted {
-				t.describe(svc, pod, f.nodeOf(host).zone, isServing(pod) || inGrace && wasReady(pod))
+				t.describe(svc, pod, f.nodeOf(host).zone, isServing(pod) || (inGrace && wasReady(pod)))
 			}
 			list = append(list, t)
 		}
@@ -96,7 +96,7 @@ func (t *target) describe(svc *corev1.Service, pod *corev1.Pod, zone string, ser
 	t.uid, t.zone = pod.UID, zone
 	t.ports = numberPorts(svc, func(port corev1.ServicePort) int32 { return targetPort(port, &pod.Spec) })
 	t.serving, t.terminating = serving, pod.DeletionTimestamp != nil
-	t.ready = svc.Spec.PublishNotReadyAddresses || t.serving && !t.terminating
+	t.ready = svc.Spec.PublishNotReadyAddresses || (t.serving && !t.terminating)
 	if pod.Spec.Subdomain == svc.Name {
 		t.hostname = pod.Spec.Hostname
 	}
@@ -145,7 +145,7 @@ func addressesOf(pod *corev1.Pod) (list []netip.Addr) {
 // its condition has no reason while the host is reachable and all containers are ready.
 func isServing(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && (c.Status == corev1.ConditionTrue || pod.DeletionTimestamp != nil && c.Reason == "")
+		return c.Type == corev1.PodReady && (c.Status == corev1.ConditionTrue || (pod.DeletionTimestamp != nil && c.Reason == ""))
 	})
 }
 

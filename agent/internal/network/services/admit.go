@@ -193,7 +193,7 @@ func (p *pool) admit(s *corev1.Service, previous manifest.Object) *field.Error {
 
 func checkImmutable(s, old *corev1.Service) *field.Error {
 	is, was := manifest.ClusterIPs(s), manifest.ClusterIPs(old)
-	changed := s.Spec.ClusterIP != old.Spec.ClusterIP || len(is) > 1 && len(was) > 1 && is[1] != was[1]
+	changed := s.Spec.ClusterIP != old.Spec.ClusterIP || (len(is) > 1 && len(was) > 1 && is[1] != was[1])
 	if !changed || old.Spec.ClusterIP == "" || old.Annotations[manifest.AnnotationClusterIPOrigin] == manifest.OriginDisplaced {
 		return nil
 	}

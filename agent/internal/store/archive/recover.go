@@ -101,7 +101,7 @@ func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
 		return err
 	}
 	is := Owner{m.Fleet.Settings.Name, AuthoritySums(m.Fleet.Identity())}
-	a.ours = len(a.owner.Authorities) == 0 || (a.renamed || a.owner.Fleet == is.Fleet) && (a.owner.Shares(is) || FollowedAuthority(db, m.Node.Name, a.owner, m.Fleet.Identity))
+	a.ours = len(a.owner.Authorities) == 0 || ((a.renamed || a.owner.Fleet == is.Fleet) && (a.owner.Shares(is) || FollowedAuthority(db, m.Node.Name, a.owner, m.Fleet.Identity)))
 	roster, err := cluster.OpenRoster(db, a.owner.Fleet, cluster.Certificates(m.Fleet.Identity))
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 	var writes []cluster.Write
 	for _, o := range list {
 		_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
-		if _, known := m.Store.Get(o.Key); known || !isRange && !objects.IsSnapshotKey(o.Key) && !objects.IsRestorable(o) || o.Withheld {
+		if _, known := m.Store.Get(o.Key); known || (!isRange && !objects.IsSnapshotKey(o.Key) && !objects.IsRestorable(o)) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage

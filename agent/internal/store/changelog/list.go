@@ -99,7 +99,7 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 // troubleOf returns why the first host cannot run the current revision, or "". A user often corrects that before the revision fails.
 func troubleOf(name string, statuses []daemonset.Status) string {
 	for _, s := range statuses {
-		isTroubled := s.Code == daemonset.CodeAside || s.Updated && s.Unstable && !s.Available
+		isTroubled := s.Code == daemonset.CodeAside || (s.Updated && s.Unstable && !s.Available)
 		if s.Placed && s.Silent == "" && isTroubled {
 			return s.Node + ": " + s.Explain(name)
 		}

@@ -135,7 +135,7 @@ func (m *Manager) mergeLost(key string, lost *lostWrite, now time.Time) error {
 		known, sure := winner.DescendsFrom(loser)
 		// If the loss is uncertain, only the host that accepted the write reports it. Other hosts may just have missed later changes.
 		leftToOrigin := !sure && winner.Outgrew(loser.Version) && loser.Origin != m.Node.Name
-		if known || leftToOrigin && m.hosts.Members[loser.Origin].Alive {
+		if known || (leftToOrigin && m.hosts.Members[loser.Origin].Alive) {
 			if err := m.Store.Settle(loser); err != nil {
 				return err
 			}

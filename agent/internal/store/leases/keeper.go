@@ -23,7 +23,7 @@ type election struct {
 
 // isMajority reports whether some is more than half of all. In a tie, the half with the first door wins; with two doors that is one host.
 func isMajority(some, all []string) bool {
-	return 2*len(some) > len(all) || 2*len(some) == len(all) && len(all) > 0 && slices.Contains(some, all[0])
+	return 2*len(some) > len(all) || (2*len(some) == len(all) && len(all) > 0 && slices.Contains(some, all[0]))
 }
 
 // keeperView exposes the keeper to the API. It is safe for concurrent use.

@@ -155,7 +155,7 @@ func (r *report) resolvedBy(current cluster.Object) bool {
 	case r.Field != "":
 		return api.SameField(r.Field, lost, is)
 	}
-	return manifest.Hash(lost) == manifest.Hash(is) || r.Applied && current.Content == r.lost.Content
+	return manifest.Hash(lost) == manifest.Hash(is) || (r.Applied && current.Content == r.lost.Content)
 }
 
 // Save writes the reports to the disk if they have changed.

@@ -41,7 +41,7 @@ func Of(store Store) *Usage { return &Usage{store: store} }
 
 // isLimited reports whether the limits apply to a key. Nodes are exempt: a cordon must always work.
 func isLimited(key string) bool {
-	return objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/") || objects.IsSnapshotKey(key)
+	return (objects.IsUserKey(key) && !strings.HasPrefix(key, manifest.KindNode+"/")) || objects.IsSnapshotKey(key)
 }
 
 // AddAll is Add for each write of a transaction. If the transaction frees space as a whole, only its new objects count.

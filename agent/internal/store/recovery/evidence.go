@@ -69,7 +69,7 @@ func (m *Manager) findLossAtStart(saved []entry) {
 
 func (m *Manager) contradicts(mark hostfiles.Mark) bool {
 	o, _ := m.Store.Get(mark.Key)
-	return !mark.Created.IsZero() && m.State.Created.After(mark.Created) || o.Version.Generation < mark.Generation
+	return (!mark.Created.IsZero() && m.State.Created.After(mark.Created)) || o.Version.Generation < mark.Generation
 }
 
 // markState records outside dataDir that the state is current, with the last change among entries.
@@ -133,7 +133,7 @@ func (m *Manager) behindKeys() map[string]bool {
 
 // improves reports whether o has a higher version than known, or its missing content.
 func improves(o, known cluster.Object) bool {
-	return o.Version.Compare(known.Version) > 0 || o.Version == known.Version && known.Withheld && !o.Withheld
+	return o.Version.Compare(known.Version) > 0 || (o.Version == known.Version && known.Withheld && !o.Withheld)
 }
 
 // review drops the evidence of losses that have been repaired.
@@ -169,7 +169,7 @@ func (m *Manager) review() {
 
 // hasCaughtUp reports whether other hosts have replaced a lost state.
 func (m *Manager) hasCaughtUp() bool {
-	if m.Fleet.SelfIsDoor() && (m.nextAsk.IsZero() || len(m.listedStranded()) > 0) || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
+	if (m.Fleet.SelfIsDoor() && (m.nextAsk.IsZero() || len(m.listedStranded()) > 0)) || !m.Fleet.CatchUp.Has(cluster.InitialSync) {
 		return false
 	}
 	return !m.contradicts(m.mark) || slices.ContainsFunc(m.peers(), m.hasState)
@@ -334,7 +334,7 @@ func (m *Manager) canRestore(e entry) bool {
 func (m *Manager) listedStranded() (list []cluster.Object) {
 	for _, key := range slices.Sorted(maps.Keys(m.stranded)) {
 		stored, exists := m.Store.Get(key)
-		if o := m.stranded[key]; (isTracked(key) || objects.IsJobKey(key)) && (!o.Deleted || exists && !stored.Deleted) {
+		if o := m.stranded[key]; (isTracked(key) || objects.IsJobKey(key)) && (!o.Deleted || (exists && !stored.Deleted)) {
 			list = append(list, o)
 		}
 	}

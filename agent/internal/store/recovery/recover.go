@@ -128,7 +128,7 @@ func (m *Manager) overrideStranded(author string) error {
 	for _, o := range m.listedStranded() {
 		key := o.Key
 		own, exists := m.Store.Get(key)
-		if objects.IsRevocation(key) || !objects.IsUserKey(key) && !exists {
+		if objects.IsRevocation(key) || (!objects.IsUserKey(key) && !exists) {
 			kept[key] = o
 			continue
 		}

@@ -110,10 +110,10 @@ func (m *Manager) locked(ctx context.Context, f func() error) error {
 	err := f()
 	m.review()
 	now, behind, level := m.describe(m.survey(nil)), m.behindKeys(), m.Fleet.Level()
-	if (now != m.reported || now.Cause != "" && level != m.reportedAt) && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
+	if (now != m.reported || (now.Cause != "" && level != m.reportedAt)) && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
 		m.reported, m.reportedAt = now, level
 	}
-	m.waiting.Store(m.reported.Message != "" || m.nextAsk.IsZero() && m.Fleet.SelfIsDoor() && !m.Standalone)
+	m.waiting.Store(m.reported.Message != "" || (m.nextAsk.IsZero() && m.Fleet.SelfIsDoor() && !m.Standalone))
 	return err
 }
 

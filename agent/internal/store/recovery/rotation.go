@@ -66,7 +66,7 @@ func expired(files []snapshotFile) (old []snapshotFile) {
 	}
 	var total int64
 	for i, f := range files {
-		if i == 0 || kept[f.number] && total+f.size <= maxTotalSize {
+		if i == 0 || (kept[f.number] && total+f.size <= maxTotalSize) {
 			total += f.size
 		} else {
 			old = append(old, f)

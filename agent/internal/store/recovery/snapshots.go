@@ -88,12 +88,12 @@ func (m *Manager) findLastSnapshot() (s lastSnapshot, entries []entry) {
 // isTracked reports whether a change of an object calls for a snapshot.
 func isTracked(key string) bool {
 	_, isRange := nodes.OfRangeKey(key)
-	return objects.IsUserKey(key) && !objects.IsJobKey(key) || objects.IsRevocation(key) || isRange
+	return (objects.IsUserKey(key) && !objects.IsJobKey(key)) || objects.IsRevocation(key) || isRange
 }
 
 func (m *Manager) entriesOf(list []cluster.Object) (entries []entry, size int) {
 	for _, o := range list {
-		if size += len(o.Body); !isTracked(o.Key) || o.Withheld && !o.Deleted {
+		if size += len(o.Body); !isTracked(o.Key) || (o.Withheld && !o.Deleted) {
 			continue
 		}
 		e := entry{Key: o.Key, Generation: o.Version.Generation, Hash: slices.Clone(o.Version.Hash[:]), Deleted: o.Deleted, Author: o.Author, Time: o.Time}
@@ -136,7 +136,7 @@ func (m *Manager) updateSnapshot(ctx context.Context) error {
 	key := m.stateKeys()[0]
 	h := header{Format: snapshotFormat, Time: m.Now().UTC(), Owner: m.owner(), State: m.State.Created, Key: pki.Fingerprint(key)}
 	usable := m.last.path == "" ||
-		m.last.isIntact() && m.last.Key == h.Key && m.last.State.Equal(h.State) && bytes.Equal(m.last.Owner.Authorities, h.Owner.Authorities)
+		(m.last.isIntact() && m.last.Key == h.Key && m.last.State.Equal(h.State) && bytes.Equal(m.last.Owner.Authorities, h.Owner.Authorities))
 	if usable && !m.unsaved {
 		return nil
 	}

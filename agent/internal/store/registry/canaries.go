@@ -131,7 +131,7 @@ func (m *Manager) hostsAtLowRisk(d *specs.Entry) map[string]bool {
 	}
 	needsDownHost := len(working) <= 1 && len(down) > 0
 	switch f := d.Failure(); {
-	case f != nil && (down[f.Host] || working[f.Host] && !needsDownHost):
+	case f != nil && (down[f.Host] || (working[f.Host] && !needsDownHost)):
 		return map[string]bool{f.Host: true}
 	case needsDownHost:
 		return down
@@ -237,7 +237,7 @@ func (m *Manager) needsOtherCanaries(d *specs.Entry, canaries []string) bool {
 			continue
 		}
 		node := m.cachedNode(s.Node)
-		began := s.Updating || s.Revision == specs.CurrentRevision(d.Revisions) && s.Created.After(secretChanged)
+		began := s.Updating || (s.Revision == specs.CurrentRevision(d.Revisions) && s.Created.After(secretChanged))
 		if node != nil && daemonset.Place(d.Object, node).ShouldRun && (began || !d.Common.Excluded(s.Node)) {
 			return false
 		}

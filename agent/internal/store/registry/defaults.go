@@ -87,7 +87,7 @@ func (m *Manager) nextCopy(f fleetDefaults, ds *appsv1.DaemonSet, stored protect
 func (m *Manager) copiedDefaults() (values protect.Values) {
 	var first string // doors must choose the same
 	for _, d := range m.specs.Entries {
-		if d.Object == nil || values != nil && d.StatusUnit > first {
+		if d.Object == nil || (values != nil && d.StatusUnit > first) {
 			continue
 		}
 		if copied := protect.CopyOf(d.Object.Annotations).Values; copied.ProtectsFleet() {
@@ -148,7 +148,7 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.Contro
 		return
 	}
 	switch byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""; {
-	case u == nil && (byDefault && was != nil && !daemonset.RestartsOnConfig(was) || m.losesSecretIDs(ds)):
+	case u == nil && ((byDefault && was != nil && !daemonset.RestartsOnConfig(was)) || m.losesSecretIDs(ds)):
 		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
 	case u != nil || !byDefault:
 		next.Adopted = 0
@@ -159,7 +159,7 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.Contro
 	case c.isRollback():
 		next.Placement = protect.Placement{New: next.New}
 	default:
-		next.Returned = c.returns || next.Returned && u == nil
+		next.Returned = c.returns || (next.Returned && u == nil)
 		m.markPlacement(&next.Placement, ds, was, current, u != nil)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
@@ -198,7 +198,7 @@ func (m *Manager) keepsDefaults(d *specs.Entry) bool {
 	}
 	current := specs.CurrentRevision(d.Revisions)
 	return slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool {
-		return s.Silent == "" && s.Placed && (s.Updating || s.Aside && !s.HasPod || s.HasPod && (!s.Updated || s.Revision != current))
+		return s.Silent == "" && s.Placed && (s.Updating || (s.Aside && !s.HasPod) || (s.HasPod && (!s.Updated || s.Revision != current)))
 	})
 }
 

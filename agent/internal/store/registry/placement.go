@@ -36,7 +36,7 @@ func (m *Manager) isCompleteOnCanaries(d *specs.Entry) (complete bool) {
 	}
 	for _, s := range m.progress.StatusesOf(d) {
 		isHealthy := s.Updated && s.Available && !s.Kept && !s.Unstable && s.Trial.Disruptions == 0 && s.Silent == ""
-		if s.Generation < d.Object.Generation && s.Silent == "" || s.Placed && !isHealthy {
+		if (s.Generation < d.Object.Generation && s.Silent == "") || (s.Placed && !isHealthy) {
 			return false
 		}
 		complete = complete || s.Placed
@@ -61,7 +61,7 @@ func (m *Manager) markPlacement(next *protect.Placement, ds, was *appsv1.DaemonS
 		return
 	}
 	d := m.entryOf(ds)
-	if m.hasPassedWaves(d) || begins && m.isCompleteOnCanaries(d) {
+	if m.hasPassedWaves(d) || (begins && m.isCompleteOnCanaries(d)) {
 		*next = protect.Placement{}
 	}
 	switch {
@@ -79,7 +79,7 @@ func (m *Manager) describeRemoval(d *specs.Entry, after *appsv1.DaemonSet, isNew
 	pods, removed := 0, 0
 	for _, s := range m.progress.StatusesOf(d) {
 		node := m.cachedNode(s.Node)
-		if node == nil || isNew && (!s.Available || s.Unstable) {
+		if node == nil || (isNew && (!s.Available || s.Unstable)) {
 			continue
 		}
 		counts := s.Placed && s.HasPod

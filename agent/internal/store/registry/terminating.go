@@ -20,7 +20,7 @@ import (
 func (m *Manager) PublishTerminating(ref manifest.Ref) {
 	resource := objects.Resources[ref.Kind]
 	shown, ok := m.Cache.Get(resource, ref.Namespace, ref.Name)
-	if !ok || ref.Kind != manifest.KindNamespace && !m.terminating[ref] || !m.hasPods(ref) {
+	if !ok || (ref.Kind != manifest.KindNamespace && !m.terminating[ref]) || !m.hasPods(ref) {
 		m.Cache.Delete(resource, ref.Namespace, ref.Name)
 		m.Defaults.Publish(cmp.Or(ref.Namespace, ref.Name)) // for a Namespace, its own name
 		delete(m.terminating, ref)
@@ -67,7 +67,7 @@ func (m *Manager) KeepUsedNamespace(namespace string) bool {
 // hasPods reports whether a DaemonSet, a Job or a namespace still has pods. Pods of unreachable hosts do not count: such a host may never return.
 func (m *Manager) hasPods(ref manifest.Ref) bool {
 	in := func(name types.NamespacedName) bool {
-		return ref.Kind == manifest.KindNamespace && name.Namespace == ref.Name || objects.WorkloadRef(name) == ref
+		return (ref.Kind == manifest.KindNamespace && name.Namespace == ref.Name) || objects.WorkloadRef(name) == ref
 	}
 	for _, h := range m.localPods.Pods.ByUID {
 		if !h.Warm && in(pods.Owner(h.Pod)) {

@@ -119,7 +119,7 @@ func (m *Manager) resignDelay() time.Duration {
 
 // ResignSoon schedules a check for orphans after the members of the fleet have changed.
 func (m *Manager) ResignSoon() {
-	if soon := m.Now().Add(m.resignDelay()); m.nextOrphanCheck.IsZero() || soon.Before(m.nextOrphanCheck) && len(m.Store.Orphans()) > 0 {
+	if soon := m.Now().Add(m.resignDelay()); m.nextOrphanCheck.IsZero() || (soon.Before(m.nextOrphanCheck) && len(m.Store.Orphans()) > 0) {
 		m.nextOrphanCheck = soon // not all doors at once
 	}
 }

@@ -43,7 +43,7 @@ func (m *Manager) readName(name string, doors []door) nameState {
 	roster, member := m.env.Fleet.Roster, m.hosts.Members[name]
 	standing, known := roster.Standing(name)
 	s := nameState{known: known, state: standing.State, cert: roster.Certificate(name), alive: member.Alive || name == m.env.Node.Name}
-	s.ephemeral = s.isIn(pki.GroupEphemeral) || s.cert == nil && standing.Temporary
+	s.ephemeral = s.isIn(pki.GroupEphemeral) || (s.cert == nil && standing.Temporary)
 	s.lost = member.Listed && !s.alive && min(time.Since(member.Since), time.Since(m.env.StartedAt)) >= lostAfter
 	if n := m.hosts.Nodes[name]; n != nil && n.Written != nil {
 		for label := range n.Written.Labels {
@@ -150,7 +150,7 @@ func (s nameState) refusalOfShared(g join.Grant) string {
 		return "a host with that name was deleted; " + fixNamed
 	case s.restricted:
 		return "its Node has labels with the prefix " + nodes.RestrictedPrefix + "; " + fixNamed
-	case !s.known, s.cert != nil && (g.Ephemeral && left || g.Reinstall && (left || s.lost)):
+	case !s.known, s.cert != nil && ((g.Ephemeral && left) || (g.Reinstall && (left || s.lost))):
 		return ""
 	case g.Reinstall:
 		return "a host with that name was reachable within the last minute; try again later, or " + fixRename

@@ -140,7 +140,7 @@ func (h *Host) askOthers(ctx context.Context) (failure error) {
 		}
 		h.Log.Debug("cannot fetch keys from a door", "door", d.address, "error", err)
 		var refused *refusal
-		if h.version.Compare(h.followed) > 0 || errors.As(err, &refused) && refused.code == http.StatusForbidden {
+		if h.version.Compare(h.followed) > 0 || (errors.As(err, &refused) && refused.code == http.StatusForbidden) {
 			if failure == nil || errors.Is(failure, errNoAnswer) {
 				failure = fmt.Errorf("door %s: %w", d.address, err)
 			}

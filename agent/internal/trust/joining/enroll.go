@@ -64,7 +64,7 @@ func (h *Host) rejoin(ctx context.Context, token join.Token, newAuthority bool) 
 	}
 	m := join.Membership{Host: id.Node(), Fleet: name, Door: id.Door()}
 	end, _ := id.Expiry()
-	refused := time.Now().After(end) || h.Fleet.IsDeleted() || !token.IsOf(id) || token.Host != "" && expiry.IsNear(id.Certificate.Leaf, time.Now())
+	refused := time.Now().After(end) || h.Fleet.IsDeleted() || !token.IsOf(id) || (token.Host != "" && expiry.IsNear(id.Certificate.Leaf, time.Now()))
 	used := token.Host == m.Host && (m.Door || pki.TokenOf(id.Given()) == token.ID())
 	if !refused && (token.Host == "" || used) {
 		return m, nil
@@ -74,7 +74,7 @@ func (h *Host) rejoin(ctx context.Context, token join.Token, newAuthority bool) 
 		return m, err
 	}
 	k, next, err := h.enroll(ctx, token, m.Host, key)
-	if err != nil || !refused && !next.Door() {
+	if err != nil || (!refused && !next.Door()) {
 		return m, err
 	}
 	if err := h.replaceIdentity(ctx, k, id, next); err != nil {
@@ -137,7 +137,7 @@ func (h *Host) enroll(ctx context.Context, token join.Token, node string, key ed
 			id, err := h.verify(k, node)
 			return k, id, err
 		}
-		if reason := join.ReasonOf(err); pause > maxBusyPause || reason != join.ReasonRateLimited && reason != join.ReasonUnavailable {
+		if reason := join.ReasonOf(err); pause > maxBusyPause || (reason != join.ReasonRateLimited && reason != join.ReasonUnavailable) {
 			return kit{}, nil, err
 		}
 		if !chans.Sleep(ctx, pause) {

@@ -71,7 +71,7 @@ func checkURL(text string) error {
 	}
 	address, _ := netip.ParseAddr(u.Hostname()) // a name is not loopback
 	isLocal := address.IsLoopback() || u.Hostname() == "localhost"
-	if u.Scheme == "https" || u.Scheme == "http" && isLocal {
+	if u.Scheme == "https" || (u.Scheme == "http" && isLocal) {
 		return nil
 	}
 	return fmt.Errorf("%s must use https", text)

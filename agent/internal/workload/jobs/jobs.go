@@ -194,7 +194,7 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 			if m.runOf(name); podsKnown != m.podsKnown {
 				d.MarkDirty()
 			}
-			active = active || d.Job != nil && (d.Job.Finish == nil || d.IsDue(now))
+			active = active || (d.Job != nil && (d.Job.Finish == nil || d.IsDue(now)))
 		}
 	}
 	m.podsKnown = podsKnown

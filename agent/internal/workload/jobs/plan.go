@@ -193,7 +193,7 @@ func (r *run) executeAction(ctx context.Context, action daemonset.Action, evicts
 // conclude writes the finish of the Job, or deletes the Job after its TTL. The door where the Job was written acts first.
 func (r *run) conclude(decision job.Decision, now time.Time) {
 	m := r.m
-	if decision.Finish == nil && !decision.Delete || m.CheckWritable(core.AnyKey) != nil {
+	if (decision.Finish == nil && !decision.Delete) || m.CheckWritable(core.AnyKey) != nil {
 		r.writeDue = time.Time{}
 		return
 	}
@@ -219,7 +219,7 @@ func (r *run) writeConclusion(finish *job.Finish) error {
 	stored, _ := r.m.Store.Get(objects.WorkloadKey(r.name))
 	_, finished := r.m.Store.Get(objects.FinishKey(r.name, r.Job.Object.UID))
 	switch {
-	case stored.Deleted || stored.Birth != r.Job.Birth || finish != nil && finished:
+	case stored.Deleted || stored.Birth != r.Job.Birth || (finish != nil && finished):
 		return cluster.ErrUnseen
 	case finish == nil:
 		r.m.Log.Info("deleting a Job, because its ttlSecondsAfterFinished has passed", "job", objects.WorkloadRef(r.name))

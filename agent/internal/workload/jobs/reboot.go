@@ -39,7 +39,7 @@ func (b *reboots) invalidate(r *run) { b.stale = b.stale || r.reboots() }
 func (b *reboots) update() {
 	var interval time.Duration
 	for _, r := range b.m.runs {
-		if r.Job == nil || r.Job.Finish != nil && !r.record.InTurn() || !r.reboots() {
+		if r.Job == nil || (r.Job.Finish != nil && !r.record.InTurn()) || !r.reboots() {
 			continue
 		}
 		if r.record.InTurn() {
@@ -120,7 +120,7 @@ func (b *reboots) machine(r *run) job.Machine {
 		machine.Obstacle = slices.Min(obstacles)
 	}
 	for _, other := range m.runs {
-		machine.OtherTurn = machine.OtherTurn || other != r && other.reboots() && other.record.UID == other.Job.Object.UID && other.record.InTurn()
+		machine.OtherTurn = machine.OtherTurn || (other != r && other.reboots() && other.record.UID == other.Job.Object.UID && other.record.InTurn())
 	}
 	return machine
 }
@@ -141,7 +141,7 @@ func (b *reboots) addDaemons(machine *job.Machine, awaited []string) (obstacles 
 			}
 			machine.Ready = machine.Ready && own.Generation > 0 // otherwise it has not been planned since the agent's start
 		}
-		needed := own.Available || own.HasPod && slices.Contains(awaited, name.String())
+		needed := own.Available || (own.HasPod && slices.Contains(awaited, name.String()))
 		if needed && placement.ShouldContinue && !placement.ShouldRun {
 			obstacles = append(obstacles, job.TaintObstacle(name.String(), placement.Reason))
 		}

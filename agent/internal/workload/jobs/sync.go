@@ -123,7 +123,7 @@ func (s *syncState) currentLevel() (level syncLevel, isolated bool) {
 
 // since returns job.Self.Synced for a Job.
 func (s *syncState) since(r *run) time.Time {
-	if s.level == allJobs || s.level == ownJobs && r.createdHere {
+	if s.level == allJobs || (s.level == ownJobs && r.createdHere) {
 		return s.levelSince
 	}
 	if r.Job.Finish != nil && r.Job.Object.Spec.TTLSecondsAfterFinished != nil && s.m.Fleet.SelfIsDoor() {
@@ -136,5 +136,5 @@ func (s *syncState) since(r *run) time.Time {
 func (s *syncState) mayHaveForgotten(r *run) bool {
 	j := r.Job.Object
 	return !r.createdHere && (r.mayBeForgotten || slices.Contains(r.record.Displaced, j.UID) || s.m.State.IsNewerThan(j.CreationTimestamp.Time) ||
-		s.first != nil && slices.Contains(s.first.Jobs, j.UID))
+		(s.first != nil && slices.Contains(s.first.Jobs, j.UID)))
 }

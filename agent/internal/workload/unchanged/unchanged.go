@@ -37,7 +37,7 @@ func Next(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision, running *co
 		return nil, err
 	}
 	allowed := ignoresPlacement(before) || ignoresPlacement(after) ||
-		(overrides.Used(before.Annotations) || overrides.Used(after.Annotations)) && podspec.SamePlacement(&before.Spec, &after.Spec)
+		((overrides.Used(before.Annotations) || overrides.Used(after.Annotations)) && podspec.SamePlacement(&before.Spec, &after.Spec))
 	if !allowed || !sameContents(running, from, to) {
 		return nil, nil
 	}

@@ -45,7 +45,7 @@ func readFleetEntry(path string, stdin io.Reader, context string) (*fleetEntry, 
 	}
 	e := &fleetEntry{context: config.Contexts[config.CurrentContext]}
 	e.cluster, e.user = config.Clusters[e.context.Cluster], config.AuthInfos[e.context.AuthInfo]
-	if e.cluster == nil || e.user == nil || !hasFleetRole(e.user.ClientCertificateData) && !e.logsInToFleet() {
+	if e.cluster == nil || e.user == nil || (!hasFleetRole(e.user.ClientCertificateData) && !e.logsInToFleet()) {
 		return nil, fmt.Errorf("%s: context %q has no certificate of a picket user, and may belong to a Kubernetes cluster: use a kubeconfig from picket pki user",
 			path, config.CurrentContext)
 	}

@@ -15,7 +15,7 @@ func EscapeControls(text string) string {
 	var safe strings.Builder
 	for _, r := range text { // invalid UTF-8 becomes the replacement character
 		switch {
-		case r == '\n' || r == '\t' || !unicode.IsControl(r) && !unicode.Is(unicode.Bidi_Control, r):
+		case r == '\n' || r == '\t' || (!unicode.IsControl(r) && !unicode.Is(unicode.Bidi_Control, r)):
 			safe.WriteRune(r)
 		case r <= unicode.MaxASCII:
 			safe.WriteString("^" + string(r^0x40))

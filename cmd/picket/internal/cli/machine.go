@@ -75,7 +75,7 @@ func (c *Connection) checkMachine(cmd *cobra.Command) error {
 // Kubernetes. So it warns only if they have selected nothing else, and the variable names a fleet or there is no connection.
 func (c *Connection) warnOfKubeconfigVariable(cmd *cobra.Command, failed bool) {
 	files := filepath.SplitList(c.getenv("KUBECONFIG"))
-	if len(files) == 0 || !c.implicit || !failed && cmd.Name() != "cluster-info" && !slices.ContainsFunc(files, isFleetKubeconfig) {
+	if len(files) == 0 || !c.implicit || (!failed && cmd.Name() != "cluster-info" && !slices.ContainsFunc(files, isFleetKubeconfig)) {
 		return
 	}
 	used := ""

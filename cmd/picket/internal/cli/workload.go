@@ -45,7 +45,7 @@ func ParseWorkloadName(f cmdutil.Factory, cmd *cobra.Command, args []string) (ki
 // ParseDaemonSetName is ParseWorkloadName for a command that does not support Jobs.
 func ParseDaemonSetName(f cmdutil.Factory, cmd *cobra.Command, args []string) (types.NamespacedName, error) {
 	parts := strings.Split(strings.Join(args, "/"), "/")
-	if len(args) == 0 || len(parts) > 1 && WorkloadTypes[parts[0]] != TypeDaemonSet {
+	if len(args) == 0 || (len(parts) > 1 && WorkloadTypes[parts[0]] != TypeDaemonSet) {
 		return types.NamespacedName{}, cmdutil.UsageErrorf(cmd, "expected one DaemonSet, such as ds/web")
 	}
 	_, name, err := ParseWorkloadName(f, cmd, args)

@@ -98,7 +98,7 @@ func (c *converter) noteDefaults() {
 	if _, set := s.Environment["KUBERNETES_SERVICE_HOST"]; !set {
 		add("a daemon may take the host for a Kubernetes node, as Tailscale does. To prevent that, set KUBERNETES_SERVICE_HOST to an empty value")
 	}
-	if h := s.HealthCheck; h == nil || len(h.Test) == 0 && !h.Disable {
+	if h := s.HealthCheck; h == nil || (len(h.Test) == 0 && !h.Disable) {
 		add("the image's HEALTHCHECK does not run. To let it judge updates, repeat it as the health check")
 	}
 	hasSeccomp := slices.ContainsFunc(s.SecurityOpt, func(option string) bool { return strings.HasPrefix(option, "seccomp") })

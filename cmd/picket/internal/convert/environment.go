@@ -53,7 +53,7 @@ func (c *converter) convertVariable(name, value string) {
 	variables := c.variablesOfPair(name, value)
 	isPassedOn := len(variables) == 0 && !c.written.HasAny(value, name+"="+value)
 	isHidden := isPassedOn || len(variables) > 0
-	if isHidden && isCredential(name, value) || credentialIn(name+"=", value, variables) != "" {
+	if (isHidden && isCredential(name, value)) || credentialIn(name+"=", value, variables) != "" {
 		c.secretVariables[name] = value
 		return
 	}

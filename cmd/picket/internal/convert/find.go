@@ -51,7 +51,7 @@ func isCompose(path string) bool {
 		return false
 	}
 	checked := manifest.Check(path, data)
-	return slices.ContainsFunc(checked.Errors, isComposeDocument) || !hasManifests(checked) && composeKey.Match(text)
+	return slices.ContainsFunc(checked.Errors, isComposeDocument) || (!hasManifests(checked) && composeKey.Match(text))
 }
 
 // isComposeDocument recognizes how package manifest rejects a compose file.

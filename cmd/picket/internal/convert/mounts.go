@@ -156,7 +156,7 @@ func (c *converter) kindOfProjectFile(source string, readOnly bool) corev1.HostP
 func (c *converter) mountNamed(mount corev1.VolumeMount, key string) {
 	declared := c.project.Volumes[key]
 	c.reportDeclared(declaredVolume, "volumes", key, declared)
-	if len(declared.DriverOpts) > 0 || declared.Driver != "" && declared.Driver != "local" {
+	if len(declared.DriverOpts) > 0 || (declared.Driver != "" && declared.Driver != "local") {
 		c.refuse("volumes", "%s: %s", key, noVolumeDriver)
 	}
 	name := cmp.Or(declared.Name, key, c.name+"-"+dnsLabel(mount.MountPath))

@@ -165,7 +165,7 @@ func keyOf(field reflect.StructField) string {
 
 func isEmpty(value reflect.Value) bool {
 	isList := value.Kind() == reflect.Slice || value.Kind() == reflect.Map
-	return value.IsZero() || isList && value.Len() == 0
+	return value.IsZero() || (isList && value.Len() == 0)
 }
 
 // elementOf returns the type behind pointers, lists and maps.

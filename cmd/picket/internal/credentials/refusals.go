@@ -53,7 +53,7 @@ func (f *Refusals) finalCause(err error) error {
 	defer f.mu.Unlock()
 	lasts := !f.since.IsZero() && time.Since(f.since) > renewalPatience
 	refusal, ok := errors.AsType[*apierrors.StatusError](err)
-	isFinal := apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) && lasts
+	isFinal := apierrors.IsForbidden(err) || (apierrors.IsUnauthorized(err) && lasts)
 	_, mayPass := apierrors.SuggestsClientDelay(err)
 	if ok && isFinal && !mayPass {
 		return refusal

@@ -128,7 +128,7 @@ func keepFailure(merged, current manifest.Object) {
 // the door could not know that the same deployment corrects its ConfigMap.
 func (d *Deployment) Try(ctx context.Context) error {
 	for i, c := range d.Changes {
-		if ds, ok := c.Before.(*appsv1.DaemonSet); !c.Differs || ok && revisionmeta.HasFailed(ds) {
+		if ds, ok := c.Before.(*appsv1.DaemonSet); !c.Differs || (ok && revisionmeta.HasFailed(ds)) {
 			continue
 		}
 		var err error

@@ -40,7 +40,7 @@ func Listed(cluster *clientcmdapi.Cluster) ([]fleetinfo.Door, error) {
 	var doors []fleetinfo.Door
 	for _, server := range slices.Concat([]string{cluster.Server}, extension.Servers) {
 		u, err := url.Parse(server)
-		if err != nil || u.Scheme != "https" || u.Host == "" || u.Path != "" && u.Path != "/" {
+		if err != nil || u.Scheme != "https" || u.Host == "" || (u.Path != "" && u.Path != "/") {
 			return nil, fmt.Errorf("extension %s: %q is not the URL of a door, such as https://10.0.0.1:9746: correct it, or remove the extension", pki.ExtensionDoors, server)
 		}
 		doors = appendNew(doors, fleetinfo.Door{Address: u.Host})

@@ -26,7 +26,7 @@ func (c jobClient) report(ctx context.Context) (*job.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, eachRequestTimeout)
 	defer cancel()
 	r, err := cli.FetchJobReport(ctx, c.client, types.NamespacedName{Namespace: c.job.Namespace, Name: c.job.Name})
-	if apierrors.IsNotFound(err) || err == nil && r.UID != c.job.UID {
+	if apierrors.IsNotFound(err) || (err == nil && r.UID != c.job.UID) {
 		return nil, errJobDeleted
 	}
 	return r, err

@@ -49,7 +49,7 @@ func newOutputReader(j eachJob, limit int64) *outputReader {
 // start begins to read the output of a host, unless it has done so before or the host has no output.
 func (r *outputReader) start(ctx context.Context, h job.Host) {
 	hasRun := h.ExitCode != nil || h.State == job.Succeeded
-	if r.byHost[h.Node] != nil || !hasRun && (h.State != job.Running || h.Unreachable || h.Pod == "") {
+	if r.byHost[h.Node] != nil || (!hasRun && (h.State != job.Running || h.Unreachable || h.Pod == "")) {
 		return
 	}
 	output := &hostOutput{text: unique.Make("")}

@@ -143,7 +143,7 @@ func (c *rebootCommand) prepare(f cmdutil.Factory, cmd *cobra.Command, args []st
 		return cmdutil.UsageErrorf(cmd, "--parallel must be at least 1")
 	case c.timeout < time.Second:
 		return cmdutil.UsageErrorf(cmd, "--timeout must be at least 1s")
-	case c.follow && (len(args) > 1 || len(args) == 1 && jobArgument(args[0]) == ""):
+	case c.follow && (len(args) > 1 || (len(args) == 1 && jobArgument(args[0]) == "")):
 		return cmdutil.UsageErrorf(cmd, "--follow accepts only one argument: job/NAME")
 	case !c.follow:
 		if err := c.hosts.parse(cmd, args); err != nil {

@@ -136,7 +136,7 @@ func (f *rebootFollower) awaitLastStatuses(ctx context.Context, r *job.Report) *
 		return false, nil
 	})
 	for i, h := range r.Hosts {
-		if h.Reason == job.HostNoDetails || r.Reason == job.ReasonCompleted && mayBeOutdated(h) {
+		if h.Reason == job.HostNoDetails || (r.Reason == job.ReasonCompleted && mayBeOutdated(h)) {
 			h.State, h.Reason, h.Message = job.Succeeded, job.HostNoDetails, ""
 			if r.Hosts[i].State == job.Rebooting || job.OptionsOf(f.job).Reboot == job.RebootAlways {
 				h.Reason = ""

@@ -32,7 +32,7 @@ func awaitExit(ctx context.Context, client *rest.RESTClient, pid int) error {
 		if exited.IsZero() && cli.IsZombie(pid) {
 			exited = time.Now()
 		}
-		return cli.IsGone(pid) || !exited.IsZero() && time.Since(exited) > reapTimeout, nil
+		return cli.IsGone(pid) || (!exited.IsZero() && time.Since(exited) > reapTimeout), nil
 	})
 	if err != nil {
 		return fmt.Errorf("the host has left the fleet, but picketd has not exited (%w): run systemctl status picketd on the host", err)

@@ -138,7 +138,7 @@ func (v *progressViewer) limitFirstStart(ds *appsv1.DaemonSet, ended bool) {
 // is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
 	reason, message := report.BlockedReason(ds)
-	if reason != daemonset.BlockedByWave && reason != reasons.WindowClosed || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+	if (reason != daemonset.BlockedByWave && reason != reasons.WindowClosed) || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
 		return ""
 	}
 	s := ds.Status

@@ -40,7 +40,7 @@ type projectCommand struct {
 func prepareProject(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, manifests *checkcmd.ManifestInput) (*projectCommand, error) {
 	paths := cmdutil.GetFlagStringSlice(cmd, "filename")
 	isProject, err := convert.IsProject(paths)
-	if err != nil || !isProject && manifests == nil {
+	if err != nil || (!isProject && manifests == nil) {
 		return nil, err
 	}
 	var in deploy.Input

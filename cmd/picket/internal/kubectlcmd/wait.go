@@ -177,7 +177,7 @@ func awaitAppliedJob(ctx context.Context, f cmdutil.Factory, errOut io.Writer, j
 	defer cancel()
 	j, err := awaitJobResult(ctx, f, j, batchv1.JobComplete, func(j *batchv1.Job) bool {
 		_, c := job.StateOf(j) // the condition may be from before this write, which may have opened the window
-		return manifest.IsJobFinished(j) || c.Reason == reasons.WindowClosed && window.Of(j.Annotations).At(time.Now()).Closed
+		return manifest.IsJobFinished(j) || (c.Reason == reasons.WindowClosed && window.Of(j.Annotations).At(time.Now()).Closed)
 	})
 	if err != nil {
 		return err

@@ -110,7 +110,7 @@ func (m *managedHosts) nextDelivery(before []byte, nodes []corev1.Node, o delive
 			return nil, err
 		}
 	}
-	if text, err := json.Marshal(d); err != nil || !o.force && bytes.Equal(text, before) {
+	if text, err := json.Marshal(d); err != nil || (!o.force && bytes.Equal(text, before)) {
 		return nil, err
 	}
 	d.Time = slices.MaxFunc([]time.Time{time.Now(), d.Time.Add(time.Millisecond)}, time.Time.Compare).UTC()

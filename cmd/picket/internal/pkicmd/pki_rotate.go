@@ -155,7 +155,7 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 		return r.deliverStep(ctx, s, &nodes, true, now)
 	}
 	change, err := r.deliverStep(ctx, s, &nodes, false, now)
-	if err != nil || change.isPending() || r.hostsDone != "" && r.hostsDone != change.Step {
+	if err != nil || change.isPending() || (r.hostsDone != "" && r.hostsDone != change.Step) {
 		return change, err
 	}
 	switch change.Step {
@@ -173,7 +173,7 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 }
 
 func (c *authorityChange) isPending() bool {
-	return len(c.Hosts)+len(c.Users) > 0 || c.UnknownUsers || c.Joined != nil && len(c.Joined.Pending) > 0
+	return len(c.Hosts)+len(c.Users) > 0 || c.UnknownUsers || (c.Joined != nil && len(c.Joined.Pending) > 0)
 }
 
 // deliverStep is currentStep, after the managed hosts have had time to follow it. It updates nodes.
@@ -219,7 +219,7 @@ func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed boo
 	if len(s.Old) == 0 {
 		c.Step = stepNone
 		c.addPending(nodes, isManaged, func(n corev1.Node) bool { return slices.Equal(authoritiesOf(n), trusted) })
-		if changed && c.Joined == nil || c.isPending() {
+		if (changed && c.Joined == nil) || c.isPending() {
 			c.Step = stepDrop
 		}
 		return c, nil
@@ -296,11 +296,11 @@ func (r rotation) addHosts(c *authorityChange, s pki.Succession, nodes []corev1.
 	c.addPending(nodes, func(n corev1.Node) bool {
 		_, recorded := pki.FindIssued(records, n.Name, n.Annotations[pki.AnnotationManagedKey])
 		admitted := slices.Contains(admitting, n.Annotations[pki.AnnotationCertifiedBy]) ||
-			isDown(n) && n.Annotations[pki.AnnotationDoor] != "true" // its authority may have been dropped in an earlier rotation
+			(isDown(n) && n.Annotations[pki.AnnotationDoor] != "true") // its authority may have been dropped in an earlier rotation
 		return isManaged(n) && (recorded != nil || admitted)
 	}, func(n corev1.Node) bool {
 		by := n.Annotations[pki.AnnotationCertifiedBy]
-		return by == s.New || by != "" && by == present
+		return by == s.New || (by != "" && by == present)
 	})
 	newest := map[string]pki.IssuedRecord{}
 	for _, record := range records {

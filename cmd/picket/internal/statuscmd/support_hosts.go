@@ -29,7 +29,7 @@ func (c *collector) chooseHosts(nodes []corev1.Node, status *report.Status) []st
 	all, chosen := sets.New[string](), sets.New[string]()
 	for _, n := range nodes {
 		all.Insert(n.Name)
-		if c.allHosts || c.selector != "" && selector.Matches(labels.Set(n.Labels)) {
+		if c.allHosts || (c.selector != "" && selector.Matches(labels.Set(n.Labels))) {
 			chosen.Insert(n.Name)
 		}
 	}
