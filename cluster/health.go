@@ -95,7 +95,8 @@ func (o *monitor) run(ctx context.Context, m *Membership) {
 			chans.Signal(m.changes)
 		}
 		chans.Sleep(ctx, reviewEvery+m.overload.largeFleetPatience())
-		if timer.Reset(time.Until(o.links.nextCheck)); open {
+		timer.Reset(time.Until(o.links.nextCheck))
+		if open {
 			timer.Reset(0)
 		}
 	}

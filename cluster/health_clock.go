@@ -30,7 +30,8 @@ func offsetIn(header http.Header, began time.Time) (offset time.Duration, ok boo
 	if err != nil {
 		return 0, false
 	}
-	if offset = max(began.Sub(date.Add(time.Second)), min(time.Since(date), 0)); offset.Abs() <= clockTolerance {
+	offset = max(began.Sub(date.Add(time.Second)), min(time.Since(date), 0))
+	if offset.Abs() <= clockTolerance {
 		offset = 0
 	}
 	return offset, true

@@ -85,7 +85,8 @@ func (c *joinChecker) notifyIfDue(ctx context.Context, failures []streak.Streak)
 		return
 	}
 	wait := notifyInterval
-	if c.peerAnswered = c.notifyPeers(ctx, failures); !c.peerAnswered {
+	c.peerAnswered = c.notifyPeers(ctx, failures)
+	if !c.peerAnswered {
 		wait = min(age, seedRetryInterval)
 	}
 	c.notifyAt = time.Now().Add(wait)

@@ -91,7 +91,8 @@ func (c *linkChecker) reviewLinks(ctx context.Context) (f finding.Finding, open 
 	}
 	c.checkAll(ctx, nodes, failures > 1 || len(c.r.scheduler.neighbours()) == 1)
 	nodes, _ = c.failingHosts()
-	if f = c.describeFailures(); f.Message != "" {
+	f = c.describeFailures()
+	if f.Message != "" {
 		c.nextRecheck = time.Now().Add(linkRecheckInterval)
 	}
 	return f, len(nodes) > 0

@@ -124,7 +124,8 @@ func (h *hollow) createPeers() error {
 			return err
 		}
 		p := &hollowPeer{addr: addr, identity: &pki.Identity{Certificate: cert, Authorities: trusted}}
-		if p.Signer, err = signerOf(cert.Leaf); err != nil {
+		p.Signer, err = signerOf(cert.Leaf)
+		if err != nil {
 			return err
 		}
 		h.peers, h.byName[p.Node], h.byAddr[addr] = append(h.peers, p), p, p
@@ -138,7 +139,8 @@ func (h *hollow) openState() error {
 		return err
 	}
 	auth := h.peers[0].auth()
-	if h.roster, err = OpenRoster(db, h.Fleet, auth); err != nil {
+	h.roster, err = OpenRoster(db, h.Fleet, auth)
+	if err != nil {
 		return err
 	}
 	notices := map[string]hostNotices{}
@@ -151,7 +153,8 @@ func (h *hollow) openState() error {
 		notices[p.Node] = hostNotices{n}
 	}
 	h.roster.applyChanges(notices)
-	if h.store, err = OpenStore(db, "hollow", time.Now); err != nil {
+	h.store, err = OpenStore(db, "hollow", time.Now)
+	if err != nil {
 		return err
 	}
 	h.store.SealWith(h.sealOf(h.peers[0]))
@@ -195,7 +198,8 @@ func (h *hollow) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		writeError(w, err, http.StatusBadRequest)
 		return
 	}
-	if answer = compressFor(req, w.Header(), answer); len(answer) > maxInline {
+	answer = compressFor(req, w.Header(), answer)
+	if len(answer) > maxInline {
 		log.Printf("sent to %s: %d bytes of %s", req.TLS.PeerCertificates[0].Subject.CommonName, len(answer), req.URL.Path)
 	}
 	writeResponse(w, answer)

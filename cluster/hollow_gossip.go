@@ -56,7 +56,8 @@ func newHollowGossip(h *hollow) (*hollowGossip, error) {
 		return nil, err
 	}
 	g, address := &hollowGossip{hollow: h}, fmt.Sprint(":", wellknown.GossipPort)
-	if g.cipher, err = cipher.NewGCM(block); err != nil {
+	g.cipher, err = cipher.NewGCM(block)
+	if err != nil {
 		return nil, err
 	}
 	packets, err := net.ListenPacket("udp4", address)

@@ -155,7 +155,8 @@ func (m *Membership) loadState() (err error) {
 	if c.Fleet == "" || len(c.Fleet) > maxFleetName {
 		return fmt.Errorf("%q is not a valid cluster name: it must be 1 to %d bytes long", c.Fleet, maxFleetName)
 	}
-	if m.profile, err = profileOf(c.Gossip.Profile); err != nil {
+	m.profile, err = profileOf(c.Gossip.Profile)
+	if err != nil {
 		return err
 	}
 	m.contact.limit, m.contact.patience = missedProbes*m.profile.newConfig().ProbeInterval, m.contactPatience
@@ -165,14 +166,17 @@ func (m *Membership) loadState() (err error) {
 			m.log.Error("this host is isolated until its gossip keys are valid", "error", err)
 			file.Keys = [][]byte{gossip.RandomKey()}
 		}
-		if m.keys, err = gossip.NewKeyring(file.Keys); err != nil {
+		m.keys, err = gossip.NewKeyring(file.Keys)
+		if err != nil {
 			return err
 		}
 	}
-	if m.incarnation.counter, err = OpenCounter(c.DB, incarnationName, incarnationMargin); err != nil {
+	m.incarnation.counter, err = OpenCounter(c.DB, incarnationName, incarnationMargin)
+	if err != nil {
 		return err
 	}
-	if m.joins.addresses, err = openAddressBook(c.DB); err != nil {
+	m.joins.addresses, err = openAddressBook(c.DB)
+	if err != nil {
 		return err
 	}
 	if err := m.incarnation.advanceAbove(0); err != nil {

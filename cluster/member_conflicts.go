@@ -91,7 +91,8 @@ func (t *conflictTracker) record(c conflict, now time.Time) (known Conflict, due
 		}
 		known = Conflict{Node: c.node, Since: now}
 	}
-	if due = now.Sub(known.lastReported) >= conflictReportInterval; due {
+	due = now.Sub(known.lastReported) >= conflictReportInterval
+	if due {
 		known.lastReported = now
 	}
 	known.Addresses, known.Last = c.addresses, now

@@ -78,7 +78,8 @@ func (d *deathChecker) confirmDeath(dead deadReport) {
 		if signs.answered || signs.accepted {
 			m.overload.recordSlowHost(dead.node)
 		}
-		if accepted = accepted || signs.accepted; signs.answered {
+		accepted = accepted || signs.accepted
+		if signs.answered {
 			lastAnswer, accepted = time.Now(), false
 			answers++
 			d.refuteDeath(dead, answers)
@@ -195,7 +196,8 @@ func (d *deathChecker) markFailed(dead deadReport) {
 	if p := d.m.members.hosts[dead.node]; p != nil && p.checkingDeath && p.deadReports == dead.number {
 		p.checkingDeath, p.alive, p.since = false, false, time.Now()
 		d.m.notifyChanged()
-		if d.recentFailures++; d.recentFailures == 2 {
+		d.recentFailures++
+		if d.recentFailures == 2 {
 			d.running.Go(d.syncMissedFailures)
 		}
 		chans.Signal(d.m.joins.hostFailed)

@@ -52,7 +52,8 @@ func FleetAnswers(config MembershipConfig) (bool, error) {
 
 // newPingOnlyList returns a memberlist that only sends pings. It has no members, so it gossips nothing.
 func (m *Membership) newPingOnlyList() (_ *memberlist.Memberlist, err error) {
-	if m.profile, err = profileOf(m.config.Gossip.Profile); err != nil {
+	m.profile, err = profileOf(m.config.Gossip.Profile)
+	if err != nil {
 		return nil, err
 	}
 	if path := m.config.Gossip.KeyFile; path != "" {

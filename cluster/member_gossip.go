@@ -66,7 +66,8 @@ func (m *Membership) run() {
 			if awaited {
 				m.backlog.awaitFor(initialSyncTimeout) // verifying thousands of notices takes seconds
 			}
-			if m.handleMessages(b, m.largeInbox); awaited {
+			m.handleMessages(b, m.largeInbox)
+			if awaited {
 				m.backlog.awaitFor(awaitMoreNotices)
 			}
 		case e := <-m.events:

@@ -197,7 +197,8 @@ func (j *rejoiner) syncWithUnawarePeer() {
 func (j *rejoiner) syncWithRandomPeer() bool {
 	var peer netip.AddrPort
 	for node, addr := range j.m.members.aliveHosts() {
-		if peer = addr; !j.isMeetingFleet() || !j.m.roster.IsDoor(node) { // doors are the usual seeds, and busy with new hosts
+		peer = addr
+		if !j.isMeetingFleet() || !j.m.roster.IsDoor(node) { // doors are the usual seeds, and busy with new hosts
 			break
 		}
 	}

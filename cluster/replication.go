@@ -148,7 +148,8 @@ func (r *Replication) run() {
 		if !now.Before(regular) {
 			r.renewStatuses()
 			all := !now.Before(checkAll)
-			if r.refreshSets(all); all {
+			r.refreshSets(all)
+			if all {
 				checkAll = now.Add(time.Duration(r.Stats().Objects) * checkPerObject)
 			}
 			r.config.Statuses.expireFormer(now)

@@ -275,14 +275,16 @@ func (c *CatchUp) runRosterCheck() {
 	for !known && ctx.Err() == nil {
 		gaps = c.contact.gapCount(time.Now())
 		nodes := c.randomHosts(1)
-		if known = len(nodes) > 0 && c.fetchRoster(ctx, nodes[0]) == nil; !known {
+		known = len(nodes) > 0 && c.fetchRoster(ctx, nodes[0]) == nil
+		if !known {
 			chans.Sleep(ctx, catchUpRetryDelay)
 		}
 	}
 	r := &c.rosterCheck
 	r.Lock()
 	defer r.Unlock()
-	if r.failedAt = c.contact.lastContact(); known {
+	r.failedAt = c.contact.lastContact()
+	if known {
 		r.gaps, r.failedAt = gaps+1, time.Time{}
 	}
 	close(r.done)

@@ -156,7 +156,8 @@ func (r *Replication) reconcileBuckets(ctx context.Context, node string, set int
 		last := after
 		for size := 0; !all && size < maxListed; {
 			var page []merkle.Item
-			if page, all, err = r.requestItems(ctx, node, set, buckets, last); err != nil {
+			page, all, err = r.requestItems(ctx, node, set, buckets, last)
+			if err != nil {
 				return gained, err
 			}
 			for _, i := range page {
@@ -170,7 +171,8 @@ func (r *Replication) reconcileBuckets(ctx context.Context, node string, set int
 		}
 		n, unused, err := r.exchangeElements(ctx, node, set, buckets, after, last, theirs)
 		gained += n
-		if useless += unused; err == nil && useless > maxUselessElements {
+		useless += unused
+		if err == nil && useless > maxUselessElements {
 			err = errUseless
 		}
 		if err != nil {
@@ -211,7 +213,8 @@ func (r *Replication) exchangeElements(ctx context.Context, node string, set int
 	r.config.Store.sortUrgentFirst(fetch)
 	for keys := range slices.Chunk(fetch, fetchedAtOnce) {
 		n, err := r.fetchElements(ctx, node, set, keys, len(fetch) > manyElements)
-		if merged += n; n == 0 {
+		merged += n
+		if n == 0 {
 			unused += len(keys)
 		}
 		if err != nil || unused > maxUselessElements {
@@ -237,7 +240,8 @@ func (r *Replication) requestItems(ctx context.Context, node string, set int, bu
 	if len(answer) == 0 || answer[0] > 1 {
 		return nil, false, errUnexpectedResponse
 	}
-	if theirs, err = merkle.DecodeItems(answer[1:]); err != nil {
+	theirs, err = merkle.DecodeItems(answer[1:])
+	if err != nil {
 		return nil, false, err
 	}
 	for _, i := range theirs {

@@ -151,7 +151,8 @@ func (c *contentFetcher) requestContents(due []*wantedContent) {
 			ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 			_, err := c.fetchElements(ctx, node, setObjects, keys, len(keys) > manyElements)
 			cancel()
-			if answered = err == nil || errors.Is(err, errElementsMissing); !answered && c.ctx.Err() == nil {
+			answered = err == nil || errors.Is(err, errElementsMissing)
+			if !answered && c.ctx.Err() == nil {
 				c.scheduler.recordFailedCall(node, "cannot fetch contents from another host", err)
 			}
 		}
@@ -190,7 +191,8 @@ func (c *contentFetcher) settleContent(w *wantedContent, answered bool) {
 	if w.tries > 0 {
 		wait = min(contentRetry<<min(w.tries-1, 16), maxContentRetry)
 	}
-	if w.tries++; !answered && w.tries > 2 {
+	w.tries++
+	if !answered && w.tries > 2 {
 		w.tries, wait = 2, max(wait, retryAfter) // only answers count
 	}
 	w.due = time.Now().Add(wait)

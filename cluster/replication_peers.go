@@ -278,7 +278,8 @@ func (p *Peers) doRequest(ctx context.Context, node string, req peerRequest) ([]
 func readResponse(res *http.Response, limit int64) (_ []byte, err error) {
 	body := io.LimitReader(res.Body, limit)
 	if res.Header.Get("Content-Encoding") == "gzip" {
-		if body, err = gzip.NewReader(body); err != nil {
+		body, err = gzip.NewReader(body)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -157,7 +157,8 @@ func (o objectReplica) merge(from string, records []wire.Record, allowed int) (m
 	for _, reason := range reasons {
 		m.addRefusal(fmt.Errorf("from %s: %w", from, reason))
 	}
-	if m.err = err; err != nil || len(reasons) > 0 {
+	m.err = err
+	if err != nil || len(reasons) > 0 {
 		for _, object := range objects {
 			if current, ok := o.store.Get(object.Key); !ok || winsOver(object, current) {
 				m.addNotStored(o.store.versionKey(object.Key), causeOf(errors.Join(err, errors.Join(reasons...))))

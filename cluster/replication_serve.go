@@ -138,7 +138,8 @@ func (g *requestLimiter) release(node string, bytes int64) {
 	defer g.mu.Unlock()
 	g.count, g.bytes = g.count-1, g.bytes-bytes
 	l := requestLoad{g.hosts[node].count - 1, g.hosts[node].bytes - bytes}
-	if g.hosts[node] = l; l.count == 0 {
+	g.hosts[node] = l
+	if l.count == 0 {
 		delete(g.hosts, node)
 	}
 }

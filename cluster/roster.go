@@ -226,7 +226,8 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 	w := r.noticesOf(node)
 	n := Notice{Node: node, State: state, Entry: w.highestEntry()}
 	if self, err := r.auth.Self(); err == nil && self.Node != node && r.supportsEphemeral() {
-		if n.extension, err = w.deadlineExtension(state, time.Now()); err != nil {
+		n.extension, err = w.deadlineExtension(state, time.Now())
+		if err != nil {
 			return Notice{}, fmt.Errorf("cannot mark %s as %s: %w", node, state, err)
 		}
 	}

@@ -167,7 +167,8 @@ func (r *Roster) forgetExpired(now time.Time) (forgotten []string, err error) {
 		}
 		w := r.noticesOf(node)
 		if kept := w.withoutExpired(now, node == self.Node); kept.count() < w.count() {
-			if changes[node] = kept; kept.count() == 0 {
+			changes[node] = kept
+			if kept.count() == 0 {
 				forgotten = append(forgotten, node)
 			}
 		}

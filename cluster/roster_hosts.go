@@ -33,7 +33,8 @@ func (r *Roster) newHost(node string, w hostNotices) *rosterHost {
 			h.ephemeral, h.firstDeadline = h.ephemeral || source == sourceSelf, min(cmp.Or(h.firstDeadline, d), d)
 		}
 		id := n.id()
-		if n.Node = node; n.By == node {
+		n.Node = node
+		if n.By == node {
 			n.By = node // share the string: most notices are signed by the host that they concern
 		}
 		n.Credential = shareCredential(r.auth, n.Credential)
@@ -68,7 +69,8 @@ func (r *Roster) applyChanges(changes map[string]hostNotices) {
 		} else {
 			r.sorted = slices.Insert(r.sorted, at, h)
 		}
-		if r.hosts[node] = h; len(h.notices) == 0 {
+		r.hosts[node] = h
+		if len(h.notices) == 0 {
 			r.sorted = slices.Delete(r.sorted, at, at+1)
 			delete(r.hosts, node)
 		}

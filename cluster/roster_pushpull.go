@@ -97,7 +97,8 @@ func decodeLocalState(b []byte) (localState, error) {
 	}
 	long := slices.ContainsFunc(h.keys, func(key string) bool { return len(key) > maxFingerprint })
 	var err error
-	if h.addr, err = netip.ParseAddrPort(addr); err != nil || r.Failed || n > gossip.MaxKeys || long || h.node == "" || len(h.node) > maxNameLength {
+	h.addr, err = netip.ParseAddrPort(addr)
+	if err != nil || r.Failed || n > gossip.MaxKeys || long || h.node == "" || len(h.node) > maxNameLength {
 		return localState{}, errors.New("cannot decode the push/pull message")
 	}
 	if notice, summary := r.Bytes(), r.Bytes(); !r.Failed && len(summary) > 0 {
@@ -171,7 +172,8 @@ func encodeSummary(node string, addr netip.AddrPort, ids []byte) []byte {
 func decodeSummary(b []byte) (node string, addr netip.AddrPort, ids map[noticeID]bool, err error) {
 	r := &wire.Reader{Rest: b}
 	node = string(r.Bytes())
-	if addr, err = netip.ParseAddrPort(string(r.Bytes())); err != nil || r.Failed || len(node) > maxNameLength {
+	addr, err = netip.ParseAddrPort(string(r.Bytes()))
+	if err != nil || r.Failed || len(node) > maxNameLength {
 		return "", addr, nil, errors.New("cannot decode the member list summary")
 	}
 	ids, err = decodeNoticeIDs(r.Rest)

@@ -141,7 +141,8 @@ func (s *Statuses) verifySingle(k *storedStatus, st Status) bool {
 	by, err := s.auth.Verify(credential, st.signedMessage(s.fleet), st.Signature)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k.unchecked = err != nil || by.Node != st.Node; !k.unchecked {
+	k.unchecked = err != nil || by.Node != st.Node
+	if !k.unchecked {
 		return true
 	}
 	w := s.table.get(st.Node)

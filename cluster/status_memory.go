@@ -159,7 +159,8 @@ func (w hostStatuses) evictionCandidate(withdrawn bool, now [32]byte) (lowest si
 		if k.isWithdrawn() != withdrawn {
 			continue
 		}
-		if count++; count == 1 || lowest.outranks(k.toSigned(), now) {
+		count++
+		if count == 1 || lowest.outranks(k.toSigned(), now) {
 			lowest = k.toSigned()
 		}
 	}
@@ -192,7 +193,8 @@ func (s *Statuses) storeLocked(st signedStatus) Status {
 
 // setInTree puts a status into the hash tree, or removes it. The caller holds mu.
 func (s *Statuses) setInTree(k *storedStatus, offered bool) {
-	if k.inTree = offered; offered {
+	k.inTree = offered
+	if offered {
 		s.tree.Put(k)
 	} else {
 		s.tree.Remove(k.id().key())

@@ -77,7 +77,8 @@ func OpenStore(db *bbolt.DB, origin string, now func() time.Time) (*Store, error
 		if err != nil {
 			return err
 		}
-		if s.census, err = censusOf(objects); err != nil {
+		s.census, err = censusOf(objects)
+		if err != nil {
 			return err
 		}
 		found, kept := s.census.totalCensus(), counted.Get(keyCensus)

@@ -128,10 +128,12 @@ func readAncestry(o Object) (a ancestry, rest wire.Reader, current bool) {
 	}
 	generation := binary.BigEndian.Uint64(b)
 	a, rest = ancestry{completeAbove: binary.BigEndian.Uint64(b[8:])}, wire.Reader{Rest: b[ancestryHead:]}
-	if current = generation == o.Version.Generation; !current {
+	current = generation == o.Version.Generation
+	if !current {
 		a.completeAbove = o.Version.Generation
 	}
-	if a.list = readAncestors(&rest, b[ancestryHead-1], generation); rest.Failed {
+	a.list = readAncestors(&rest, b[ancestryHead-1], generation)
+	if rest.Failed {
 		return unknown, rest, false
 	}
 	return a, rest, current
@@ -219,7 +221,8 @@ func (o Object) Knows(other Version) (known, sure bool) {
 // DescendsFrom is like Knows, but takes the whole other object. The result is certain after any number of changes, unless a release without
 // chains, or more than maxChains processes, wrote in between. It is always certain if other is a tombstone.
 func (o Object) DescendsFrom(other Object) (known, sure bool) {
-	switch known, sure = o.Knows(other.Version); {
+	known, sure = o.Knows(other.Version)
+	switch {
 	case sure:
 		return known, true
 	case other.Deleted: // an object that has existed since before the deletion does not descend from it

@@ -26,7 +26,8 @@ var prioritySeed = maphash.MakeSeed()
 // newCensusTree returns the tree of one record. Only the record's head is read.
 func newCensusTree(key string, record []byte) *censusTree {
 	t := &censusTree{key: key, priority: maphash.String(prioritySeed, key), own: partialCensus{shift: shiftBy(0)}}
-	if t.own.addRecord([]byte(key), record); t.own.unreadable == 0 {
+	t.own.addRecord([]byte(key), record)
+	if t.own.unreadable == 0 {
 		t.own.shift = shiftBy(len(key) + headLength)
 	}
 	t.all = t.own

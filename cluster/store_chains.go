@@ -33,7 +33,8 @@ func chainsOf(o Object) chains {
 	if _, r, current := readAncestry(o); current && len(r.Rest) > 0 && r.Rest[0] > 0 {
 		count := r.Take(1)[0]
 		c := chains{completeAbove: r.Uvarint()}
-		if c.list = readAncestors(&r, count, generation); !r.Failed && c.list[0].generation == generation {
+		c.list = readAncestors(&r, count, generation)
+		if !r.Failed && c.list[0].generation == generation {
 			return c
 		}
 	}

@@ -159,7 +159,8 @@ func (d *Deletions) sweep() error {
 		if !d.covers(o) {
 			continue
 		}
-		if keys = append(keys, o.Key); o.Deleted || IsDeletionList(o.Key) {
+		keys = append(keys, o.Key)
+		if o.Deleted || IsDeletionList(o.Key) {
 			continue
 		}
 		deleted = append(deleted, o)

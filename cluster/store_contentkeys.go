@@ -126,7 +126,8 @@ func (s *Store) Encrypt() error {
 func (s *Store) reencryptValue(bucket, k, v []byte) []byte {
 	key, head, record := string(k), []byte(nil), v
 	if bytes.Equal(bucket, bucketReplaced) {
-		if key, _, _ = parseReplacedKey(k); !hasReplacedFormat(v) {
+		key, _, _ = parseReplacedKey(k)
+		if !hasReplacedFormat(v) {
 			return nil
 		}
 		head, record = append([]byte{replacedFormat}, v[1:replacedHead]...), replacedRecord(v)

@@ -231,7 +231,8 @@ func (f *stateFile) updateRecords(scrub bool, change func(*bbolt.Tx, *censusTree
 	counted := f.census
 	err := f.db.Update(func(tx *bbolt.Tx) (err error) {
 		if f.censusStale { // if only bbolt's last sync failed, the next transaction sees the failed one's records
-			if counted, err = censusOf(tx.Bucket(bucketObjects)); err != nil {
+			counted, err = censusOf(tx.Bucket(bucketObjects))
+			if err != nil {
 				return err
 			}
 		}
@@ -240,12 +241,14 @@ func (f *stateFile) updateRecords(scrub bool, change func(*bbolt.Tx, *censusTree
 				return err
 			}
 		}
-		if counted, err = change(tx, counted); err != nil {
+		counted, err = change(tx, counted)
+		if err != nil {
 			return err
 		}
 		return saveCensus(tx, counted, f.unreadableMax)
 	})
-	if f.censusStale = err != nil; err != nil {
+	f.censusStale = err != nil
+	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", f.path, err)
 	}
 	f.census = counted

@@ -216,13 +216,15 @@ func decodeRecord(key string, b []byte) (o Object, content []byte, err error) {
 	o.Author = string(r.Bytes())
 	o.Origin = string(r.Bytes())
 	o.Time = time.UnixMilli(r.Varint()).UTC()
-	if o.private = b[0] == recordFormatPrivate; o.private {
+	o.private = b[0] == recordFormatPrivate
+	if o.private {
 		copy(o.commitment[:], r.Take(uint64(len(o.commitment))))
 	} else {
 		o.readContent(&r)
 	}
 	if b[0] >= recordFormatExtended {
-		if o.extension = bytes.Clone(r.Bytes()); o.private && len(o.extension) == 0 {
+		o.extension = bytes.Clone(r.Bytes())
+		if o.private && len(o.extension) == 0 {
 			o.extension = nil
 		}
 	}

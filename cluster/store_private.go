@@ -63,7 +63,8 @@ func (p *Privacy) needsContent(o Object) bool {
 // awaitContent reports whether this host needs the missing content of a received object, and whether storing the object must wait for that
 // content, so that the old content stays in use. In that case it records the awaited version.
 func (s *Store) awaitContent(o Object) (lacks, waits bool) {
-	if lacks = s.privacy.needsContent(o); !lacks {
+	lacks = s.privacy.needsContent(o)
+	if !lacks {
 		return false, false
 	}
 	s.writing.Lock()
@@ -72,7 +73,8 @@ func (s *Store) awaitContent(o Object) (lacks, waits bool) {
 		return false, false
 	}
 	current, ok := s.Get(o.Key)
-	if waits = ok && !current.Withheld && !current.Deleted; waits {
+	waits = ok && !current.Withheld && !current.Deleted
+	if waits {
 		s.mu.Lock()
 		if o.Version.Compare(s.awaitedVersions[o.Key]) > 0 {
 			s.awaitedVersions[o.Key] = o.Version
@@ -161,7 +163,8 @@ func (o Object) withoutContent() Object {
 func (o *Object) setContent(b []byte) error {
 	r := wire.Reader{Rest: b}
 	copy(o.salt[:], r.Take(saltLength))
-	if o.readContent(&r); r.Failed || len(r.Rest) > 0 || o.computeCommitment() != o.commitment {
+	o.readContent(&r)
+	if r.Failed || len(r.Rest) > 0 || o.computeCommitment() != o.commitment {
 		*o = o.withoutContent()
 		return errors.New("the record's content does not match the signed content")
 	}

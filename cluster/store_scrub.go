@@ -49,9 +49,11 @@ func (f *stateFile) ScrubSome() (more bool, err error) {
 			return nil
 		}
 		free := tx.DB().Stats().FreePageN
-		if more = free > fewPages; !more {
+		more = free > fewPages
+		if !more {
 			last, err := mark.NextSequence()
-			if more = last < lastFills; err != nil || !more {
+			more = last < lastFills
+			if err != nil || !more {
 				return errors.Join(err, deleteBuckets(tx, bucketFiller, bucketScrub))
 			}
 		}

@@ -265,7 +265,8 @@ func (e *NotPermittedError) Error() string { return e.Reason }
 
 // SealWith makes the store sign all writes from now on. Call it before the first write.
 func (s *Store) SealWith(seal *Seal) {
-	if s.seal = seal; seal != nil {
+	s.seal = seal
+	if seal != nil {
 		s.auth = seal.Auth
 	}
 	s.mu.Lock()

@@ -25,7 +25,8 @@ func (r *Replication) Stranded(ctx context.Context, node string, skip func(Objec
 	}
 	for in := (wire.Reader{Rest: list}); len(in.Rest) > 0; {
 		head := Object{Key: string(in.Bytes()), Withheld: in.Uvarint() == 1, Version: Version{Generation: in.Uvarint()}}
-		if copy(head.Version.Hash[:], in.Take(uint64(len(head.Version.Hash)))); in.Failed || checkName(head.Key) != nil {
+		copy(head.Version.Hash[:], in.Take(uint64(len(head.Version.Hash))))
+		if in.Failed || checkName(head.Key) != nil {
 			return nil, errUnexpectedResponse
 		}
 		if skip(head) {

@@ -72,7 +72,8 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	_, err = r.client.ContainerService().Create(ctx, record)
 	if errdefs.IsAlreadyExists(err) {
 		var complete bool
-		if complete, err = r.keepIfComplete(ctx, key); complete || err != nil {
+		complete, err = r.keepIfComplete(ctx, key)
+		if complete || err != nil {
 			return err
 		}
 		_, err = r.client.ContainerService().Create(ctx, record)

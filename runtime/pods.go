@@ -62,7 +62,8 @@ func (r *Runtime) SetUpPod(ctx context.Context, p PodConfig) (PodStatus, error) 
 		pod.Ports = append(pod.Ports, network.Port(port))
 	}
 	var err error
-	if status.IPs, err = r.network.Attach(ctx, pod); err != nil {
+	status.IPs, err = r.network.Attach(ctx, pod)
+	if err != nil {
 		return PodStatus{}, err
 	}
 	return status, nil

@@ -106,7 +106,8 @@ func (r *Runtime) startReaper(ctx context.Context, p PodConfig) (pid uint32, err
 	if err := r.tasks.Create(ctx, p.UID, &tasks.CreateTaskRequest{ContainerID: key, Rootfs: []*types.Mount{reaperRoot}}); err != nil {
 		return 0, err
 	}
-	if pid, err = r.tasks.Start(ctx, key); err != nil {
+	pid, err = r.tasks.Start(ctx, key)
+	if err != nil {
 		return 0, fmt.Errorf("cannot start the reaper: %w", err)
 	}
 	return pid, nil

@@ -62,7 +62,8 @@ func (b *specBuilder) containerSpec(ctx context.Context, key string, c Container
 	if err := specSecurity(ctx, b.cfg.Log, s, c.Security); err != nil {
 		return nil, err
 	}
-	if s.Process.SelinuxLabel, s.Linux.MountLabel, err = b.selinux.containerLabels(ctx, c); err != nil {
+	s.Process.SelinuxLabel, s.Linux.MountLabel, err = b.selinux.containerLabels(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	if err := b.specNamespaces(s, c); err != nil {
@@ -92,7 +93,8 @@ func (b *specBuilder) specProcess(ctx context.Context, s *oci.Spec, c ContainerC
 	score := b.oomFloor.Clamp(c.Resources.OOMScoreAdj, b.cfg.Log)
 	p.OOMScoreAdj = &score
 	var err error
-	if p.User, err = effectiveUser(c.Security, img); err != nil {
+	p.User, err = effectiveUser(c.Security, img)
+	if err != nil {
 		return err
 	}
 	own := []string{"HOSTNAME=" + c.Pod.Hostname} // the image and the container may override it

@@ -238,7 +238,8 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	if err := c.checkVerb(); err != nil && !c.isPodWrite() { // only pods write nodes/status
 		return err
 	}
-	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
+	c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query())
+	if err != nil && !c.isStream() {
 		return err
 	}
 	c.memory = limits.bodies.For(user.limitKey())

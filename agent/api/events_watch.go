@@ -78,7 +78,8 @@ func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call,
 	}
 	sending, positions := wantsInitialEvents(opts), map[string]string{}
 	if from != 0 && !sending { // a host missing in the list starts with its current events
-		if positions, sending = e.lists.get(from); !sending {
+		positions, sending = e.lists.get(from)
+		if !sending {
 			return nil, response.ErrUnknownEventList(from)
 		}
 	}

@@ -111,10 +111,12 @@ func newSelection(r *resource, namespace, labelSelector, fieldSelector string) (
 	if err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}
-	if s.labels, err = labels.Parse(labelSelector); err != nil {
+	s.labels, err = labels.Parse(labelSelector)
+	if err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}
-	if s.fields, err = fields.ParseAndTransformSelector(fieldSelector, asked.storedField); err != nil {
+	s.fields, err = fields.ParseAndTransformSelector(fieldSelector, asked.storedField)
+	if err != nil {
 		return s, apierrors.NewBadRequest(err.Error())
 	}
 	for _, requirement := range s.fields.Requirements() {

@@ -134,7 +134,8 @@ func (h *history) dropOldest() {
 	h.bytes -= h.changes[0].previous.size()
 	h.floor = h.changes[0].version
 	h.changes[0] = change{}
-	if h.changes = h.changes[1:]; len(h.changes) == 0 {
+	h.changes = h.changes[1:]
+	if len(h.changes) == 0 {
 		h.changes = nil
 	}
 }

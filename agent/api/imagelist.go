@@ -122,7 +122,8 @@ func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []daemo
 			images, err := f.fetchReadyImages(&asking, host, len(hosts) > maxParallelUsage)
 			mu.Lock()
 			defer mu.Unlock()
-			if ready = append(ready, images...); err != nil {
+			ready = append(ready, images...)
+			if err != nil {
 				failed = append(failed, failedHost{host, err})
 			}
 			return nil

@@ -147,7 +147,8 @@ func (f *fleetImages) servePull(w http.ResponseWriter, c *call) error {
 	if len(nodes) == 0 {
 		return apierrors.NewBadRequest(fmt.Sprintf("no host matches the selector %s", selector))
 	}
-	if digest, err = f.local.ResolveImage(c.Context(), ref); err != nil {
+	digest, err = f.local.ResolveImage(c.Context(), ref)
+	if err != nil {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s cannot resolve the image %s to a digest: %v", f.node, ref, err))
 	}
 	lines := make(chan PulledImage)

@@ -31,7 +31,8 @@ func (cs *containerHandler) logs(w http.ResponseWriter, c *call, pod *corev1.Pod
 	if err != nil {
 		return err
 	}
-	if opts.Container, err = chooseContainer(pod, opts.Container); err != nil {
+	opts.Container, err = chooseContainer(pod, opts.Container)
+	if err != nil {
 		return err
 	}
 	if err := checkHasLog(pod, opts.Container, opts.Previous); err != nil {
@@ -173,7 +174,8 @@ func chooseContainer(pod *corev1.Pod, name string) (string, error) {
 		}
 		return name, nil
 	}
-	if name = pod.Annotations[annotationDefaultContainer]; name != "" && slices.Contains(all, name) {
+	name = pod.Annotations[annotationDefaultContainer]
+	if name != "" && slices.Contains(all, name) {
 		return name, nil
 	}
 	if len(containers) == 1 {

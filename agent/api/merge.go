@@ -68,7 +68,8 @@ func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 	var three [3]*typed.TypedValue
 	var applied [3]string
 	for i, object := range []manifest.Object{base, lost, winner} {
-		if three[i], applied[i], err = toTyped(converter, object); err != nil {
+		three[i], applied[i], err = toTyped(converter, object)
+		if err != nil {
 			return MergeResult{}, err
 		}
 	}
@@ -77,7 +78,8 @@ func MergeConflict(base, lost, winner manifest.Object) (MergeResult, error) {
 		return MergeResult{}, err
 	}
 	p := MergeResult{}
-	if p.Object, err = fromTyped(converter, m.Value, winner); err != nil {
+	p.Object, err = fromTyped(converter, m.Value, winner)
+	if err != nil {
 		return MergeResult{}, err
 	}
 	text, err := mergeLastApplied(converter, applied)

@@ -52,8 +52,10 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 			return err
 		}
 		written.SetResourceVersion(known.GetResourceVersion())
-		if manifest.Default(written); !c.dryRun {
-			if written, err = o.waitForCache(c, written, func(cached Object) bool { return hasSameContent(cached, written) }); err != nil {
+		manifest.Default(written)
+		if !c.dryRun {
+			written, err = o.waitForCache(c, written, func(cached Object) bool { return hasSameContent(cached, written) })
+			if err != nil {
 				return err
 			}
 		}

@@ -137,7 +137,8 @@ func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previou
 	manifest.DefaultPod(defaulted)
 	ordered := placement.Order(pod, p.hostNames())
 	if pod.Spec.NodeName == "" {
-		if pod.Spec.NodeName, likely, err = p.placementFleet().Select(defaulted, ordered); err != nil {
+		pod.Spec.NodeName, likely, err = p.placementFleet().Select(defaulted, ordered)
+		if err != nil {
 			return nil, previous, apierrors.NewForbidden(c.resource.GroupResource(), pod.Name, err)
 		}
 	}
@@ -273,7 +274,8 @@ func (p *podCreator) findOn(c *call, pod *corev1.Pod, hosts []string) string {
 				found.Store(host)
 			}
 		})
-		if asked = append(asked, host); len(asked) == maxHostsAsked {
+		asked = append(asked, host)
+		if len(asked) == maxHostsAsked {
 			break
 		}
 	}

@@ -41,7 +41,8 @@ func (c *call) readPatch(w http.ResponseWriter) (kind types.PatchType, opts writ
 	if _, known := patchers[kind]; !known {
 		return kind, opts, nil, response.ErrUnsupportedMediaType(strings.Join(acceptedPatches, ", "))
 	}
-	if opts, err = c.patchOptions(kind); err == nil {
+	opts, err = c.patchOptions(kind)
+	if err == nil {
 		body, err = c.readBody(w)
 	}
 	return kind, opts, body, err

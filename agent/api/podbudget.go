@@ -148,7 +148,8 @@ func (b *podBudget) admitLine(refused bool, attrs []any) bool {
 	if !lines.Allow() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if b.suppressed++; b.suppressed == 1 {
+		b.suppressed++
+		if b.suppressed == 1 {
 			b.report = time.AfterFunc(podAuditInterval, b.reportSuppressed)
 		}
 		return false

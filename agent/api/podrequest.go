@@ -58,7 +58,8 @@ func (p *podServer) describe(c *call, err error, delayed bool) PodRequest {
 		r.Fix = printable(err.Error(), maxFixLength)
 	}
 	if c.isStoredLease() && r.Result == PodServed {
-		if r.Action = useLeases; apierrors.IsServiceUnavailable(err) {
+		r.Action = useLeases
+		if apierrors.IsServiceUnavailable(err) {
 			r.Result, r.Fix = PodRefused, printable(err.Error(), maxFixLength)
 		}
 	}

@@ -231,7 +231,8 @@ func (p *podServer) connectionChanged(conn net.Conn, state http.ConnState) {
 		c := value.(*podConnection)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.closed = true; c.release != nil {
+		c.closed = true
+		if c.release != nil {
 			c.release()
 		}
 	}

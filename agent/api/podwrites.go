@@ -145,7 +145,8 @@ func (p podWriter) decodeEdit(w http.ResponseWriter, c *call) (nodeEdit, error) 
 	}
 	var edit nodeEdit
 	if kind == types.ApplyYAMLPatchType { // Nodes have no managed fields for pods, so an apply is a strategic merge patch
-		if edit.applied, body, err = decodeAppliedNode(w, body, opts); err != nil {
+		edit.applied, body, err = decodeAppliedNode(w, body, opts)
+		if err != nil {
 			return nodeEdit{}, err
 		}
 		kind, edit.manager = types.StrategicMergePatchType, opts.manager
@@ -165,7 +166,8 @@ func decodeAppliedNode(w http.ResponseWriter, body []byte, opts writeOptions) (*
 	}
 	response.Warn(w, warnings)
 	node := &corev1.Node{}
-	if body, err = json.Marshal(wanted.Object); err == nil {
+	body, err = json.Marshal(wanted.Object)
+	if err == nil {
 		err = json.Unmarshal(body, node)
 	}
 	if err != nil {

@@ -63,7 +63,8 @@ func (s *Server) promoteAction(c *call, isJob bool) *action {
 		}
 		if generation := query.Get("generation"); generation != "" {
 			var err error
-			if p.Generation, err = strconv.ParseInt(generation, 10, 64); err != nil || p.Generation < 1 {
+			p.Generation, err = strconv.ParseInt(generation, 10, 64)
+			if err != nil || p.Generation < 1 {
 				return "", apierrors.NewBadRequest(fmt.Sprintf("invalid generation=%s: must be a metadata.generation (1 or greater)", generation))
 			}
 		}

@@ -40,7 +40,8 @@ func (o *objectReader) get(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	if node := o.remoteHost(obj); node != "" && c.user.account == nil { // a service account gets the cached pod
-		if obj, err = o.getRemote(w, c, obj, node); err != nil {
+		obj, err = o.getRemote(w, c, obj, node)
+		if err != nil {
 			return err
 		}
 	}
@@ -152,13 +153,15 @@ func (o *objectReader) snapshotForList(gr schema.GroupResource, opts metav1.List
 
 // resumeList returns the snapshot and the position of a continue token.
 func (o *objectReader) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
-	if p, err = parseContinueToken(token); err != nil {
+	p, err = parseContinueToken(token)
+	if err != nil {
 		return state, p, err
 	}
 	if p.Version == 0 {
 		return o.cache.snapshot(gr), p, nil
 	}
-	if state, err = o.cache.snapshotAt(gr, p.Version); err != nil {
+	state, err = o.cache.snapshotAt(gr, p.Version)
+	if err != nil {
 		return state, p, errTooOldToContinue(p)
 	}
 	return state, p, nil

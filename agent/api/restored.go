@@ -145,7 +145,8 @@ func withoutObsoleteRollback(base, version, other manifest.Object) manifest.Obje
 	}
 	ds.Spec.Template, ds.ManagedFields = failed.Spec.Template, failed.ManagedFields
 	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped, daemonset.AnnotationRolledBack, corev1.LastAppliedConfigAnnotation} {
-		if delete(ds.Annotations, key); metav1.HasAnnotation(failed.ObjectMeta, key) {
+		delete(ds.Annotations, key)
+		if metav1.HasAnnotation(failed.ObjectMeta, key) {
 			ds.Annotations[key] = failed.Annotations[key]
 		}
 	}

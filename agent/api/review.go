@@ -64,7 +64,8 @@ func (u identity) reviewAccess(spec authorizationv1.SelfSubjectAccessReviewSpec)
 	need := admin // for wildcards
 	if a.Resource != "*" && a.Verb != "*" {
 		var reason string
-		if need, reason = requiredRoleFor(a); reason != "" {
+		need, reason = requiredRoleFor(a)
+		if reason != "" {
 			return false, reason
 		}
 	}
@@ -105,7 +106,8 @@ func requiredRoleFor(a *authorizationv1.ResourceAttributes) (role, string) {
 		}
 		verbs, sub := r.Verbs, (*subresource)(nil)
 		if a.Subresource != "" {
-			if sub = r.findSubresource(a.Subresource); sub == nil {
+			sub = r.findSubresource(a.Subresource)
+			if sub == nil {
 				break
 			}
 			verbs = sub.Verbs

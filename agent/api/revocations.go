@@ -71,7 +71,8 @@ func (s *Server) revoke(w http.ResponseWriter, c *call, r Revocation) error {
 		return apierrors.NewBadRequest("user: must be 1 to 64 characters without control characters")
 	}
 	return s.runAction(w, c, &action{run: func(ctx context.Context, author string) (string, error) {
-		if r.Author = author; author == SocketUser {
+		r.Author = author
+		if author == SocketUser {
 			r.Author += "@" + s.node
 		}
 		return s.revocations.Revoke(ctx, r)

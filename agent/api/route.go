@@ -78,12 +78,14 @@ func (c *call) parsePath() {
 		return
 	}
 	if len(parts) > 1 {
-		if c.name = parts[1]; c.name == "" || (r.Namespaced && !namespaced) {
+		c.name = parts[1]
+		if c.name == "" || (r.Namespaced && !namespaced) {
 			return
 		}
 	}
 	if len(parts) > 2 {
-		if c.sub = r.findSubresource(parts[2]); c.sub == nil {
+		c.sub = r.findSubresource(parts[2])
+		if c.sub == nil {
 			return
 		}
 	}
@@ -124,7 +126,8 @@ func (c *call) resourceName() string {
 // setVerb sets the RBAC verb of the request. For paths without a resource it is the HTTP method.
 func (c *call) setVerb() {
 	if c.resource == nil {
-		if c.verb = strings.ToLower(c.Method); c.Method == http.MethodHead {
+		c.verb = strings.ToLower(c.Method)
+		if c.Method == http.MethodHead {
 			c.verb = verbGet
 		}
 		return

@@ -142,7 +142,8 @@ func (s *Server) dispatch(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	var err error
-	if c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query()); err != nil && !c.isStream() {
+	c.format, err = negotiateFormat(c.Header.Get("Accept"), c.URL.Query())
+	if err != nil && !c.isStream() {
 		return err
 	}
 	release, err := s.slots.acquire(w, c)

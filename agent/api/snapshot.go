@@ -26,7 +26,8 @@ func (s snapshot) page(sel selection, after objectKey, limit int) (list []entry,
 		if !sel.matchesEntry(e) {
 			return true
 		}
-		if more = limit > 0 && len(list) == limit; !more {
+		more = limit > 0 && len(list) == limit
+		if !more {
 			list = append(list, e)
 		}
 		return !more

@@ -137,7 +137,8 @@ func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Ob
 				failed = append(failed, failedHost{host, a.err})
 			}
 		}
-		if hosts = begun; len(hosts) > 0 {
+		hosts = begun
+		if len(hosts) > 0 {
 			select {
 			case <-again:
 			case <-ctx.Done():

@@ -45,7 +45,8 @@ func (o *objectReader) watch(w http.ResponseWriter, c *call) error {
 		return st.rejectStart(ctx, err)
 	}
 	response.Warn(w, o.rolloutWarnings(sel))
-	if st.hostEvents, err = o.events.watch(ctx, w, c, sel, opts); err != nil {
+	st.hostEvents, err = o.events.watch(ctx, w, c, sel, opts)
+	if err != nil {
 		return st.rejectStart(ctx, err)
 	}
 	st.open(ctx, func(ctx context.Context) {

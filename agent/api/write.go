@@ -86,7 +86,8 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
-	if c.nameGenerated, err = c.generateName(obj); err != nil {
+	c.nameGenerated, err = c.generateName(obj)
+	if err != nil {
 		return err
 	}
 	change := objectChange{object: obj, requested: droppedfields.Requested(obj), warnings: warnings}
@@ -341,7 +342,8 @@ func (o *objectWriter) defaultAndValidate(c *call, obj, before Object, warnings 
 	}
 	if pod, ok := obj.(*corev1.Pod); ok && before != nil && c.sub == nil {
 		// Ephemeral containers may be added only through the subresource, which needs a higher role.
-		if specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers); !specUnchanged {
+		specUnchanged = apiequality.Semantic.DeepEqual(pod.Spec.EphemeralContainers, before.(*corev1.Pod).Spec.EphemeralContainers)
+		if !specUnchanged {
 			return warnings, errInvalid(c, pod.Name, field.ErrorList{field.Forbidden(field.NewPath("spec", "ephemeralContainers"), "cannot be changed by a pod update: use picket debug")})
 		}
 	}

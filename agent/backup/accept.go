@@ -46,7 +46,8 @@ func (o Object) asNewVersion() (Object, error) {
 		return o, err
 	}
 	all["object"] = b.Object
-	if o.Body, err = json.Marshal(all); err != nil {
+	o.Body, err = json.Marshal(all)
+	if err != nil {
 		return o, err
 	}
 	content := manifest.AppliedHash(object)

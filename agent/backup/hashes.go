@@ -81,7 +81,8 @@ func storedHash(object []byte) []byte {
 	annotations, _ := metadata["annotations"].(map[string]any)
 	delete(metadata, "creationTimestamp")
 	delete(metadata, "managedFields")
-	if delete(annotations, corev1.LastAppliedConfigAnnotation); len(annotations) == 0 {
+	delete(annotations, corev1.LastAppliedConfigAnnotation)
+	if len(annotations) == 0 {
 		delete(metadata, "annotations")
 	}
 	text, _ := json.Marshal(tree)

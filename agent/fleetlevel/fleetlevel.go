@@ -126,7 +126,8 @@ func Sum(level uint, hosts []Host) Status {
 	releases := map[string][]string{}
 	for i, h := range hosts {
 		s.Newest = max(s.Newest, h.Level)
-		if s.Next = min(s.Next, h.Level); i == 0 {
+		s.Next = min(s.Next, h.Level)
+		if i == 0 {
 			s.Next = h.Level
 		}
 		releases[h.Release] = append(releases[h.Release], h.Name)

@@ -42,8 +42,11 @@ func Apply(current, modified Object) (merged Object, changed bool, err error) {
 	}
 	if !hasLastApplied(modified) || isTooLargeToMerge(current) {
 		merged = modified.DeepCopyObject().(Object)
-	} else if merged, err = threeWayMerge(current, modified); err != nil {
-		return nil, false, fmt.Errorf("cannot apply %s: %w", RefOf(modified), err)
+	} else {
+		merged, err = threeWayMerge(current, modified)
+		if err != nil {
+			return nil, false, fmt.Errorf("cannot apply %s: %w", RefOf(modified), err)
+		}
 	}
 	copyServerFields(merged, current)
 	Default(merged)
@@ -97,7 +100,8 @@ func threeWayMerge(current, modified Object) (Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	if last, wanted, now, err = prepareMerge(last, wanted, now, implied, schema); err != nil {
+	last, wanted, now, err = prepareMerge(last, wanted, now, implied, schema)
+	if err != nil {
 		return nil, err
 	}
 	patch, err := strategicpatch.CreateThreeWayMergePatch(last, wanted, now, schema, true)
@@ -109,11 +113,13 @@ func threeWayMerge(current, modified Object) (Object, error) {
 		return nil, err
 	}
 	if _, ok := current.(*appsv1.DaemonSet); ok {
-		if result, err = directives.Resolve(result); err != nil {
+		result, err = directives.Resolve(result)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if result, err = restoreMergeKeys(result, schema); err != nil {
+	result, err = restoreMergeKeys(result, schema)
+	if err != nil {
 		return nil, err
 	}
 	merged := k.new()

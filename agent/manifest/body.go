@@ -77,7 +77,8 @@ func Hash(obj Object) [32]byte {
 	delete(metadata, "creationTimestamp")
 	delete(metadata, "managedFields")
 	if annotations, ok := metadata["annotations"].(map[string]any); ok {
-		if delete(annotations, corev1.LastAppliedConfigAnnotation); len(annotations) == 0 {
+		delete(annotations, corev1.LastAppliedConfigAnnotation)
+		if len(annotations) == 0 {
 			delete(metadata, "annotations")
 		}
 	}

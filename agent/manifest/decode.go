@@ -96,7 +96,8 @@ func (p *parser) addError(d *document, line int, ref Ref, field, text string) {
 
 // addDuplicateError reports a duplicate field or object.
 func (p *parser) addDuplicateError(d *document, line int, ref Ref, field, text string) {
-	if p.addError(d, line, ref, field, text); len(p.errs) <= maxErrors {
+	p.addError(d, line, ref, field, text)
+	if len(p.errs) <= maxErrors {
 		p.errs[len(p.errs)-1].Twice = true
 	}
 }
@@ -114,7 +115,8 @@ func (p *parser) parseDocument(d *document) {
 	raw, duplicates := d.text, false
 	if !d.isJSON {
 		var err error
-		if raw, duplicates, err = d.toJSON(); err != nil {
+		raw, duplicates, err = d.toJSON()
+		if err != nil {
 			line, text := yamlLine(d, err), yamlText(err)
 			if errors.Is(err, decodelimit.ErrBinary) {
 				p.addError(d, line, Ref{}, "", text)
@@ -128,7 +130,8 @@ func (p *parser) parseDocument(d *document) {
 			return
 		}
 		if text := d.droppedContentError(); text != "" {
-			if p.addError(d, d.line, Ref{}, "", text); len(p.errs) <= maxErrors {
+			p.addError(d, d.line, Ref{}, "", text)
+			if len(p.errs) <= maxErrors {
 				p.errs[len(p.errs)-1].Dropped = true
 			}
 			return
@@ -165,7 +168,8 @@ func (d *document) toJSON() (raw []byte, duplicates bool, err error) {
 	if err := documentLimits.YAML(d.text); err != nil {
 		return nil, false, err
 	}
-	if raw, err = yaml.YAMLToJSONStrict(d.text); err == nil {
+	raw, err = yaml.YAMLToJSONStrict(d.text)
+	if err == nil {
 		return raw, false, nil
 	}
 	if !strings.Contains(err.Error(), "already set in map") {

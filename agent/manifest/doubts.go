@@ -140,7 +140,8 @@ func (d *linter) checkContainer(c *corev1.Container, pod *corev1.PodSpec, path *
 
 // checkImage warns about names that the runtime will refuse. Validate reports missing names and spaces around them.
 func (d *linter) checkImage(name string, at *field.Path) {
-	if name = strings.TrimSpace(name); name == "" {
+	name = strings.TrimSpace(name)
+	if name == "" {
 		return
 	}
 	if _, err := reference.ParseDockerRef(name); err != nil {

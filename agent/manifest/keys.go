@@ -41,7 +41,8 @@ func prepareMerge(last, wanted, now, implied []byte, schema strategicpatch.Looku
 	addEmptyCollections(documents[0], documents[1], schema)
 	var texts [3][]byte
 	for i := range texts {
-		if texts[i], err = json.Marshal(documents[i]); err != nil {
+		texts[i], err = json.Marshal(documents[i])
+		if err != nil {
 			return nil, nil, nil, err
 		}
 	}
@@ -69,7 +70,8 @@ func makeKeysUnique(items []map[string]any, key string) {
 		if b, ok := secondaryKeys[key]; ok && item[b.field] != nil && item[b.field] != "" && item[b.field] != b.implied {
 			unique += fmt.Sprint(keySeparator, item[b.field])
 		}
-		if seen[unique]++; seen[unique] > 1 {
+		seen[unique]++
+		if seen[unique] > 1 {
 			unique += fmt.Sprint(keySeparator, seen[unique])
 		}
 		if unique != string(value) {

@@ -116,7 +116,8 @@ func (d *linter) checkCustomResources(rules []rbacv1.PolicyRule) {
 			if !isCustomGroup(group) || slices.Contains(groups, group) {
 				continue
 			}
-			if groups = append(groups, group); first == nil {
+			groups = append(groups, group)
+			if first == nil {
 				first = field.NewPath("rules").Index(i).Child("apiGroups")
 			}
 		}

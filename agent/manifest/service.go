@@ -50,7 +50,8 @@ func NeedsProxy(s *corev1.Service) bool {
 // SetOrigin sets the annotations about a Service's address. It removes those with an empty value.
 func SetOrigin(s *corev1.Service, origin, previous string) {
 	for key, value := range map[string]string{AnnotationClusterIPOrigin: origin, AnnotationPreviousClusterIP: previous} {
-		if delete(s.Annotations, key); value != "" {
+		delete(s.Annotations, key)
+		if value != "" {
 			metav1.SetMetaDataAnnotation(&s.ObjectMeta, key, value)
 		}
 	}
@@ -114,7 +115,8 @@ func KeepAddresses(obj, old Object) {
 		if origin == OriginDisplaced && acceptsAddress(s, was) {
 			origin = OriginReassigned
 		}
-		if spec.ClusterIP = was.Spec.ClusterIP; ClusterIPs(was) != nil {
+		spec.ClusterIP = was.Spec.ClusterIP
+		if ClusterIPs(was) != nil {
 			keepFamilies(spec, &was.Spec)
 		}
 	}

@@ -60,7 +60,8 @@ func splitDocuments(source string, data []byte) ([]*document, error) {
 	if len(data) > maxSource {
 		return nil, tooLarge("the file", len(data), maxSource)
 	}
-	if data = PlainText(data); !utf8.Valid(data) {
+	data = PlainText(data)
+	if !utf8.Valid(data) {
 		return nil, errors.New(notUTF8Message)
 	}
 	var docs []*document

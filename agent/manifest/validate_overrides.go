@@ -54,7 +54,8 @@ func validateOverrides(ds *appsv1.DaemonSet, validate func(*appsv1.DaemonSet) fi
 	isBaseValid := len(validate(ds)) == 0 // otherwise each override would repeat the errors of the template
 	for i := 1; i <= set.Len() && len(errs) <= maxErrors; i++ {
 		v, renderErrs := renderVariant(ds, set, i)
-		if errs = append(errs, renderErrs...); v == nil || !isBaseValid {
+		errs = append(errs, renderErrs...)
+		if v == nil || !isBaseValid {
 			continue
 		}
 		for _, e := range validate(v.ds) {

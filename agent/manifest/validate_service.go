@@ -123,7 +123,8 @@ func validateClusterIPs(s *corev1.Service, path *field.Path) field.ErrorList {
 		if slices.Contains(families, FamilyOf(address)) {
 			return field.ErrorList{field.Invalid(at, text, "may specify no more than one IP for each IP family")}
 		}
-		if families = append(families, FamilyOf(address)); i < len(spec.IPFamilies) && spec.IPFamilies[i] != families[i] {
+		families = append(families, FamilyOf(address))
+		if i < len(spec.IPFamilies) && spec.IPFamilies[i] != families[i] {
 			return field.ErrorList{field.Invalid(at, text, "does not match the IP family in `ipFamilies`")}
 		}
 	}

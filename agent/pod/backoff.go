@@ -53,7 +53,8 @@ const notReadyReportTries = 30
 func (d backoffPolicy) delayAfter(failures int) time.Duration {
 	wait := d.min
 	for range failures - 1 {
-		if wait *= 2; wait >= d.max {
+		wait *= 2
+		if wait >= d.max {
 			return d.max
 		}
 	}

@@ -129,7 +129,8 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability, Reset: c.reset, Retired: c.retired,
 		}
 		if c.id != podspec.ShortContainerID(m.pod, c.spec.Name, c.attempt) {
-			if k.ID = c.id; c.state != waiting {
+			k.ID = c.id
+			if c.state != waiting {
 				k.Attempt, k.LongAttempt = hiddenAttempt, c.attempt
 			}
 		}

@@ -69,7 +69,8 @@ func (p *prober) runCheck(ctx context.Context, x probeTask) (a checkResult, err 
 		x.ip = p.cfg.reachableAt(x.ip)
 	}
 	for range checkTries {
-		if a, err = runHandler(ctx, p.cfg.Runtime, x); err == nil || ctx.Err() != nil {
+		a, err = runHandler(ctx, p.cfg.Runtime, x)
+		if err == nil || ctx.Err() != nil {
 			break
 		}
 	}

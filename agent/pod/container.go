@@ -258,7 +258,8 @@ func (v volumes) volumeMount(ctx context.Context, a action, index int, env []str
 	if isPayload(volume) {
 		sub = inContent(m.Source, sub)
 	}
-	if m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared"); err != nil {
+	m.Source, err = v.mountSubPath(m.Source, sub, a.name, a.attempt, index, m.Propagation == "rshared")
+	if err != nil {
 		return m, configError("%w", redactPath(vm.SubPathExpr, err))
 	}
 	return m, nil

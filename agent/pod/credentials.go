@@ -102,7 +102,8 @@ func (l dockerLogin) toCredential(registry string) (runtime.Credential, error) {
 	}
 	plain, err := base64.StdEncoding.DecodeString(l.Auth)
 	if err != nil {
-		if plain, err = base64.RawStdEncoding.DecodeString(l.Auth); err != nil {
+		plain, err = base64.RawStdEncoding.DecodeString(l.Auth)
+		if err != nil {
 			return c, errors.New("auth is not valid base64")
 		}
 	}

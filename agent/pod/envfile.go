@@ -77,11 +77,13 @@ func envFileValue(text, key string) (value string, found bool, err error) {
 		value := ""
 		switch {
 		case strings.HasPrefix(rest, "'"):
-			if value, text, ok = strings.Cut(rest[1:]+"\n"+text, "'"); !ok {
+			value, text, ok = strings.Cut(rest[1:]+"\n"+text, "'")
+			if !ok {
 				return "", false, fmt.Errorf("the value in line %d has no closing quote", at)
 			}
 			line, text, _ = strings.Cut(text, "\n")
-			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			line = strings.TrimSpace(line)
+			if line != "" && line[0] != '#' {
 				return "", false, fmt.Errorf("unexpected text after the value that begins in line %d", at)
 			}
 		case rest != "" && !strings.ContainsAny(rest[:1], " \t\r#"):

@@ -186,7 +186,8 @@ func (m *machine) containerExited(id string, e exit) {
 	}
 	c.state, c.kill, c.needsInspect = exited, nil, false
 	m.messages[id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: e.code}
-	if c.complete = c.role == roleInit && e.code == 0 && !c.restartsAll(); c.complete || stoppedWithAll {
+	c.complete = c.role == roleInit && e.code == 0 && !c.restartsAll()
+	if c.complete || stoppedWithAll {
 		return
 	}
 	m.scheduleRestart(c, e.at)

@@ -166,7 +166,8 @@ func (r resolver) resolvConf(from hostFiles) (string, error) {
 
 func (r resolver) dnsConfig(from hostFiles) (d dns, err error) {
 	if r.pod.Spec.DNSPolicy != corev1.DNSNone {
-		if d, err = hostDNS(from); err != nil {
+		d, err = hostDNS(from)
+		if err != nil {
 			return dns{}, err
 		}
 	}

@@ -182,7 +182,8 @@ func isInside(name, dir string) bool { return strings.HasPrefix(containerDir(nam
 
 // containerDir returns a clean path with a final slash. It treats /var/run as /run.
 func containerDir(p string) string {
-	if p = strings.TrimSuffix(path.Clean(p), "/") + "/"; strings.HasPrefix(p, "/var/run/") {
+	p = strings.TrimSuffix(path.Clean(p), "/") + "/"
+	if strings.HasPrefix(p, "/var/run/") {
 		return strings.TrimPrefix(p, "/var")
 	}
 	return p

@@ -84,7 +84,8 @@ func (r *relabeler) labelOrPause(ctx context.Context, labeler ContainerLabeler, 
 		chans.Sleep(ctx, relabelRetry)
 	}
 	r.worker.post(func(*machine, time.Time) {
-		if r.busy = false; done {
+		r.busy = false
+		if done {
 			r.known[id] = wanted
 		} else {
 			delete(r.known, id) // the call may have had an effect

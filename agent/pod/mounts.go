@@ -130,7 +130,8 @@ func RemoveTree(dir string) error {
 			return err
 		}
 	}
-	if mounts, err = mountsUnder(dir); err != nil {
+	mounts, err = mountsUnder(dir)
+	if err != nil {
 		return err
 	}
 	if len(mounts) > 0 {

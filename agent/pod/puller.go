@@ -65,7 +65,8 @@ func (p *imagePuller) ensureTagged(ctx context.Context, r runtime.ImageRequest) 
 	}
 	if digest == "" {
 		i, err := p.ensureUnpinned(ctx, r)
-		if digest, _ = p.cfg.Tags.Digest(p.latest(), r.Ref); digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
+		digest, _ = p.cfg.Tags.Digest(p.latest(), r.Ref)
+		if digest == "" || digest == i.Digest { // a door may have resolved the tag meanwhile
 			return i, err
 		}
 	}

@@ -83,7 +83,8 @@ func cgroupValues(cpu resource.Quantity, limits corev1.ResourceList) runtime.Res
 		CPUShares:   podspec.CPUShares(cpu),
 		MemoryLimit: limits.Memory().Value(),
 	}
-	if r.CPUQuota = podspec.CPUQuota(limits); r.CPUQuota > 0 {
+	r.CPUQuota = podspec.CPUQuota(limits)
+	if r.CPUQuota > 0 {
 		r.CPUPeriod = podspec.CPUPeriod
 	}
 	for name, q := range limits {

@@ -53,7 +53,8 @@ func (s *containerSet) isRestartingAll() bool {
 // restartAll stops all but the ephemeral containers. When they have exited and the back-off of the cause is over, it begins a new round.
 // As in the kubelet, neither the grace period nor preStop hooks apply, and the pod keeps its namespaces, addresses and volumes.
 func (n *stepper) restartAll() {
-	if n.stoppingAll = n.stoppingAll || !n.finishStarts(); !n.stoppingAll {
+	n.stoppingAll = n.stoppingAll || !n.finishStarts()
+	if !n.stoppingAll {
 		return
 	}
 	wait := false

@@ -42,7 +42,8 @@ func (t *trial) lateMounts(ctx context.Context, env []string) (standIns, copies 
 			continue
 		}
 		m := runtime.Mount{Destination: filepath.Join("/", vm.MountPath)}
-		if m.Source, err = t.makeStandIn(vm, f.isFile); err != nil {
+		m.Source, err = t.makeStandIn(vm, f.isFile)
+		if err != nil {
 			return nil, nil, fmt.Errorf("cannot create the files of a trial container: %w", err)
 		}
 		if !t.isNested(vm) && !isAtOrBelow(m.Destination, kernelDirs) {
@@ -101,7 +102,8 @@ func (t *trial) forecastOf(ctx context.Context, vm corev1.VolumeMount, env []str
 func (t *trial) forecastHostPath(volume *corev1.HostPathVolumeSource, sub string) (f forecast, err error) {
 	path := volume.Path
 	if sub != "" {
-		if path, err = securejoin.SecureJoin(volume.Path, resolveOnHost(volume.Path, sub)); err != nil {
+		path, err = securejoin.SecureJoin(volume.Path, resolveOnHost(volume.Path, sub))
+		if err != nil {
 			return forecast{}, nil //nolint:nilerr // the old pod may still repair the volume
 		}
 	}

@@ -190,7 +190,8 @@ func (f *flow) tryRead(b []byte, open bool, drop func(Traffic) bool) (n int, mom
 	default:
 		n = copy(b, f.chunks[0].data)
 		f.length -= n
-		if f.chunks[0].data = f.chunks[0].data[n:]; len(f.chunks[0].data) == 0 {
+		f.chunks[0].data = f.chunks[0].data[n:]
+		if len(f.chunks[0].data) == 0 {
 			f.chunks[0] = chunk{} // release its memory
 			f.chunks = f.chunks[1:]
 		}
@@ -209,7 +210,8 @@ func (f *flow) write(b []byte, by *deadline) (written int, _ error) {
 			}
 		}
 		n, err := f.writeAll(b[written:written+n], by)
-		if written += n; err != nil || written == len(b) {
+		written += n
+		if err != nil || written == len(b) {
 			return written, err
 		}
 	}
@@ -240,7 +242,8 @@ func (f *flow) tryWrite(b []byte) (n int, changed <-chan struct{}, err error) {
 	if last := len(f.chunks) - 1; last >= 0 && at.Before(f.chunks[last].at) {
 		at = f.chunks[last].at // a stream keeps its order
 	}
-	if n = min(len(b), windowSize-f.length); n > 0 {
+	n = min(len(b), windowSize-f.length)
+	if n > 0 {
 		f.chunks = append(f.chunks, chunk{at: at, data: slices.Clone(b[:n])})
 		f.length += n
 		f.notifyLocked()

@@ -72,7 +72,8 @@ func (id *Identity) afterChanges(changes []AuthorityChange) (next *Identity, err
 		if !slices.ContainsFunc(next.authorities, c.isSignedBy) {
 			return nil, fmt.Errorf("a change to %s is not signed by a CA that this host trusts", FileCA)
 		}
-		if next, err = identityWith(c.To); err != nil {
+		next, err = identityWith(c.To)
+		if err != nil {
 			return nil, err
 		}
 	}

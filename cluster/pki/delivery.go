@@ -62,7 +62,8 @@ func (d *Delivery) ReadFiles(dir string) error {
 		return err
 	}
 	d.Authorities = rawCertificates(trusted)
-	if d.Changes, err = readChanges(dir, d.Authorities); err != nil {
+	d.Changes, err = readChanges(dir, d.Authorities)
+	if err != nil {
 		return err
 	}
 	path := filepath.Join(dir, FileGossipKeys)
@@ -97,7 +98,8 @@ func (d *Delivery) Certify(dir string, hosts map[string]string, now time.Time) e
 	if err != nil {
 		return err
 	}
-	if d.RenewKey, err = os.ReadFile(filepath.Join(dir, FileRenewKey)); err != nil && !os.IsNotExist(err) {
+	d.RenewKey, err = os.ReadFile(filepath.Join(dir, FileRenewKey))
+	if err != nil && !os.IsNotExist(err) {
 		return err
 	}
 	records, err := ReadIssued(dir)
@@ -111,7 +113,8 @@ func (d *Delivery) Certify(dir string, hosts map[string]string, now time.Time) e
 			continue
 		}
 		if record.Authority != a.Fingerprint() {
-			if cert, err = reissue(cert, a.cert, a.key, now); err == nil {
+			cert, err = reissue(cert, a.cert, a.key, now)
+			if err == nil {
 				err = a.Record(dir, cert, record.Command)
 			}
 			if err != nil {

@@ -42,7 +42,8 @@ func FirstStart(dir, cluster string, host Host, now time.Time) (Start, error) {
 	case authority == nil:
 		err = s.inspectOnly(dir, host, now)
 	default:
-		if authority, err = s.redate(dir, authority, now); err == nil {
+		authority, err = s.redate(dir, authority, now)
+		if err == nil {
 			err = s.ensureCertificates(dir, authority, host, now)
 		}
 	}
@@ -77,7 +78,8 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 		if err != nil {
 			return nil, err
 		}
-		if authority, err = authorityOf(key, subject, now); err != nil {
+		authority, err = authorityOf(key, subject, now)
+		if err != nil {
 			return nil, err
 		}
 	default:
@@ -86,7 +88,8 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 		} else if found {
 			return nil, fmt.Errorf("%s exists, but %s is missing: copy the fleet's %s to the same directory, or remove the host certificate", filepath.Join(dir, FileHost), FileCA, FileCA)
 		}
-		if authority, err = generateAuthority(subject, now); err != nil {
+		authority, err = generateAuthority(subject, now)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -145,7 +148,8 @@ func (s *Start) ensureCertificates(dir string, a *Authority, host Host, now time
 }
 
 func (s *Start) readAdmin(certPath, keyPath string) (err error) {
-	if s.Admin.Cert, err = readFile(certPath); err != nil {
+	s.Admin.Cert, err = readFile(certPath)
+	if err != nil {
 		return err
 	}
 	s.Admin.Key, err = readFile(keyPath)

@@ -46,7 +46,8 @@ func (id *Identity) verifyHost(cert *x509.Certificate, now time.Time) error {
 func (id *Identity) issuerOf(cert *x509.Certificate) *x509.Certificate {
 	if _, renewed := originOf(cert); renewed {
 		var err error
-		if cert, err = restoreOriginal(cert, id.authorities); err != nil {
+		cert, err = restoreOriginal(cert, id.authorities)
+		if err != nil {
 			return nil
 		}
 	}
@@ -157,7 +158,8 @@ func (id *Identity) Successor(changes []AuthorityChange, certificate []byte, onl
 		}
 		return s, nil
 	}
-	if s.Certificate, err = x509.ParseCertificate(certificate); err == nil {
+	s.Certificate, err = x509.ParseCertificate(certificate)
+	if err == nil {
 		err = next.verifyHost(s.Certificate, now)
 	}
 	leaf := id.Certificate.Leaf

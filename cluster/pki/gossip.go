@@ -40,7 +40,8 @@ func ParseGossipKeys(text []byte) (GossipKeys, error) {
 	number := 0
 	for line := range strings.Lines(string(text)) {
 		number++
-		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		key, err := base64.StdEncoding.Strict().DecodeString(line)
@@ -130,13 +131,15 @@ func createKeyFile(path, header string, now time.Time) (GossipKeys, error) {
 func AddGossipKey(dir string, now time.Time) (g GossipKeys, err error) {
 	err = withDirLock(dir, func() error {
 		path := filepath.Join(dir, FileGossipKeys)
-		if g, err = ReadGossipKeys(path); err != nil {
+		g, err = ReadGossipKeys(path)
+		if err != nil {
 			return err
 		}
 		if len(g.Keys) == maxGossipKeys {
 			return fmt.Errorf("%s already has the maximum of %d keys: remove the keys that no host uses as its first key", path, maxGossipKeys)
 		}
-		if g, err = g.withNewKey(now); err != nil {
+		g, err = g.withNewKey(now)
+		if err != nil {
 			return err
 		}
 		return file.Replace(path, g.text, 0o600)

@@ -34,13 +34,15 @@ func initDirectory(dir, cluster string, units []string, now time.Time) (a *Autho
 		}
 		// The authority is written last, because it marks the directory as complete.
 		path := filepath.Join(dir, FileGossipKeys)
-		if g, err = ReadGossipKeys(path); errors.Is(err, fs.ErrNotExist) {
+		g, err = ReadGossipKeys(path)
+		if errors.Is(err, fs.ErrNotExist) {
 			g, err = firstGossipKey(dir, now)
 		}
 		if err != nil {
 			return err
 		}
-		if a, err = loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now, &Start{}); err != nil {
+		a, err = loadOrCreateAuthority(dir, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now, &Start{})
+		if err != nil {
 			return err
 		}
 		return a.Record(dir, a.cert, "")

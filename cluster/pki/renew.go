@@ -16,11 +16,13 @@ import (
 // RenewHost returns the pair in dir if it matches what IssueHost would issue now and stays valid for at least before. Otherwise it issues a
 // new pair and returns the reason.
 func (a *Authority) RenewHost(dir string, h Host, before time.Duration, now time.Time) (p Pair, why string, err error) {
-	if why = a.replacementReason(dir, h, before, now); why != "" {
+	why = a.replacementReason(dir, h, before, now)
+	if why != "" {
 		p, err = a.IssueHost(h, now)
 		return p, why, err
 	}
-	if p.Cert, err = os.ReadFile(filepath.Join(dir, FileHost)); err != nil {
+	p.Cert, err = os.ReadFile(filepath.Join(dir, FileHost))
+	if err != nil {
 		return p, "", err
 	}
 	p.Key, err = os.ReadFile(filepath.Join(dir, FileHostKey))

@@ -160,7 +160,8 @@ func (r *Renewer) Renew(cert *x509.Certificate, now time.Time) (*x509.Certificat
 	given := cert
 	if _, renewed := originOf(cert); renewed {
 		var err error
-		if given, err = restoreOriginal(cert, r.trusted); err != nil {
+		given, err = restoreOriginal(cert, r.trusted)
+		if err != nil {
 			return nil, err
 		}
 	}

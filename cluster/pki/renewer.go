@@ -88,7 +88,8 @@ func makeRenewer(dir string, validity time.Duration, replace, admits bool, now t
 		}
 		admits = admits || slices.ContainsFunc(authority.trusted, admitsHosts)
 		template := renewerTemplate(authority.Name(), validity, admits, now)
-		if r, err = ReadRenewer(dir); err == nil && !replace {
+		r, err = ReadRenewer(dir)
+		if err == nil && !replace {
 			if r.Admits() == admits && !nearExpiry(r.cert, now) {
 				return nil
 			}
@@ -98,7 +99,8 @@ func makeRenewer(dir string, validity time.Duration, replace, admits bool, now t
 		key, err := readKey(path)
 		if replace || errors.Is(err, fs.ErrNotExist) {
 			// Write the key first: it is useless without a certificate, and the next call continues from there.
-			if _, key, err = ed25519.GenerateKey(rand.Reader); err == nil {
+			_, key, err = ed25519.GenerateKey(rand.Reader)
+			if err == nil {
 				err = writeKey(path, key)
 			}
 		}

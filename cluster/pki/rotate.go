@@ -45,7 +45,8 @@ func DropGossipKeys(dir string) (g GossipKeys, changed bool, err error) {
 func changeGossipKeys(dir string, change func(GossipKeys, [][]byte) ([][]byte, error)) (g GossipKeys, changed bool, err error) {
 	err = withDirLock(dir, func() error {
 		path := filepath.Join(dir, FileGossipKeys)
-		if g, err = ReadGossipKeys(path); err != nil {
+		g, err = ReadGossipKeys(path)
+		if err != nil {
 			return err
 		}
 		// Every line ends with a line break, also the last one, which may be moved.

@@ -59,7 +59,8 @@ func listen(path string) (fd int, err error) {
 		return 0, err
 	}
 	_ = os.Remove(path) // left by an earlier logger
-	if fd, err = syscall.Socket(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0); err != nil {
+	fd, err = syscall.Socket(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
 		return 0, fmt.Errorf("cannot create a socket: %w", err)
 	}
 	err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})

@@ -119,11 +119,13 @@ func (o *options) set(key, value string) (err error) {
 	case "path":
 		o.path = value
 	case "max-size":
-		if o.maxSize, err = strconv.ParseInt(value, 10, 64); err == nil && o.maxSize < 1 {
+		o.maxSize, err = strconv.ParseInt(value, 10, 64)
+		if err == nil && o.maxSize < 1 {
 			return errors.New("it must be positive")
 		}
 	case "max-files":
-		if o.maxFiles, err = strconv.Atoi(value); err == nil && o.maxFiles < 1 {
+		o.maxFiles, err = strconv.Atoi(value)
+		if err == nil && o.maxFiles < 1 {
 			return errors.New("it must be positive")
 		}
 	case "attach":

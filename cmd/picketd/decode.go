@@ -82,7 +82,8 @@ func (d *document) addError(line int, key, format string, args ...any) {
 }
 
 func (d *document) addUnknownKey(line int, key, hint string) {
-	if d.addError(line, key, "unknown key%s", hint); len(d.problems) <= maxProblems {
+	d.addError(line, key, "unknown key%s", hint)
+	if len(d.problems) <= maxProblems {
 		d.problems[len(d.problems)-1].unknown = true
 	}
 }
@@ -151,7 +152,8 @@ func (d *document) decodeMapping(n *yaml.Node, name, want string, in func(name s
 
 // decodeValue decodes the value of a key that is not a section; nil if it is null or wrong.
 func (d *document) decodeValue(n *yaml.Node, kind reflect.Type, name string) any {
-	switch n = resolveAlias(n); {
+	n = resolveAlias(n)
+	switch {
 	case isNull(n):
 		return nil
 	case isStructured(kind):
@@ -223,7 +225,8 @@ func (d *document) decodeList(n *yaml.Node, name string) any {
 	for i, item := range n.Content {
 		at := fmt.Sprintf("%s[%d]", name, i)
 		d.lines[at] = item.Line
-		if item = resolveAlias(item); isNull(item) {
+		item = resolveAlias(item)
+		if isNull(item) {
 			d.addError(item.Line, at, "is empty")
 		} else if text, ok := d.decodeScalar(item, at, "a single value"); ok {
 			values = append(values, text)
@@ -244,7 +247,8 @@ func (d *document) decodePairs(n *yaml.Node, name string) any {
 		d.lines[at] = e.line
 		text, value := "", resolveAlias(e.value)
 		if !isNull(value) {
-			if text, ok = d.decodeScalar(value, at, "a single value"); !ok {
+			text, ok = d.decodeScalar(value, at, "a single value")
+			if !ok {
 				continue
 			}
 		}

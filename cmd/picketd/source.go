@@ -108,7 +108,8 @@ func (s *configSource) filePath() (path string, named bool, err error) {
 	if f := s.flags.Lookup(configFlag); f.Changed {
 		path, named = f.Value.String(), true
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	path, err = filepath.Abs(path)
+	if err != nil {
 		err = fmt.Errorf("cannot determine the path of the configuration file: %w", err)
 	}
 	return path, named, err

@@ -104,7 +104,8 @@ func (s *statusLine) publish() {
 	if s.note != "" {
 		line += "; " + s.note
 	}
-	if line = "STATUS=" + oneLine(line); line != s.sent {
+	line = "STATUS=" + oneLine(line)
+	if line != s.sent {
 		s.sent = line
 		s.notify.send(line)
 	}

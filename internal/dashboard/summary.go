@@ -126,7 +126,8 @@ func (w *watcher) refreshDetails(ctx context.Context, cache *details, problems [
 		if p.Pod == "" || len(cache.byPod) == maxDetails {
 			continue
 		}
-		if cache.byPod[p.Pod] = old[p.Pod]; !old[p.Pod].belongsTo(p) {
+		cache.byPod[p.Pod] = old[p.Pod]
+		if !old[p.Pod].belongsTo(p) {
 			cache.byPod[p.Pod] = detail{problem: p}
 		}
 		go func() {

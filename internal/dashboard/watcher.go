@@ -232,7 +232,8 @@ func (w *watcher) replaceSets(sets []appsv1.DaemonSet) {
 	w.sets = map[string]*watchedSet{}
 	for i := range sets {
 		key := sets[i].Namespace + "/" + sets[i].Name
-		if w.sets[key] = old[key]; w.sets[key] == nil {
+		w.sets[key] = old[key]
+		if w.sets[key] == nil {
 			w.sets[key] = &watchedSet{}
 		}
 		w.sets[key].ds, w.sets[key].stale = &sets[i], true

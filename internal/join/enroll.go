@@ -135,7 +135,8 @@ func (e enrollment) post(ctx context.Context, door string) (code int, body []byt
 		return 0, nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	if body, err = json.Marshal(Request{Token: e.token.ID(), Proof: e.token.proof(), CSR: e.csr, Time: e.Now()}); err != nil {
+	body, err = json.Marshal(Request{Token: e.token.ID(), Proof: e.token.proof(), CSR: e.csr, Time: e.Now()})
+	if err != nil {
 		return 0, nil, err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+door+route.Join, bytes.NewReader(body))

@@ -164,7 +164,8 @@ func (c *Containerd) Restart(ctx context.Context) error {
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Dir = c.Dir
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH")+":/usr/sbin:/sbin")
-	if c.process, err = sandbox.Start(cmd, c.network, c.logFile()); err != nil {
+	c.process, err = sandbox.Start(cmd, c.network, c.logFile())
+	if err != nil {
 		return err
 	}
 	return c.waitUntilReady(ctx)

@@ -96,7 +96,8 @@ func (r *Registry) reservePort(address string) error {
 	if at.Addr().Is4() {
 		family, socket = unix.AF_INET, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}
 	}
-	if r.reservedSocket, err = unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
+	r.reservedSocket, err = unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
 		return err
 	}
 	if err := unix.SetsockoptInt(r.reservedSocket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
@@ -109,7 +110,8 @@ func (r *Registry) reservePort(address string) error {
 	if err != nil {
 		return err
 	}
-	if r.Host = address; at.Port() == 0 {
+	r.Host = address
+	if at.Port() == 0 {
 		r.Host = netip.AddrPortFrom(at.Addr(), uint16(bound.(*unix.SockaddrInet4).Port)).String()
 	}
 	return nil
@@ -293,7 +295,8 @@ func (w slowWriter) Write(p []byte) (sent int, err error) {
 		w.registry.mu.Lock()
 		w.registry.counts.Bytes += int64(n)
 		w.registry.mu.Unlock()
-		if sent += n; err != nil {
+		sent += n
+		if err != nil {
 			return sent, err
 		}
 	}

@@ -272,7 +272,8 @@ func (f *Fake) ResolveImage(ctx context.Context, r runtime.ImageRequest) (runtim
 	}
 	if r.Digest != "" {
 		resolved, found := runtime.ResolvedImage{Digest: r.Digest}, error(nil)
-		if _, found = f.tags.lookUpDigest(r.Ref, r.Digest); found != nil {
+		_, found = f.tags.lookUpDigest(r.Ref, r.Digest)
+		if found != nil {
 			resolved.Warning = found.Error()
 		}
 		if !errors.Is(found, runtime.ErrImageGone) || strings.Contains(r.Ref, "@") {

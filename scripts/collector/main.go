@@ -45,13 +45,16 @@ func main() {
 
 func factories() (f otelcol.Factories, err error) {
 	f.Telemetry = otelconftelemetry.NewFactory()
-	if f.Receivers, err = otelcol.MakeFactoryMap(receivers...); err != nil {
+	f.Receivers, err = otelcol.MakeFactoryMap(receivers...)
+	if err != nil {
 		return f, err
 	}
-	if f.Processors, err = otelcol.MakeFactoryMap(processors...); err != nil {
+	f.Processors, err = otelcol.MakeFactoryMap(processors...)
+	if err != nil {
 		return f, err
 	}
-	if f.Extensions, err = otelcol.MakeFactoryMap(basicauthextension.NewFactory(), filestorage.NewFactory()); err != nil {
+	f.Extensions, err = otelcol.MakeFactoryMap(basicauthextension.NewFactory(), filestorage.NewFactory())
+	if err != nil {
 		return f, err
 	}
 	f.Exporters, err = otelcol.MakeFactoryMap(debugexporter.NewFactory(), otlphttpexporter.NewFactory())

@@ -61,7 +61,8 @@ func (l lifecycle) measureBadUpdate(ctx context.Context, s protector, u badUpdat
 		if err != nil {
 			return err
 		}
-		if restored, outage = rollbackOf(records, began); restored.IsZero() || time.Since(restored) < rollbackCalm {
+		restored, outage = rollbackOf(records, began)
+		if restored.IsZero() || time.Since(restored) < rollbackCalm {
 			return errors.New("the bad update was not rolled back")
 		}
 		return nil
@@ -100,7 +101,8 @@ func rollbackOf(old []record, began time.Time) (restored time.Time, outage time.
 			if i < 0 {
 				return time.Time{}, 0
 			}
-			if outage += r.starts[i].Sub(stop); r.starts[i].After(restored) {
+			outage += r.starts[i].Sub(stop)
+			if r.starts[i].After(restored) {
 				restored = r.starts[i]
 			}
 		}

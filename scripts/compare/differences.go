@@ -43,7 +43,8 @@ type differences struct {
 func (d *differences) add(c podCase, ours, theirs facts) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.cases++; d.unexpected == nil {
+	d.cases++
+	if d.unexpected == nil {
 		d.unexpected = map[string][]string{}
 	}
 	note := func(subject string, a, b any) {

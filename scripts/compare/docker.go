@@ -108,7 +108,8 @@ func (h dockerHost) prepare(ctx context.Context, dir string) (cases []dockerCase
 		return nil, err
 	}
 	for line := range strings.Lines(string(lines)) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if !strings.HasPrefix(line, "#") {
 			cases = append(cases, dockerCase{line, "docker run --detach " + line, "inspect " + line})
 		}
 	}

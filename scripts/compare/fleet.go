@@ -50,7 +50,8 @@ type fleet struct {
 func startFleet(ctx context.Context, c contender, o options) (*fleet, error) {
 	f := &fleet{contender: c, system: c.newSystem(), images: o.images}
 	var err error
-	if f.dir, err = os.MkdirTemp(o.dir, c.id); err != nil {
+	f.dir, err = os.MkdirTemp(o.dir, c.id)
+	if err != nil {
 		return f, err
 	}
 	f.control = &machine{name: "control", address: "10.215.0.10"}

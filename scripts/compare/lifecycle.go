@@ -39,7 +39,8 @@ func awaitStarts(ctx context.Context, hosts []*machine, file string, n int) ([]r
 			if err != nil {
 				return err
 			}
-			if records[i], err = parseRecord(string(text)); err == nil && len(records[i].starts) < n {
+			records[i], err = parseRecord(string(text))
+			if err == nil && len(records[i].starts) < n {
 				err = errors.New("the daemon has not started")
 			}
 			return err
@@ -128,7 +129,8 @@ func (l lifecycle) measure(ctx context.Context, rows []string, r *results) error
 		r.add(l.contender, rowCreate, lastStart(records).Sub(began).Seconds())
 	}
 	if slices.Contains(rows, groupUpdate) {
-		if file, err = l.measureUpdate(ctx, file, r); err != nil {
+		file, err = l.measureUpdate(ctx, file, r)
+		if err != nil {
 			return err
 		}
 	}

@@ -38,7 +38,8 @@ type machine struct {
 
 // powerOn returns when the machine's namespaces are set up.
 func (m *machine) powerOn(cgroupName string) (err error) {
-	if m.cgroup, err = findCgroup(cgroupName); err != nil {
+	m.cgroup, err = findCgroup(cgroupName)
+	if err != nil {
 		return err
 	}
 	cmd := exec.Command("/proc/self/exe", bootCommand, m.dir, cgroupName)

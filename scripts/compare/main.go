@@ -93,7 +93,8 @@ func parseFlags() (o options, err error) {
 	flag.StringVar(&o.charts, "charts", "", "with -pods: a directory of unpacked charts, each under its name")
 	flag.StringVar(&o.helm, "helm", "helm", "with -charts: the path of Helm")
 	flag.Parse()
-	if o.manifests = flag.Args(); o.rounds < 1 || o.idle <= 0 || (flag.NArg() > 0 && !o.pods) {
+	o.manifests = flag.Args()
+	if o.rounds < 1 || o.idle <= 0 || (flag.NArg() > 0 && !o.pods) {
 		return o, errors.New("-rounds and -idle must be positive, and only -pods takes arguments")
 	}
 	selected, systemsErr := parseList("-systems", *systems, ids)
@@ -134,7 +135,8 @@ func run() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
-	if o.dir, err = os.MkdirTemp("/tmp", "picket-compare-"); err != nil { // not $TMPDIR, which may be a directory that machines hide
+	o.dir, err = os.MkdirTemp("/tmp", "picket-compare-")
+	if err != nil { // not $TMPDIR, which may be a directory that machines hide
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
@@ -142,7 +144,8 @@ func run() (err error) {
 	if o.pods || o.docker {
 		program = "scripts/compare/inspect"
 	}
-	if o.images, err = buildImages(o, program); err != nil {
+	o.images, err = buildImages(o, program)
+	if err != nil {
 		return err
 	}
 	if o.docker {

@@ -107,7 +107,8 @@ func (m *machine) countLoggedLines() (lines int, err error) {
 		text, err := os.ReadFile(file)
 		if err == nil && strings.HasSuffix(file, ".gz") {
 			var unpacked io.Reader
-			if unpacked, err = gzip.NewReader(bytes.NewReader(text)); err == nil {
+			unpacked, err = gzip.NewReader(bytes.NewReader(text))
+			if err == nil {
 				text, err = io.ReadAll(unpacked)
 			}
 		}

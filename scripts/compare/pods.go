@@ -34,7 +34,8 @@ func comparePods(ctx context.Context, o options) (err error) {
 			continue
 		}
 		f, err := startFleet(ctx, c, o)
-		if fleets = append(fleets, f); err == nil {
+		fleets = append(fleets, f)
+		if err == nil {
 			err = f.prepareForPods(ctx)
 		}
 		if err != nil {

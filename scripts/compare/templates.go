@@ -48,12 +48,14 @@ func (c podCase) harmless(host *machine, namespace string) (*appsv1.DaemonSet, e
 	ds.Spec.Selector, ds.Spec.Template = c.daemonSet.Spec.Selector, *c.daemonSet.Spec.Template.DeepCopy()
 	spec := &ds.Spec.Template.Spec
 	spec.NodeSelector, spec.Affinity, spec.RuntimeClassName = map[string]string{corev1.LabelHostname: host.name}, nil, nil
-	if spec.TerminationGracePeriodSeconds = new(int64(1)); !strings.HasPrefix(spec.PriorityClassName, "system-") {
+	spec.TerminationGracePeriodSeconds = new(int64(1))
+	if !strings.HasPrefix(spec.PriorityClassName, "system-") {
 		spec.PriorityClassName = ""
 	}
 	ofHost := map[string]bool{}
 	for _, v := range spec.Volumes {
-		if ofHost[v.Name] = v.HostPath != nil; v.HostPath != nil {
+		ofHost[v.Name] = v.HostPath != nil
+		if v.HostPath != nil {
 			if err := provideHostPath(host, v.HostPath, "/var/lib/paths/"+namespace); err != nil {
 				return nil, err
 			}
@@ -63,7 +65,8 @@ func (c podCase) harmless(host *machine, namespace string) (*appsv1.DaemonSet, e
 		for i := range list {
 			c := &list[i]
 			c.Image, c.ImagePullPolicy, c.Command, c.Args = probeImage, corev1.PullNever, nil, []string{mode}
-			if c.StartupProbe, c.LivenessProbe, c.ReadinessProbe, c.Lifecycle = nil, nil, nil, nil; c.RestartPolicy != nil {
+			c.StartupProbe, c.LivenessProbe, c.ReadinessProbe, c.Lifecycle = nil, nil, nil, nil
+			if c.RestartPolicy != nil {
 				c.Args[0] = "stay"
 			}
 			adaptSecurity(c.SecurityContext)

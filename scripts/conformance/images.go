@@ -42,7 +42,8 @@ func buildImages(ctx context.Context, suite string) (map[string]v1.Image, error)
 	}
 	built := make(map[string]v1.Image)
 	for name, recipe := range recipes {
-		if built[name], err = recipe.Build(); err != nil {
+		built[name], err = recipe.Build()
+		if err != nil {
 			return nil, fmt.Errorf("cannot build the image %s: %w", name, err)
 		}
 	}
@@ -57,7 +58,8 @@ func buildImages(ctx context.Context, suite string) (map[string]v1.Image, error)
 			}
 			versioned := config.Config
 			versioned.Labels = map[string]string{"version": tag} // specs update from one tag to another
-			if images[name], err = mutate.Config(image, versioned); err != nil {
+			images[name], err = mutate.Config(image, versioned)
+			if err != nil {
 				return nil, err
 			}
 		}

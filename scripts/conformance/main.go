@@ -88,7 +88,8 @@ func (o *options) resolve(now time.Time) (err error) {
 		return errors.New("-suite is required and -parallel must be positive; run make conformance")
 	}
 	for _, path := range []*string{&o.binaries, &o.suite, &o.logs} {
-		if *path, err = filepath.Abs(*path); err != nil {
+		*path, err = filepath.Abs(*path)
+		if err != nil {
 			return err
 		}
 	}

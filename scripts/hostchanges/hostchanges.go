@@ -42,7 +42,8 @@ func Check(page, before, withPods, purged string) (problems []string, err error)
 			if !slices.ContainsFunc(changed, matches) && !slices.ContainsFunc(left, matches) {
 				problems = append(problems, fmt.Sprintf("listed, but not changed: %s\t%s", r.kind, pattern))
 			}
-			if unlisted = slices.DeleteFunc(unlisted, matches); r.stays {
+			unlisted = slices.DeleteFunc(unlisted, matches)
+			if r.stays {
 				left = slices.DeleteFunc(left, matches)
 			}
 		}

@@ -51,7 +51,8 @@ func createAndLock(dir string) (held string, lock *os.File, err error) {
 	if dir == "" {
 		return sandbox.LockTemp(tempPrefix)
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	dir, err = filepath.Abs(dir)
+	if err != nil {
 		return "", nil, err
 	}
 	if err := os.MkdirAll(dir, 0o711); err != nil {

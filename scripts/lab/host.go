@@ -115,7 +115,8 @@ func (h *Host) boot(ctx context.Context) (err error) {
 		h.connected = true
 	}
 	if h.lab.options.PrivateCNI && h.mounts == nil {
-		if h.mounts, err = newMountNamespace(h.Dir); err != nil {
+		h.mounts, err = newMountNamespace(h.Dir)
+		if err != nil {
 			return err
 		}
 	}

@@ -103,7 +103,8 @@ func New(dir string, n int, options Options) (l *Lab, err error) {
 		return l, fmt.Errorf("cannot remove what an earlier lab left: %w", err)
 	}
 	if l.options.Binaries == "" {
-		if l.options.Binaries, err = Programs(); err != nil {
+		l.options.Binaries, err = Programs()
+		if err != nil {
 			return l, err
 		}
 	}
@@ -142,7 +143,8 @@ func (l *Lab) provision() error {
 
 // serveImages starts the registry and writes the hosts.toml that points to it.
 func (l *Lab) serveImages() (err error) {
-	if l.Registry, err = runtimetest.NewRegistryIn(l.bridgeNamespace(), netip.AddrPortFrom(l.bridgeAddress(), 5000).String()); err != nil {
+	l.Registry, err = runtimetest.NewRegistryIn(l.bridgeNamespace(), netip.AddrPortFrom(l.bridgeAddress(), 5000).String())
+	if err != nil {
 		return err
 	}
 	image, err := runtimetest.Image{}.Build()
@@ -170,7 +172,8 @@ func (l *Lab) initPKI() (err error) {
 	if l.options.Unraised {
 		level = 0
 	}
-	if l.Authority, l.gossip, err = pki.InitFleet(filepath.Join(l.Dir, "pki"), fleetName, level, now); err != nil {
+	l.Authority, l.gossip, err = pki.InitFleet(filepath.Join(l.Dir, "pki"), fleetName, level, now)
+	if err != nil {
 		return err
 	}
 	l.admin, err = l.Authority.IssueUser(pki.User{Name: "admin", Role: pki.Admin}, now)

@@ -60,7 +60,8 @@ func writeDocument(dir string, gv schema.GroupVersion, resources []apidiscoveryv
 	if err := json.Unmarshal(raw, &tree); err != nil {
 		return err
 	}
-	if raw, err = json.Marshal(tree); err != nil {
+	raw, err = json.Marshal(tree)
+	if err != nil {
 		return err
 	}
 	var gz bytes.Buffer

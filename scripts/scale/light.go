@@ -143,7 +143,8 @@ func (f *lightFleet) awaitIdle(ctx context.Context, p *process, missing func(con
 	const window, idle = 4 * time.Second, 0.03 // of a core
 	_, err := f.require(ctx, time.Now(), func(ctx context.Context) string {
 		before := p.cpu()
-		if chans.Sleep(ctx, window); (p.cpu() - before).Seconds() > idle*window.Seconds() {
+		chans.Sleep(ctx, window)
+		if (p.cpu() - before).Seconds() > idle*window.Seconds() {
 			return p.host.Name + " is busy"
 		}
 		return missing(ctx)

@@ -54,10 +54,12 @@ func parseOptions(args []string) (o options, err error) {
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unexpected argument %q; -help lists the flags", flags.Arg(0))
 	}
-	if o.sizes, err = parseSizes("-hosts", *sizes, doorCount); err != nil {
+	o.sizes, err = parseSizes("-hosts", *sizes, doorCount)
+	if err != nil {
 		return o, err
 	}
-	if o.peers, err = parseSizes("-peers", *peers, 99); err != nil {
+	o.peers, err = parseSizes("-peers", *peers, 99)
+	if err != nil {
 		return o, err
 	}
 	o.phases = strings.Split(*phases, ",")

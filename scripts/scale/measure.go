@@ -127,7 +127,8 @@ func launchBare(ctx context.Context, program string, p *process, seeds []*lab.Ho
 func describeIncomplete(processes []*process, seesAll func(*process) bool) string {
 	var names []string
 	for _, p := range processes {
-		if p.readLog(); !seesAll(p) {
+		p.readLog()
+		if !seesAll(p) {
 			names = append(names, p.host.Name)
 		}
 	}

@@ -18,7 +18,8 @@ func Block(path, first string) (string, error) {
 	for line := range strings.SplitSeq(string(text), "\n") {
 		before, _, found := strings.Cut(line, "```")
 		isFence := found && strings.TrimSpace(before) == ""
-		switch line = strings.TrimPrefix(line, indent); {
+		line = strings.TrimPrefix(line, indent)
+		switch {
 		case isFence && block != nil:
 			return strings.Join(block, "\n"), nil
 		case isFence:

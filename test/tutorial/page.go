@@ -72,7 +72,8 @@ func parse(path, text string) (Page, error) {
 	page := Page{Path: path, text: text}
 	for _, at := range stepBlocks.FindAllStringSubmatchIndex(text, -1) {
 		step := Step{Line: 1 + strings.Count(text[:at[0]], "\n"), Script: text[at[2]:at[3]], outputStart: at[1], outputEnd: at[1]}
-		if step.Hosts = hostName.FindAllString(hostsLine.FindString(step.Script), -1); step.Hosts == nil {
+		step.Hosts = hostName.FindAllString(hostsLine.FindString(step.Script), -1)
+		if step.Hosts == nil {
 			return Page{}, fmt.Errorf(`%s:%d: the block does not start with a line such as "# On host-01"`, path, step.Line)
 		}
 		if at[4] >= 0 {

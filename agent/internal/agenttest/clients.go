@@ -62,7 +62,8 @@ func (c RawClient) Send(verb, path string, body []byte) RawAnswer {
 	}
 	defer res.Body.Close()
 	a := RawAnswer{Code: res.StatusCode}
-	if a.Body, err = io.ReadAll(res.Body); err != nil {
+	a.Body, err = io.ReadAll(res.Body)
+	if err != nil {
 		c.T.Fatal(err)
 	}
 	headers, _ := utilnet.ParseWarningHeaders(res.Header.Values("Warning"))

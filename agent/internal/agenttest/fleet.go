@@ -287,7 +287,8 @@ func WithNewFleet(t *testing.T, level uint, run func(t *testing.T, f *Fleet)) {
 	t.Helper()
 	WithFleet(t, 0, func(t *testing.T, f *Fleet) {
 		var err error
-		if f.Authority, _, err = pki.InitFleet(t.TempDir(), "picket", level, time.Now()); err != nil {
+		f.Authority, _, err = pki.InitFleet(t.TempDir(), "picket", level, time.Now())
+		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(7 * 24 * time.Hour)

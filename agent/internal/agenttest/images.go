@@ -45,7 +45,8 @@ func (h *FleetHost) FleetStatus() *report.Status {
 	var why *daemonset.Why
 	if !report.IsSettled(ds) {
 		var err error
-		if why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web); err != nil {
+		why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
+		if err != nil {
 			h.T.Fatal(err)
 		}
 	}

@@ -160,7 +160,8 @@ func (f *JobFleet) ExpectJob(limit time.Duration, want string) {
 			continue
 		}
 		for _, h := range f.Up() {
-			if f.T.Errorf("%s shows %q", h.Config.Node.Name, h.TaskSummary()); h.TaskJob() != nil {
+			f.T.Errorf("%s shows %q", h.Config.Node.Name, h.TaskSummary())
+			if h.TaskJob() != nil {
 				f.T.Logf("%+v", h.TaskReport().Hosts)
 			}
 		}

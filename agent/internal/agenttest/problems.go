@@ -106,7 +106,8 @@ func (h *Host) PodReport() *report.Status {
 		var why *daemonset.Why
 		if !report.IsSettled(ds) {
 			var err error
-			if why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}); err != nil {
+			why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+			if err != nil {
 				h.T.Fatal(err)
 			}
 		}

@@ -63,7 +63,8 @@ func (r *Round) Run(ctx context.Context) time.Duration {
 		} else if err := r.env.Recover(func() { sleep = min(sleep, step.RunDue(ctx, now)) }); err != nil {
 			r.env.ReportFailure(reasons.Panic, fmt.Errorf("cannot complete a step of the main loop because of an %w", err))
 			r.pausedUntil[i] = now.Add(Tick)
-			if r.panics[i]++; r.panics[i] == maxPanics {
+			r.panics[i]++
+			if r.panics[i] == maxPanics {
 				panic(err)
 			}
 		} else {

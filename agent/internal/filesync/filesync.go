@@ -162,7 +162,8 @@ func (m *Manager) reportWrites(path string, written []manifest.Ref) {
 // file owns the fields that it changes: a server-side apply of them reports a conflict that names the file.
 func (m *Manager) mergeFile(author string, object manifest.Object, previous cluster.Object, exists bool) (current, merged manifest.Object, err error) {
 	if exists && !previous.Deleted {
-		if current, _, err = objects.Read(previous); err != nil {
+		current, _, err = objects.Read(previous)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

@@ -98,7 +98,8 @@ func (f *Consumer) reportOutdated() {
 		}
 	}
 	for i, size := 0, 0; i < len(entries); i++ {
-		if size += len(entries[i]); size > maxOutdatedMessage {
+		size += len(entries[i])
+		if size > maxOutdatedMessage {
 			entries = append(entries[:i], fmt.Sprintf("%d more files", len(entries)-i))
 			break
 		}

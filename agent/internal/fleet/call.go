@@ -51,7 +51,8 @@ func (f *Connection) Call(ctx context.Context, node string, r Request) error {
 	}
 	var body []byte
 	if r.Body != nil {
-		if body, err = json.Marshal(r.Body); err != nil {
+		body, err = json.Marshal(r.Body)
+		if err != nil {
 			return err
 		}
 	}

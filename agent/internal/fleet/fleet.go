@@ -86,11 +86,13 @@ type Settings struct {
 func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Identity, now func() time.Time) (*Connection, error) {
 	f := &Connection{Settings: s, log: log, DB: db, Identity: identity, auth: cluster.Certificates(identity)}
 	var err error
-	if f.Roster, err = cluster.OpenRoster(db, s.Name, f.auth); err != nil {
+	f.Roster, err = cluster.OpenRoster(db, s.Name, f.auth)
+	if err != nil {
 		return nil, err
 	}
 	f.Roster.RefuseSigners(f.refuseNotices)
-	if f.Store, err = cluster.OpenStore(db, s.Node, now); err != nil {
+	f.Store, err = cluster.OpenStore(db, s.Node, now)
+	if err != nil {
 		return nil, err
 	}
 	if o, ok := f.Store.Get(objects.LevelKey); ok {
@@ -116,7 +118,8 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if err := f.Store.Deletions().Sweep(); err != nil {
 		log.Error("cannot remove deleted objects", "error", err) // hosts.Manager.ForgetObsolete tries again
 	}
-	if f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, f.auth, f.Roster); err != nil {
+	f.Statuses, err = cluster.OpenStatuses(db, s.Name, s.Node, f.auth, f.Roster)
+	if err != nil {
 		return nil, err
 	}
 	f.releaseWithdrawals = f.Statuses.HoldWithdrawals()
@@ -215,7 +218,8 @@ func (f *Connection) RoundTrips() map[string]time.Duration {
 // host that has never joined is a fleet of one.
 func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
 	version = f.Roster.Version() // first: a change in between must not count as read
-	if list = f.Roster.All(); f.Membership == nil && len(list) == 0 {
+	list = f.Roster.All()
+	if f.Membership == nil && len(list) == 0 {
 		list = []cluster.Standing{{Node: f.Settings.Node, Entry: 1}}
 	}
 	return version, list

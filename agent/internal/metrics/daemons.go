@@ -109,7 +109,8 @@ func writeTargets(out *bufio.Writer, targets []daemonTarget, _ func(namespace, n
 			labels[labelNames[name]] = t.node.Labels[name]
 		}
 		_, _ = out.WriteString(separator)
-		if separator = ","; encoder.Encode(targetGroup{[]string{net.JoinHostPort(t.ip, fmt.Sprint(t.port))}, labels}) != nil {
+		separator = ","
+		if encoder.Encode(targetGroup{[]string{net.JoinHostPort(t.ip, fmt.Sprint(t.port))}, labels}) != nil {
 			return // the client is gone
 		}
 	}

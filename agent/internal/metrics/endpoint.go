@@ -36,7 +36,8 @@ func endpointOf(pod others.Summary, hostIP string) (e endpoint, err error) {
 	if value := pod.Value(annotationScrape); value != "true" {
 		return e, fmt.Errorf("%s is %q: set it to \"true\" or \"false\"", annotationScrape, value)
 	}
-	if e.labels, err = urlLabels(pod); err != nil {
+	e.labels, err = urlLabels(pod)
+	if err != nil {
 		return e, err
 	}
 	port, err := metricsPort(pod.Value(annotationPort), pod.Spec)

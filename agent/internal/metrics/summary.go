@@ -107,7 +107,8 @@ func (s *summarizer) summary(ctx context.Context) (*stats.Summary, error) {
 		own := slices.DeleteFunc(slices.Clone(containers), func(c Container) bool { return c.Pod.UID != p.UID })
 		if len(own) > 0 {
 			pod := podStats(p, own, rates)
-			if pod.Network = networkStats(p, interfaces, pod.CPU.Time); p.Spec.HostNetwork {
+			pod.Network = networkStats(p, interfaces, pod.CPU.Time)
+			if p.Spec.HostNetwork {
 				pod.Network = summary.Node.Network
 			}
 			summary.Pods = append(summary.Pods, pod)

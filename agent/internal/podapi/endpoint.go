@@ -136,7 +136,8 @@ func (e *Endpoint) sync(ctx context.Context) error {
 func (e *Endpoint) claimAddress(ctx context.Context) error {
 	err := e.Redirect.Check(e.Issuer.address)
 	if err == nil && e.listener == nil && e.served == nil {
-		if e.listener, err = e.Listen(ctx, "tcp4", netip.AddrPortFrom(e.Issuer.address, e.Port).String()); err != nil {
+		e.listener, err = e.Listen(ctx, "tcp4", netip.AddrPortFrom(e.Issuer.address, e.Port).String())
+		if err != nil {
 			err = fmt.Errorf("port %d is not free (%w): stop the program that listens there", e.Port, err)
 		}
 	}

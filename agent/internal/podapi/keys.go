@@ -62,7 +62,8 @@ type storedKeys struct {
 func loadKeys(path string, address netip.Addr) (*keys, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if data, err = generateKeys(); err == nil {
+		data, err = generateKeys()
+		if err == nil {
 			err = file.ReplaceState(path, data, true)
 		}
 	}
@@ -87,10 +88,12 @@ func generateKeys() ([]byte, error) {
 	}
 	stored := storedKeys{TokenKey: make([]byte, tokenKeySize)}
 	_, _ = rand.Read(stored.TokenKey) // it never fails
-	if stored.CACertificate, err = x509.CreateCertificate(rand.Reader, ca, ca, key.Public(), key); err != nil {
+	stored.CACertificate, err = x509.CreateCertificate(rand.Reader, ca, ca, key.Public(), key)
+	if err != nil {
 		return nil, err
 	}
-	if stored.CAKey, err = x509.MarshalECPrivateKey(key); err != nil {
+	stored.CAKey, err = x509.MarshalECPrivateKey(key)
+	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(stored)

@@ -102,7 +102,8 @@ func (s *Refusals) Findings(ownPods func() []*corev1.Pod) []finding.Finding {
 		found = s.sweep(ownPods(), now)
 	}
 	slices.SortFunc(found, func(a, b finding.Finding) int { return strings.Compare(finding.Message(a), finding.Message(b)) })
-	if found = slices.Compact(found); len(found) > maxLines {
+	found = slices.Compact(found)
+	if len(found) > maxLines {
 		found = append(found[:maxLines], finding.Finding{Message: "the API requests of more pods also keep failing"})
 	}
 	if !slices.Equal(found, s.findings) && (len(found) == 0 || now.Sub(s.changed) >= messageInterval) {

@@ -114,7 +114,8 @@ func NewOn(cfg Config, p *Platform) (_ *Agent, err error) {
 	if err := a.makeDirectories(); err != nil {
 		return nil, err
 	}
-	if a.Trust, err = NewTrust(cfg, a.Log); err != nil {
+	a.Trust, err = NewTrust(cfg, a.Log)
+	if err != nil {
 		return nil, err
 	}
 	db, err := OpenStateFile(&cfg, a.Trust)
@@ -124,7 +125,8 @@ func NewOn(cfg Config, p *Platform) (_ *Agent, err error) {
 	a.Config = cfg
 	a.Accepted.Store(&cfg)
 	a.CleanUps.add("state file", db.Close)
-	if a.Fleet, err = OpenFleet(cfg, a.Log, db, a.Trust.Identity, time.Now); err != nil {
+	a.Fleet, err = OpenFleet(cfg, a.Log, db, a.Trust.Identity, time.Now)
+	if err != nil {
 		return nil, err
 	}
 	a.images = a.newImageShare()
@@ -133,11 +135,13 @@ func NewOn(cfg Config, p *Platform) (_ *Agent, err error) {
 	podRanges := &bridge.Ranges{Join: func() []string { return a.Accepted.Load().Cluster.Join }}
 	runtimeConfig.Peers, runtimeConfig.PodRanges = a.images, podRanges.Get
 	a.redirect = p.NewRedirect(runtimeConfig)
-	if a.runtime, err = p.NewRuntime(runtimeConfig); err != nil {
+	a.runtime, err = p.NewRuntime(runtimeConfig)
+	if err != nil {
 		return nil, err
 	}
 	a.CleanUps.add("containerd client", a.runtime.Close)
-	if a.Loop, err = NewLoop(cfg, a.Log, db, a.runtime, a.Fleet); err != nil {
+	a.Loop, err = NewLoop(cfg, a.Log, db, a.runtime, a.Fleet)
+	if err != nil {
 		return nil, err
 	}
 	podRanges.Loaded(a.Loop.Env)
@@ -205,7 +209,8 @@ func (a *Agent) openListeners() (err error) {
 		if err != nil {
 			return nil
 		}
-		if l, err = a.Config.platform().Listen(context.Background(), network, address); err != nil {
+		l, err = a.Config.platform().Listen(context.Background(), network, address)
+		if err != nil {
 			err = fmt.Errorf("%s: %w", key, err)
 			return nil
 		}
@@ -341,7 +346,8 @@ func (a *Agent) podEndpoint() *podapi.Endpoint {
 		if err == nil && !failed {
 			return
 		}
-		if failed = err != nil; failed {
+		failed = err != nil
+		if failed {
 			err = fmt.Errorf("podAPI.address: %w", err)
 		}
 		if s.Harmless {

@@ -160,7 +160,8 @@ func (b *Backend) Promote(ctx context.Context, name types.NamespacedName, p api.
 		if why := l.Progress.CourseOf(d).Refusal(p.All, d.IsPending()); why != "" {
 			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, errors.New(why))
 		}
-		if l.Progress.AggregateStatus(d); !p.All && slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool { return c.Reason == reasons.WindowClosed }) {
+		l.Progress.AggregateStatus(d)
+		if !p.All && slices.ContainsFunc(d.Object.Status.Conditions, func(c appsv1.DaemonSetCondition) bool { return c.Reason == reasons.WindowClosed }) {
 			return apierrors.NewConflict(objects.ResourceDaemonSets, name.Name, window.ErrUnfinishedWave)
 		}
 		number, _ := d.Common.Stage.Promoted(p.All)

@@ -82,7 +82,8 @@ func (b *Backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 		asked.Go(func() {
 			i := &list[n]
 			found, err := b.Runtime.ResolveImage(ctx, runtime.ImageRequest{Ref: i.Pinned(), Digest: i.Digest, Credentials: logins})
-			if i.Registry = found.Warning; errors.Is(err, context.DeadlineExceeded) {
+			i.Registry = found.Warning
+			if errors.Is(err, context.DeadlineExceeded) {
 				i.Registry = fmt.Sprint("no response within ", atRiskTimeout)
 			} else if err != nil {
 				i.Registry = err.Error()

@@ -100,7 +100,8 @@ func (m *certManager) renewalTask() periodicTask {
 		if due && len(doors) > 0 {
 			err = m.RequestRenewal(ctx, id, doors[rand.N(len(doors))])
 		}
-		if pause = min(2*pause, RenewalInterval); (due || m.trust.managed) && (len(doors) == 0 || err != nil) && pause < RenewalInterval {
+		pause = min(2*pause, RenewalInterval)
+		if (due || m.trust.managed) && (len(doors) == 0 || err != nil) && pause < RenewalInterval {
 			time.AfterFunc(pause, func() { chans.Signal(retry) }) // just after a start, no door may be known yet
 		}
 		m.trust.setRenewal(len(doors) > 0, keyless, err)
@@ -117,7 +118,8 @@ func (m *certManager) RequestRenewal(ctx context.Context, id *pki.Identity, door
 		cert, err = m.renewCertificate(ctx, id.Certificate.Leaf)
 	} else {
 		var answer []byte
-		if answer, err = m.fleet.Peers.AskRenewal(ctx, door); err == nil {
+		answer, err = m.fleet.Peers.AskRenewal(ctx, door)
+		if err == nil {
 			cert, err = x509.ParseCertificate(answer)
 		}
 	}

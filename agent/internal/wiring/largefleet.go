@@ -30,7 +30,8 @@ func (a *Agent) overloadTask() periodicTask {
 	checks := 0
 	return periodicTask{interval: overloadInterval, run: func(ctx context.Context) error {
 		reported := checks >= overloadChecks
-		if checks++; !a.Fleet.SelfIsDoor() || a.Fleet.Patience() <= overloadPatience {
+		checks++
+		if !a.Fleet.SelfIsDoor() || a.Fleet.Patience() <= overloadPatience {
 			checks = 0
 		}
 		if checks == overloadChecks {

@@ -58,7 +58,8 @@ func (a *Agent) leave() {
 	var problems []string
 	for waiting := true; err == nil && waiting; {
 		err = a.Loop.Do(ctx, func() error {
-			if waiting = len(a.Loop.LocalPods.Pods.ByUID) > 0 && time.Now().Before(deadline); !waiting {
+			waiting = len(a.Loop.LocalPods.Pods.ByUID) > 0 && time.Now().Before(deadline)
+			if !waiting {
 				problems = remainingPods(a.Loop)
 			}
 			return nil

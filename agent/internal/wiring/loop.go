@@ -173,11 +173,13 @@ func (l *Loop) createManagers(cfg Config) error {
 	l.Levels = levels.New(env, l.Hosts, l.Registry, l.Signer)
 	l.Rollout = rollout.New(env, l.Specs, l.Hosts, l.LocalPods, l.Progress, l.Secrets, l.Registry, l.Conflicts, l.Tags)
 	l.Rollout.Prometheus = cfg.prometheus()
-	if l.Jobs, err = jobs.New(env, l.Specs, l.Hosts, l.Reboot, l.LocalPods, l.Progress, l.Secrets, l.Tags, l.Rollout); err != nil {
+	l.Jobs, err = jobs.New(env, l.Specs, l.Hosts, l.Reboot, l.LocalPods, l.Progress, l.Secrets, l.Tags, l.Rollout)
+	if err != nil {
 		return err
 	}
 	l.Leases = leases.New(env, l.Hosts)
-	if l.Archive, err = archive.New(env, l.Hosts, l.Secrets, l.Levels); err != nil {
+	l.Archive, err = archive.New(env, l.Hosts, l.Secrets, l.Levels)
+	if err != nil {
 		return err
 	}
 	l.FileSync = filesync.New(env, l.Hosts, l.Secrets, l.Registry, l.Services, l.Conflicts, l.Tags, l.Levels)
@@ -279,7 +281,8 @@ func (l *Loop) MembersChanged() {
 // HostChanged implements hosts.Listener.
 func (l *Loop) HostChanged(n *nodes.Node, moved bool) {
 	l.Reboot.HostChanged(n)
-	if l.Progress.PublishHost(n); moved {
+	l.Progress.PublishHost(n)
+	if moved {
 		l.Progress.ReclassifyHost(n.Name)
 	}
 }

@@ -274,7 +274,8 @@ func (l *Loop) tryWrite(w api.Write) (api.Object, error) {
 	case w.Object == nil:
 		err = l.Registry.DeleteObject(w, current)
 	default:
-		if w.Object, err = l.Services.AdmitOne(w.Object); err == nil {
+		w.Object, err = l.Services.AdmitOne(w.Object)
+		if err == nil {
 			err = l.Registry.WriteObject(w)
 		}
 	}

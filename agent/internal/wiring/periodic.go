@@ -160,7 +160,8 @@ func (k *Housekeeper) StorageTask() periodicTask {
 			if p.DeletionTimestamp != nil || p.Status.Reason == reasons.Evicted || !pod.LimitsStorage(p) {
 				continue
 			}
-			if next[p.UID] = due[p.UID]; time.Now().Before(due[p.UID]) {
+			next[p.UID] = due[p.UID]
+			if time.Now().Before(due[p.UID]) {
 				continue
 			}
 			began := time.Now()
@@ -447,7 +448,8 @@ func (k *Housekeeper) importTask() periodicTask {
 		if ctx.Err() != nil || errors.Is(err, runtime.ErrUnavailable) || nodes.MessageOf(err) == reported {
 			return nil
 		}
-		if reported = nodes.MessageOf(err); err != nil {
+		reported = nodes.MessageOf(err)
+		if err != nil {
 			k.Loop.Warn(reasons.ImageImportFailed, err)
 		}
 		k.Loop.Hosts.ReportProblem(ctx, condition.ImageImportFailed, reasons.InvalidArchive, nodes.MessageOf(err))

@@ -29,7 +29,8 @@ func (a *Agent) Reload(cfg Config) (restart []string, err error) {
 	}
 	cfg.Cluster.Name = cmp.Or(cfg.Cluster.Name, a.Config.Cluster.Name)
 	pending := ""
-	if restart = a.Config.keysNeedingRestart(cfg); len(restart) > 0 {
+	restart = a.Config.keysNeedingRestart(cfg)
+	if len(restart) > 0 {
 		pending = fmt.Sprintf("restart needed: %s changed in %s. Run: systemctl restart picketd", strings.Join(restart, ", "), cfg.File)
 	}
 	if cfg.Cluster.Name != a.Config.Cluster.Name {
@@ -90,7 +91,8 @@ func (c Config) joinTarget(seeds []string) (t joining.Target, err error) {
 	next.Cluster.Name = c.configuredFleet
 	if c.Reread != nil {
 		written := []string{c.hostCert(), c.Cluster.GossipKeys, filepath.Join(c.API.PKI, pki.FileSeeds)}
-		if next, err = c.Reread(func(path string) bool { return slices.Contains(written, path) }); err != nil {
+		next, err = c.Reread(func(path string) bool { return slices.Contains(written, path) })
+		if err != nil {
 			return t, fmt.Errorf("picketd would not start in a fleet with its current configuration: %w", err)
 		}
 	}

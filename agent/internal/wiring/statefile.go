@@ -147,7 +147,8 @@ func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
 	if err == nil {
 		found.Keys, err = pki.FirstStateKey(own, now)
 	}
-	if found.Made = err == nil; found.Made {
+	found.Made = err == nil
+	if found.Made {
 		found.Files = []string{own}
 	} else if !errors.Is(err, fs.ErrExist) { // an existing but unusable key was reported above
 		found.Problems = append(found.Problems, fmt.Errorf("cannot create a state key, so Secrets in dataDir are not encrypted. Create a key in "+
@@ -216,7 +217,8 @@ func openState(cfg *Config, t *Trust) (*bbolt.DB, error) {
 	var to string
 	switch {
 	case was.Fleet == "":
-		if from, to = is.FindArchived(path), path; from == "" {
+		from, to = is.FindArchived(path), path
+		if from == "" {
 			return db, closeOnError(db, archive.SaveBinding(db, was, is))
 		}
 	case same && (alone || was.Fleet == is.Fleet):

@@ -78,7 +78,8 @@ func NewTrust(cfg Config, log *slog.Logger) (*Trust, error) {
 		_ = os.Remove(cfg.data().OwnKubeconfig()) // it belongs to the host's own authority, which users of a fleet do not need
 	}
 	if err := t.loadCertificates(dir, func(err error) {
-		if t.setRefused(err); err == nil {
+		t.setRefused(err)
+		if err == nil {
 			log.Info("loaded new certificates", "directory", dir)
 		}
 	}); err != nil {
@@ -92,7 +93,8 @@ func NewTrust(cfg Config, log *slog.Logger) (*Trust, error) {
 // that boots in the middle of a renewal must still run its pods.
 func (t *Trust) loadCertificates(dir string, report func(error)) error {
 	var err error
-	if t.serving, err = pki.NewRenewedServing(dir, t.cfg.data().RenewedCert(), t.Now, report); err == nil {
+	t.serving, err = pki.NewRenewedServing(dir, t.cfg.data().RenewedCert(), t.Now, report)
+	if err == nil {
 		err = t.cfg.checkIdentity(t.serving.Identity())
 	}
 	if err == nil {

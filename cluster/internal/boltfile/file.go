@@ -51,7 +51,8 @@ func Open(path string, visit visitor, complete func() error) (db *bbolt.DB, arch
 	}
 	switch {
 	case errors.Is(err, ErrCorrupt):
-		if archived, err = moveToArchive(path); err == nil {
+		archived, err = moveToArchive(path)
+		if err == nil {
 			_ = f.Close()
 			f, err = openLocked(path)
 		}

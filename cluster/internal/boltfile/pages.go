@@ -156,7 +156,8 @@ func (w *pageWalk) readPage(id uint64) ([]byte, error) {
 	}
 	n := 1 + uint64(binary.NativeEndian.Uint32(b[12:]))
 	if n > 1 {
-		if b, err = w.readAt(id, n); err != nil {
+		b, err = w.readAt(id, n)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -195,7 +195,8 @@ func (c *guardedConn) SetDeadline(t time.Time) error {
 // Read supports one reader, which is all that memberlist has.
 func (c *guardedConn) Read(b []byte) (int, error) {
 	if c.in == nil {
-		if c.in, c.err = c.checkFirstMessage(); c.err != nil {
+		c.in, c.err = c.checkFirstMessage()
+		if c.err != nil {
 			c.guard.refused.Add(1)
 		}
 	}

@@ -59,7 +59,8 @@ func CheckSizes(message []byte) error {
 	}
 	if message[0] == MessageCompressed {
 		var err error
-		if message, err = decompress(message[1:]); err != nil {
+		message, err = decompress(message[1:])
+		if err != nil {
 			return err
 		}
 	}

@@ -95,7 +95,8 @@ func (l *logWriter) shouldLog(line string, now time.Time) (hidden int, shown boo
 		hidden = k.suppressed
 		*k = lineKind{since: now}
 	}
-	if k.seen++; k.seen > maxLinesPerKind {
+	k.seen++
+	if k.seen > maxLinesPerKind {
 		k.suppressed++
 		return 0, false
 	}

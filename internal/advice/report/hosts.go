@@ -100,7 +100,8 @@ func (s *Status) addOutliers(nodes []corev1.Node, annotation, reason, message st
 	hosts, most := map[string]int{}, ""
 	for _, n := range nodes {
 		value := n.Annotations[annotation]
-		if hosts[value]++; value != "" && (most == "" || hosts[value] > hosts[most]) {
+		hosts[value]++
+		if value != "" && (most == "" || hosts[value] > hosts[most]) {
 			most = value
 		}
 	}

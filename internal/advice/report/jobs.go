@@ -48,7 +48,8 @@ func (s *Status) addJob(j *batchv1.Job) {
 		Running: j.Status.Active, Succeeded: j.Status.Succeeded, Failed: j.Status.Failed, Missed: int32(job.MissedHosts(j)),
 	}
 	key, target := j.Namespace+"/"+j.Name, "job/"+j.Name+NamespaceFlag(j.Namespace)
-	if line.Command = resumeCommand(j, state, c.Reason, target); line.Command != "" {
+	line.Command = resumeCommand(j, state, c.Reason, target)
+	if line.Command != "" {
 		line.Message = c.Message
 	}
 	s.Jobs = append(s.Jobs, line)
@@ -114,7 +115,8 @@ func GroupJobHosts(hosts []job.Host) []*JobHostGroup {
 			g = &JobHostGroup{First: h}
 			found[k], groups = g, append(groups, g)
 		}
-		if g.Names = append(g.Names, h.Node); !h.Since.IsZero() && h.Since.Before(&g.First.Since) {
+		g.Names = append(g.Names, h.Node)
+		if !h.Since.IsZero() && h.Since.Before(&g.First.Since) {
 			g.First.Since = h.Since
 		}
 	}
@@ -145,7 +147,8 @@ func DiagnoseJobHost(pods Pods, namespace string, h job.Host) Diagnosis {
 	if err != nil {
 		return d
 	}
-	if d.Message = daemonset.ExplainPod(pod); d.Message != "" {
+	d.Message = daemonset.ExplainPod(pod)
+	if d.Message != "" {
 		d.Command = cmp.Or(createCommand(namespace, d.Message), "picket describe pod "+h.Pod+NamespaceFlag(namespace))
 		return d
 	}

@@ -39,7 +39,8 @@ func (m *meter) scanJSON(text []byte) {
 			m.beginContainer(text[0] == '[')
 			isKey = inMap()
 		case '}', ']':
-			if isKey = false; len(m.open) > base {
+			isKey = false
+			if len(m.open) > base {
 				m.endContainer()
 			}
 		case ',':

@@ -116,20 +116,23 @@ func (m *meter) countRepetition(size, times int) {
 }
 
 func (m *meter) countValue() {
-	if m.values++; m.values > m.Values {
+	m.values++
+	if m.values > m.Values {
 		m.fail(fmt.Errorf("the object has more than %d values: split it into several objects", m.Values))
 	}
 	if len(m.open) < 2 {
 		return
 	}
 	parent := &m.open[len(m.open)-1]
-	if parent.items++; parent.isList && parent.items > m.Items {
+	parent.items++
+	if parent.isList && parent.items > m.Items {
 		m.fail(fmt.Errorf("the list %.63q has more than %d items: split it into several objects", m.keyAt(1), m.Items))
 	}
 }
 
 func (m *meter) beginContainer(isList bool) {
-	if m.countValue(); len(m.open) == MaxDepth {
+	m.countValue()
+	if len(m.open) == MaxDepth {
 		m.fail(errDepth)
 	}
 	m.open = append(m.open, container{isList: isList, first: m.values})

@@ -64,7 +64,8 @@ type expansion struct {
 
 func (e *expansion) addNode(node *yaml.Node, depth int) error {
 	if node.Kind == yaml.AliasNode {
-		if node, e.aliased = node.Alias, true; e.open[node] {
+		node, e.aliased = node.Alias, true
+		if e.open[node] {
 			return errors.New("yaml: an anchor contains itself")
 		}
 	}

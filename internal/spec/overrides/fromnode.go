@@ -61,7 +61,8 @@ func copyKeys(to *map[string]string, from map[string]string, keys ...string) {
 func parseFromNode(template *metav1.ObjectMeta) (keys []string, errs Errors) {
 	keys = strings.FieldsFunc(template.Annotations[AnnotationFromNode], func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	slices.Sort(keys)
-	if keys = slices.Compact(keys); len(keys) > maxFromNode {
+	keys = slices.Compact(keys)
+	if len(keys) > maxFromNode {
 		return nil, Errors{{Annotation: AnnotationFromNode, Text: fmt.Sprintf("has %d keys: list at most %d", len(keys), maxFromNode)}}
 	}
 	for _, key := range keys {

@@ -48,7 +48,8 @@ func Parse(template *corev1.PodTemplateSpec) (*Set, error) {
 	}
 	list, errs := parseListCached(template.Annotations[Annotation])
 	keys, keyErrs := parseFromNode(&template.ObjectMeta)
-	if errs = append(errs, keyErrs...); len(errs) > 0 {
+	errs = append(errs, keyErrs...)
+	if len(errs) > 0 {
 		return nil, errs
 	}
 	return &Set{overrides: list, fromNode: keys}, nil

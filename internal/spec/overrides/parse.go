@@ -38,7 +38,8 @@ func parseList(text string) ([]override, Errors) {
 	for i, entry := range entries {
 		path := entryPath(i + 1)
 		o := parseEntry(entry, path, &errs)
-		if list[i] = o; o.selector == nil {
+		list[i] = o
+		if o.selector == nil {
 			continue
 		}
 		name, selector := (&Set{overrides: list}).Name(i+1), canonical(o.selector)
@@ -80,10 +81,12 @@ func parseEntry(entry json.RawMessage, path string, errs *Errors) (o override) {
 		errs.add(path+".name", "must be a string of at most 63 letters, digits, '-', '_' or '.' that begins and ends with a letter or digit")
 	}
 	var err error
-	if o.nodes, o.selector, err = parseSelector(fields["nodes"]); err != nil {
+	o.nodes, o.selector, err = parseSelector(fields["nodes"])
+	if err != nil {
 		errs.add(path+".nodes", "%v", err)
 	}
-	if o.patch = fields["spec"]; len(o.patch) == 0 || o.patch[0] != '{' {
+	o.patch = fields["spec"]
+	if len(o.patch) == 0 || o.patch[0] != '{' {
 		errs.add(path+".spec", "must be a patch for the pod's spec; for hosts that keep the template unchanged, write spec: {}")
 	}
 	return o
@@ -165,7 +168,8 @@ func findTag(node *yamlv3.Node, lines [][]rune) *yamlv3.Node {
 // spend subtracts the approximate size of a node from budget, and stops when the result is negative. An alias may contain itself.
 func spend(node *yamlv3.Node, budget int) int {
 	const nodeBytes = 4
-	if budget -= nodeBytes + len(node.Value); budget >= 0 && node.Alias != nil {
+	budget -= nodeBytes + len(node.Value)
+	if budget >= 0 && node.Alias != nil {
 		return spend(node.Alias, budget)
 	}
 	for i := 0; i < len(node.Content) && budget >= 0; i++ {

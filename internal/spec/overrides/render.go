@@ -21,7 +21,8 @@ import (
 // and container names are those of the template.
 func (s *Set) Render(template *corev1.PodTemplateSpec, i int) (*corev1.PodTemplateSpec, error) {
 	result := template.DeepCopy()
-	if delete(result.Annotations, Annotation); len(result.Annotations) == 0 {
+	delete(result.Annotations, Annotation)
+	if len(result.Annotations) == 0 {
 		result.Annotations = nil
 	}
 	if i == 0 {
@@ -69,7 +70,8 @@ func (r *renderer) render(patch []byte) *corev1.PodSpec {
 		r.errs.add(r.path, "%v", err)
 		return nil
 	}
-	if r.checkFields(); len(r.errs) == 0 {
+	r.checkFields()
+	if len(r.errs) == 0 {
 		r.checkContainerNames()
 	}
 	if len(r.errs) > 0 {
@@ -101,7 +103,8 @@ func merge(base *corev1.PodSpec, patch []byte) (spec *corev1.PodSpec, err error)
 	if err != nil {
 		return nil, err
 	}
-	if data, err = strategicpatch.StrategicMergePatch(data, patch, corev1.PodSpec{}); err != nil {
+	data, err = strategicpatch.StrategicMergePatch(data, patch, corev1.PodSpec{})
+	if err != nil {
 		return nil, err
 	}
 	spec = &corev1.PodSpec{}

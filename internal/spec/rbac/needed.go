@@ -36,7 +36,8 @@ func (p Policy) Needed(u User, rest Policy) (needed []Ref) {
 		if covers(remaining, granted) {
 			return
 		}
-		if needed = append(needed, binding); role.Kind == "Role" {
+		needed = append(needed, binding)
+		if role.Kind == "Role" {
 			needed = append(needed, Ref{role.Kind, binding.Namespace, role.Name})
 		}
 		for _, name := range slices.Sorted(maps.Keys(clusterRoles)) {

@@ -52,12 +52,14 @@ func (r remover) fromMap(live map[string]any, manifest any, restored *fieldpath.
 		}
 		switch field := field.(type) {
 		case map[string]any:
-			if r.fromMap(field, wanted[name], below); unwanted && len(field) == 0 {
+			r.fromMap(field, wanted[name], below)
+			if unwanted && len(field) == 0 {
 				delete(live, name)
 			}
 		case []any:
 			items := r.fromList(field, wanted[name], wanted["$setElementOrder/"+name], below)
-			if live[name] = items; len(items) == 0 {
+			live[name] = items
+			if len(items) == 0 {
 				delete(live, name)
 			}
 		}

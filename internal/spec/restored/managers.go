@@ -47,7 +47,8 @@ func handOver(ds *appsv1.DaemonSet, manager string) {
 	}
 	entry, fields := ds.ManagedFields[i], fieldsOf(ds, combined)
 	ds.ManagedFields = slices.DeleteFunc(ds.ManagedFields, combined)
-	if entry.Manager = manager; manager != "" {
+	entry.Manager = manager
+	if manager != "" {
 		addEntry(ds, entry, fields)
 	}
 }

@@ -122,7 +122,8 @@ func CutFingerprint(data []byte) (rest, fingerprint string) {
 // SetFingerprint sets a template's AnnotationSnapshots; "" removes it.
 func SetFingerprint(t *corev1.PodTemplateSpec, value string) {
 	t.Annotations = maps.Clone(t.Annotations)
-	if delete(t.Annotations, AnnotationSnapshots); value != "" {
+	delete(t.Annotations, AnnotationSnapshots)
+	if value != "" {
 		metav1.SetMetaDataAnnotation(&t.ObjectMeta, AnnotationSnapshots, value)
 	}
 }

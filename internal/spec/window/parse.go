@@ -32,7 +32,8 @@ func Parse(text string) (Window, error) {
 		if err != nil {
 			return Window{}, err
 		}
-		if w.spans = append(w.spans, s); len(w.spans) > maxSpans {
+		w.spans = append(w.spans, s)
+		if len(w.spans) > maxSpans {
 			return Window{}, part.errorf("a window can have at most %d ranges", maxSpans)
 		}
 	}
@@ -44,10 +45,12 @@ func parseSpan(t token) (s span, err error) {
 	if match == nil {
 		return s, t.errorf("expected days, times and a time zone, such as %s", example)
 	}
-	if s.days, err = parseDays(t.slice(0, match[2])); err != nil {
+	s.days, err = parseDays(t.slice(0, match[2]))
+	if err != nil {
 		return s, err
 	}
-	if s.from, s.to, err = parseTimes(t.slice(match[2], match[3])); err != nil {
+	s.from, s.to, err = parseTimes(t.slice(match[2], match[3]))
+	if err != nil {
 		return s, err
 	}
 	s.zone, err = parseZone(t.slice(match[3], len(t.text)))
@@ -93,10 +96,12 @@ func parseTimes(t token) (from, to time.Duration, err error) {
 	if len(ends) != 2 {
 		return 0, 0, t.errorf("%q is not a range of times, such as 22:00-04:00", t.text)
 	}
-	if from, err = parseClock(ends[0], day-time.Minute); err != nil {
+	from, err = parseClock(ends[0], day-time.Minute)
+	if err != nil {
 		return 0, 0, err
 	}
-	if to, err = parseClock(ends[1], day); err == nil && from == to {
+	to, err = parseClock(ends[1], day)
+	if err == nil && from == to {
 		err = t.errorf("%q is empty; for a whole day, use 00:00-24:00", t.text)
 	}
 	return from, to, err

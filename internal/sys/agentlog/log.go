@@ -53,7 +53,8 @@ func Open(dir string) *Log {
 	}
 	output, at := l.files.readCrash()
 	for line := range bytes.Lines(output) {
-		if line = bytes.TrimSuffix(line, []byte("\n")); len(line) > 0 {
+		line = bytes.TrimSuffix(line, []byte("\n"))
+		if len(line) > 0 {
 			l.add(at, line)
 		}
 	}
@@ -146,7 +147,8 @@ func (l *Log) save() {
 	err := l.files.append(records)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.err, l.slow = err, false; err == nil {
+	l.err, l.slow = err, false
+	if err == nil {
 		l.saved = next
 	}
 }

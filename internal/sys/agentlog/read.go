@@ -147,7 +147,8 @@ func (s *snapshot) print(opts *corev1.PodLogOptions, p *printer) error {
 	}
 	from, to := 0, total
 	if opts.Previous {
-		if from, to = previous, current; !hasPrevious {
+		from, to = previous, current
+		if !hasPrevious {
 			return apierrors.NewBadRequest("the log has no lines of a previous run of picketd")
 		}
 	}
@@ -157,7 +158,8 @@ func (s *snapshot) print(opts *corev1.PodLogOptions, p *printer) error {
 		if !p.selects(at, line) {
 			return nil
 		}
-		if n++; n <= from || n > to {
+		n++
+		if n <= from || n > to {
 			return nil
 		}
 		return p.print(record)
@@ -194,7 +196,8 @@ func (p *printer) print(record []byte) error {
 		record = record[len(timeFormat)+1:]
 	}
 	n, err := p.out.Write(record[:min(int64(len(record)), p.remaining)])
-	if p.remaining -= int64(n); err == nil && p.remaining == 0 {
+	p.remaining -= int64(n)
+	if err == nil && p.remaining == 0 {
 		return errLimit
 	}
 	return err

@@ -43,8 +43,11 @@ func WithSystemCAs(config *tls.Config) *tls.Config {
 	pool := config.RootCAs                      // with the CAs of hosts.toml
 	if pool != nil {
 		pool = pool.Clone()
-	} else if pool, _ = x509.SystemCertPool(); pool == nil {
-		pool = x509.NewCertPool()
+	} else {
+		pool, _ = x509.SystemCertPool()
+		if pool == nil {
+			pool = x509.NewCertPool()
+		}
 	}
 	pool.AppendCertsFromPEM(certificates)
 	config = config.Clone()

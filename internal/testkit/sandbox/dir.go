@@ -41,7 +41,8 @@ func LockTemp(prefix string) (dir string, lock *os.File, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if lock, err = Lock(unlocked, os.O_CREATE); err != nil {
+	lock, err = Lock(unlocked, os.O_CREATE)
+	if err != nil {
 		return "", nil, err
 	}
 	dir = filepath.Join(filepath.Dir(unlocked), strings.TrimPrefix(filepath.Base(unlocked), "new-"))

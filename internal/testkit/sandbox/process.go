@@ -79,7 +79,8 @@ func (p *Process) Stop(signal syscall.Signal) error {
 	}
 	_ = p.Cmd.Process.Signal(signal) // fails only if the process has exited
 	kill := time.AfterFunc(stopTimeout, func() { _ = p.Cmd.Process.Kill() })
-	if <-p.Exited; !kill.Stop() {
+	<-p.Exited
+	if !kill.Stop() {
 		return fmt.Errorf("%s did not end within %s, and was killed", p.Cmd, stopTimeout)
 	}
 	return nil

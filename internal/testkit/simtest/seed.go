@@ -18,7 +18,8 @@ func Seed(t *testing.T) uint64 {
 	seed := uint64(1)
 	if text := os.Getenv("PICKET_SEED"); text != "" {
 		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+		seed, err = strconv.ParseUint(text, 10, 64)
+		if err != nil {
 			t.Fatalf("PICKET_SEED must be a number: %v", err)
 		}
 	} else if longtest.Soak() {

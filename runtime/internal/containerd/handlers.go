@@ -67,7 +67,8 @@ func (c *Client) Handler(ctx context.Context, name string) (Handler, error) {
 func (c *Client) CheckDefaultHandler(ctx context.Context) (problem string, err error) {
 	h := c.handlers.Load()
 	if h == nil || h.unreadable != nil {
-		if h, err = c.loadHandlers(ctx); err != nil {
+		h, err = c.loadHandlers(ctx)
+		if err != nil {
 			return "", err
 		}
 	}

@@ -51,7 +51,8 @@ func (im *Importer) importFrom(ctx context.Context, archive io.Reader, labels ma
 	if err != nil {
 		return nil, err
 	}
-	if records, err = im.imagesInIndex(ctx, index); err != nil {
+	records, err = im.imagesInIndex(ctx, index)
+	if err != nil {
 		return nil, err
 	}
 	for _, record := range records {
@@ -115,7 +116,8 @@ type spaceCheckingReader struct {
 
 func (r *spaceCheckingReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	if r.read += int64(n); r.read < r.next {
+	r.read += int64(n)
+	if r.read < r.next {
 		return n, err
 	}
 	r.next = r.read + spaceCheckInterval

@@ -73,7 +73,8 @@ func (s Sources) readDockerConfig() (_ dockerConfig, problems []error) {
 			problems = append(problems, fmt.Errorf("cannot read Docker's configuration: %w", err))
 		default:
 			config, errs := parseDockerConfig(path, data)
-			if problems = append(problems, errs...); config.path != "" {
+			problems = append(problems, errs...)
+			if config.path != "" {
 				return config, problems
 			}
 		}
@@ -164,7 +165,8 @@ func (c dockerConfig) describe() (texts []string) {
 	for _, login := range c.logins {
 		registries = append(registries, login.Registry)
 	}
-	if slices.Sort(registries); len(registries) > 0 {
+	slices.Sort(registries)
+	if len(registries) > 0 {
 		texts = append(texts, fmt.Sprintf("logins for %s in %s", strings.Join(registries, ", "), c.path))
 	}
 	for _, registry := range slices.Sorted(maps.Keys(c.helpers)) {

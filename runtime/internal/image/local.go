@@ -90,7 +90,8 @@ func (l *Local) manifestDescriptor(ctx context.Context, d digest.Digest) (ocispe
 	if err := json.Unmarshal(data, &document); err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("%s is not a manifest: %w", d, containerd.ErrNotFound)
 	}
-	switch desc.MediaType = document.MediaType; {
+	desc.MediaType = document.MediaType
+	switch {
 	case desc.MediaType != "":
 	case document.Manifests != nil:
 		desc.MediaType = ocispec.MediaTypeImageIndex

@@ -46,7 +46,8 @@ func (l *keyedMutex) dropUser(key string) *keyLock {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := l.byKey[key]
-	if k.users--; k.users == 0 {
+	k.users--
+	if k.users == 0 {
 		delete(l.byKey, key)
 	}
 	return k

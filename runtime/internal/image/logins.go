@@ -35,7 +35,8 @@ type loginAttempt func(login Credential, all []Credential) error
 func (h *hostLogins) tryLogins(ctx context.Context, log *slog.Logger, image imageName, secrets []Credential, ask loginAttempt) error {
 	var refusal error // of the pod's secrets, else of the host's logins
 	for _, login := range loginsFor(secrets, image) {
-		if refusal = ask(login, secrets); !isRefused(refusal) {
+		refusal = ask(login, secrets)
+		if !isRefused(refusal) {
 			return refusal
 		}
 	}

@@ -305,7 +305,8 @@ func (p *peerPull) resolveManifest(ctx context.Context, d digest.Digest, resolve
 		case err != nil:
 			return desc, err
 		case host == "":
-			if desc, failed = resolve(); failed == nil || ctx.Err() != nil {
+			desc, failed = resolve()
+			if failed == nil || ctx.Err() != nil {
 				p.root.Store(&d)
 				return desc, failed
 			}

@@ -64,7 +64,8 @@ func (p *puller) pullWithLogin(ctx context.Context, image imageName, present pre
 	desc := ocispec.Descriptor{Digest: image.digest}
 	if image.digest == "" || present.digest != "" {
 		var err error
-		if desc, err = g.resolve(ctx); err != nil {
+		desc, err = g.resolve(ctx)
+		if err != nil {
 			return pullResult{}, p.classifyError(ctx, g, err)
 		}
 		if desc.Digest == present.digest {
@@ -106,7 +107,8 @@ func (p *puller) pullImage(ctx context.Context, g *registryClient, desc ocispec.
 	g.limits.shareWith(parts.exchange)
 	defer func() { p.stats.recordReceived(ctx, root, parts.read.Load(), g.read.Load()) }()
 	if desc.Size == 0 {
-		if desc, err = parts.resolveManifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) }); err != nil {
+		desc, err = parts.resolveManifest(ctx, desc.Digest, func() (ocispec.Descriptor, error) { return g.resolve(ctx) })
+		if err != nil {
 			return err
 		}
 	}
@@ -206,7 +208,8 @@ func (s *sharedPulls) joinOrStart(ctx context.Context, key string, pull func(con
 func (s *sharedPulls) dropWaiter(key string, p *sharedPull) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.waiting--; p.waiting == 0 {
+	p.waiting--
+	if p.waiting == 0 {
 		s.removeLocked(key, p)
 		p.cancel()
 	}

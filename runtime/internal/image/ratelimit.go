@@ -208,7 +208,8 @@ func (t *limitedTransport) RoundTrip(request *http.Request) (*http.Response, err
 		t.gate.limits.add(limit{RateLimit: RateLimit{server, time.Now().Add(wait)}, status: response.StatusCode, body: body})
 		if request.GetBody != nil { // a request for a token has a body
 			request = request.Clone(request.Context())
-			if request.Body, err = request.GetBody(); err != nil {
+			request.Body, err = request.GetBody()
+			if err != nil {
 				return nil, err
 			}
 		}

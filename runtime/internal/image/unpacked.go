@@ -117,7 +117,8 @@ func (l *Local) readAccounts(ctx context.Context, i *Unpacked) error {
 	}
 	defer func() { _ = snapshots.Remove(context.WithoutCancel(ctx), key) }() // the lease's end does it too
 	err = mount.WithReadonlyTempMount(ctx, mounts, func(root string) (err error) {
-		if i.Passwd, err = readInside(root, "/etc/passwd"); err == nil {
+		i.Passwd, err = readInside(root, "/etc/passwd")
+		if err == nil {
 			i.Group, err = readInside(root, "/etc/group")
 		}
 		return err

@@ -163,7 +163,8 @@ func (c *bridgeCall) forwardOnBridge(addresses []*cni.IPConfig) error {
 func (c *bridgeCall) createInterface(result *cni.Result) (err error) {
 	c.gateways.attaching.RLock()
 	defer c.gateways.attaching.RUnlock()
-	if result.IPs, err = c.addresses.reserve(c.podUID); err != nil {
+	result.IPs, err = c.addresses.reserve(c.podUID)
+	if err != nil {
 		return err
 	}
 	for _, a := range result.IPs {

@@ -79,7 +79,8 @@ func (n *Network) builtinLists(ctx context.Context, subnets []netip.Prefix) (cni
 		"ipam": map[string]any{"type": "host-local", "dataDir": n.cfg.Dir, "ranges": ranges, "routes": routes},
 	}
 	lists, version, err := cniLists{}, n.commonVersion(ctx, "bridge", "host-local", pluginPortmap), error(nil)
-	if lists.attach, err = newList(n.cfg.Bridge, version, bridge); err != nil {
+	lists.attach, err = newList(n.cfg.Bridge, version, bridge)
+	if err != nil {
 		return cniLists{}, err
 	}
 	lists.ports, err = newList(n.cfg.Bridge+portsSuffix, version, defaultPortmap())
@@ -147,7 +148,8 @@ func confLists(path string) (cniLists, error) {
 		ports = []any{defaultPortmap()}
 	}
 	var lists cniLists
-	if lists.attach, err = newList(list.Name, list.CNIVersion, attach...); err != nil {
+	lists.attach, err = newList(list.Name, list.CNIVersion, attach...)
+	if err != nil {
 		return cniLists{}, err
 	}
 	if len(ports) > 0 {

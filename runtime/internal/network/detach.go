@@ -33,7 +33,8 @@ func (n *Network) detachPod(ctx context.Context, podUID string) error {
 		return err
 	}
 	// Read them again: until the lock was taken, plugins of an earlier agent may still have run.
-	if attachments, err = n.cni.GetCachedAttachments(podUID); err != nil {
+	attachments, err = n.cni.GetCachedAttachments(podUID)
+	if err != nil {
 		return err
 	}
 	if namespace.Check(path) != nil {

@@ -128,7 +128,8 @@ func pluginError(err error, stdout []byte, stderr string) error {
 	if json.Unmarshal(stdout, &reported) == nil && reported.Msg != "" {
 		return &reported
 	}
-	if stderr = strings.TrimSpace(stderr); stderr != "" {
+	stderr = strings.TrimSpace(stderr)
+	if stderr != "" {
 		return fmt.Errorf("%w: %s", err, stderr)
 	}
 	return err

@@ -125,7 +125,8 @@ func (n *Network) releaseLostPods(ctx context.Context, except string) {
 		errs = append(errs, n.removeStaleRules(ctx, v4+v6, func(string) func() { return func() {} }))
 	}
 	err := errors.Join(errs...)
-	if n.lostPodsReleased = err == nil; err != nil {
+	n.lostPodsReleased = err == nil
+	if err != nil {
 		n.log.Warn("cannot remove the networks of deleted pods", "error", err)
 	}
 }

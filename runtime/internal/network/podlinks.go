@@ -66,7 +66,8 @@ func (p podLinks) listFor(podUIDs ...string) (map[string]podLink, error) {
 		return nil
 	})
 	for uid, link := range links {
-		if link.port, _ = netlink.LinkByIndex(ports[uid]); link.port == nil {
+		link.port, _ = netlink.LinkByIndex(ports[uid])
+		if link.port == nil {
 			delete(links, uid)
 			continue
 		}

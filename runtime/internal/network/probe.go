@@ -95,7 +95,8 @@ func (p *probe) checkSubnet(ctx context.Context, pods netip.Prefix) error {
 	if p.tap == nil {
 		ctx, cancel := context.WithTimeout(ctx, probeLockTimeout)
 		defer cancel()
-		if p.tap, err = openTap(ctx); err != nil {
+		p.tap, err = openTap(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -155,7 +156,8 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		return err
 	}
 	if !v.passed {
-		if v, err = p.sendPacket(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.buildPacket(unix.IPPROTO_TCP)); err != nil || v.passed {
+		v, err = p.sendPacket(t, p.bridge, tuple{pod, netip.AddrPortFrom(u.remote, portHTTPS)}.buildPacket(unix.IPPROTO_TCP))
+		if err != nil || v.passed {
 			return err
 		}
 		return p.cfg.refusalFor(v, "outgoing pod traffic on "+u.name, pods)
@@ -168,7 +170,8 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		return err
 	}
 	defer untrack()
-	if v, err = p.sendPacket(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.buildPacket(unix.IPPROTO_UDP)); err != nil || v.passed {
+	v, err = p.sendPacket(t, u.index, tuple{flow.to, netip.AddrPortFrom(u.source, pod.Port())}.buildPacket(unix.IPPROTO_UDP))
+	if err != nil || v.passed {
 		return err
 	}
 	return p.cfg.refusalFor(v, "replies to pods on "+u.name, pods)

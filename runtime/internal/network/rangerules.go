@@ -94,7 +94,8 @@ func (r *rangeRules) sourceRules(listed []string, host, fleet []netip.Prefix) (r
 func (r *rangeRules) update(ctx context.Context, iptables, table, add string, wanted func(listed []string) []string) (err error) {
 	for range rangeRuleAttempts {
 		var output []byte
-		if output, err = r.exec.run(ctx, nil, os.Environ(), iptables, "--wait", "--table", table, "--list-rules"); err != nil {
+		output, err = r.exec.run(ctx, nil, os.Environ(), iptables, "--wait", "--table", table, "--list-rules")
+		if err != nil {
 			break
 		}
 		listed := strings.Split(string(output), "\n")

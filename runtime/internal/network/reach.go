@@ -58,7 +58,8 @@ func (c *reachCheck) connect(ctx context.Context, address netip.AddrPort) (conne
 			}
 			tried++
 			var conn net.Conn
-			if conn, err = (&net.Dialer{Timeout: reachTimeout}).DialContext(ctx, "tcp4", address.String()); err != nil {
+			conn, err = (&net.Dialer{Timeout: reachTimeout}).DialContext(ctx, "tcp4", address.String())
+			if err != nil {
 				return nil
 			}
 			connected = true

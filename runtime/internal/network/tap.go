@@ -55,7 +55,8 @@ func (t *tap) create(ctx context.Context) error {
 		return err
 	}
 	setLinkSysctl("ipv6", probeName, "disable_ipv6", "1") // no address, and no route
-	if t.link, err = netlink.LinkByName(probeName); err != nil {
+	t.link, err = netlink.LinkByName(probeName)
+	if err != nil {
 		return err
 	}
 	// udev replaces a MAC address that was not set explicitly.

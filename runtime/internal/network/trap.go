@@ -35,10 +35,12 @@ type verdict struct {
 
 func openTrap(flow tuple) (_ *trap, err error) {
 	t := &trap{flow: flow}
-	if t.nftTable, err = openTable(probeName, familyOf(flow.from.Addr())); err != nil {
+	t.nftTable, err = openTable(probeName, familyOf(flow.from.Addr()))
+	if err != nil {
 		return nil, err
 	}
-	if t.events, err = openNetlink(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTRACE); err != nil {
+	t.events, err = openNetlink(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTRACE)
+	if err != nil {
 		t.control.Close()
 		return nil, fmt.Errorf("cannot subscribe to nftables' trace events: %w", err)
 	}

@@ -93,7 +93,8 @@ func (w *watcher) reconcile(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		w.log.Error("cannot restore the firewall rules for pods; pods may have no network access", "error", err)
 	}
-	if w.rangeRulesErr = nil; w.mayHaveRules() {
+	w.rangeRulesErr = nil
+	if w.mayHaveRules() {
 		w.rangeRulesErr = w.rangeRules.sync(ctx, w.cfg.ranges())
 	}
 	if missing || err != nil || w.rangeRulesErr != nil { // the next pass retries
@@ -111,7 +112,8 @@ func (w *watcher) repair() { w.noteRepair(errors.Join(w.repairLinks(), w.syncFor
 // noteRepair updates the result of Refused.
 func (w *watcher) noteRepair(err error) {
 	text := ""
-	if w.repairErr = err; err != nil {
+	w.repairErr = err
+	if err != nil {
 		text = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	w.unrepaired.Store(text)
@@ -142,7 +144,8 @@ func (w *watcher) probeForwarding(ctx context.Context) uint32 {
 	if errors.As(err, &refusal{}) {
 		refused = err.Error()
 	} else if err != nil && ctx.Err() == nil {
-		if failure = err.Error(); failure != w.failure {
+		failure = err.Error()
+		if failure != w.failure {
 			w.log.Warn("cannot test the firewall; the condition PodNetworkRefused may miss a blocking rule", "error", err)
 		}
 	}

@@ -89,8 +89,11 @@ func (f *file) Read(p []byte) (n int, err error) {
 			}
 		}
 		n, err = f.gz.Read(p)
-	} else if n, err = f.ReadAt(p, f.offset); n == 0 && errors.Is(err, io.EOF) {
-		f.followTruncation()
+	} else {
+		n, err = f.ReadAt(p, f.offset)
+		if n == 0 && errors.Is(err, io.EOF) {
+			f.followTruncation()
+		}
 	}
 	f.offset += int64(n)
 	return n, err

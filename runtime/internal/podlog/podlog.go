@@ -150,7 +150,8 @@ func (r *reader) readAvailable(f *file) (rest []byte, err error) {
 	buffered := 0
 	for r.ctx.Err() == nil {
 		n, failed := f.Read(r.buf[buffered:])
-		if rest, err = r.printer.printRecords(r.buf[:buffered+n], false); err != nil {
+		rest, err = r.printer.printRecords(r.buf[:buffered+n], false)
+		if err != nil {
 			return nil, err
 		}
 		if failed != nil {

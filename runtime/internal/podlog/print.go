@@ -136,7 +136,8 @@ func parseRecord(record []byte) (head recordHead, text []byte, ok bool) {
 		return head, nil, false
 	}
 	var err error
-	if head.at, err = time.Parse(time.RFC3339Nano, string(at)); err != nil {
+	head.at, err = time.Parse(time.RFC3339Nano, string(at))
+	if err != nil {
 		return head, nil, false
 	}
 	head.stdout = string(stream) == "stdout"

@@ -67,7 +67,8 @@ func (t *tail) findBackward(f *file) (offset int64, found bool, err error) {
 func (t *tail) findForward(f *file) (offset int64, found bool, err error) {
 	lines, last := int64(0), recordHead{full: true}
 	if err := t.eachForward(f, func(h recordHead, _ int64) bool {
-		if last = h; h.full {
+		last = h
+		if h.full {
 			lines++
 		}
 		return true
@@ -84,7 +85,8 @@ func (t *tail) findForward(f *file) (offset int64, found bool, err error) {
 		return 0, false, nil
 	}
 	err = t.eachForward(f, func(h recordHead, end int64) bool {
-		if offset = end; h.full {
+		offset = end
+		if h.full {
 			skip--
 		}
 		return skip > 0

@@ -156,7 +156,8 @@ func (t *Tasks) Delete(ctx context.Context, podUID, key string) error {
 	// The kill may find no process, because it has exited or its shim has died; Wait and Delete detect that. If containerd was killed while
 	// it created the task, the shim does not know the task: Delete then stops the shim and returns "not found".
 	if _, waitErr := service.Wait(ctx, &tasks.WaitRequest{ContainerID: key}); waitErr != nil {
-		if waitErr = t.client.MapError(waitErr); ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
+		waitErr = t.client.MapError(waitErr)
+		if ctx.Err() != nil || errors.Is(waitErr, containerd.ErrUnavailable) {
 			return fmt.Errorf("cannot wait for the container to exit: %w", waitErr)
 		}
 	}
@@ -228,7 +229,8 @@ var directoryFailed = regexp.MustCompile(`^(mkdir|chown|chmod|symlink|failed to 
 
 // startFailure returns why containerd could not make a task's directory or start its shim.
 func startFailure(err error) (why string, failed bool) {
-	if _, why, failed = strings.Cut(err.Error(), "failed to start shim: "); failed {
+	_, why, failed = strings.Cut(err.Error(), "failed to start shim: ")
+	if failed {
 		return why, true
 	}
 	return err.Error(), directoryFailed.MatchString(err.Error())

@@ -91,7 +91,8 @@ func printFields(path string, value any) {
 			printFields(path, v)
 		}
 	default:
-		if put(path, "present"); constant.MatchString(path) {
+		put(path, "present")
+		if constant.MatchString(path) {
 			put(path, value)
 		}
 	}

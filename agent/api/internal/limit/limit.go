@@ -60,7 +60,8 @@ func (p *Limiter) release(client string, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.used -= n
-	if p.byClient[client] -= n; p.byClient[client] == 0 {
+	p.byClient[client] -= n
+	if p.byClient[client] == 0 {
 		delete(p.byClient, client)
 	}
 	if p.released != nil {

@@ -98,7 +98,8 @@ type statusWriter struct {
 }
 
 func (r *statusWriter) WriteHeader(code int) {
-	if r.refused = code >= http.StatusBadRequest; !r.refused {
+	r.refused = code >= http.StatusBadRequest
+	if !r.refused {
 		r.Hijacker.WriteHeader(code)
 	}
 }

@@ -45,7 +45,8 @@ func (p *Pruner) readDropped(doors []prune.Door) map[prune.Ref]prune.Stored {
 func describeStored(o cluster.Object) prune.Stored {
 	stored := prune.Stored{Birth: o.Birth, Content: filesync.ContentID(o)}
 	object, _, err := objects.Read(o)
-	if stored.Unreadable = err != nil || o.Withheld; stored.Unreadable {
+	stored.Unreadable = err != nil || o.Withheld
+	if stored.Unreadable {
 		return stored
 	}
 	// A server-side apply and Helm's patches leave the last-applied annotation alone, and so do not appear in the history.

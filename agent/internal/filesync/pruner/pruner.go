@@ -146,13 +146,16 @@ func (p *Pruner) attempt(ctx context.Context, r prune.Request, quiet time.Durati
 
 // decideAndDelete runs in the loop, so that no object changes between the decision and the deletion. It deletes all objects or none.
 func (p *Pruner) decideAndDelete(in prune.Input, r prune.Request) (result prune.Result, err error) {
-	if in.Stored = p.readDropped(in.Doors); len(in.Stored) > 0 {
-		if in.Uses, err = p.listUses(in.Stored); err != nil {
+	in.Stored = p.readDropped(in.Doors)
+	if len(in.Stored) > 0 {
+		in.Uses, err = p.listUses(in.Stored)
+		if err != nil {
 			return result, err
 		}
 	}
 	result = prune.Decide(in)
-	if result.DryRun = r.DryRun; r.DryRun || len(result.Blockers) > 0 {
+	result.DryRun = r.DryRun
+	if r.DryRun || len(result.Blockers) > 0 {
 		return result, nil
 	}
 	var writes []cluster.Write

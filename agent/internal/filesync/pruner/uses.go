@@ -38,7 +38,8 @@ func (p *Pruner) listUses(dropped map[prune.Ref]prune.Stored) (map[prune.Ref][]p
 			return nil, err
 		}
 		ds := object.(*appsv1.DaemonSet)
-		if uses[prune.Ref(manifest.RefOf(ds))], err = p.usedByDaemonSet(ds, body.Revisions); err != nil {
+		uses[prune.Ref(manifest.RefOf(ds))], err = p.usedByDaemonSet(ds, body.Revisions)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -41,7 +41,8 @@ func (t Transaction) Bind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevi
 	live := b.liveContents(template)
 	b.Contents = b.chooseContents(live, undo)
 	revisionmeta.SetFingerprint(template, b.fingerprint())
-	if delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped); len(b.Contents.Differing(live)) > 0 {
+	delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped)
+	if len(b.Contents.Differing(live)) > 0 {
 		metav1.SetMetaDataAnnotation(&b.DaemonSet.ObjectMeta, revisionmeta.AnnotationSkipped, live.String())
 	}
 	return b

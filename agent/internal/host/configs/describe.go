@@ -45,7 +45,8 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 		from, to := snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])
 		changes = append(changes, strings.ToLower(to.Source().Kind)+"/"+to.Source().Name+": "+b.tx.describeChange(from, to))
 	}
-	if delete(current.Annotations, revisionmeta.AnnotationChanges); len(changes) > 0 {
+	delete(current.Annotations, revisionmeta.AnnotationChanges)
+	if len(changes) > 0 {
 		current.Annotations[revisionmeta.AnnotationChanges] = strings.Join(changes, "; ")
 	}
 }

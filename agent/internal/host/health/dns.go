@@ -32,7 +32,8 @@ func (c *ClusterDNS) Check(ctx context.Context) error {
 			return nil
 		}
 	}
-	if c.failures++; c.failures < dnsFailures {
+	c.failures++
+	if c.failures < dnsFailures {
 		return nil
 	}
 	return fmt.Errorf("pods cannot resolve names, because no DNS server for %s responds at runtime.clusterDNS %s: run a DNS server at that address "+

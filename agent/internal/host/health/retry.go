@@ -27,7 +27,8 @@ func (r *Retry) RetryFailed() error {
 
 func (r *Retry) run(op func() error) error {
 	err := op()
-	if r.failed = nil; err != nil {
+	r.failed = nil
+	if err != nil {
 		r.failed = op
 	}
 	return err

@@ -121,7 +121,8 @@ func createUnnamed(dir string) (*os.File, error) {
 	if !errors.Is(err, unix.EOPNOTSUPP) { // as on NFS
 		return f, err
 	}
-	if f, err = os.CreateTemp(dir, ".picket-test-"); err != nil {
+	f, err = os.CreateTemp(dir, ".picket-test-")
+	if err != nil {
 		return nil, err
 	}
 	if err := os.Remove(f.Name()); err != nil {

@@ -216,7 +216,8 @@ func (m *Manager) EnsureAdopted(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.RuntimeTimeout)
 	defer cancel()
-	if m.Adopted = m.adoptContainers(ctx); m.Adopted {
+	m.Adopted = m.adoptContainers(ctx)
+	if m.Adopted {
 		close(m.AdoptionDone)
 	}
 	m.nextAdoption = m.Now().Add(core.Tick)

@@ -81,7 +81,8 @@ func keepOwnAnnotations(p, wanted *corev1.Pod) error {
 			return apierrors.NewInvalid(corev1.SchemeGroupVersion.WithKind("Pod").GroupKind(), p.Name, field.ErrorList{field.Forbidden(
 				field.NewPath("metadata", "annotations").Key(key), "is set by picket when it creates a pod, and cannot be changed")})
 		}
-		if delete(wanted.Annotations, key); had {
+		delete(wanted.Annotations, key)
+		if had {
 			metav1.SetMetaDataAnnotation(&wanted.ObjectMeta, key, value)
 		}
 	}

@@ -56,7 +56,8 @@ func (m *Manager) Observed(name types.NamespacedName, d *specs.Entry) daemonset.
 		o := &observed.Pods[i]
 		p := m.Pods.ByUID[types.UID(o.UID)].Pod
 		origin := daemonset.OriginOf(p)
-		if o.Override = uint8(origin.Override); m.specs.HasCurrentConfig(p) {
+		o.Override = uint8(origin.Override)
+		if m.specs.HasCurrentConfig(p) {
 			o.Config = d.Config
 		}
 		next, varies := d.OriginFor(o.Revision, m.Node.Current)
@@ -101,7 +102,8 @@ func (m *Manager) UpdateCopied() bool {
 	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) || m.copiedAt == m.Pods.Changes {
 		return false
 	}
-	if m.copiedAt = m.Pods.Changes; m.Node.Report.Copied == nil && !hasCopies(m.Pods.ByUID) {
+	m.copiedAt = m.Pods.Changes
+	if m.Node.Report.Copied == nil && !hasCopies(m.Pods.ByUID) {
 		return false
 	}
 	copied := map[types.NamespacedName]string{}

@@ -105,7 +105,8 @@ func (e edit) validate() error {
 		if seen[c.Type] {
 			errs = append(errs, field.Duplicate(path.Child("type"), c.Type))
 		}
-		if seen[c.Type] = true; !slices.Contains(statuses, c.Status) {
+		seen[c.Type] = true
+		if !slices.Contains(statuses, c.Status) {
 			errs = append(errs, field.NotSupported(path.Child("status"), c.Status, statuses))
 		}
 	}

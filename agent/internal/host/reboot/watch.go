@@ -47,7 +47,8 @@ func (w *systemWatch) record(system job.System, began time.Time) {
 
 // Watch sets how often the system is inspected; 0 is never.
 func (m *Manager) Watch(interval time.Duration) {
-	if m.system.interval = interval; interval == 0 && !m.system.running {
+	m.system.interval = interval
+	if interval == 0 && !m.system.running {
 		m.system.began, m.system.failedSince = time.Time{}, nil
 	}
 }

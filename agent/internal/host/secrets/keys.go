@@ -19,7 +19,8 @@ func (m *Manager) ReportStateKeys() {
 		m.Warn(reasons.InvalidStateKey, err)
 	}
 	m.hosts.SetProblem(condition.StateKeyInvalid, reasons.InvalidStateKey, nodes.MessageOf(errors.Join(m.Fleet.Settings.StateKeys.Problems...)))
-	if m.checkLocked(); m.LockedMessage != "" {
+	m.checkLocked()
+	if m.LockedMessage != "" {
 		m.Warn(reasons.SecretsLocked, errors.New(m.LockedMessage))
 	}
 	if m.Fleet.Settings.StateKeys.Made {

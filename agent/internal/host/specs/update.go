@@ -32,7 +32,8 @@ func (f FailedStart) MarkWarm(warm []daemonset.Warm) {
 	}
 	for i := range warm {
 		w := &warm[i]
-		if w.Prepared = false; w.Trouble == "" {
+		w.Prepared = false
+		if w.Trouble == "" {
 			w.Trouble, w.TroubleSince = f.Reason, f.since
 		}
 	}
@@ -54,7 +55,8 @@ func (p *runtimeProbe) MarkWarm(warm []daemonset.Warm) {
 	}
 	for i := range warm {
 		w := &warm[i]
-		if w.Prepared = false; w.Trouble == "" || w.TroubleSince.After(p.SilentSince) {
+		w.Prepared = false
+		if w.Trouble == "" || w.TroubleSince.After(p.SilentSince) {
 			w.Trouble, w.TroubleSince = reasons.ContainerdUnavailable+": containerd does not answer", p.SilentSince
 		}
 	}

@@ -62,7 +62,8 @@ func (d *Entry) SpecFor(node *corev1.Node) *corev1.PodSpec {
 	origin, _ := d.OriginFor(CurrentRevision(d.Revisions), node)
 	v := &d.variants
 	if v.spec == nil || v.override != origin.Override {
-		if v.override, v.spec = origin.Override, overrides.Spec(&d.Object.Spec.Template, origin.Override); v.spec == nil {
+		v.override, v.spec = origin.Override, overrides.Spec(&d.Object.Spec.Template, origin.Override)
+		if v.spec == nil {
 			v.spec = &corev1.PodSpec{}
 		}
 	}

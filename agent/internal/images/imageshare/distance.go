@@ -32,7 +32,8 @@ func (x *Exchange) measureRoundTrips(roundTrips map[string]time.Duration, list [
 	isNear := func(host string) bool { return host == x.config.Node || Distance(roundTrips[host]) == 0 }
 	list = list[:min(slices.IndexFunc(list, isNear), maxPings)]
 	for hosts := range slices.Chunk(list, pingConcurrency) {
-		if x.pingHosts(roundTrips, hosts); slices.ContainsFunc(hosts, isNear) {
+		x.pingHosts(roundTrips, hosts)
+		if slices.ContainsFunc(hosts, isNear) {
 			return
 		}
 	}

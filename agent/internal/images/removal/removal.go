@@ -119,7 +119,8 @@ func (m *Manager) Remove(ctx context.Context, refs []string, dryRun bool, author
 	}
 	selected := s.unused()
 	if len(refs) > 0 {
-		if selected, err = s.find(refs); err != nil {
+		selected, err = s.find(refs)
+		if err != nil {
 			return nil, fmt.Errorf("nothing was removed: %w", err)
 		}
 	}

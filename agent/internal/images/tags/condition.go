@@ -72,11 +72,13 @@ func (s revisionImages) Condition() appsv1.DaemonSetCondition {
 	var messages []string
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
 		reason, message := s.describeTag(ref)
-		if messages = append(messages, message); slices.Index(imageReasons, reason) > slices.Index(imageReasons, c.Reason) {
+		messages = append(messages, message)
+		if slices.Index(imageReasons, reason) > slices.Index(imageReasons, c.Reason) {
 			c.Reason = reason
 		}
 	}
-	if c.Message = strings.Join(messages, "; "); c.Reason == daemonset.ImagesResolved {
+	c.Message = strings.Join(messages, "; ")
+	if c.Reason == daemonset.ImagesResolved {
 		c.Status = corev1.ConditionTrue
 	}
 	return c
@@ -117,7 +119,8 @@ func (s revisionImages) Explain(why *daemonset.Why, statuses []daemonset.Status)
 		why.Images = append(why.Images, image)
 	}
 	if r := &why.Rollout; s.Condition().Reason == daemonset.ImagesFallback && r.Desired > 0 {
-		if r.Updated = 0; r.State == daemonset.RolloutComplete {
+		r.Updated = 0
+		if r.State == daemonset.RolloutComplete {
 			r.State, r.Message = daemonset.RolloutBlocked, "blocked: "+waitsForRegistry
 		}
 	}

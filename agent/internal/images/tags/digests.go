@@ -62,7 +62,8 @@ func (i *digestCache) Get(name types.NamespacedName) objects.Images {
 func (i *digestCache) Set(name types.NamespacedName, images objects.Images) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.byDaemonSet[name] = images; len(images.Revisions) == 0 {
+	i.byDaemonSet[name] = images
+	if len(images.Revisions) == 0 {
 		delete(i.byDaemonSet, name)
 	}
 	close(i.changed)
@@ -92,7 +93,8 @@ func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bo
 	if digests == nil && !i.isRequired() {
 		return "", true, nil // the revision was written while some hosts did not support pinning
 	}
-	if digest, known = digests[ref]; digest == objects.DigestPending {
+	digest, known = digests[ref]
+	if digest == objects.DigestPending {
 		digest, known = "", false
 	}
 	return digest, known, i.changed

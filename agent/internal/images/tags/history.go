@@ -83,7 +83,8 @@ func (h imageHistory) previousImage(ref, revision string) (p previousImage) {
 			return p
 		}
 	}
-	if p.digest = h.images.Latest(ref); p.digest == "" { // the history may be shorter
+	p.digest = h.images.Latest(ref)
+	if p.digest == "" { // the history may be shorter
 		p.digest = h.imports.Latest(runtime.NormalImage(ref))
 	}
 	return p

@@ -47,14 +47,16 @@ func runLookups(ctx context.Context, resolver imageResolver, lookups []tagLookup
 
 func (q *tagLookup) run(ctx context.Context, resolver imageResolver) {
 	local, err := resolver.ResolveImage(ctx, runtime.ImageRequest{Ref: q.request.Ref, Policy: runtime.PullNever})
-	switch q.archived = local.Imported; {
+	q.archived = local.Imported
+	switch {
 	case errors.Is(err, runtime.ErrUnavailable):
 		q.err = err
 	case q.running != "" && !q.archived:
 		q.digest = q.running
 	default:
 		found, err := resolver.ResolveImage(ctx, q.request)
-		if q.digest, q.err = found.Digest, err; found.Warning != "" && q.request.Digest == "" {
+		q.digest, q.err = found.Digest, err
+		if found.Warning != "" && q.request.Digest == "" {
 			q.err = &runtime.LookupError{Err: errors.New(found.Warning), Unreachable: true}
 		}
 	}

@@ -108,7 +108,8 @@ func (m *Manager) imagesOfWorkloads(selects func(*specs.Entry) bool, specsOf fun
 // pinImages adds the images of a pod to a set, also with their digests.
 func pinImages(pinned map[string]bool, spec *corev1.PodSpec, digests map[string]string) {
 	for _, ref := range podspec.ImageReferences(spec) {
-		if pinned[ref] = true; objects.IsDigest(digests[ref]) {
+		pinned[ref] = true
+		if objects.IsDigest(digests[ref]) {
 			pinned[ref+"@"+digests[ref]] = true
 		}
 	}

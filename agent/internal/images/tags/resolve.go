@@ -44,7 +44,8 @@ const (
 
 // recordAttempt starts the pause before the next retry.
 func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
-	if r.Since = now; retry {
+	r.Since = now
+	if retry {
 		r.Pause = min(2*r.Pause, maxRetryPause)
 	}
 }
@@ -115,7 +116,8 @@ func (r tagResolver) dueTags(now time.Time) []tagState {
 	case r.mustWait(now, state.Since.Add(state.Pause)):
 		return nil
 	default:
-		if pause, tags = state.Pause, r.toRetry(tags, now); len(tags) == 0 {
+		pause, tags = state.Pause, r.toRetry(tags, now)
+		if len(tags) == 0 {
 			return nil
 		}
 	}
@@ -152,9 +154,11 @@ func (r tagResolver) mustWait(now, until time.Time) bool {
 func (r tagResolver) toRetry(tags []tagState, now time.Time) []tagState {
 	h := r.readHistory()
 	unpullable := r.unpullableDigests(h)
-	if tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" }); len(tags) == 0 {
+	tags = slices.DeleteFunc(tags, func(t tagState) bool { return t.isFinal() && unpullable[t.ref] == "" })
+	if len(tags) == 0 {
 		state := &r.d.Resolving
-		if state.Done = len(h.untriedDigests()) == 0; !state.Done {
+		state.Done = len(h.untriedDigests()) == 0
+		if !state.Done {
 			recordAttempt(state, now, true)
 			r.d.WakeUpBy(now.Add(state.Pause))
 		}
@@ -216,7 +220,8 @@ func (r tagResolver) startLookups(ctx context.Context, tags []tagState) {
 	revision, retry, secrets := state.Revision, !tags[0].isNew(), objects.Accounts{Cache: m.Cache}.PullSecrets(r.d.Object)
 	lookups := make([]tagLookup, len(tags))
 	for n, t := range tags {
-		if lookups[n] = t.newLookup(h, running[t.ref]); r.d.Job != nil {
+		lookups[n] = t.newLookup(h, running[t.ref])
+		if r.d.Job != nil {
 			lookups[n].running = cmp.Or(running[t.ref], importedDigest(h.imports, t.ref, t.policy))
 		}
 	}
@@ -277,7 +282,8 @@ func (r tagResolver) storeResults(lookups []tagLookup) {
 		case t.needsRestart(h, q.digest):
 			moved[t.ref] = q.digest
 		default:
-			if delete(r.d.Resolving.Doubted, t.ref); t.digest != q.digest || t.failed {
+			delete(r.d.Resolving.Doubted, t.ref)
+			if t.digest != q.digest || t.failed {
 				images = images.With(t.revision, map[string]string{t.ref: q.digest})
 			}
 		}

@@ -63,7 +63,8 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && fleetlevel.HostBelow7(n.Report.Level) && d.Resolving.Revision == revision && len(now.failures) == 0 {
 		doubtDigests(&d.Resolving, was, now)
 	}
-	if d.Resolving.Done = false; now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
+	d.Resolving.Done = false
+	if now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
 		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
 	}
 	if d.Job == nil && !reflect.DeepEqual(images, before) {

@@ -46,7 +46,8 @@ func readTags(template *corev1.PodTemplateSpec) specs.Tags {
 				continue
 			}
 			ref := i.Reference
-			if tags.Overrides[ref] = append(tags.Overrides[ref], override); tags.Policies[ref] != corev1.PullAlways {
+			tags.Overrides[ref] = append(tags.Overrides[ref], override)
+			if tags.Policies[ref] != corev1.PullAlways {
 				tags.Policies[ref] = i.PullPolicy
 			}
 		}

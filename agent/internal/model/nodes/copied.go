@@ -33,11 +33,13 @@ func EncodeCopied(byDaemonSet map[string]string) json.RawMessage {
 func encodeCopied(byDaemonSet map[string]string) json.RawMessage {
 	c, counts := copiedValues{Others: maps.Clone(byDaemonSet)}, map[string]int{}
 	for _, value := range slices.Sorted(maps.Values(byDaemonSet)) {
-		if counts[value]++; counts[value] > counts[c.Default] {
+		counts[value]++
+		if counts[value] > counts[c.Default] {
 			c.Default = value
 		}
 	}
-	if maps.DeleteFunc(c.Others, func(_, value string) bool { return value == c.Default }); c.Default == "" && len(c.Others) == 0 {
+	maps.DeleteFunc(c.Others, func(_, value string) bool { return value == c.Default })
+	if c.Default == "" && len(c.Others) == 0 {
 		return nil
 	}
 	encoded, _ := json.Marshal(c) // strings cannot fail

@@ -80,7 +80,8 @@ func (s *shortage) update(short bool, now time.Time) bool {
 	if short && !s.ongoing {
 		s.recurring = now.Sub(s.last) < pressureTransition
 	}
-	if s.ongoing = short; short || s.last.After(now) { // the clock was set back
+	s.ongoing = short
+	if short || s.last.After(now) { // the clock was set back
 		s.last = now
 	}
 	if s.recurring {

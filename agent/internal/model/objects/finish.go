@@ -54,7 +54,8 @@ func ParseFinishKey(key string) (entry types.NamespacedName, ok bool) {
 func NewFinish(entry types.NamespacedName, uid types.UID, birth uint64, f *job.Finish) (cluster.Write, error) {
 	body, err := json.Marshal(f)
 	v := cluster.Version{Generation: birth, Hash: sha256.Sum256(body)}
-	if v.Hash[0] = 1; f.IsComplete() {
+	v.Hash[0] = 1
+	if f.IsComplete() {
 		v.Hash[0] = 0
 	}
 	return cluster.Write{Key: FinishKey(entry, uid), Body: body, Version: &v, Author: "picketd"}, err

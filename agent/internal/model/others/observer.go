@@ -25,7 +25,8 @@ func (noObserver) NamespaceChanged(string) {}
 func (p *Pods) Observe(o Observer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.observer = o; o == nil {
+	p.observer = o
+	if o == nil {
 		p.observer = noObserver{}
 	}
 }

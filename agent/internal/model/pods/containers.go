@@ -72,7 +72,8 @@ func IdentifyContainers(p *corev1.Pod, containers string, imageIDs map[string]st
 		for i := range list {
 			c := &list[i]
 			n, _ := binary.ReadUvarint(numbers) // 0 at the end
-			if c.RestartCount = int32(min(n/oneRestart, math.MaxInt32)); c.RestartCount > 0 {
+			c.RestartCount = int32(min(n/oneRestart, math.MaxInt32))
+			if c.RestartCount > 0 {
 				c.LastTerminationState = last
 			} else if c.Ready {
 				c.LastTerminationState = corev1.ContainerState{}

@@ -23,7 +23,8 @@ func (h *Pod) HasFinished() bool {
 
 // AllowStarts lets a held pod start its containers.
 func (h *Pod) AllowStarts() {
-	if h.Held = (time.Time{}); h.Worker != nil {
+	h.Held = (time.Time{})
+	if h.Worker != nil {
 		h.Worker.AllowStarts()
 	}
 }
@@ -38,7 +39,8 @@ func (s *Set) Retire(h *Pod, now time.Time) error {
 	if err := s.saveStopping(h, record, now); err != nil {
 		return err
 	}
-	if h.Record = record; h.Worker != nil && h.Evicted == nil {
+	h.Record = record
+	if h.Worker != nil && h.Evicted == nil {
 		grace := corev1.DefaultTerminationGracePeriodSeconds * time.Second
 		if own := h.Pod.Spec.TerminationGracePeriodSeconds; own != nil {
 			grace = pod.Grace(*own)
@@ -56,7 +58,8 @@ func (s *Set) setStatus(h *Pod, status corev1.PodStatus, now time.Time) {
 		return
 	}
 	changed := h.Retired && !equality.Semantic.DeepEqual(ContainerStatuses(h.Pod), ContainerStatuses(&corev1.Pod{Status: status}))
-	if h.Pod.Status = status; changed && h.Stop == nil {
+	h.Pod.Status = status
+	if changed && h.Stop == nil {
 		h.unsaved, s.saveAt = true, now
 	}
 	s.Publish(h)

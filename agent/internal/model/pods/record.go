@@ -111,7 +111,8 @@ func (s RecordStore) readAll() (records []Record, errs []error) {
 		path := filepath.Join(s.Dir, e.Name())
 		r, err := readRecord(path, uid)
 		if newer := (*state.NewerError)(nil); errors.As(err, &newer) {
-			if errs = append(errs, err); r.Pod == nil {
+			errs = append(errs, err)
+			if r.Pod == nil {
 				continue
 			}
 		} else if err != nil {
@@ -175,7 +176,8 @@ const saveRetryInterval = 5 * time.Second
 // saveStopping saves the record of a pod that must stop. If the pod may stop without its record, the record is saved later.
 func (s *Set) saveStopping(h *Pod, r Record, now time.Time) error {
 	err := s.Records.Save(r, true)
-	if h.unsaved = mayStopUnsaved(err, IsBare(h.Pod)); h.unsaved {
+	h.unsaved = mayStopUnsaved(err, IsBare(h.Pod))
+	if h.unsaved {
 		s.log.Warn("stopping a pod although its record cannot be saved", "pod", h.Pod.Name, "error", err)
 		s.saveAt = now.Add(saveRetryInterval)
 		return nil
@@ -197,7 +199,8 @@ func (s *Set) RetrySaves(now time.Time) {
 	}
 	s.saveAt = time.Time{}
 	for _, h := range s.ByUID {
-		if h.unsaved = h.unsaved && s.Records.Save(h.Record, true) != nil; h.unsaved {
+		h.unsaved = h.unsaved && s.Records.Save(h.Record, true) != nil
+		if h.unsaved {
 			s.saveAt = now.Add(saveRetryInterval)
 		}
 	}

@@ -179,7 +179,8 @@ func (s *State) Applied(path string) (file AppliedFile, known bool) {
 func (s *State) getJSON(bucket []byte, key string, value any) (found bool, err error) {
 	err = s.DB.View(func(tx *bbolt.Tx) error {
 		v := tx.Bucket(bucket).Get([]byte(key))
-		if found = v != nil; !found {
+		found = v != nil
+		if !found {
 			return nil
 		}
 		return json.Unmarshal(v, value)

@@ -150,7 +150,8 @@ func (p *publisher) update(c changes) {
 	if p.fleet == nil {
 		c.pods = nil // a new fleet reads the current pods
 	}
-	if p.observeFleet(len(p.services) > 0); p.fleet == nil {
+	p.observeFleet(len(p.services) > 0)
+	if p.fleet == nil {
 		return
 	}
 	p.fleet.apply(&c)

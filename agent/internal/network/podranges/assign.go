@@ -52,7 +52,8 @@ func (m *Manager) assign(now time.Time) {
 	l := newLedger(m.hosts)
 	needs := m.findNeeds(l)
 	if len(needs) == 0 || !m.Fleet.CatchUp.Has(cluster.InitialSync, cluster.UpToDate) {
-		if m.needSince = nil; len(needs) > 0 {
+		m.needSince = nil
+		if len(needs) > 0 {
 			m.passAfter(time.Second)
 		}
 		return

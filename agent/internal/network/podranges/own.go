@@ -153,7 +153,8 @@ func (m *Manager) checkFormer() string {
 			stale = append(stale, p.Namespace+"/"+p.Name)
 		}
 	}
-	if slices.Sort(stale); len(stale) > 0 {
+	slices.Sort(stale)
+	if len(stale) > 0 {
 		return intro + "these pods still have addresses in the former range: " + objects.ListKeys(stale) + ". Delete them with picket delete " +
 			"pod; if a network plugin provides the pod network, reboot the host instead"
 	}

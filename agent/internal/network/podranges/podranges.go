@@ -49,7 +49,8 @@ func New(env *core.Env, hosts *hosts.Manager, discardWarm func(reason string)) *
 func (m *Manager) Apply(name string, o cluster.Object) (err error) {
 	var r *nodes.PodRange
 	if !o.Deleted {
-		if r, err = nodes.ReadPodRange(o.Body); err != nil {
+		r, err = nodes.ReadPodRange(o.Body)
+		if err != nil {
 			return err
 		}
 	}

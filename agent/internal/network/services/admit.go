@@ -257,7 +257,8 @@ func (p *pool) defaultFamilies(s *corev1.Service) {
 	}
 	other := map[corev1.IPFamily]corev1.IPFamily{corev1.IPv4Protocol: corev1.IPv6Protocol, corev1.IPv6Protocol: corev1.IPv4Protocol}
 	if len(spec.IPFamilies) == 0 {
-		if spec.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol}; !p.has(corev1.IPv4Protocol) {
+		spec.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol}
+		if !p.has(corev1.IPv4Protocol) {
 			spec.IPFamilies[0] = corev1.IPv6Protocol
 		}
 	}

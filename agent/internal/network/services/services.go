@@ -68,7 +68,8 @@ func New(env *core.Env, hosts *hosts.Manager, registry Registry) *Manager {
 func (m *Manager) Changed() {
 	m.publishAPIService()
 	m.loaded = m.loaded || m.StartedAt.IsZero()
-	if m.changed = true; m.nextCheck.IsZero() {
+	m.changed = true
+	if m.nextCheck.IsZero() {
 		m.nextCheck = m.Now()
 	}
 }
@@ -94,7 +95,8 @@ func (m *Manager) check() {
 	m.hosts.SetProblem(condition.ServiceProxyMissing, reasons.NoProxyConnected, message)
 	reason, omitted := m.omittedEndpoints()
 	m.hosts.SetProblem(condition.ServiceEndpointsOmitted, reason, omitted)
-	if m.nextCheck = now.Add(checkInterval); !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {
+	m.nextCheck = now.Add(checkInterval)
+	if !m.changed && m.proxyDue.IsZero() && m.conflictSince.IsZero() {
 		m.nextCheck = time.Time{}
 	}
 }

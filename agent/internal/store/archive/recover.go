@@ -97,7 +97,8 @@ func (m *Manager) readOldStates() []*archivedState {
 }
 
 func (m *Manager) readOldState(a *archivedState, db *bbolt.DB) (err error) {
-	if a.owner, err = ReadOwner(db); err != nil {
+	a.owner, err = ReadOwner(db)
+	if err != nil {
 		return err
 	}
 	is := Owner{m.Fleet.Settings.Name, AuthoritySums(m.Fleet.Identity())}

@@ -280,7 +280,8 @@ func (m *Manager) PruneTask() core.Task { return core.Task{Due: &m.nextPrune, Ru
 func (m *Manager) LoadConflicts() {
 	m.FindLost()
 	var err error
-	if m.Overwrites, err = overwritten.Open(m.Fleet.DB, m.Store, m.reportOverwritten, m.Now()); err != nil {
+	m.Overwrites, err = overwritten.Open(m.Fleet.DB, m.Store, m.reportOverwritten, m.Now())
+	if err != nil {
 		m.Warn(reasons.StateDamaged, err)
 	}
 	m.hosts.SetProblem(condition.WriteOverwritten, reasons.Overwritten, m.Overwrites.Message())

@@ -44,7 +44,8 @@ func (m *Manager) mergeVersions(winner, loser cluster.Object) (p api.MergeResult
 	if err != nil {
 		return p, true, err
 	}
-	if p, err = mergeInto(into, base, loser); err != nil {
+	p, err = mergeInto(into, base, loser)
+	if err != nil {
 		return p, true, err
 	}
 	p.Clashes = slices.DeleteFunc(p.Clashes, func(c api.Clash) bool { return services.WasReassigned(p.Object, c.Field) || isDerived(c.Field) })
@@ -100,7 +101,8 @@ func (m *Manager) baseOf(o cluster.Object, others ...cluster.Object) (base manif
 	if !ok {
 		return nil, elsewhere, errNoCommonBase
 	}
-	if base, err = readStrict(common[0]); err != nil {
+	base, err = readStrict(common[0])
+	if err != nil {
 		return nil, true, err
 	}
 	for i, next := range common[1:] {

@@ -82,7 +82,8 @@ func (q *quorum) check(e *election) error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.failure = err; err == nil {
+	q.failure = err
+	if err == nil {
 		q.confirmedAt = began
 	}
 	return err
@@ -126,7 +127,8 @@ func majoritySince(votes []vote, voters []string) (since time.Time, ok bool) {
 	slices.SortFunc(votes, func(a, b vote) int { return a.since.Compare(b.since) })
 	var doors []string
 	for _, v := range votes {
-		if doors = append(doors, v.door); isMajority(doors, voters) {
+		doors = append(doors, v.door)
+		if isMajority(doors, voters) {
 			return v.since, true
 		}
 	}

@@ -33,7 +33,8 @@ func (f *founding) Ensure() error {
 	}
 	m.Objects.Refresh() // another door may have been faster
 	m.hosts.RefreshMembers()
-	if f.done = m.Fleet.Level() > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject); f.done {
+	f.done = m.Fleet.Level() > 0 || slices.ContainsFunc(m.Store.All(), objects.IsUserObject)
+	if f.done {
 		return nil
 	}
 	level := f.initialLevel()

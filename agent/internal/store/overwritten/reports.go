@@ -133,7 +133,8 @@ func (r *Reports) RemoveResolved(now time.Time) (ended bool) {
 	if expired(r.OmittedAt) {
 		r.Omitted, r.OmittedAt = 0, time.Time{}
 	}
-	if ended = len(r.Reports)+r.Omitted != before; ended {
+	ended = len(r.Reports)+r.Omitted != before
+	if ended {
 		r.unsaved, r.message = true, r.buildMessage()
 	}
 	return ended

@@ -97,7 +97,8 @@ func (u *Usage) countStored() {
 		if o.Deleted || !isLimited(o.Key) {
 			continue
 		}
-		if u.bytes += len(o.Body); !objects.IsSnapshotKey(o.Key) {
+		u.bytes += len(o.Body)
+		if !objects.IsSnapshotKey(o.Key) {
 			u.objects++
 		}
 	}

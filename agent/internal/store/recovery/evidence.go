@@ -55,7 +55,8 @@ type evidence struct {
 
 func (m *Manager) findLossAtStart(saved []entry) {
 	m.behind = slices.DeleteFunc(saved, func(e entry) bool { return !m.isBehind(e) })
-	if m.managed = !m.Standalone && pki.IsManaged(m.Fleet.Settings.PKIDir); !m.managed || len(m.behind) > 0 {
+	m.managed = !m.Standalone && pki.IsManaged(m.Fleet.Settings.PKIDir)
+	if !m.managed || len(m.behind) > 0 {
 		return
 	}
 	mark := hostfiles.ReadMark(m.Fleet.Settings.PKIDir)
@@ -104,7 +105,8 @@ func (m *Manager) settleState() {
 // settleBehind drops the entries that are no longer missing.
 func (m *Manager) settleBehind(settled func(entry) bool) {
 	had := len(m.behind)
-	if m.behind = slices.DeleteFunc(m.behind, settled); len(m.behind) == 0 && had > 0 {
+	m.behind = slices.DeleteFunc(m.behind, settled)
+	if len(m.behind) == 0 && had > 0 {
 		m.markState(nil)
 	}
 }

@@ -46,7 +46,8 @@ func (m *Manager) fullSurvey(ctx context.Context) (losses.Survey, error) {
 func (m *Manager) Recover(ctx context.Context, r losses.Request) (s losses.Survey, err error) {
 	err = m.locked(ctx, func() error {
 		ctx := context.WithoutCancel(ctx) // the loop uses the Manager's fields, so this call must wait for it
-		if s, err = m.fullSurvey(ctx); err != nil {
+		s, err = m.fullSurvey(ctx)
+		if err != nil {
 			return err
 		}
 		if s.ID != r.ID {
@@ -54,7 +55,8 @@ func (m *Manager) Recover(ctx context.Context, r losses.Request) (s losses.Surve
 		}
 		var saved backup.File
 		if len(m.behind) > 0 && m.last.info != nil {
-			if saved, err = readSnapshot(m.last.path, m.stateKeys()); err != nil {
+			saved, err = readSnapshot(m.last.path, m.stateKeys())
+			if err != nil {
 				m.last.info = nil
 				return fmt.Errorf("cannot read %s: %w", m.last.path, err)
 			}
@@ -62,7 +64,8 @@ func (m *Manager) Recover(ctx context.Context, r losses.Request) (s losses.Surve
 		if err := m.Do(ctx, func() error { return m.apply(ctx, r, saved) }); err != nil {
 			return err
 		}
-		if s, err = m.fullSurvey(ctx); err == nil && s.IsComplete() && m.Fleet.SelfIsDoor() {
+		s, err = m.fullSurvey(ctx)
+		if err == nil && s.IsComplete() && m.Fleet.SelfIsDoor() {
 			m.unsaved = true
 			m.reportFailure(ctx, m.updateSnapshot(ctx)) // at once, or the next start would report the loss again
 		}

@@ -120,7 +120,8 @@ func (m *Manager) locked(ctx context.Context, f func() error) error {
 // Step looks for missing data, and writes a snapshot if one is due.
 func (m *Manager) Step(ctx context.Context) {
 	_ = m.locked(ctx, func() error { // fails only when the agent stops
-		switch m.askIfDue(ctx); {
+		m.askIfDue(ctx)
+		switch {
 		case !m.Fleet.SelfIsDoor():
 			m.reportFailure(ctx, m.dropSnapshots())
 		case len(m.behind) > 0 || m.stateLost: // a new snapshot would hide the loss

@@ -93,7 +93,8 @@ func isTracked(key string) bool {
 
 func (m *Manager) entriesOf(list []cluster.Object) (entries []entry, size int) {
 	for _, o := range list {
-		if size += len(o.Body); !isTracked(o.Key) || (o.Withheld && !o.Deleted) {
+		size += len(o.Body)
+		if !isTracked(o.Key) || (o.Withheld && !o.Deleted) {
 			continue
 		}
 		e := entry{Key: o.Key, Generation: o.Version.Generation, Hash: slices.Clone(o.Version.Hash[:]), Deleted: o.Deleted, Author: o.Author, Time: o.Time}
@@ -141,7 +142,8 @@ func (m *Manager) updateSnapshot(ctx context.Context) error {
 		return nil
 	}
 	all, size := m.Store.All(), 0
-	if h.Entries, size = m.entriesOf(all); usable && contentOf(h.Entries) == m.last.content {
+	h.Entries, size = m.entriesOf(all)
+	if usable && contentOf(h.Entries) == m.last.content {
 		m.unsaved = false
 		return nil
 	}
@@ -154,7 +156,8 @@ func (m *Manager) updateSnapshot(ctx context.Context) error {
 	if err == nil {
 		err = m.saveSnapshot(h, data)
 	}
-	if m.unsaved = err != nil; err != nil {
+	m.unsaved = err != nil
+	if err != nil {
 		if errno, ok := errors.AsType[syscall.Errno](err); ok {
 			err = errno // without the file's name, which changes with every attempt
 		}
@@ -252,7 +255,8 @@ func (m *Manager) ReadSnapshot(name string) (b backup.File, err error) {
 	if !slices.ContainsFunc(files, func(f snapshotFile) bool { return f.name() == name }) {
 		return b, apierrors.NewBadRequest(fmt.Sprintf("%s has no snapshot %q in %s: see picket restore --list", m.Node.Name, name, m.Dir))
 	}
-	if b, err = readSnapshot(filepath.Join(m.Dir, name), m.stateKeys()); err != nil {
+	b, err = readSnapshot(filepath.Join(m.Dir, name), m.stateKeys())
+	if err != nil {
 		return b, apierrors.NewBadRequest(fmt.Sprintf("cannot read %s: %v", name, err))
 	}
 	return b, nil

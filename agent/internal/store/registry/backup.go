@@ -252,7 +252,8 @@ func (m *Manager) restoreOver(
 	if equal {
 		outcome, author, object = backup.HistoryRestored, previous.Author, current
 	}
-	if w, err = m.prepare(change{author: author, object: object, after: after, earlier: b.Revisions}); err != nil {
+	w, err = m.prepare(change{author: author, object: object, after: after, earlier: b.Revisions})
+	if err != nil {
 		return w, "", err
 	}
 	past := contentsIn(o.Past)

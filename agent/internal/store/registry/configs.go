@@ -185,7 +185,8 @@ func (m *Manager) correctConfigs(d *specs.Entry) error {
 		return err
 	}
 	if len(writes) == 0 {
-		if writes, err = m.transaction(nil).MissingSnapshots(d.Object, d.Revisions, "picketd"); err != nil {
+		writes, err = m.transaction(nil).MissingSnapshots(d.Object, d.Revisions, "picketd")
+		if err != nil {
 			return err
 		}
 		return m.Commit(writes)

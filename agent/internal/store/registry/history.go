@@ -63,7 +63,8 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	}
 	current := b.Revisions[len(b.Revisions)-1]
 	m.completeCopy(ds, stored, current, u, c)
-	if b.Object, err = manifest.Encode(ds); err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
+	b.Object, err = manifest.Encode(ds)
+	if err == nil && specs.HasRevision(binding.History, current.Name) { // a new revision has these bytes
 		b.Object, err = daemonset.WithTemplate(b.Object, current)
 	}
 	return ds, err

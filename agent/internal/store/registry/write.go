@@ -190,7 +190,8 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 	previous, exists := m.Store.Get(objects.Key(ref))
 	b, err := objects.Body{Created: metav1.NewTime(m.FleetNow())}, error(nil)
 	if j, ok := object.(*batchv1.Job); ok {
-		if object, err = m.prepareJob(j, previous, &b); err != nil {
+		object, err = m.prepareJob(j, previous, &b)
+		if err != nil {
 			return cluster.Write{}, err
 		}
 	}

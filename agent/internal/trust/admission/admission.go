@@ -133,7 +133,8 @@ func (m *Manager) certify(a applicant, name nameState, renewer *pki.Renewer) (te
 		if name.isRetry(a) && at.Before(name.cert.NotAfter) && at.Sub(name.issued()) < admission.Validity()/2 {
 			admission.Replaces, at = time.Time{}, pki.IssuedAt(name.cert)
 		}
-		if text, err = renewer.Admit(admission, at); err != nil {
+		text, err = renewer.Admit(admission, at)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -96,7 +96,8 @@ func post(ctx context.Context, f *fleet.Connection, address, path string, config
 		return u, err
 	}
 	defer res.Body.Close()
-	if text, err = io.ReadAll(res.Body); err != nil {
+	text, err = io.ReadAll(res.Body)
+	if err != nil {
 		return u, err
 	}
 	if res.StatusCode != http.StatusOK {

@@ -161,7 +161,8 @@ func (d *Door) authenticate(w http.ResponseWriter, r *http.Request) (node string
 		return "", nil, errors.New("only the agents of other hosts may use this endpoint")
 	}
 	challenge, err := returnChallenge(r.TLS, req.Node)
-	if cert = d.fleet.Roster.Certificate(req.Node); err != nil || cert == nil {
+	cert = d.fleet.Roster.Certificate(req.Node)
+	if err != nil || cert == nil {
 		return req.Node, nil, errUnknownHost
 	}
 	if key, ok := cert.PublicKey.(ed25519.PublicKey); !ok || !ed25519.Verify(key, challenge, req.Signature) {

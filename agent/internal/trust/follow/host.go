@@ -81,7 +81,8 @@ func (h *Host) Step(ctx context.Context) {
 		h.installs = 0
 		return
 	}
-	if h.installs++; h.installs <= maxInstalls {
+	h.installs++
+	if h.installs <= maxInstalls {
 		h.nextTry = now
 	}
 	h.installed = false
@@ -91,7 +92,8 @@ func (h *Host) Step(ctx context.Context) {
 // recordResult schedules the retry, and reports a failure that lasts.
 func (h *Host) recordResult(ctx context.Context, err error) {
 	now := time.Now()
-	if h.confirmed = h.confirmed && err == nil; h.confirmed {
+	h.confirmed = h.confirmed && err == nil
+	if h.confirmed {
 		h.failingSince = time.Time{}
 	} else {
 		h.failingSince = cmp.Or(h.failingSince, now)

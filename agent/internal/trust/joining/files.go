@@ -72,7 +72,8 @@ func (h *Host) verify(k kit, node string) (id *pki.Identity, err error) {
 		return nil, fmt.Errorf("the fleet's gossip keys are invalid: %w", err)
 	}
 	err = h.withStaged(k, func(p Paths) error {
-		if id, err = pki.ReadIdentity(p.PKI, time.Now()); err != nil {
+		id, err = pki.ReadIdentity(p.PKI, time.Now())
+		if err != nil {
 			return fmt.Errorf("the new certificate cannot be used: %s", strings.ReplaceAll(err.Error(), p.PKI+"/", ""))
 		}
 		if id.Node() != node {
@@ -178,7 +179,8 @@ func (p Paths) replace(k kit) error {
 	before := slices.Clone(files)
 	for i := range before {
 		var err error
-		if before[i].data, err = os.ReadFile(before[i].path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		before[i].data, err = os.ReadFile(before[i].path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -93,7 +93,8 @@ func (h *Host) Enter(ctx context.Context, r join.MembershipRequest) (m join.Memb
 	case <-ctx.Done():
 		return m, ctx.Err()
 	}
-	if m, err = h.enter(ctx, r); err == nil && (m.Changed || h.Standalone) {
+	m, err = h.enter(ctx, r)
+	if err == nil && (m.Changed || h.Standalone) {
 		h.once.Do(func() { close(h.restart) })
 	}
 	return m, err

@@ -78,7 +78,8 @@ func (h *Host) choosePeer() (peer string) {
 		if !m.Alive || !m.Listed || m.State != cluster.RosterMember || !h.isUsable(m.Node) {
 			continue
 		}
-		if peer = m.Node; h.Fleet.IsDoor(peer) {
+		peer = m.Node
+		if h.Fleet.IsDoor(peer) {
 			break
 		}
 	}

@@ -100,7 +100,8 @@ func (s *keySet) refresh() <-chan struct{} {
 		keys, err := s.fetch()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.err = err; err == nil {
+		s.err = err
+		if err == nil {
 			s.keys = keys
 		}
 	}()

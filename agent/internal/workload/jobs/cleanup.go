@@ -68,7 +68,8 @@ func (r *run) retirePods(now time.Time) {
 // remove removes the pods, the record and the status of a deleted Job. It drops the entry when no host reports the Job any more.
 func (r *run) remove(now time.Time) {
 	m := r.m
-	if r.stopPods("its Job was deleted", "", now); m.localPods.Pods.ByOwner.HasAny(r.name) {
+	r.stopPods("its Job was deleted", "", now)
+	if m.localPods.Pods.ByOwner.HasAny(r.name) {
 		if s := &r.OwnStatus; s.HasPod && s.Updating && !s.Terminating {
 			s.Terminating, s.Ready, s.Since = true, false, now
 			_ = m.Fleet.SetStatus(r.StatusUnit, s.Encode())
@@ -84,7 +85,8 @@ func (r *run) remove(now time.Time) {
 			return
 		}
 	}
-	if r.record, r.stored = (job.Record{}), false; !m.progress.ReportedElsewhere(r.Entry) {
+	r.record, r.stored = (job.Record{}), false
+	if !m.progress.ReportedElsewhere(r.Entry) {
 		delete(m.specs.Entries, r.name)
 		delete(m.runs, r.name)
 		m.progress.OtherPods.Forget(r.name)

@@ -84,7 +84,8 @@ func New(
 	for key, record := range records {
 		namespace, name, _ := strings.Cut(key, "/")
 		r := m.runOf(types.NamespacedName{Namespace: namespace, Name: name})
-		if r.stored, r.mayBeForgotten = true, record == nil; record != nil {
+		r.stored, r.mayBeForgotten = true, record == nil
+		if record != nil {
 			r.record = *record
 		} else {
 			m.Warn(reasons.StateDamaged, fmt.Errorf("this host's record of %s is unreadable", objects.WorkloadRef(r.name)))
@@ -141,7 +142,8 @@ func (m *Manager) ApplyFinish(name types.NamespacedName) (err error) {
 		return nil
 	}
 	if o, ok := m.Store.Get(objects.FinishKey(name, r.Job.Object.UID)); ok {
-		if r.Job.Finish, err = objects.ReadFinish(o); err != nil { // the Job has ended nevertheless
+		r.Job.Finish, err = objects.ReadFinish(o)
+		if err != nil { // the Job has ended nevertheless
 			r.Job.Finish = &job.Finish{Reason: reasons.UnreadableObject, Message: err.Error(), Time: r.Job.Object.CreationTimestamp}
 		}
 	}
@@ -191,7 +193,8 @@ func (m *Manager) RunDue(ctx context.Context, now time.Time) (sleep time.Duratio
 	active, podsKnown := false, m.localPods.Adopted && m.ContainerdUp.Load()
 	for name, d := range m.specs.Entries {
 		if daemonset.IsJob(name.Name) { // a pod or a status may have created the entry
-			if m.runOf(name); podsKnown != m.podsKnown {
+			m.runOf(name)
+			if podsKnown != m.podsKnown {
 				d.MarkDirty()
 			}
 			active = active || (d.Job != nil && (d.Job.Finish == nil || d.IsDue(now)))

@@ -53,7 +53,8 @@ func (r *run) decide(now time.Time) job.Decision {
 	began := r.m.Now()
 	view, self, observed := r.view(), r.self(), r.observed()
 	decision := job.Plan(view, self, observed, now)
-	if r.PlanPace = r.m.PaceSince(began); !r.Job.MayRunHere && !r.m.Fleet.SelfIsDoor() {
+	r.PlanPace = r.m.PaceSince(began)
+	if !r.Job.MayRunHere && !r.m.Fleet.SelfIsDoor() {
 		r.PlanPace = r.PlanPace.AtLeast(core.BatchPause(len(r.m.hosts.Roster))) // no host waits for this one
 	}
 	if !decision.Save {
@@ -103,7 +104,8 @@ func (r *run) observed() job.Observed {
 		h := set.ByUID[types.UID(p.UID)]
 		p.Revision = specs.CurrentRevision(r.Revisions) // a Job has only one, and its pods have no label for it
 		pod := job.PodOf(p, h.APIPod())
-		if pod.Held = h.Held; jobOf(h) == r.Job.Object.UID {
+		pod.Held = h.Held
+		if jobOf(h) == r.Job.Object.UID {
 			o.Pods = append(o.Pods, pod)
 		} else {
 			o.OldPods = append(o.OldPods, pod)

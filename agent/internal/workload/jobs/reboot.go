@@ -182,7 +182,8 @@ func (b *reboots) runCheck(r *run, c job.Check, isCurrent func() bool) {
 	if r.reboot.check != nil && r.reboot.check.Check == c {
 		return
 	}
-	if r.reboot.check = nil; c.Command == "" {
+	r.reboot.check = nil
+	if c.Command == "" {
 		return
 	}
 	result := &job.CheckResult{Check: c}

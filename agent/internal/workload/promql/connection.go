@@ -51,7 +51,8 @@ func (c Client) connect() (connection, error) {
 	settings := new(config.DefaultHTTPClientConfig)
 	if c.HTTPConfig != "" {
 		var err error
-		if settings, _, err = config.LoadHTTPConfigFile(c.HTTPConfig); err != nil { // a YAML error can quote a password
+		settings, _, err = config.LoadHTTPConfigFile(c.HTTPConfig)
+		if err != nil { // a YAML error can quote a password
 			return connection{}, fmt.Errorf("prometheus.httpConfig on %s: %s cannot be read, or is not in the format of Prometheus' http_config", c.Host, c.HTTPConfig)
 		}
 	}

@@ -132,7 +132,8 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 // readInput converts a compose project, or else reads manifests. The advice of a conversion becomes warnings.
 func (c *checkCommand) readInput(cmd *cobra.Command) ([]manifest.CheckedFile, error) {
 	var err error
-	if c.isProject, err = convert.IsProject(c.files); err != nil {
+	c.isProject, err = convert.IsProject(c.files)
+	if err != nil {
 		return nil, err
 	} else if !c.isProject {
 		return c.readFiles()

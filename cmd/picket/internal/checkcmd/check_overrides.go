@@ -33,7 +33,8 @@ func overridesOf(ds *appsv1.DaemonSet, nodes []*corev1.Node) []checkedOverride {
 	}
 	groups := make([]checkedOverride, set.Len()+1)
 	for i := range groups {
-		if groups[i] = (checkedOverride{Number: i, Selector: set.Selector(i), Hosts: []string{}}); set.Name(i) != set.Selector(i) {
+		groups[i] = (checkedOverride{Number: i, Selector: set.Selector(i), Hosts: []string{}})
+		if set.Name(i) != set.Selector(i) {
 			groups[i].Name = set.Name(i)
 		}
 	}
@@ -126,7 +127,8 @@ func (c *checkCommand) printPods(r *checkReport, files []manifest.CheckedFile, t
 			if err != nil {
 				return err
 			}
-			if result = printer.PrintObj(pod, c.streams.Out); result != nil {
+			result = printer.PrintObj(pod, c.streams.Out)
+			if result != nil {
 				return result
 			}
 		}

@@ -24,7 +24,8 @@ func (r *checkReport) print(out io.Writer) error {
 			}
 			text += f.formatObject(object)
 		}
-		if text += f.formatSkipped(); text == "" {
+		text += f.formatSkipped()
+		if text == "" {
 			continue
 		}
 		if _, err := io.WriteString(out, f.File+"\n"+text+"\n"); err != nil {

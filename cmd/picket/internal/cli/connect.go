@@ -98,7 +98,8 @@ func (c *Connection) selectEndpoint() {
 		file = ""
 		c.useSocket(socket)
 	case file == "":
-		if file, c.implicit = defaultFile, true; file == "" {
+		file, c.implicit = defaultFile, true
+		if file == "" {
 			c.useSocket(c.machine.socket)
 		}
 	}

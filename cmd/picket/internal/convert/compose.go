@@ -124,14 +124,17 @@ func (r *Result) readProject(paths []string) (details types.ConfigDetails, err e
 	if isWhole {
 		dir, commandDir = paths[0], paths[0]
 	}
-	if details.WorkingDir, err = filepath.Abs(dir); err != nil {
+	details.WorkingDir, err = filepath.Abs(dir)
+	if err != nil {
 		return details, err
 	}
-	if details.Environment, err = r.readEnvironment(dir, commandDir); err != nil {
+	details.Environment, err = r.readEnvironment(dir, commandDir)
+	if err != nil {
 		return details, err
 	}
 	if isWhole {
-		if paths, err = r.filesOfDirectory(dir, details.Environment); err != nil {
+		paths, err = r.filesOfDirectory(dir, details.Environment)
+		if err != nil {
 			return details, err
 		}
 	} else if override := overrideOf(paths[0]); override != "" && len(paths) == 1 {

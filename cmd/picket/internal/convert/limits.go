@@ -136,7 +136,8 @@ func readRegular(path string, limit int) ([]byte, error) {
 func readLimited(path string, limit int) (data []byte, err error) {
 	file := os.Stdin
 	if path != "-" {
-		if file, err = os.Open(path); err != nil {
+		file, err = os.Open(path)
+		if err != nil {
 			return nil, err
 		}
 		defer file.Close()

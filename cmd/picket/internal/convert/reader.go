@@ -74,7 +74,8 @@ func (r *projectReader) open(path string) (*composeFile, error) {
 		}
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if file.documents, err = r.parse(file.text); err != nil {
+	file.documents, err = r.parse(file.text)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	r.files[path] = file

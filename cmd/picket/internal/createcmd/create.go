@@ -148,7 +148,8 @@ func (c *command) convert(cmd *cobra.Command, dryRun cmdutil.DryRunStrategy) (_ 
 	options := convert.Options{NodeSelector: c.nodeSelector, FollowsDirectory: !c.isForProgram}
 	options.Namespace, _ = cmd.Flags().GetString("namespace")
 	if dryRun != cmdutil.DryRunClient {
-		if options.Namespace, _, err = c.factory.ToRawKubeConfigLoader().Namespace(); err != nil {
+		options.Namespace, _, err = c.factory.ToRawKubeConfigLoader().Namespace()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,8 @@ func NewBackupCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 				return err
 			}
 			if len(saved) > 0 {
-				if file.Secrets, err = encryptSecrets(saved, keys); err != nil {
+				file.Secrets, err = encryptSecrets(saved, keys)
+				if err != nil {
 					return err
 				}
 			}

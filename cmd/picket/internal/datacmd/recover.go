@@ -79,7 +79,8 @@ func (c *recoverCommand) run(ctx context.Context, client *rest.RESTClient, _ []s
 		}
 		recovered := len(s.Keys(true))
 		c.request.ID = s.ID
-		if s, err = cli.Recover(ctx, client, c.request); err != nil {
+		s, err = cli.Recover(ctx, client, c.request)
+		if err != nil {
 			return err
 		}
 		if recovered > 0 && !c.request.Discard {

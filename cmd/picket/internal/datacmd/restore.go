@@ -112,7 +112,8 @@ func (c *restoreCommand) run(ctx context.Context, client *rest.RESTClient, path 
 	}
 	var secrets []backup.Object
 	if file.Secrets != "" && !c.withoutSecrets {
-		if secrets, err = decryptSecrets(file.Secrets, c.identities); err != nil {
+		secrets, err = decryptSecrets(file.Secrets, c.identities)
+		if err != nil {
 			return err
 		}
 	}
@@ -187,7 +188,8 @@ func splitBatches(objects []backup.Object) [][]backup.Object {
 	var all [][]backup.Object
 	size := maxBatchBytes
 	for _, o := range append(slices.DeleteFunc(slices.Clone(objects), isLast), last...) {
-		if size += len(o.Body); size > maxBatchBytes {
+		size += len(o.Body)
+		if size > maxBatchBytes {
 			all, size = append(all, nil), len(o.Body)
 		}
 		all[len(all)-1] = append(all[len(all)-1], o)

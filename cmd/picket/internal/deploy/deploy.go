@@ -132,7 +132,8 @@ func (d *Deployment) Try(ctx context.Context) error {
 			continue
 		}
 		var err error
-		if d.Changes[i].After, err = d.fleet.write(ctx, c, metav1.DryRunAll); err != nil {
+		d.Changes[i].After, err = d.fleet.write(ctx, c, metav1.DryRunAll)
+		if err != nil {
 			return err
 		}
 	}

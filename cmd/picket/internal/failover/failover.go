@@ -100,7 +100,8 @@ func (c *Client) selectDoor(old *session, cause error) (*session, error) {
 	case winner > 0:
 		c.warn(links[0].door, errs[0], s.door)
 	}
-	if s.checks, err = newLink(c.base, s.door); err != nil {
+	s.checks, err = newLink(c.base, s.door)
+	if err != nil {
 		return nil, err
 	}
 	c.learn(s)
@@ -119,7 +120,8 @@ func (c *Client) candidates(old *session) ([]link, error) {
 	links := make([]link, len(doors))
 	for i, door := range doors {
 		var err error
-		if links[i], err = newLink(c.base, door); err != nil {
+		links[i], err = newLink(c.base, door)
+		if err != nil {
 			return nil, err
 		}
 	}

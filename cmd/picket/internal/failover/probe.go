@@ -130,7 +130,8 @@ func race(ctx context.Context, links []link) (winner int, errs []error) {
 		}
 		select {
 		case r := <-results:
-			if errs[r.index] = r.err; r.err == nil {
+			errs[r.index] = r.err
+			if r.err == nil {
 				return r.index, errs
 			}
 			failed++

@@ -53,7 +53,8 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		var rewound bool
-		if body, rewound = rewind(r); !rewound {
+		body, rewound = rewind(r)
+		if !rewound {
 			return nil, err
 		}
 		s = next
@@ -87,7 +88,8 @@ func (s *session) send(r *http.Request, body io.ReadCloser) (response *http.Resp
 	release := func() { stop(); cancel() }
 	r = r.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { gotConn.Store(true) }}))
 	r.URL.Host, r.Host, r.Body = s.door.Address, "", body
-	if response, err = s.RoundTrip(r); err != nil {
+	response, err = s.RoundTrip(r)
+	if err != nil {
 		release()
 		return nil, gotConn.Load(), s.explain(err)
 	}

@@ -166,14 +166,16 @@ func (o *eachOptions) run(ctx context.Context, f cmdutil.Factory, errOut io.Writ
 		return nil, err
 	}
 	j := o.newJob()
-	if j.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace(); err != nil {
+	j.Namespace, _, err = f.ToRawKubeConfigLoader().Namespace()
+	if err != nil {
 		return nil, err
 	}
 	door := cli.FetchFleetInfo(ctx, f).Host
 	interruptible, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(interruptible, stop) // a second signal ends the process
-	if j, err = createEachJob(ctx, client, j, door); err != nil {
+	j, err = createEachJob(ctx, client, j, door)
+	if err != nil {
 		return nil, err
 	}
 	follower := newEachFollower(jobClient{client, j}, o.limitBytes, newEachProgress(errOut))

@@ -203,7 +203,8 @@ func (r *eachResult) shellHint() string {
 func (r *eachResult) summary() string {
 	counts, unread := map[job.State]int{}, 0
 	for _, h := range r.Hosts {
-		if counts[h.State]++; h.OutputError != "" {
+		counts[h.State]++
+		if h.OutputError != "" {
 			unread++
 		}
 	}

@@ -55,7 +55,8 @@ func (s *hostSelection) parse(cmd *cobra.Command, args []string) error {
 	slices.Sort(s.names)
 	s.names = slices.Compact(s.names)
 	var err error
-	if s.requirements, err = labels.ParseToRequirements(s.selector); err != nil {
+	s.requirements, err = labels.ParseToRequirements(s.selector)
+	if err != nil {
 		return cmdutil.UsageErrorf(cmd, "invalid selector %q: %v", s.selector, err)
 	}
 	if byLabel && len(s.requirements) == 0 {

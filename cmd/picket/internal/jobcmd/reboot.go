@@ -150,13 +150,15 @@ func (c *rebootCommand) prepare(f cmdutil.Factory, cmd *cobra.Command, args []st
 			return err
 		}
 	}
-	if c.text = cli.Escaping(c.streams.Out); c.output.OutputFlagSpecified() {
+	c.text = cli.Escaping(c.streams.Out)
+	if c.output.OutputFlagSpecified() {
 		if _, err := c.output.ToPrinter(); err != nil { // before anything reboots
 			return err
 		}
 		c.text = cli.Escaping(c.streams.ErrOut)
 	}
-	if c.namespace, _, err = f.ToRawKubeConfigLoader().Namespace(); err != nil {
+	c.namespace, _, err = f.ToRawKubeConfigLoader().Namespace()
+	if err != nil {
 		return err
 	}
 	c.client, err = f.KubernetesClientSet()

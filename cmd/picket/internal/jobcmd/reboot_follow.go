@@ -112,7 +112,8 @@ func (f *rebootFollower) follow(ctx context.Context) (*job.Report, error) {
 		case err != nil:
 			f.warn(err)
 		default:
-			if f.printProgress(r); r.Finished != nil {
+			f.printProgress(r)
+			if r.Finished != nil {
 				return f.awaitLastStatuses(ctx, r), nil
 			}
 			interval *= time.Duration(1 + len(r.Hosts)/500)
@@ -174,7 +175,8 @@ func (f *rebootFollower) printProgress(r *job.Report) {
 	if r.State == job.JobBlocked || r.State == job.JobHeld || r.State == job.JobSuspended {
 		obstacle = r.Message
 	}
-	if f.polls++; obstacle != f.obstacle {
+	f.polls++
+	if obstacle != f.obstacle {
 		f.obstacle, f.polls = obstacle, 0
 	}
 	if obstacle != "" && f.polls == 2 { // most obstacles last only a moment

@@ -129,7 +129,8 @@ func (c *initCommand) run(ctx context.Context) (*initResult, error) {
 		return nil, fmt.Errorf("%s is already in the fleet %s; nothing was changed. To add hosts, run picket token create on a door. To start again, "+
 			"run picket reset", m.Host, m.Fleet)
 	}
-	if m.Network.Address, err = c.chooseAddress(m.Network); err != nil {
+	m.Network.Address, err = c.chooseAddress(m.Network)
+	if err != nil {
 		return nil, err
 	}
 	if err := c.createFleet(ctx, m); err != nil {

@@ -73,7 +73,8 @@ func NewJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 				return cmdutil.UsageErrorf(cmd, "pass either TOKEN or --token-file; to get a token, run picket token create on a door")
 			}
 			var err error
-			if request.Token, err = readJoinToken(args, file, streams.In); err != nil {
+			request.Token, err = readJoinToken(args, file, streams.In)
+			if err != nil {
 				return err
 			}
 			if err := agent.connect(f, output); err != nil {

@@ -56,7 +56,8 @@ func acceptRestored(ctx context.Context, f cmdutil.Factory, name types.Namespace
 		return err
 	}
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}}}`, revisionmeta.AnnotationFailed)
-	if ds, err = sets.Patch(ctx, name.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: "kubectl-rollout"}); err != nil {
+	ds, err = sets.Patch(ctx, name.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: "kubectl-rollout"})
+	if err != nil {
 		return err
 	}
 	if p, ok := report.OutdatedConfig(ds); ok {

@@ -122,7 +122,8 @@ func restartedBy(ctx context.Context, f cmdutil.Factory, applied []*resource.Inf
 	refs, namespaces := sets.New[manifest.Ref](), sets.New[string]()
 	for _, info := range applied {
 		ref := manifest.Ref{Kind: info.Mapping.GroupVersionKind.Kind, Namespace: info.Namespace, Name: info.Name}
-		if refs.Insert(ref); ref.Kind == manifest.KindConfigMap || ref.Kind == manifest.KindSecret {
+		refs.Insert(ref)
+		if ref.Kind == manifest.KindConfigMap || ref.Kind == manifest.KindSecret {
 			namespaces.Insert(ref.Namespace)
 		}
 	}

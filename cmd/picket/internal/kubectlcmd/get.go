@@ -103,7 +103,8 @@ func fetchTable(cmd *cobra.Command, f cmdutil.Factory, resource string) (*metav1
 			return nil, errors.New("there is no table")
 		}
 		appendPage(table, &page, namespaced && all)
-		if options.Continue = page.Metadata.Continue; options.Continue == "" {
+		options.Continue = page.Metadata.Continue
+		if options.Continue == "" {
 			return table, nil
 		}
 	}

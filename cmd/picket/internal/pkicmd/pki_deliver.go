@@ -74,7 +74,8 @@ func (m *managedHosts) deliver(ctx context.Context, nodes []corev1.Node, o deliv
 		if err != nil || text == nil {
 			return err
 		}
-		if secret.Data = map[string][]byte{pki.DeliveryKey: text}; missing {
+		secret.Data = map[string][]byte{pki.DeliveryKey: text}
+		if missing {
 			_, err = secrets.Create(ctx, secret, metav1.CreateOptions{})
 		} else {
 			_, err = secrets.Update(ctx, secret, metav1.UpdateOptions{})

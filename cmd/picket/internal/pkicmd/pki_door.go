@@ -76,7 +76,8 @@ func printDoorKit(out io.Writer, to Destination, door pki.Host, seeds []string, 
 	if err != nil {
 		return err
 	}
-	if kit.Seeds = seeds; len(seeds) == 0 {
+	kit.Seeds = seeds
+	if len(seeds) == 0 {
 		servers, _ := recordedDoors(to.Dir, now) // without seeds, the other hosts find a door that they know
 		for _, server := range servers {
 			host, _, _ := net.SplitHostPort(server)

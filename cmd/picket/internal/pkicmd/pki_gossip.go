@@ -198,7 +198,8 @@ func (s gossipKeyStep) print(k *gossipKeys, out io.Writer) error {
 func (s gossipKeyStep) describeCopying(k *gossipKeys) string {
 	text, nodes := "", "--all"
 	if k.Joined != nil {
-		if text, nodes = k.Joined.String(), strings.Join(k.Hosts, " "); len(k.Hosts) == 0 {
+		text, nodes = k.Joined.String(), strings.Join(k.Hosts, " ")
+		if len(k.Hosts) == 0 {
 			return text
 		}
 	}

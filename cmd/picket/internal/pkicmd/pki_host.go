@@ -111,7 +111,8 @@ func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (er
 		return err
 	}
 	if !cmd.Flags().Changed("door") {
-		if host.Door, err = c.isDoor(name); err != nil {
+		host.Door, err = c.isDoor(name)
+		if err != nil {
 			return err
 		}
 	}

@@ -106,7 +106,8 @@ func newPKIUser(streams genericiooptions.IOStreams) *cobra.Command {
 				return errors.New("--out must be a file name with --browser, such as " + user.Name + ".p12")
 			}
 			var err error
-			if user.Role, err = pki.ParseRole(role); err != nil {
+			user.Role, err = pki.ParseRole(role)
+			if err != nil {
 				return fmt.Errorf("--role: %w", err)
 			}
 			if err := errors.Join(checkUser(user.Name), checkServers(servers, browser)); err != nil {
@@ -134,7 +135,8 @@ func IssueUser(out io.Writer, to Destination, user pki.User, role string, server
 	}
 	command := userCommand(user, role, servers)
 	if len(servers) == 0 {
-		if servers, err = recordedDoors(to.Dir, now); err != nil {
+		servers, err = recordedDoors(to.Dir, now)
+		if err != nil {
 			return err
 		}
 	}

@@ -144,12 +144,14 @@ func (r rotation) advance(ctx context.Context, now time.Time) (*authorityChange,
 	begins := r.begin && len(s.Old) == 0
 	var nodes []corev1.Node
 	if r.hostsDone == "" && (!begins || r.managed != nil) {
-		if nodes, err = r.listNodes(ctx); err != nil {
+		nodes, err = r.listNodes(ctx)
+		if err != nil {
 			return nil, fmt.Errorf("cannot ask the fleet which CAs its hosts use: %w; select a host with --kubeconfig, or use --hosts-done", err)
 		}
 	}
 	if begins {
-		if s, err = s.Begin(now); err != nil {
+		s, err = s.Begin(now)
+		if err != nil {
 			return nil, fmt.Errorf("cannot rotate the CA: %w", err)
 		}
 		return r.deliverStep(ctx, s, &nodes, true, now)

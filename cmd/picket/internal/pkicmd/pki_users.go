@@ -191,7 +191,8 @@ func renewUsers(out io.Writer, to Destination, a *pki.Authority, config *clientc
 			return err
 		}
 		leaf, err := pair.Leaf()
-		if to.Validity = user.Validity; err == nil {
+		to.Validity = user.Validity
+		if err == nil {
 			err = to.RecordCertificate(a, leaf, userCommand(user, role, nil)...)
 		}
 		if err != nil {

@@ -41,7 +41,8 @@ func (r *Redactor) LearnSecret(value string) {
 	r.learn(strings.TrimSpace(value))
 	for line := range strings.Lines(value) {
 		// The first and last line of PEM are no secret, and the pattern for private keys needs them.
-		if line = strings.TrimSpace(line); len(line) >= minLine && !strings.HasPrefix(line, "-----") {
+		line = strings.TrimSpace(line)
+		if len(line) >= minLine && !strings.HasPrefix(line, "-----") {
 			r.known[line[:min(len(line), maxValue)]], r.replacer = true, nil
 		}
 	}
@@ -58,7 +59,8 @@ func (r *Redactor) learn(value string) {
 	}
 	quoted := strconv.Quote(value)
 	for _, form := range []string{value, quoted[1 : len(quoted)-1], url.QueryEscape(value), base64.RawStdEncoding.EncodeToString([]byte(value))} {
-		if form = form[:min(len(form), maxValue)]; !r.known[form] {
+		form = form[:min(len(form), maxValue)]
+		if !r.known[form] {
 			r.known[form], r.replacer = true, nil
 		}
 	}

@@ -132,17 +132,20 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory, forPrograms bool) (*rep
 	}
 	info := cli.FetchFleetInfo(ctx, f)
 	in := report.Input{Fleet: info.Name, Host: info.Host, Nodes: nodes}
-	if in.Level, err = cli.FetchLevel(ctx, f); err != nil {
+	in.Level, err = cli.FetchLevel(ctx, f)
+	if err != nil {
 		return nil, err
 	}
-	if in.Jobs, err = listJobs(ctx, client, namespace); err != nil {
+	in.Jobs, err = listJobs(ctx, client, namespace)
+	if err != nil {
 		return nil, err
 	}
 	if !given {
 		in.Prune = fetchPrunable(ctx, f)
 	}
 	in.ImagesAtRisk = fetchImagesAtRisk(ctx, f, sets.Items)
-	if in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items, nodes); err != nil {
+	in.DaemonSets, err = examineDaemonSets(ctx, f, sets.Items, nodes)
+	if err != nil {
 		return nil, err
 	}
 	status := report.Build(in)

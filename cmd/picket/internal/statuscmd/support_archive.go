@@ -54,7 +54,8 @@ func (b *bundle) add(name string, content []byte) {
 	case ".pprof":
 	case ".json":
 		var err error
-		if content, err = b.redactJSON(content); err != nil {
+		content, err = b.redactJSON(content)
+		if err != nil {
 			b.missing = append(b.missing, fmt.Sprintf("%s: cannot decode the response: %v", name, err))
 			return
 		}

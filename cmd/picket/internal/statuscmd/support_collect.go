@@ -161,7 +161,8 @@ func listAll[T any](ctx context.Context, c *collector, what, path string, query 
 		if err := json.Unmarshal(content, &page); err != nil {
 			return nil, err
 		}
-		if items, next = append(items, page.Items...), page.Metadata.Continue; next == "" {
+		items, next = append(items, page.Items...), page.Metadata.Continue
+		if next == "" {
 			return items, nil
 		}
 	}

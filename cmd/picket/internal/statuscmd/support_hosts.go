@@ -37,7 +37,8 @@ func (c *collector) chooseHosts(nodes []corev1.Node, status *report.Status) []st
 		c.bundle.failed("--selector", errors.New("no host has the labels "+c.selector))
 	}
 	for _, host := range c.hosts {
-		if chosen.Insert(host); !all.Has(host) {
+		chosen.Insert(host)
+		if !all.Has(host) {
 			c.bundle.failed("hosts/"+host, errors.New("the fleet has no such host: see picket get nodes"))
 		}
 	}

@@ -30,7 +30,8 @@ func explainJob(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 		return err
 	}
 	if host != "" {
-		if r.Hosts = slices.DeleteFunc(r.Hosts, func(h job.Host) bool { return h.Node != host }); len(r.Hosts) == 0 {
+		r.Hosts = slices.DeleteFunc(r.Hosts, func(h job.Host) bool { return h.Node != host })
+		if len(r.Hosts) == 0 {
 			return fmt.Errorf("%s is not a host of the Job %s: a Job runs only on the hosts that matched it when it was created", host, r.Name)
 		}
 	}
