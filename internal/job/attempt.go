@@ -51,28 +51,67 @@ func (p *planner) observeAttempt() {
 	case pod.Phase == corev1.PodFailed:
 		p.Record.ExitCode = pod.ExitCode
 		p.failAttempt(causePodFailed, pod.Failure)
+	default:
+		p.observeActivePod(pod)
+	}
+}
+
+// observeActivePod ends an attempt whose pod has no result yet, if the pod must not continue or cannot start.
+func (p *planner) observeActivePod(pod Pod) {
+	p.awaitActiveDeadline()
+	awaitsContainer := !pod.Started || pod.awaitsRelease()
+	switch {
 	case p.isPastDeadline():
 		p.end(Failed, causeStopped, ReasonDeadlineExceeded)
 	case p.placement.Evicts:
 		p.end(Failed, causeStopped, joinReason(reasons.Evicted, p.placement.Reason))
-	case p.View.Finish != nil && (!pod.Started || pod.isHeld() && !pod.Busy): // no container starts after the finish
+	case p.View.Finish != nil && awaitsContainer: // no container starts after the finish
 		p.end(Failed, causeTooLate, "")
-	case p.cannotStart(pod):
-		p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, reasons.ProgressDeadlineExceeded))
+	default:
+		p.awaitStart(pod)
+		if p.cannotStart(pod) {
+			p.failAttempt(causeNotStarted, cmp.Or(pod.Reason, reasons.ProgressDeadlineExceeded))
+		}
 	}
 }
 
 // cannotStart reports whether a pod has waited too long for a container to start.
 func (p *planner) cannotStart(pod Pod) bool {
-	switch {
-	case pod.isHeld() && !pod.Busy && p.hasPassed(pod.Held.Add(p.Deadline)):
+	if pod.awaitsRelease() && p.hasPassed(p.releaseDeadline(pod)) {
 		return true
-	case pod.Phase == corev1.PodRunning:
-		return false
-	case !pod.Started && pod.HasError():
-		return p.hasPassed(pod.Created.Add(min(startPatience, p.Deadline)))
 	}
-	return (!pod.Started || pod.HasError()) && p.hasPassed(pod.Created.Add(p.Deadline))
+	end, applies := p.startDeadline(pod)
+	return applies && p.hasPassed(end)
+}
+
+// awaitStart requests a plan for when cannotStart becomes true by time alone.
+func (p *planner) awaitStart(pod Pod) {
+	if pod.awaitsRelease() {
+		if p.hasPassed(p.releaseDeadline(pod)) {
+			return
+		}
+		p.wakeAt(p.releaseDeadline(pod))
+	}
+	end, applies := p.startDeadline(pod)
+	if applies {
+		p.wakeAt(end)
+	}
+}
+
+// releaseDeadline returns until when a held pod may wait for its release.
+func (p *planner) releaseDeadline(pod Pod) time.Time { return pod.Held.Add(p.Deadline) }
+
+// startDeadline returns until when a pod may wait for a container to start, or false if the pod has no such deadline.
+func (p *planner) startDeadline(pod Pod) (end time.Time, applies bool) {
+	switch {
+	case pod.Phase == corev1.PodRunning:
+		return time.Time{}, false
+	case !pod.Started && pod.HasError():
+		return pod.Created.Add(min(startPatience, p.Deadline)), true
+	case !pod.Started, pod.HasError():
+		return pod.Created.Add(p.Deadline), true
+	}
+	return time.Time{}, false
 }
 
 func (p *planner) succeedAttempt() {
@@ -113,24 +152,40 @@ func (p *planner) giveUp() {
 func (p *planner) continueTurn() {
 	r := &p.Record
 	p.stopPods("the attempt has failed")
-	switch {
-	case p.View.Finish != nil, p.placement.Evicts:
+	if p.View.Finish != nil || p.placement.Evicts {
 		p.giveUp()
-	case !p.hasPassed(r.Next), p.Suspended:
-	case !p.mayStart(), r.Cause == causeNone && p.isOtherDoorDown():
-		if p.isStepOverdue() {
-			p.giveUp()
-		}
-	case r.Cause == causeNone:
+		return
+	}
+	// The step has no deadline during the backoff, or while the Job is suspended.
+	p.wakeAt(r.Next)
+	if !p.hasPassed(r.Next) || p.Suspended {
+		return
+	}
+	p.awaitHalt()
+	rebootIsNext := r.Cause == causeNone
+	switch {
+	case !p.mayStart(), rebootIsNext && p.isOtherDoorDown():
+		p.giveUpIfOverdue()
+	case rebootIsNext:
 		p.reboot()
 	case p.removePods():
 		p.createPod()
 	}
 }
 
+// giveUpIfOverdue lets a host wait for the next step of its turn until the step is overdue.
+func (p *planner) giveUpIfOverdue() {
+	p.awaitStepDeadline()
+	if p.isStepOverdue() {
+		p.giveUp()
+	}
+}
+
 // isStepOverdue reports whether the host has waited for the next step of its turn for the progress deadline.
-func (p *planner) isStepOverdue() bool {
-	return p.hasPassed(instant.Max(p.Record.Next, p.Scope.Resumed).Add(p.Deadline))
+func (p *planner) isStepOverdue() bool { return p.hasPassed(p.stepDeadline()) }
+
+func (p *planner) stepDeadline() time.Time {
+	return instant.Max(p.Record.Next, p.Scope.Resumed).Add(p.Deadline)
 }
 
 // stopPods stops the pods that may still run.

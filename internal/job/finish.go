@@ -45,49 +45,97 @@ func (f *Finish) IsComplete() bool {
 
 // coordinate does the work of a door.
 func (p *planner) coordinate() {
+	p.awaitInformed()
 	if !p.isInformed() {
 		return
 	}
 	if p.View.Finish != nil {
+		p.awaitExpiry()
 		p.Delete = p.hasExpired()
 		return
 	}
 	reason, message := p.outcome()
-	if reason == "" {
-		reason, message = p.failure()
-		if p.mayBeMistaken(reason) {
-			return
-		}
+	if reason != "" {
+		p.Decision.Finish = p.newFinish(reason, message)
+		return
 	}
+	p.awaitFailure()
+	reason, message = p.failure()
 	if reason == "" {
 		p.Stage = p.nextStage()
 		return
 	}
-	p.Decision.Finish = p.newFinish(reason, message)
+	p.awaitCertainty(reason)
+	if !p.mayBeMistaken(reason) {
+		p.Decision.Finish = p.newFinish(reason, message)
+	}
 }
 
 // isInformed reports whether this host is synced, or is a door that has tried in vain to reach another host.
 func (p *planner) isInformed() bool {
-	return !p.host.Synced.IsZero() || !p.host.Isolated.IsZero() && p.hasPassed(p.host.Isolated.Add(syncGrace))
+	hasTriedInVain := p.isIsolated() && p.hasPassed(p.isolatedInformedAt())
+	return !p.host.Synced.IsZero() || hasTriedInVain
 }
+
+func (p *planner) isIsolated() bool { return !p.host.Isolated.IsZero() }
+
+// isolatedInformedAt returns when an isolated door stops waiting for a sync.
+func (p *planner) isolatedInformedAt() time.Time { return p.host.Isolated.Add(syncGrace) }
 
 // mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
 // doors, because a failure would replace their finish, unless they cannot complete the Job without it.
 func (p *planner) mayBeMistaken(reason string) bool {
-	stalled := reason == reasons.ProgressDeadlineExceeded || reason == reasons.HostLost
-	if !p.host.Isolated.IsZero() && len(p.Doors) > 1 {
+	if p.isIsolatedFromDoors() {
 		_, absent := p.Scope.Absent[p.self]
 		needed := p.Record.Timers.Overdue != "" && !absent
-		return !needed && (stalled || reason == ReasonDeadlineExceeded)
+		byTimer := isStall(reason) || reason == ReasonDeadlineExceeded
+		return byTimer && !needed
 	}
-	return stalled && !p.hasPassed(p.host.Synced.Add(min(syncGrace, p.Deadline)))
+	return isStall(reason) && !p.hasPassed(p.statusesDueAt())
+}
+
+// awaitCertainty requests a plan for when mayBeMistaken becomes false by time alone.
+func (p *planner) awaitCertainty(reason string) {
+	if isStall(reason) && !p.isIsolatedFromDoors() {
+		p.wakeAt(p.statusesDueAt())
+	}
+}
+
+// isIsolatedFromDoors reports whether this door is isolated, and the fleet has other doors.
+func (p *planner) isIsolatedFromDoors() bool { return p.isIsolated() && len(p.Doors) > 1 }
+
+// statusesDueAt returns until when a door that has just synced waits for the statuses of other hosts.
+func (p *planner) statusesDueAt() time.Time { return p.host.Synced.Add(min(syncGrace, p.Deadline)) }
+
+// isStall reports whether a reason of failure comes from the progress deadline.
+func isStall(reason string) bool {
+	return reason == reasons.ProgressDeadlineExceeded || reason == reasons.HostLost
 }
 
 // hasExpired reports whether ttlSecondsAfterFinished has passed. A Job is not deleted under a reachable host that is in its turn.
 func (p *planner) hasExpired() bool {
+	end, applies := p.expiry()
+	if !applies || !p.hasPassed(end) {
+		return false
+	}
+	return !slices.ContainsFunc(p.hosts, func(h host) bool { return h.isWorking() })
+}
+
+// awaitExpiry requests a plan for when ttlSecondsAfterFinished has passed.
+func (p *planner) awaitExpiry() {
+	end, applies := p.expiry()
+	if applies {
+		p.wakeAt(end)
+	}
+}
+
+// expiry returns when the TTL of a finished Job ends by this host's clock, or false if the Job has none.
+func (p *planner) expiry() (end time.Time, applies bool) {
 	ttl := p.Job.Spec.TTLSecondsAfterFinished
-	return ttl != nil && p.hasPassed(p.View.Finish.Time.Add(seconds(int64(*ttl))).Add(p.host.ClockOffset)) &&
-		!slices.ContainsFunc(p.hosts, func(h host) bool { return h.isWorking() })
+	if ttl == nil {
+		return time.Time{}, false
+	}
+	return p.View.Finish.Time.Add(seconds(int64(*ttl))).Add(p.host.ClockOffset), true
 }
 
 // outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".
@@ -112,6 +160,7 @@ func (p *planner) outcome() (reason, message string) {
 }
 
 // failure returns why the Job must not continue; "" if it may. Hosts obey it before a door has written the finish.
+// awaitFailure requests the plans for its deadlines.
 func (p *planner) failure() (reason, message string) {
 	if reason, message = p.hostFailure(!p.Continue); reason != "" {
 		return reason, message
@@ -120,10 +169,7 @@ func (p *planner) failure() (reason, message string) {
 		return ReasonDeadlineExceeded, "the Job was active for longer than activeDeadlineSeconds"
 	}
 	t := &p.Record.Timers
-	lost := p.overdueHosts()
-	if len(lost) == 0 {
-		lost = p.rememberedOverdue()
-	}
+	lost := p.knownOverdue()
 	if len(lost) > 0 {
 		return reasons.HostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
 	}
@@ -167,8 +213,18 @@ func (p *planner) isPastDeadline() bool {
 	if finish := p.View.Finish; finish != nil && finish.Reason == ReasonDeadlineExceeded {
 		return true
 	}
-	limit := p.Job.Spec.ActiveDeadlineSeconds
-	return limit != nil && (p.Job.Spec.Suspend == nil || !*p.Job.Spec.Suspend) && p.hasPassed(p.startTime().Add(seconds(*limit)).Add(p.host.ClockOffset))
+	end, applies := p.activeDeadline()
+	return applies && p.hasPassed(end)
+}
+
+// activeDeadline returns when activeDeadlineSeconds ends by this host's clock, or false if it is not set or spec.suspend is true.
+func (p *planner) activeDeadline() (end time.Time, applies bool) {
+	spec := &p.Job.Spec
+	suspended := spec.Suspend != nil && *spec.Suspend
+	if spec.ActiveDeadlineSeconds == nil || suspended {
+		return time.Time{}, false
+	}
+	return p.startTime().Add(seconds(*spec.ActiveDeadlineSeconds)).Add(p.host.ClockOffset), true
 }
 
 func (p *planner) newFinish(reason, message string) *Finish {

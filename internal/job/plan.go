@@ -41,6 +41,10 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 		p.act()
 	}
 	p.Status, p.Send = p.buildStatus(), p.isStatusNeeded()
+	// The status changes at the end of the soak time.
+	if p.isSoaking() {
+		p.wakeAt(p.soakEnd())
+	}
 	if p.isDoor {
 		p.survey(p.Status, p.wave)
 		p.runTimers() // this host's turn may have ended
@@ -119,8 +123,9 @@ func (p *planner) act() {
 		p.awaitTurn()
 	case r.State == Running && !r.Next.IsZero():
 		p.continueTurn()
-	case r.State == Running:
-		p.Release = slices.ContainsFunc(p.observed.Pods, Pod.isHeld) && p.mayContinue()
+	case r.State == Running && slices.ContainsFunc(p.observed.Pods, Pod.isHeld):
+		p.awaitHalt()
+		p.Release = p.mayContinue()
 	case r.State.isFinal():
 		p.stopPods("the host has its result")
 	}
@@ -162,19 +167,30 @@ func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPo
 
 // mayContinue reports whether this host knows that the Job has not ended.
 func (p *planner) mayContinue() bool {
-	if p.View.Finish != nil || p.host.ShuttingDown {
+	if p.isEnding() {
 		return false
 	}
-	if p.host.CannotSave {
-		p.cause = causeCannotSave
-		return false
-	}
-	if p.host.Synced.IsZero() || p.Common.Roster[p.self].Out {
-		p.cause = causeNotSynced
+	why := p.impediment()
+	if why != causeNone {
+		p.cause = why
 		return false
 	}
 	reason, _ := p.failure()
 	return reason == ""
+}
+
+// isEnding reports whether the Job has finished, or this host shuts down.
+func (p *planner) isEnding() bool { return p.View.Finish != nil || p.host.ShuttingDown }
+
+// impediment returns why this host cannot continue, whatever the state of the Job is; causeNone if it can.
+func (p *planner) impediment() Cause {
+	switch {
+	case p.host.CannotSave:
+		return causeCannotSave
+	case p.host.Synced.IsZero(), p.Common.Roster[p.self].Out:
+		return causeNotSynced
+	}
+	return causeNone
 }
 
 // isStatusNeeded reports whether other hosts need this host's status. A finished Job keeps the last status that had its pod.
@@ -259,8 +275,12 @@ func (p *planner) awaitedWave() uint {
 
 // isSoaking reports whether the host has succeeded, and its wave waits for the soak time after that.
 func (p *planner) isSoaking() bool {
+	if p.Record.State != Succeeded || p.View.Finish != nil {
+		return false
+	}
 	stage := p.Common.Stage
-	return p.Record.State == Succeeded && p.View.Finish == nil && !stage.Admits(stage.Waves) && stage.Admits(p.wave) && !p.hasPassed(p.soakEnd())
+	holdsLaterWave := stage.Admits(p.wave) && !stage.Admits(stage.Waves)
+	return holdsLaterWave && !p.hasPassed(p.soakEnd())
 }
 
 func (p *planner) soakEnd() time.Time { return p.Record.Since.Add(p.Waves[p.wave-1].Soak) }
@@ -273,20 +293,4 @@ func (p *planner) nextHosts() (next []string) {
 		}
 	}
 	return next
-}
-
-// hasPassed reports whether t has come. If not, it schedules a wake-up for t.
-func (p *planner) hasPassed(t time.Time) bool {
-	if p.now.Before(t) {
-		p.wakeAt(t)
-		return false
-	}
-	return true
-}
-
-// wakeAt requests another call of Plan by t. The zero time has no effect.
-func (p *planner) wakeAt(t time.Time) {
-	if !t.IsZero() && (p.WakeUp.IsZero() || t.Before(p.WakeUp)) {
-		p.WakeUp = t
-	}
 }

@@ -18,22 +18,26 @@ func (p *planner) reboot() {
 	case conditional && !*m.Required:
 		p.skipReboot()
 	case p.areTooManyDown():
-		if p.isStepOverdue() {
-			p.giveUp()
-		}
+		p.giveUpIfOverdue()
 	case m.System.Busy != "":
-		if p.cause, p.detail = causeBusy, m.System.Busy; p.isStepOverdue() {
-			p.end(Failed, causeStayedBusy, p.detail)
-		}
+		p.cause, p.detail = causeBusy, m.System.Busy
+		p.failIfOverdue(causeStayedBusy)
 	case !p.passes(Check{Command: p.Before}): // last, so that its result is fresh
-		if p.cause = causeCheckingBefore; p.isStepOverdue() {
-			p.end(Failed, causeBeforeFailed, p.detail)
-		}
+		p.cause = causeCheckingBefore
+		p.failIfOverdue(causeBeforeFailed)
 	default:
 		p.enter(Rebooting)
 		p.noteDaemons()
 		p.Record.BootID, p.Decision.Reboot = m.BootID, true
 		p.observeReboot()
+	}
+}
+
+// failIfOverdue lets a host wait for what detail describes until the step is overdue. why is the cause of the failure then.
+func (p *planner) failIfOverdue(why Cause) {
+	p.awaitStepDeadline()
+	if p.isStepOverdue() {
+		p.end(Failed, why, p.detail)
 	}
 }
 
@@ -86,6 +90,7 @@ func (p *planner) skipReboot() {
 		p.end(Failed, causeDaemonsLost, awaited)
 	default:
 		p.cause, p.detail = causeAwaitingDaemons, awaited
+		p.awaitStepDeadline()
 	}
 }
 

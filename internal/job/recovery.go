@@ -11,44 +11,71 @@ import (
 // observeReboot ends the turn when the host is back in service, or the progress deadline has passed.
 func (p *planner) observeReboot() {
 	r, m := &p.Record, p.host.Machine
+	deadline := r.Since.Add(p.Deadline)
 	switch {
 	case m.BootID != r.BootID:
 		p.observeRecovery()
 	case m.Unable != "":
 		p.end(Failed, causeNoReboot, m.Unable)
-	case p.hasPassed(r.Since.Add(p.Deadline)) && m.System.Busy != "":
+	case !p.hasPassed(deadline):
+		p.wakeAt(deadline)
+		p.explainPendingReboot()
+	case m.System.Busy != "":
 		p.end(Failed, causeNoReboot, "waiting for "+m.System.Busy)
-	case p.hasPassed(r.Since.Add(p.Deadline)):
-		p.end(Failed, causeNoReboot, "")
-	case m.System.Busy != "" && !m.System.Unknown && !p.host.ShuttingDown: // it began after the decision
-		p.cause, p.detail = causeBusy, m.System.Busy
 	default:
-		p.cause = causeGoingDown
+		p.end(Failed, causeNoReboot, "")
 	}
+}
+
+// explainPendingReboot sets what a host waits for that has requested its reboot.
+func (p *planner) explainPendingReboot() {
+	system := p.host.Machine.System
+	becameBusy := system.Busy != "" && !system.Unknown // after the decision to reboot
+	if becameBusy && !p.host.ShuttingDown {
+		p.cause, p.detail = causeBusy, system.Busy
+		return
+	}
+	p.cause = causeGoingDown
 }
 
 // observeRecovery follows a host that has rebooted. It must become healthy within the progress deadline; the settle time comes on top.
 func (p *planner) observeRecovery() {
 	r, system := &p.Record, p.host.Machine.System
-	deadline, awaited := r.Since.Add(p.Deadline), cmp.Or(p.awaitedForBoot(), p.awaitedForService(), p.awaitedForCalm())
-	broken := slices.DeleteFunc(p.newUnits(system.Failed), func(unit string) bool {
-		return slices.Contains(system.Recent, unit) && !p.hasPassed(deadline) // the host keeps its turn meanwhile
-	})
-	switch {
-	case len(broken) > 0 && !system.Booting && !p.host.ShuttingDown:
+	deadline := r.Since.Add(p.Deadline)
+
+	// A unit that has only just failed may recover until the deadline. The host keeps its turn meanwhile.
+	broken := p.newUnits(system.Failed)
+	isRecent := func(unit string) bool { return slices.Contains(system.Recent, unit) }
+	if !p.hasPassed(deadline) && slices.ContainsFunc(broken, isRecent) {
+		p.wakeAt(deadline)
+		broken = slices.DeleteFunc(broken, isRecent)
+	}
+	isUp := !system.Booting && !p.host.ShuttingDown
+	if isUp && len(broken) > 0 {
 		p.end(Failed, causeUnitFailed, strings.Join(broken, ", "))
-	case (awaited != "" || r.Healthy.IsZero()) && p.hasPassed(deadline):
-		p.end(Failed, causeNotRecovered, cmp.Or(awaited, "picketd"))
-	case awaited != "":
+		return
+	}
+
+	// The deadline applies unless the host was healthy before this plan, and still is.
+	awaited := cmp.Or(p.awaitedForBoot(), p.awaitedForService(), p.awaitedForCalm())
+	wasHealthy := !r.Healthy.IsZero()
+	if awaited != "" || !wasHealthy {
+		if p.hasPassed(deadline) {
+			p.end(Failed, causeNotRecovered, cmp.Or(awaited, "picketd"))
+			return
+		}
+		p.wakeAt(deadline)
+	}
+	if awaited != "" {
 		p.cause, p.detail = causeRecovering, awaited
-		if !r.Healthy.IsZero() {
+		if wasHealthy {
 			p.wakeAt(p.now.Add(time.Second)) // a daemon that has restarted may be available again, so no change would follow
 		}
 		p.setHealthy(time.Time{})
-	default:
-		p.setHealthy(cmp.Or(r.Healthy, p.now))
-		p.settle(deadline.Add(p.Settle))
+		return
 	}
+	p.setHealthy(cmp.Or(r.Healthy, p.now))
+	p.settle(deadline.Add(p.Settle))
 }
 
 // settle ends the turn of a host that has been healthy for the settle time, when the user's check succeeds.
@@ -56,12 +83,14 @@ func (p *planner) settle(deadline time.Time) {
 	switch end := p.Record.Healthy.Add(p.Settle); {
 	case !p.hasPassed(end):
 		p.cause, p.detail = causeSettling, end.UTC().Format(time.RFC3339)
+		p.wakeAt(end)
 	case p.passes(Check{Command: p.After, After: true}):
 		p.end(Succeeded, causeNone, "")
 	case p.hasPassed(deadline):
 		p.end(Failed, causeAfterFailed, p.detail)
 	default:
 		p.cause = causeCheckingAfter
+		p.wakeAt(deadline)
 	}
 }
 
@@ -118,9 +147,13 @@ func (p *planner) newUnits(units []string) []string {
 // observeRelapse records that a host has broken soon after its turn, which fails the Job.
 func (p *planner) observeRelapse() {
 	r, m := &p.Record, p.host.Machine
+	if r.Cause == causeRelapsed || p.isEnding() {
+		return
+	}
+	// The Job is to blame only if it has changed the host recently.
 	untouched := r.Cause == causeNotRequired && !p.HasPod
-	isRecent := p.now.Before(r.Since.Add(p.Deadline)) || p.isSoaking()
-	if untouched || !isRecent || r.Cause == causeRelapsed || p.View.Finish != nil || p.host.ShuttingDown {
+	isRecent := !p.hasPassed(r.Since.Add(p.Deadline)) || p.isSoaking()
+	if untouched || !isRecent {
 		return
 	}
 	broken := slices.DeleteFunc(p.newUnits(m.System.Failed), func(unit string) bool { // other hosts go down meanwhile

@@ -33,16 +33,31 @@ type Timers struct {
 
 // runTimers starts and stops the timers.
 func (p *planner) runTimers() {
-	if p.View.Finish != nil || !p.isInformed() && !p.mayGoDown() {
+	if p.View.Finish != nil {
 		return
 	}
+	p.awaitInformed()
+	// A host that has its reboot ahead follows the unreachable hosts even if it is not informed.
+	if p.isInformed() || p.mayGoDown() {
+		p.runLostTimers()
+	}
+	if p.isInformed() {
+		p.runIdleTimer()
+	}
+}
+
+// runLostTimers updates Timers.Lost and Timers.Overdue.
+func (p *planner) runLostTimers() {
 	t := &p.Record.Timers
 	p.noteOverdue() // the deadline may have passed while the agent was stopped
 	lost := p.lostHosts(t.Lost)
 	t.Unsaved, t.Lost = t.Unsaved || !maps.EqualFunc(lost, t.Lost, time.Time.Equal), lost
-	if p.noteOverdue(); !p.isInformed() {
-		return
-	}
+	p.noteOverdue()
+}
+
+// runIdleTimer updates Timers.Idle and Decision.Stalled.
+func (p *planner) runIdleTimer() {
+	t := &p.Record.Timers
 	progress, busy := p.Common.Generation+uint64(p.Common.Stage.Number), false
 	for i := range p.hosts {
 		h := &p.hosts[i]
@@ -60,7 +75,13 @@ func (p *planner) runTimers() {
 	}
 	t.Unsaved = t.Unsaved || !idle.Equal(t.Idle)
 	t.Idle, t.Progress = idle, max(progress, t.Progress)
-	p.Decision.Stalled = !idle.IsZero() && p.hasPassed(idle.Add(stalledAfter))
+	if idle.IsZero() {
+		p.Decision.Stalled = false
+		return
+	}
+	stalledAt := idle.Add(stalledAfter)
+	p.wakeAt(stalledAt)
+	p.Decision.Stalled = p.hasPassed(stalledAt)
 }
 
 // mayGoDown reports whether this host counts for a Job that reboots, and has its reboot still ahead.
@@ -71,10 +92,14 @@ func (p *planner) mayGoDown() bool {
 
 // noteOverdue saves that a host has missed the deadline, because there may be no door that can write the finish.
 func (p *planner) noteOverdue() {
-	if t := &p.Record.Timers; t.Overdue == "" && p.mayGoDown() {
-		if nodes := p.overdueHosts(); len(nodes) > 0 {
-			t.Overdue, p.Save = nodes[0], true
-		}
+	t := &p.Record.Timers
+	if t.Overdue != "" || !p.mayGoDown() {
+		return
+	}
+	p.awaitOverdueHosts()
+	nodes := p.overdueHosts()
+	if len(nodes) > 0 {
+		t.Overdue, p.Save = nodes[0], true
 	}
 }
 
@@ -82,8 +107,21 @@ func (p *planner) noteOverdue() {
 func (p *planner) overdueHosts() []string {
 	return p.names(func(h *host) bool {
 		since, listed := p.Record.Timers.Lost[h.name]
-		return listed && p.hasPassed(since.Add(p.Deadline)) && (h.state.isInTurn() || !p.isPaused())
+		if !listed || !p.hasPassed(since.Add(p.Deadline)) {
+			return false
+		}
+		// While the Job is paused, only a host in its turn has a deadline.
+		return h.state.isInTurn() || !p.isPaused()
 	})
+}
+
+// knownOverdue returns the hosts whose timers have expired, or else a host that has missed the deadline earlier.
+func (p *planner) knownOverdue() []string {
+	nodes := p.overdueHosts()
+	if len(nodes) == 0 {
+		return p.rememberedOverdue()
+	}
+	return nodes
 }
 
 // rememberedOverdue returns a host that has missed the deadline according to this host's record or another host's status; nil if none has.
@@ -134,8 +172,18 @@ func (f *fleet) isLost(h *host) bool {
 // saveTimers saves the record if the timers have changed, but not in the first seconds of a Job: most Jobs are over by then.
 func (p *planner) saveTimers() {
 	t := &p.Record.Timers
-	due := instant.Max(t.Saved, p.Job.CreationTimestamp.Time).Add(timersSaveInterval)
-	if t.Unsaved && (p.Save || t.Saved.After(p.now) || p.View.Finish == nil && p.hasPassed(due)) {
-		t.Saved, t.Unsaved, p.Save = p.now, false, true
+	if !t.Unsaved {
+		return
 	}
+	due := instant.Max(t.Saved, p.Job.CreationTimestamp.Time).Add(timersSaveInterval)
+	clockWasSetBack := t.Saved.After(p.now)
+	switch {
+	case p.Save, clockWasSetBack: // the interval does not apply
+	case p.View.Finish != nil: // the timers are not worth a write of their own
+		return
+	case !p.hasPassed(due):
+		p.wakeAt(due)
+		return
+	}
+	t.Saved, t.Unsaved, p.Save = p.now, false, true
 }

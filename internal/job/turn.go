@@ -16,7 +16,11 @@ func (p *planner) awaitTurn() {
 		r.Stale, p.Save = entry, true // the host needs fresh acknowledgments, so it raises its entry before its turn
 	}
 	own := daemonset.SelfState{Placed: p.placement.ShouldRun, Aside: !p.Common.Stage.Admits(p.wave), Old: true, Unsure: entry <= r.Stale}
-	own.Wants = own.Placed && !own.Aside && !p.yields() && p.mayStart() && p.isConfirmed() && p.doorsAllow() && !p.Window.Closed
+	isInQueue := own.Placed && !own.Aside && !p.yields()
+	if isInQueue && !p.Suspended {
+		p.awaitHalt()
+		own.Wants = p.wantsTurn()
+	}
 	ruling := applyRule(p.newTurn(), own, r.Away)
 	if ruling.Memory.Away != r.Away {
 		r.Away, p.Save = ruling.Memory.Away, true
@@ -34,6 +38,15 @@ func (p *planner) awaitTurn() {
 	}
 	r.Next = p.now
 	p.continueTurn()
+}
+
+// wantsTurn reports whether only the rule keeps a host in the queue from its turn.
+func (p *planner) wantsTurn() bool {
+	if !p.mayStart() || !p.isConfirmed() {
+		return false
+	}
+	// The window comes last, so that the host reports its other obstacles while the window is closed.
+	return p.doorsAllow() && !p.Window.Closed
 }
 
 // applyRule applies the rule, but does not wait until the peers know this host: all hosts know each other from the scope.

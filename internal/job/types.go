@@ -186,6 +186,9 @@ func (p Pod) isActive() bool {
 
 func (p Pod) isHeld() bool { return !p.Held.IsZero() }
 
+// awaitsRelease reports whether the pod is held, and nothing but its sidecars runs.
+func (p Pod) awaitsRelease() bool { return p.isHeld() && !p.Busy }
+
 // Record is a host's persistent state of one Job. It outlives the pods, and is removed only with the Job.
 type Record struct {
 	UID   types.UID `json:"uid"`
