@@ -92,20 +92,29 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		d.Peers.Clear()
 	}
 	statuses := m.appendNotable(d, m.aggregateBuffer[:0])
-	if m.aggregateBuffer = statuses; d.Peers.ByHost == nil {
+	m.aggregateBuffer = statuses
+	if d.Peers.ByHost == nil {
 		m.aggregateBuffer = nil
 	}
+	awaitLateHosts(d, statuses)
 	m.addBlockers(d, statuses)
+	course := m.CourseOf(d)
 	rest := daemonset.Rest{
 		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
-		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: m.CourseOf(d),
+		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: course,
 	}
 	status, at := daemonset.SumWith(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
 	doubts.StaysHeld = d.FollowHold(status, m.Now())
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
-	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided && !m.mayRollBack(d)
+	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided
+	// A halt does not stay if a door would roll back.
+	if doubts.StaysHalted && protect.RollsBack(d.Object.Annotations) {
+		all := m.StatusesOf(d)
+		back, _, _ := daemonset.Rollback(d.Object, d.Revisions, all)
+		doubts.StaysHalted = back == nil
+	}
 	if !recheck.IsZero() {
 		d.WakeUpBy(recheck)
 	}
@@ -116,15 +125,6 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		d.Object.Status, d.Doubts = status, doubts
 		m.specs.PublishDaemonSet(d)
 	}
-}
-
-// mayRollBack reports whether a door would roll back if the current revision failed now.
-func (m *Manager) mayRollBack(d *specs.Entry) bool {
-	if !protect.RollsBack(d.Object.Annotations) {
-		return false
-	}
-	back, _, _ := daemonset.Rollback(d.Object, d.Revisions, m.StatusesOf(d))
-	return back != nil
 }
 
 // appendNotable appends this host's status, and the statuses of troubled and pending hosts.
@@ -139,6 +139,7 @@ func (m *Manager) appendNotable(d *specs.Entry, to []daemonset.Status) []daemons
 }
 
 // DecisiveStatuses returns the statuses that decide whether an update has succeeded: all notable statuses, and at most as many others.
+// It requests a plan for when one of these hosts becomes late.
 func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
 	m.RefreshClasses(d)
 	decisive := m.appendNotable(d, nil)
@@ -150,16 +151,18 @@ func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
 			}
 		}
 	}
+	awaitLateHosts(d, decisive)
 	return decisive
 }
 
-// StatusesOf returns the statuses of all hosts for a DaemonSet, sorted by host.
+// StatusesOf returns the statuses of all hosts for a DaemonSet, sorted by host. It requests a plan for when a host becomes late.
 func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 	names := m.hosts.MemberNames()
 	statuses := make([]daemonset.Status, 0, len(names))
 	for _, name := range names {
 		statuses = append(statuses, m.statusOf(d, name))
 	}
+	awaitLateHosts(d, statuses)
 	m.addBlockers(d, statuses)
 	return statuses
 }
@@ -202,18 +205,32 @@ func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Stat
 	return status, reported
 }
 
-// isLate reports whether a host that is alive has had enough time, but has not acknowledged the current version or has no available
-// pod.
+// isLate reports whether a host is behind although it has had enough time.
 func (m *Manager) isLate(d *specs.Entry, status daemonset.Status) bool {
-	at := d.ChangedAt.Add(LateAfter)
-	switch {
-	case status.Silent != "", !status.Unheard && (status.Available || status.Updating || !status.Placed):
-		return false
-	case m.Now().Before(at):
-		d.WakeUpBy(at)
+	return isBehind(&status) && !m.Now().Before(lateAt(d))
+}
+
+// isBehind reports whether a host that is alive has not acknowledged the current version, or has no available pod.
+func isBehind(s *daemonset.Status) bool {
+	if s.Silent != "" {
 		return false
 	}
-	return true
+	lacksPod := s.Placed && !s.Available && !s.Updating
+	return s.Unheard || lacksPod
+}
+
+// lateAt returns when all hosts have had enough time to report on the DaemonSet's last change.
+func lateAt(d *specs.Entry) time.Time { return d.ChangedAt.Add(LateAfter) }
+
+// awaitLateHosts requests a plan for when the hosts that are behind become late. statuses are results of statusOf.
+func awaitLateHosts(d *specs.Entry, statuses []daemonset.Status) {
+	for i := range statuses {
+		s := &statuses[i]
+		if isBehind(s) && !s.Late {
+			d.WakeUpBy(lateAt(d))
+			return
+		}
+	}
 }
 
 // withLiveness adds to a status since when its host has been unreachable or unresponsive, if it is.

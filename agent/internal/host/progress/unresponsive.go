@@ -38,7 +38,8 @@ func (m *Manager) Await(d *specs.Entry, due []string, now time.Time) {
 			a = specs.Awaited{Since: now, Last: last.View, Entry: m.hosts.Roster[node].Number}
 		}
 		a.Interrupted, a.Unresponsive = time.Time{}, !now.Before(a.Since.Add(patience))
-		if d.Awaited[node] = a; !a.Unresponsive {
+		d.Awaited[node] = a
+		if !a.Unresponsive {
 			d.WakeUpBy(a.Since.Add(patience))
 			continue
 		}

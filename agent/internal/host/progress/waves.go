@@ -35,12 +35,11 @@ func (m *Manager) WaveOf(d *specs.Entry, node string) uint {
 	return daemonset.WaveOf(d.Waves, n.GetLabels())
 }
 
-// CourseOf returns the waves of a DaemonSet's update, its stage and its gates.
+// CourseOf returns the waves of a DaemonSet's update, its stage and its gates. It requests a plan for when Recent ends.
 func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
-	settled := d.ChangedAt.Add(LateAfter)
-	recent := len(d.Waves) > 0 && m.Now().Before(settled)
+	recent := len(d.Waves) > 0 && m.Now().Before(lateAt(d))
 	if recent {
-		d.WakeUpBy(settled)
+		d.WakeUpBy(lateAt(d))
 	}
 	return daemonset.WaveProgress{
 		Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
