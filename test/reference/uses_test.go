@@ -54,7 +54,7 @@ var notTraced = map[string]string{
 	"job.go: CodeCompleted.String()":                       "it repeats the state of a container on another host",
 	"node.go: slices.Sorted(maps.Keys(n.Report.Problems))": "SetProblem takes a condition.Row, whose Type is a sink",
 	`hostlabels.go: strings.Cut(spec, "=")`:                "it is a taint of the user",
-	"plan.go: action.Reason":                               "findReasons traces it, and asks the action for the type of its event",
+	"execute.go: action.Reason":                            "findReasons traces it, and asks the action for the type of its event",
 	"plan.go: finish.Reason":                               "it repeats the reason of a finished Job's condition",
 	"store.go: c.Reason":                                   "it is a reason of the condition ImagesResolved",
 }
