@@ -143,7 +143,8 @@ func (p *planner) outcome() (reason, message string) {
 	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && (!h.removed || p.isOffDuty(&h)) }) {
 		return "", ""
 	}
-	if reason, message = p.hostFailure(true); reason != "" {
+	reason, message = p.hostFailure(true)
+	if reason != "" {
 		return reason, message
 	}
 	succeeded := len(p.names(func(h *host) bool { return h.state == Succeeded }))
@@ -162,7 +163,8 @@ func (p *planner) outcome() (reason, message string) {
 // failure returns why the Job must not continue; "" if it may. Hosts obey it before a door has written the finish.
 // awaitFailure requests the plans for its deadlines.
 func (p *planner) failure() (reason, message string) {
-	if reason, message = p.hostFailure(!p.Continue); reason != "" {
+	reason, message = p.hostFailure(!p.Continue)
+	if reason != "" {
 		return reason, message
 	}
 	if p.isPastDeadline() {

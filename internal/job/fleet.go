@@ -186,7 +186,7 @@ func (f *fleet) unresponsive() (nodes []string) {
 	for i := range f.hosts {
 		h := &f.hosts[i]
 		p := f.peerOf(h)
-		if !h.isAway() && (p.View != f.digest || p.Failed && p.Placed && !p.Aside) {
+		if !h.isAway() && (p.View != f.digest || (p.Failed && p.Placed && !p.Aside)) {
 			nodes = append(nodes, h.name)
 		}
 	}
@@ -195,7 +195,7 @@ func (f *fleet) unresponsive() (nodes []string) {
 
 // isPaused reports whether the Job waits on purpose.
 func (f *fleet) isPaused() bool {
-	return f.Suspended || f.Reboots() && f.Older != "" || f.Window.Closed || f.isHeld()
+	return f.Suspended || (f.Reboots() && f.Older != "") || f.Window.Closed || f.isHeld()
 }
 
 // isOffDuty reports whether the Job needs nothing from a host until the maintenance window opens.

@@ -35,7 +35,7 @@ func (f *fleet) obstacle() obstacle {
 		}
 	}
 	notReady := func(h *host) bool {
-		return h.job.Unavailable && h.state != NotPlaced || h.cause() == causeNotSynced || h.cause() == causeNoRuntime || h.cause() == causeCannotSave
+		return (h.job.Unavailable && h.state != NotPlaced) || h.cause() == causeNotSynced || h.cause() == causeNoRuntime || h.cause() == causeCannotSave
 	}
 	if nodes := f.names(notReady); len(nodes) > 0 {
 		return waitingFor(reasons.HostNotReady, "waiting for hosts that are not ready or not synced: ", nodes)

@@ -104,7 +104,7 @@ func OptionsOf(j *batchv1.Job) Options {
 	if n := j.Spec.BackoffLimit; n != nil {
 		o.BackoffLimit = min(int(*n), MaxBackoffLimit)
 	}
-	o.Suspended = j.Spec.Suspend != nil && *j.Spec.Suspend || o.Parallelism == 0
+	o.Suspended = (j.Spec.Suspend != nil && *j.Spec.Suspend) || o.Parallelism == 0
 	for _, value := range []string{RebootAlways, RebootIfRequired} {
 		if strings.EqualFold(j.Annotations[AnnotationReboot], value) {
 			o.Reboot, o.Deadline = value, DefaultRebootDeadline

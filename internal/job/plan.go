@@ -160,7 +160,7 @@ func (p *planner) mayStart() bool {
 	if p.Reboots() && m.System.Unknown && m.System.Busy != "" {
 		p.cause, p.detail = causeBusy, m.System.Busy
 	}
-	return !p.Reboots() || m.Ready && !m.System.Unknown // only then are the host's daemons and units known
+	return !p.Reboots() || (m.Ready && !m.System.Unknown) // only then are the host's daemons and units known
 }
 
 func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }
@@ -208,7 +208,7 @@ func (p *planner) buildStatus() daemonset.Status {
 	s.Node, s.Tag, s.Generation, s.Since = p.self, p.Common.Version().Tag, p.DaemonSet.Generation, r.Since
 	state, why, detail := cmp.Or(r.State, Waiting), r.Cause, r.Detail
 	switch {
-	case r.State == "" && (!p.inScope || !p.observed.PodsUnknown && !s.Placed):
+	case r.State == "" && (!p.inScope || (!p.observed.PodsUnknown && !s.Placed)):
 		state = NotPlaced
 	case r.Timers.Overdue != "" && !r.State.isFinal():
 		why, detail = causeHostLost, r.Timers.Overdue
@@ -233,8 +233,8 @@ func (p *planner) buildStatus() daemonset.Status {
 		s.View = p.digest
 	}
 	// The pod of a host that has failed may still be stopping.
-	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || p.observed.PodsUnknown && r.State == Failed ||
-		p.inScope && p.hasOldPod()
+	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || (p.observed.PodsUnknown && r.State == Failed) ||
+		(p.inScope && p.hasOldPod())
 	s.Job.ID, s.Job.State, s.Job.Cause, s.Job.Attempts = p.id, state.encode(), uint8(why), uint16(r.Attempts)
 	s.Job.Unavailable = p.Reboots() && (p.yields() || !p.host.Machine.Ready || p.host.ShuttingDown)
 	if r.ExitCode != nil {

@@ -72,10 +72,11 @@ func (p *planner) noteUnits() {
 // passes reports whether a command of the user has succeeded. Otherwise it asks for the command, and sets detail to its last failure.
 func (p *planner) passes(c Check) bool {
 	last := p.host.Machine.Check
-	if c.Command == "" || last.Check == c && last.Passed {
+	if c.Command == "" || (last.Check == c && last.Passed) {
 		return true
 	}
-	if p.Check, p.detail = c, ""; last.Check == c {
+	p.Check, p.detail = c, ""
+	if last.Check == c {
 		p.detail = last.Failure
 	}
 	return false
@@ -98,8 +99,8 @@ func (p *planner) skipReboot() {
 // turns, the first by name has priority. Hosts that yield to an older Job are not down, and that Job waits for the end of this turn.
 func (p *planner) areTooManyDown() bool {
 	down := p.names(func(h *host) bool {
-		unavailable := h.failed || !h.reported || h.job.Unavailable && p.Older == ""
-		return h.name != p.self && h.state != NotPlaced && (unavailable || h.state == Rebooting || h.state == Running && h.name < p.self)
+		unavailable := h.failed || !h.reported || (h.job.Unavailable && p.Older == "")
+		return h.name != p.self && h.state != NotPlaced && (unavailable || h.state == Rebooting || (h.state == Running && h.name < p.self))
 	})
 	if len(down) < p.Parallelism {
 		return false

@@ -107,7 +107,7 @@ func (f *Finish) amend(h Host) Host {
 		return h
 	}
 	if i := slices.IndexFunc(f.Hosts, func(listed Host) bool { return listed.Node == h.Node }); i >= 0 {
-		if listed := f.Hosts[i]; listed.State.isFinal() && (!h.State.isInTurn() || listed.State != Missed) || listed.State == NotPlaced {
+		if listed := f.Hosts[i]; (listed.State.isFinal() && (!h.State.isInTurn() || listed.State != Missed)) || listed.State == NotPlaced {
 			listed.Unreachable = h.Unreachable
 			return listed
 		}
@@ -128,7 +128,8 @@ func (f *fleet) setState(r *Report) {
 		}
 		return
 	}
-	if r.Reason, r.Message = f.hostFailure(!f.Continue); r.Reason != "" {
+	r.Reason, r.Message = f.hostFailure(!f.Continue)
+	if r.Reason != "" {
 		r.State = JobFailing
 		return
 	}
@@ -218,7 +219,8 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 	j.Annotations = maps.Clone(j.Annotations)
 	metav1.SetMetaDataAnnotation(&j.ObjectMeta, AnnotationHosts, strconv.Itoa(int(r.Counts.Desired)))
-	if delete(j.Annotations, AnnotationMissed); r.Counts.Missed > 0 {
+	delete(j.Annotations, AnnotationMissed)
+	if r.Counts.Missed > 0 {
 		j.Annotations[AnnotationMissed] = strconv.Itoa(int(r.Counts.Missed))
 	}
 	s := batchv1.JobStatus{StartTime: r.Started.DeepCopy(), Active: r.Counts.Running, Succeeded: r.Counts.Succeeded, Failed: r.Counts.Failed}

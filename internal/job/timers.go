@@ -141,7 +141,7 @@ func (p *planner) lostHosts(before map[string]time.Time) (lost map[string]time.T
 	for i := range p.hosts {
 		h := &p.hosts[i]
 		since, listed := before[h.name]
-		if !p.isLost(h) || p.isOffDuty(h) || !listed && room == 0 {
+		if !p.isLost(h) || p.isOffDuty(h) || (!listed && room == 0) {
 			continue
 		}
 		if !listed {
@@ -154,7 +154,8 @@ func (p *planner) lostHosts(before map[string]time.Time) (lost map[string]time.T
 		if lost == nil {
 			lost = map[string]time.Time{}
 		}
-		if lost[h.name] = since; since.After(p.now) { // the clock was set back
+		lost[h.name] = since
+		if since.After(p.now) { // the clock was set back
 			lost[h.name] = p.now
 		}
 	}

@@ -12,7 +12,7 @@ func (p *planner) awaitTurn() {
 		return
 	}
 	r, entry := &p.Record, max(p.common.Roster[p.self].Number, 1)
-	if p.Reboots() && r.Stale < entry && (p.yields() || p.isDoor && r.Stale == 0) {
+	if p.Reboots() && r.Stale < entry && (p.yields() || (p.isDoor && r.Stale == 0)) {
 		r.Stale, p.Save = entry, true // the host needs fresh acknowledgments, so it raises its entry before its turn
 	}
 	own := daemonset.SelfState{Placed: p.placement.ShouldRun, Aside: !p.Common.Stage.Admits(p.wave), Old: true, Unsure: entry <= r.Stale}

@@ -150,7 +150,7 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 	for _, c := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
 		end := c.State.Terminated
 		p.Started = p.Started || c.State.Running != nil || end != nil || c.RestartCount > 0
-		p.Busy = p.Busy || c.State.Running != nil && !isSidecar(pod, c.Name)
+		p.Busy = p.Busy || (c.State.Running != nil && !isSidecar(pod, c.Name))
 		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
 			continue
 		}

@@ -76,7 +76,8 @@ func (m *Manager) classOf(d *specs.Entry, node string, s daemonset.Status, repor
 	}
 	s = m.withLiveness(d, s, node)
 	s.Unheard = !reported || s.Generation < d.Object.Generation
-	if class = s.Class(d.Object, specs.CurrentRevision(d.Revisions)); d.LacksConfig(&s) {
+	class = s.Class(d.Object, specs.CurrentRevision(d.Revisions))
+	if d.LacksConfig(&s) {
 		class = max(class, daemonset.ClassTroubled)
 	}
 	return class, s.Since
@@ -142,7 +143,8 @@ func (m *Manager) ReportedElsewhere(d *specs.Entry) bool {
 // must wait for it again.
 func (m *Manager) ReclassifyHost(node string) {
 	for _, d := range m.specs.Entries {
-		if m.classifyHost(d, node); d.IsPending() {
+		m.classifyHost(d, node)
+		if d.IsPending() {
 			d.PlanSoon(m.Now())
 		}
 	}

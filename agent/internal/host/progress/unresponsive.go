@@ -82,7 +82,8 @@ func (m *Manager) refreshAwaited(d *specs.Entry, node string) {
 func endAwait(d *specs.Entry, s daemonset.Status) {
 	switch a, running := d.Awaited[s.Node]; {
 	case running && a.Last != s.View:
-		if delete(d.Awaited, s.Node); len(d.Awaited) == 0 {
+		delete(d.Awaited, s.Node)
+		if len(d.Awaited) == 0 {
 			d.Awaited = nil // a map never releases its buckets, and half of the fleet may have been in it
 		}
 	case a.Unresponsive:

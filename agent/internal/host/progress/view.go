@@ -39,7 +39,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	}
 	d.Common.Stage = m.stageOf(name, d)
 	plan := d.PlanOf()
-	if len(d.Waves) != waves || waves > 0 && plan != d.Stage.Plan {
+	if len(d.Waves) != waves || (waves > 0 && plan != d.Stage.Plan) {
 		d.Peers.Clear() // the cache has the wave of each host
 	}
 	d.Stage.Record(plan, d.Common.Stage, m.Now())
