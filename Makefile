@@ -20,8 +20,7 @@ export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 # make lint includes vet. TIMINGS names a directory for the events of go test, which have the duration of each test.
 GOTESTSUM = scripts/tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile '$(TIMINGS)'/$@-$$$$.json --
 GOTEST = $(if $(TIMINGS),$(GOTESTSUM),go test) -vet=off
-# SIMULATIONS are the packages whose tests run whole agents.
-SIMULATIONS := $(sort $(patsubst %/,%,$(dir $(shell grep -rlF --include='*_test.go' 'picket/agent/internal/agenttest"' ./agent))))
+SIMULATIONS := $(shell scripts/simulations)
 # go test starts packages in this order. The slowest come first, so that none of them runs alone at the end.
 PACKAGES = $(SIMULATIONS) ./runtime ./cluster ./internal/dashboard ./...
 # selected is go test's arguments for a set of tests.

@@ -4,7 +4,9 @@ import "github.com/picketd/picket/agent/internal/wiring"
 
 type (
 	// Config is the agent's whole configuration, in the structure of /etc/picket/picketd.yaml. DefaultConfig and Config.FillIn set the
-	// defaults; Config.Check and Config.CheckFiles validate it.
+	// defaults; Config.Check and Config.CheckFiles validate it. For the fields and methods of this type and of its sections, run:
+	//
+	//	go doc github.com/picketd/picket/agent/internal/wiring.Config
 	Config = wiring.Config
 	// NodeConfig is the section node.
 	NodeConfig = wiring.NodeConfig

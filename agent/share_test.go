@@ -264,7 +264,7 @@ func measureShare(t *testing.T, hosts, sets int, inTurns bool, configure ...func
 	return f
 }
 
-// InLoop runs f between two turns of the loop, and lets all that follows happen.
+// inLoop runs f between two turns of the loop, and lets all that follows happen.
 func (s *hostShare) inLoop(f func()) {
 	s.must(s.Do(func() error { f(); return nil }))
 }

@@ -30,8 +30,9 @@ copy_to_wiring() {
 	[ ! -d $wiring ] || return 0
 	mkdir -p $wiring
 	cp agent/*.go $wiring
+	rm $wiring/*_test.go
 	sed -i 's/^package agent$/package wiring/' $wiring/*.go
-	sed -nE "s,^\s\w+ = wiring\.(\w+)$,./$wiring.\1,p" "$root/agent/config.go"
+	sed -nE "s,^type (\w*Config|Problem) .*,./$wiring.\1,p" $wiring/*.go
 }
 
 # promised EXPOSED prints those of apidiff's changes that break a promise. The file EXPOSED lists the internal types that count.
@@ -40,7 +41,8 @@ promised() {
 	awk -v helpers="$helpers" '
 		function only_moved(    types) {
 			split($0, types, / changed from | to /)
-			gsub(/[^ (*]*\/wiring\./, "", types[3])
+			if (types[3] ~ /wiring\.Agent/) return 0 # an alias would export the parts of the agent
+			gsub(/github\.com\/picketd\/picket\/agent\/internal\/wiring\./, "", types[3])
 			return types[2] == types[3]
 		}
 		FILENAME != "-" {exposed[$0]; next}

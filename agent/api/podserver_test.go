@@ -168,7 +168,7 @@ func TestEveryRouteWithAToken(t *testing.T) {
 		all = append(all, route{path, strings.ToLower(method), method, path})
 	}
 	all = append(all, routesOf("api/v1", metav1.APIResource{Name: "nodes/status", Verbs: metav1.Verbs{"patch", "update"}})...)
-	all = slices.DeleteFunc(all, func(r route) bool { // these go to the keeper: see TestLeasesOfPods in package agent
+	all = slices.DeleteFunc(all, func(r route) bool { // these go to the keeper: see TestLeasesOfPods
 		return r.what == "leases.coordination.k8s.io" && r.verb != "deletecollection"
 	})
 

@@ -151,9 +151,9 @@ func TestReasons(t *testing.T) {
 		}
 	}
 	seen[CodeFailedLate] = true                                                // TestLateFailuresNeedATenth
-	seen[CodeFirstPod], seen[CodeRemoval], seen[CodeCutOff] = true, true, true // agent: protect_changes_test.go
+	seen[CodeFirstPod], seen[CodeRemoval], seen[CodeCutOff] = true, true, true // agent/internal/workload/protect_changes_test.go
 	seen[CodeNoRevision] = true                                                // TestWithoutHistoryNothingIsReplaced
-	seen[codeComparing] = true                                                 // agent: anomaly_test.go
+	seen[codeComparing] = true                                                 // agent/internal/workload/anomaly_test.go
 	for c := CodeNone; c < CodeContainerCreating; c++ {
 		if (c == CodeNone || c.isKnown()) && !seen[c] && c < CodeUnheard { // the rest: TestWhyNot
 			t.Errorf("%v has no case", c)

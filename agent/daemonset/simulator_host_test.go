@@ -79,7 +79,7 @@ func (s *simulation) deliver(i, from int, state *simState) {
 	}
 }
 
-// concerned reports whether news makes host i ask the rule again. Package agent does so only then, see Concerns.
+// concerned reports whether news makes host i ask the rule again. The agent does so only then, see Concerns.
 func (s *simulation) concerned(i int, before *simState) bool {
 	h := s.hosts[i]
 	was, now, current := before.common, h.common, s.current(h.common)

@@ -8,7 +8,7 @@ import (
 	"github.com/picketd/picket/agent/internal/wiring"
 )
 
-// GitHost is a host with a manifests directory. Virtual time does not pass while a directory is watched, so the tests call scan.
+// GitHost is a host with a manifests directory. Virtual time does not pass while a directory is watched, so the tests scan it.
 type GitHost struct {
 	*FleetHost
 	A     *wiring.Agent

@@ -58,7 +58,7 @@ type Host struct {
 	Listeners atomic.Pointer[[]hostport.Listener]
 
 	ClockOffset atomic.Int64  // how far the clock is ahead, as a time.Duration
-	LeastWork   time.Duration // see loop
+	LeastWork   time.Duration // see core.Env
 	MayPanic    bool          // the test causes a panic on purpose
 }
 

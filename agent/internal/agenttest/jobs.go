@@ -60,7 +60,7 @@ func TaskOf(annotations, spec, podSpec string) string {
 // JobFleet is a fleet that can run Jobs.
 type JobFleet struct {
 	*Fleet
-	started map[string]int // by host; see starts
+	started map[string]int // by host; see Starts
 }
 
 // NewJobFleet adds the helpers for Jobs to a fleet.

@@ -60,7 +60,7 @@ func (h *Host) PlatformOn(machine *clustertest.Host) *wiring.Platform {
 			}
 		},
 		Measure: func(string, string) hostinfo.Supplies { return *h.supplies.Load() },
-		// Virtual time does not pass while inotify waits, so tests call GitHost.scan or Host.file.
+		// Virtual time does not pass while inotify waits, so tests scan the directory themselves, or call Host.File.
 		WatchManifests: func(*manifest.Directory, context.Context) {},
 	}
 }

@@ -189,7 +189,7 @@ func eventsIn(l *wiring.Loop) []string {
 	return told
 }
 
-// fieldsOf are the fields that the edits change, as events name them.
+// fieldsOfObject are the fields that the edits change, as events name them.
 func fieldsOfObject(o api.Object) map[string]string {
 	fields := map[string]string{}
 	if o == nil {

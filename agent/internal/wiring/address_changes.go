@@ -14,7 +14,7 @@ import (
 
 const addressCheckInterval = 10 * time.Second
 
-// ReadNetwork returns the host's addresses, and its routes to the hosts of cluster.join.
+// readNetwork returns the host's addresses, and its routes to the hosts of cluster.join.
 func readNetwork(c ClusterConfig) hostaddress.Network {
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
 	defer cancel()

@@ -447,7 +447,7 @@ func PodReady(p *corev1.Pod) bool {
 	return statusof.Pod(p, corev1.PodReady).Status == corev1.ConditionTrue
 }
 
-// CleanUps release resources in reverse order, also after a partially failed start.
+// cleanUps release resources in reverse order, also after a partially failed start.
 type cleanUps []cleanUp
 
 type cleanUp struct {

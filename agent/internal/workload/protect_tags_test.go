@@ -49,7 +49,7 @@ func (f *protectedFleet) expectRefused(text, when string) {
 
 func (f *protectedFleet) hasFailed() bool { return revisionmeta.HasFailed(f.door.DaemonSet("web")) }
 
-// ExpectFailure makes a change whose containers do not start on the canary, until the update is rolled back. The restored pod starts.
+// expectFailure makes a change whose containers do not start on the canary, until the update is rolled back. The restored pod starts.
 func (f *protectedFleet) expectFailure(change func()) {
 	f.T.Helper()
 	f.Named("host-03").Fake.SetFail("start", errors.New("broken"))

@@ -102,7 +102,7 @@ func (h *modelHost) sees(v *modelVersion) bool {
 	return slices.ContainsFunc(h.processes, func(p *modelProcess) bool { return p.view == v.views[h.database][0] })
 }
 
-// AllRun reports whether each host runs the containers of a version, and no others.
+// allRun reports whether each host runs the containers of a version, and no others.
 func (m *modelRun) allRun(v *modelVersion) bool {
 	return !slices.ContainsFunc(m.machines, func(h *modelHost) bool {
 		return len(h.processes) != len(v.views[h.database]) || slices.ContainsFunc(h.processes, func(p *modelProcess) bool {

@@ -42,7 +42,7 @@ func TestChangeModel(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestChangeModel -v", seed)
+			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestChangeModel -v", seed)
 			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) {
 				steps := runSequence(f, drawSequence(seed))
 				mu.Lock()

@@ -31,7 +31,7 @@ func TestProtectionModel(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestProtectionModel -v", seed)
+			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestProtectionModel -v", seed)
 			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { runProtection(f, drawProtectionSequence(seed)) })
 		})
 	}

@@ -249,7 +249,7 @@ func (m *protectionRun) daemonSet() *appsv1.DaemonSet {
 	return m.Stored("DaemonSet/web").(*appsv1.DaemonSet)
 }
 
-// AllRun reports whether exactly the selected hosts run a version. A tainted host may keep any pod, unless the version excludes its group.
+// allRun reports whether exactly the selected hosts run a version. A tainted host may keep any pod, unless the version excludes its group.
 func (m *protectionRun) allRun(v protectedVersion) bool {
 	return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool {
 		if !v.places(h.group) {

@@ -286,7 +286,7 @@ func (m *trialRun) trialOf(h *trialHost, v trialVersion) *revisionTrial {
 	return nil
 }
 
-// AllRun reports whether each host runs the version of a trial.
+// allRun reports whether each host runs the version of a trial.
 func (m *trialRun) allRun(tr *revisionTrial) bool {
 	return !slices.ContainsFunc(m.machines, func(h *trialHost) bool { return h.process == nil || h.tenure.trial.version != tr.version })
 }

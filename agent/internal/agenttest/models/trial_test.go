@@ -29,7 +29,7 @@ func TestTrialModel(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestTrialModel -v", seed)
+			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestTrialModel -v", seed)
 			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) {
 				if runTrials(f, drawTrialSequence(seed)).hadGoodRevisionWithNoise() {
 					noisy.Add(1)

@@ -29,7 +29,7 @@ func TestTwinModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			story := drawTwinStory(seed)
-			t.Logf("replay: PICKET_SEED=%d go test ./agent -run TestTwinModel -v\n%+v", seed, story)
+			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestTwinModel -v\n%+v", seed, story)
 			var oracle twinResult
 			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { oracle = runStory(f, story, false).settle() })
 			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { runStory(f, story, true).checkAgainst(oracle) })
