@@ -22,14 +22,15 @@ func TestRealSharedAddressAndHiddenDoor(t *testing.T) {
 			}
 		},
 	})
-	f.Must(f.Start(t.Context()))
 	door, host, dir := f.Hosts[0], f.Hosts[1], filepath.Join(t.TempDir(), "fleet")
+	// The networks come first: an agent exits when its address changes, and the lab does not restart it.
 	for _, h := range f.Hosts {
 		f.Must(h.Run("sh", "-ec", `ip link add nat up type veth peer name router; ip link set router up
 			ip addr add 10.0.2.15/24 dev nat; ip route add default via 10.0.2.2`))
 	}
 	f.Must(door.Run("sh", "-ec", "ip addr add 10.88.3.4/32 dev eth0; ip route add 10.214.0.0/16 via 10.0.2.2"))
 	f.Must(host.Run("ip", "route", "add", "10.0.0.0/8", "via", door.Address.String()))
+	f.Must(f.Start(t.Context()))
 	run := func(h *lab.Host, args ...string) (stdout, stderr string) {
 		t.Helper()
 		var warnings strings.Builder

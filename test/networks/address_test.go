@@ -115,9 +115,10 @@ func TestRealCorrectedAdvertiseAndACopy(t *testing.T) {
 // A host of release 1.2.0 keeps an address for as long as that address answers.
 func TestRealCorrectedAdvertiseBesideAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 0)
+	// The earlier release is there from the start. A fleet of new hosts would choose a fleet level that it does not support.
+	f := newStoppedFleet(t, 0)
 	f.Must(f.witness.Install(labtest.Release(t, "5f080406")))
-	f.Must(f.witness.Restart(t.Context()))
+	f.start()
 	f.awaitAddress(f.subject.Address)
 	f.correctAdvertise()
 }

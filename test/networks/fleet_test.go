@@ -45,14 +45,26 @@ type fleet struct {
 // newFleet starts the witness and the subject. spare further hosts stay off.
 func newFleet(t *testing.T, spare int) *fleet {
 	t.Helper()
+	f := newStoppedFleet(t, spare)
+	f.start()
+	return f
+}
+
+func newStoppedFleet(t *testing.T, spare int) *fleet {
+	t.Helper()
 	f := &fleet{Fleet: labtest.NewFleet(t, 2+spare, lab.Options{Uplink: true, Config: func(_ int, config map[string]any) {
 		config["cluster.join"] = config["cluster.join"].([]string)[:1]
 	}})}
 	f.witness, f.subject = f.Hosts[0], f.Hosts[1]
+	return f
+}
+
+// start boots the witness and the subject, and waits for the subject's container.
+func (f *fleet) start() {
+	f.T.Helper()
 	f.Boot(f.witness, f.subject)
 	f.Run(f.witness, reporter, "apply", "-f", "-")
 	f.awaitContainer("")
-	return f
 }
 
 // awaitContainer returns the ID of the subject's running container, once it differs from former.
@@ -106,8 +118,11 @@ func (f *fleet) awaitHealth() {
 	f.T.Helper()
 	for _, h := range []*lab.Host{f.witness, f.subject} {
 		f.Eventually("nothing is wrong", func() error {
-			_, err := f.Try(h, "", "status")
-			return err
+			out, err := f.Try(h, "", "status")
+			if err != nil {
+				return fmt.Errorf("%w\n%s", err, out)
+			}
+			return nil
 		})
 		if strings.Contains(h.Log(), "picket reset") {
 			f.T.Errorf("%s has advised picket reset", h.Name)
