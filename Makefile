@@ -29,6 +29,8 @@ selected = $(foreach argument,$(or $(shell scripts/select-tests $(1)),$(error ca
 gate_or = $(if $(PICKET_GATE),$(call selected,$@),$(1))
 # Tests on real hosts often wait, so one more of them than there are processors runs at a time.
 AT_ONCE ?= $(shell echo $$(($$(nproc) + 1)))
+# A suite's timeout includes its waits for the fleets of other suites (package fleetlimit), and the full run has hours of them.
+FLEET_TIMEOUT = $(if $(PICKET_GATE),40m,3h)
 
 ## Build and try:
 ##   build                bin/picketd, bin/picket and bin/picket-logger
@@ -134,16 +136,16 @@ test:
 # The gate has run make test, so it runs only the tests with the build tag.
 ALL_BUT_FLEETS = -skip $(word 2,$(call selected,fleets)) $(PACKAGES)
 host-test: test-deps
-	@PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout 25m $(if $(PICKET_GATE),$(call selected,realhost),$(ALL_BUT_FLEETS))
+	@PICKET_LONG=1 $(UNCACHED) -tags realhost -p $(AT_ONCE) -timeout $(FLEET_TIMEOUT) $(if $(PICKET_GATE),$(call selected,realhost),$(ALL_BUT_FLEETS))
 
 # fleet-test runs what host-test leaves out because it takes minutes: the large simulations, and fleets of real hosts that crash, are
 # partitioned and get bad updates. Then it tries containerd 2: a host that gets it, and where its errors and files differ from Debian's.
 fleet-test: test-deps
 	scripts/tool helm3 version && scripts/tool helm4 version # installed here, where no test waits for it
-	@PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout 50m $(call gate_or,$(call selected,fleets))
+	@PICKET_LONG=1 $(UNCACHED) -tags realhost -parallel $(AT_ONCE) -timeout $(FLEET_TIMEOUT) $(call gate_or,$(call selected,fleets))
 ifndef PICKET_GATE
 	containerd=$$(scripts/containerd) && \
-		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout 10m -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
+		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout $(FLEET_TIMEOUT) -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
 	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test compose-test; else echo "Without micromamba, Prometheus' discovery of pods, cosign and Docker Compose are not tested."; fi
 endif
 
@@ -153,7 +155,7 @@ SHARED_ROOT = -exec 'unshare --mount --propagation shared'
 # prometheus-test runs node-exporter and Prometheus against the API for pods, on a door and a plain host. It needs micromamba.
 prometheus-test: test-deps
 	prometheus=$$(scripts/conda prometheus) && PICKET_PROMETHEUS=$$prometheus \
-		$(GOTEST) -tags realhost -count 1 -timeout 10m -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
+		$(GOTEST) -tags realhost -count 1 -timeout $(FLEET_TIMEOUT) -v $(SHARED_ROOT) -run '^TestRealDaemonsPrometheus' ./test/e2e
 
 # wavecheck-test runs the tests of wave checks with recent servers, whose first build takes minutes.
 .PHONY: wavecheck-test
@@ -169,7 +171,7 @@ wavecheck-test: test-deps
 cosign-test: deps
 	@scripts/install-deps.sh systemd-nspawn=systemd-container openssl=openssl
 	cosign=$$(scripts/conda cosign) && registry=$$(scripts/registry) && PICKET_COSIGN=$$cosign PICKET_REGISTRY=$$registry \
-		$(GOTEST) -tags realhost -count 1 -timeout 10m -run '^TestRealCosign' ./test/e2e
+		$(GOTEST) -tags realhost -count 1 -timeout $(FLEET_TIMEOUT) -run '^TestRealCosign' ./test/e2e
 
 # compose-test compares the conversion of generated projects with docker compose config. It needs micromamba, but no dockerd.
 .PHONY: compose-test
@@ -212,7 +214,7 @@ conformance conformance-sample: deps build
 # upgrade-test upgrades a fleet of every release (docs/upgrades.md). The oldest and the newest release also work beside this source; with
 # PICKET_SOAK=1 all do. It needs the repository's whole history. No test measures memory, so all programs collect garbage less often.
 upgrade-test: deps
-	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout 40m -v $(call gate_or,./test/upgrade)
+	GOGC=400 $(GOTEST) -tags upgrade -count 1 -parallel $(AT_ONCE) -timeout $(FLEET_TIMEOUT) -v $(call gate_or,./test/upgrade)
 
 # ansible-test checks deploy/ansible, and runs its playbooks on three machines with systemd; with PICKET_SOAK=1 also those that rotate keys,
 # and firewalls and tokens. It also runs the log shippers of docs/host-logs.md. It installs the package in dist, which it builds unless it is of this commit.
@@ -220,18 +222,25 @@ ansible-test: test-deps build
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
 	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
 ifdef PICKET_GATE
-	$(GOTEST) -tags ansible -count 1 -timeout 20m -v $(call selected,$@)
+	$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v $(call selected,$@)
 else
-	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops $(GOTEST) -tags ansible -count 1 -timeout 50m -v ./test/ansible
-	collector=$$(scripts/collector/build) && syslog=$$(scripts/syslog-ng-image) && PICKET_COLLECTOR=$$collector PICKET_SYSLOG_NG=$$syslog \
-		$(GOTEST) -tags ansible -count 1 -timeout 60m -parallel $(AT_ONCE) -v ./test/shippers
-	@if command -v micromamba >/dev/null; then $(MAKE) ansible-newest-test; else echo "Without micromamba, the newest ansible-core is not tested."; fi
+	@command -v micromamba >/dev/null || echo "Without micromamba, the newest ansible-core is not tested."
+	$(MAKE) --keep-going --jobs --output-sync playbook-test shipper-test $(if $(shell command -v micromamba),ansible-newest-test)
 endif
+
+# These are parts of ansible-test. They run side by side, because the playbooks alone take an hour.
+.PHONY: playbook-test shipper-test
+playbook-test:
+	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops \
+		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v ./test/ansible
+shipper-test:
+	collector=$$(scripts/collector/build) && syslog=$$(scripts/syslog-ng-image) && PICKET_COLLECTOR=$$collector PICKET_SYSLOG_NG=$$syslog \
+		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -parallel 2 -v ./test/shippers
 
 # ansible-newest-test runs the tests of the variables and the output with the newest ansible-core; with PICKET_SOAK=1 all tests.
 ansible-newest-test:
 	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
-		$(GOTEST) -tags ansible -count 1 -timeout 50m -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables|Output)' ./test/ansible
+		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables|Output)' ./test/ansible
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags; with -run, they
@@ -267,14 +276,13 @@ packages:
 	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
-# runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages. The timeout includes the first build
-# of earlier packages, and the wait for other suites' fleets.
+# runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
 package-test: ARCHS = $(shell go env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)
 	@scripts/test-packages.sh
-	$(GOTEST) -tags packages -count 1 -timeout 40m -v $(call gate_or,./packaging) $(PACKAGEFLAGS)
+	$(GOTEST) -tags packages -count 1 -timeout $(FLEET_TIMEOUT) -v $(call gate_or,./packaging) $(PACKAGEFLAGS)
 
 # vm-test runs the package in a virtual machine with its own kernel, systemd and cgroup v2. The processor is emulated, unless ACCEL=kvm.
 # VM_ARCH=arm64 runs the first steps with that package.
