@@ -171,7 +171,6 @@ func WebWithSettings(image, annotations string) string {
 		`image: "`+image+`", envFrom: [{configMapRef: {name: settings}}]}`, 1)
 }
 
-
 // PausedWeb is WebOf, paused: it is left to the test when a pod is replaced.
 func PausedWeb(image string) string {
 	return strings.Replace(WebOf(image, ""), "{name: web}", `{name: web, annotations: {picket.io/paused: "true"}}`, 1)

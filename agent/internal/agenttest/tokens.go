@@ -121,6 +121,7 @@ func (f *TokenFleet) Token(host string, changes ...func(join.Token, *join.Grant)
 	time.Sleep(time.Second)
 	return t
 }
+
 // ReinstallGrant lets a token take the name of an existing host.
 func ReinstallGrant(_ join.Token, g *join.Grant) { g.Reinstall = true }
 
