@@ -228,7 +228,7 @@ else
 	$(MAKE) --keep-going --jobs --output-sync playbook-test shipper-test $(if $(shell command -v micromamba),ansible-newest-test)
 endif
 
-# These are parts of ansible-test. They run side by side, because the playbooks alone take an hour.
+# These are parts of ansible-test. They run side by side, because each of them often waits.
 .PHONY: playbook-test shipper-test
 playbook-test:
 	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops \
