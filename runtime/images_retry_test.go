@@ -19,7 +19,9 @@ import (
 	"github.com/containerd/containerd/v2/core/leases"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/opencontainers/go-digest"
 	"golang.org/x/sys/unix"
+	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/picketd/picket/runtime"
 )
@@ -54,6 +56,27 @@ func (f *front) limit(layer v1.Descriptor) {
 			w.WriteHeader(http.StatusTooManyRequests)
 		}
 		return limited
+	})
+}
+
+// limitAfter answers requests for one layer with 429, once containerd has stored another layer. A pull that fails sooner does not begin
+// the other download.
+func (h *imageHost) limitAfter(limited, stored v1.Descriptor) {
+	h.t.Helper()
+	store := h.client().ContentStore()
+	isStored := func(ctx context.Context) (bool, error) {
+		_, err := store.Info(ctx, digest.Digest(stored.Digest.String()))
+		return err == nil, nil
+	}
+	h.newFront().set(func(w http.ResponseWriter, request *http.Request) bool {
+		if !strings.HasSuffix(request.URL.Path, limited.Digest.String()) {
+			return false
+		}
+		if err := wait.PollUntilContextTimeout(h.t.Context(), 10*time.Millisecond, time.Minute, true, isStored); err != nil {
+			h.t.Errorf("containerd has not stored the layer %s: %v", stored.Digest, err)
+		}
+		w.WriteHeader(http.StatusTooManyRequests)
+		return true
 	})
 }
 
@@ -159,7 +182,8 @@ func TestRetryAfter(t *testing.T) {
 // The layers of a failed pull are removed after an hour, and earlier if the disk is short of space and the pull is not retried.
 func TestLayersOfFailedPullAreRemoved(t *testing.T) {
 	h, dir := newSmallHost(t, "32m")
-	h.newFront().limit(h.pushLayers("library/app:1", 2<<20, 1)[1])
+	layers := h.pushLayers("library/app:1", 2<<20, 1)
+	h.limitAfter(layers[1], layers[0])
 	expect := func(after time.Duration, kept bool) {
 		t.Helper()
 		if _, err := h.ensure("app:1", runtime.PullIfNotPresent); err == nil || !strings.Contains(err.Error(), "429") {
