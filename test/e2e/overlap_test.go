@@ -23,7 +23,8 @@ func TestRealSharedAddressAndHiddenDoor(t *testing.T) {
 		},
 	})
 	door, host, dir := f.Hosts[0], f.Hosts[1], filepath.Join(t.TempDir(), "fleet")
-	// The networks come first: an agent exits when its address changes, and the lab does not restart it.
+	// The networks come before the agents: an agent exits when its address changes, and the lab does not restart it.
+	f.Must(f.Lab.Boot(t.Context()))
 	for _, h := range f.Hosts {
 		f.Must(h.Run("sh", "-ec", `ip link add nat up type veth peer name router; ip link set router up
 			ip addr add 10.0.2.15/24 dev nat; ip route add default via 10.0.2.2`))
