@@ -68,10 +68,19 @@ func (f *fleet) recordBehavior(old build) recording {
 // checkBehavior expects that the first host was upgraded without its registry. Exit codes, metric series and accepted manifests stay.
 func (f *fleet) checkBehavior(before recording) {
 	f.T.Helper()
+	f.causeEvent(f.Hosts[0])
 	f.Eventually("the behavior has changed", func() error { return f.observe(f.Hosts[0]).lacks(before.behavior) })
 	if before.storedCA {
 		f.expectOwnCA(f.Hosts[0])
 	}
+}
+
+// causeEvent lets every host start and stop a pod. A restarted agent has no series picket_events_total until it records an event.
+func (f *fleet) causeEvent(door *lab.Host) {
+	f.T.Helper()
+	f.apply(door, withoutLookup(daemon{name: "brief", spec: "hostNetwork: true"}.String()))
+	f.Run(door, "", "rollout", "status", "daemonset/brief", "--timeout=60s")
+	f.remove(door, "brief")
 }
 
 // expectOwnCA checks the ConfigMap kube-root-ca.crt that a user has stored, in the API and in a running pod.
