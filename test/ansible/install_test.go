@@ -23,6 +23,10 @@ func TestInstallAndPush(t *testing.T) {
 		f.machines[0].Eventually(`[ "$(picket logs -l app=hello --tail=1 | grep -c '^` + greeting + ` from host-')" = 3 ]`)
 	}
 
+	// Before a fleet exists, the error names the missing step. A list of doors would not help.
+	f.failSite("host-01 has not run picket init", "--extra-vars=picket_pki_dir=")
+	f.failSite("host-01 is not in a fleet yet. First run the playbook site without --tags", "--tags=picket_manifests")
+
 	f.play("site", twoDoors, noSettling)
 	f.checkRoles()
 	allPodsPrint("Hello")

@@ -21,6 +21,7 @@ OPTIONS = {
     "renew_days": {"type": "int"},
     "force": {"type": "bool"},
 }
+HOW_TO_GET_KEYS = "has not run picket init or picket join. Do that, or set picket_join_token, or picket_pki_dir for offline certificates"
 
 
 class Outcome(NamedTuple):
@@ -57,9 +58,7 @@ def issue(wanted: Json, host: Json, dry_run: bool) -> Outcome:
     if not wanted["directory"] and host["certificate"]:
         raise PicketError("This host has offline certificates. Set picket_pki_dir to the directory of its CA, or add --tags picket_manifests")
     if not wanted["directory"]:
-        raise PicketError(
-            "This host has not run picket init or picket join. Do that, or set picket_join_token, or picket_pki_dir for offline certificates"
-        )
+        raise PicketError(f"This host {HOW_TO_GET_KEYS}")
     ours = KeyDirectory(wanted["directory"])
     if dry_run and not ours.exists():
         return Outcome(True, {})

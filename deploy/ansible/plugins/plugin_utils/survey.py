@@ -3,7 +3,7 @@
 from typing import List
 
 from ..module_utils.picket import Json, PicketError, shortlist
-from . import refusals
+from . import issuing, refusals
 from .inventory import DEFAULT_DOORS, Host, Inventory, is_examined
 
 DEFAULT_FLEET = "picket"
@@ -111,13 +111,24 @@ class Survey:
         doors = named or self.inventory.doors(self.options["may_add_doors"])
         if doors or not self.needs_doors:
             return doors
+        raise PicketError(f"No door is known: {self.advice_without_doors()}")
+
+    def advice_without_doors(self) -> str:
         reported = [node for node, is_door in self.inventory.nodes.items() if is_door]
         if reported:
-            raise PicketError(
-                f"No door is known: the fleet's doors are {shortlist(reported)}, but the group picket has no such host. Add a door to the "
+            return (
+                f"the fleet's doors are {shortlist(reported)}, but the group picket has no such host. Add a door to the "
                 "inventory, or set picket_node to the name that it has in the fleet"
             )
-        raise PicketError("No door is known: set picket_doors")
+
+        # A token shows that a fleet exists, and a silent host may belong to one.
+        new_hosts = [host for host in self.examined if not host.has_token]
+        may_have_fleet = bool(self.members or self.silent_hosts())
+        if may_have_fleet or not new_hosts:
+            return "set picket_doors"
+        if self.inventory.keys is None:
+            return f"{new_hosts[0].name} {issuing.HOW_TO_GET_KEYS}"
+        return f"{new_hosts[0].name} is not in a fleet yet. First run the playbook site without --tags"
 
     def is_in_fleet(self, host: Host) -> bool:
         if host.info:
