@@ -34,7 +34,7 @@ const (
 	Level9 Features = 9
 	// Level10 has the additions of 1.2.0, such as the return from a rollback that has not helped.
 	Level10 Features = 10
-	// Level11 has the additions after 1.2.0, such as the note about a pod range in a host's report.
+	// Level11 has the additions of 1.3.0, such as the note about a pod range in a host's report.
 	Level11 Features = 11
 )
 
