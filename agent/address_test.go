@@ -38,12 +38,14 @@ func withoutNetwork(t *testing.T, f func()) {
 // daemons can listen and where their probes find them.
 func TestPodsAreToldAnAddressOfTheHost(t *testing.T) {
 	cfg := agenttest.FleetConfig(t, "host-01")
+	const own = "127.0.0.5"
+	platform := agenttest.WithAddress(agenttest.WithoutContainerd(), own)
 	for advertised, want := range map[string]string{
-		"": wiring.FindAddress(cfg.Cluster).IP, "host-01.lan:9746": wiring.FindAddress(cfg.Cluster).IP, "203.0.113.9:9746": wiring.FindAddress(cfg.Cluster).IP,
+		"": own, "host-01.lan:9746": own, "203.0.113.9:9746": own,
 		"127.0.0.1:9746": "127.0.0.1",
 	} {
 		cfg.API.Advertise = advertised
-		if got := agenttest.Boots(t, cfg, "host-01").Loop.LocalPods.Pods.Config.Host().IPs; len(got) != 1 || got[0] != want {
+		if got := agenttest.BootsOn(t, platform, cfg, "host-01").Loop.LocalPods.Pods.Config.Host().IPs; len(got) != 1 || got[0] != want {
 			t.Errorf("advertised %q: pods are told %q, want %s", advertised, got, want)
 		}
 	}
@@ -52,7 +54,7 @@ func TestPodsAreToldAnAddressOfTheHost(t *testing.T) {
 func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		a := &wiring.Agent{Config: h.Config, Loop: h.Loop}
-		wiring.RunOn(&a.Config, wiring.RealPlatform())
+		wiring.RunOn(&a.Config, agenttest.WithAddress(wiring.RealPlatform(), "127.0.0.1"))
 		a.Config.Cluster.Bind, a.Config.Cluster.Join, a.Config.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
 		*wiring.AddressOf(&a.Config) = wiring.Address{IP: "127.0.0.1", From: wiring.FromSeed}
 		a.Accepted.Store(&a.Config)
@@ -141,11 +143,11 @@ func freeAddress(t testing.TB) string {
 }
 
 func TestAHostBootsWithoutNetwork(t *testing.T) {
-	for _, join := range []string{"dns+picket.invalid:9745", "10.0.0.1:9745"} {
+	for _, join := range []string{"dns+picket.onion:9745", "10.0.0.1:9745"} { // Go asks no name server about .onion
 		cfg := agenttest.FleetConfig(t, "host-01")
 		cfg.Cluster.Join = []string{join}
 		withoutNetwork(t, func() {
-			if a := agenttest.Boots(t, cfg, "host-01"); *wiring.AddressOf(&a.Config) != (wiring.Address{IP: "127.0.0.1", From: wiring.FromInterface}) {
+			if a := agenttest.BootsOn(t, agenttest.WithoutContainerd(), cfg, "host-01"); *wiring.AddressOf(&a.Config) != (wiring.Address{IP: "127.0.0.1", From: wiring.FromInterface}) {
 				t.Errorf("%s: its address is %v", join, *wiring.AddressOf(&a.Config))
 			}
 		})

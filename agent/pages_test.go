@@ -38,7 +38,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := wiring.NewOn(cfg, agenttest.WithoutContainerd())
+	a, err := wiring.NewOn(cfg, agenttest.WithAddress(agenttest.WithoutContainerd(), "127.0.0.1"))
 	if err != nil {
 		t.Fatal(err)
 	}

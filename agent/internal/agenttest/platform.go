@@ -86,3 +86,14 @@ func WithoutContainerd() *wiring.Platform {
 	p.NewRedirect = func(runtime.Config) podapi.Redirect { return noRedirect{} }
 	return p
 }
+
+// WithAddress hides the machine's addresses and routes from a platform. The host has only loopback and ip, which leads to its seeds.
+func WithAddress(p *wiring.Platform, ip string) *wiring.Platform {
+	p.FindAddress = func(wiring.ClusterConfig) wiring.Address { return wiring.Address{IP: ip, From: wiring.FromSeed} }
+	p.ReadNetwork = func(wiring.ClusterConfig) hostaddress.Network { return hostaddress.Network{} }
+	p.InterfaceAddrs = func() ([]net.Addr, error) {
+		mask := net.CIDRMask(128, 128)
+		return []net.Addr{&net.IPNet{IP: net.IPv4(127, 0, 0, 1), Mask: mask}, &net.IPNet{IP: net.ParseIP(ip), Mask: mask}}, nil
+	}
+	return p
+}

@@ -37,8 +37,14 @@ func FleetConfig(t *testing.T, node string) wiring.Config {
 // Boots makes an agent as picketd does on a host of that name, but for containerd, and closes it again.
 func Boots(t *testing.T, cfg wiring.Config, hostname string) *wiring.Agent {
 	t.Helper()
+	return BootsOn(t, WithAddress(WithoutContainerd(), "127.0.0.1"), cfg, hostname)
+}
+
+// BootsOn is Boots on another platform.
+func BootsOn(t *testing.T, p *wiring.Platform, cfg wiring.Config, hostname string) *wiring.Agent {
+	t.Helper()
 	cfg.FillIn(hostname, func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := wiring.NewOn(cfg, WithoutContainerd())
+	a, err := wiring.NewOn(cfg, p)
 	if err != nil {
 		t.Fatalf("the agent does not start: %v", err)
 	}
