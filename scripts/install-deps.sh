@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs from Debian what running and testing need and this machine lacks; with everything there it does nothing. Arguments name the
 # programs to install instead, with their packages: ansible-lint=ansible-lint.
-# No service is started, none that runs is touched: `make run` and the tests start a containerd of their own.
+# No service is started or enabled, and none that runs is touched: `make run` and the tests start a containerd of their own.
 set -euo pipefail
 
 have() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null; }
@@ -29,7 +29,15 @@ for program; do have "${program%=*}" || missing+=("${program#*=}"); done
 [ ${#missing[@]} -gt 0 ] || exit 0
 
 if ! have apt-get; then
-	echo "install-deps: this machine lacks ${missing[*]} (Debian's names) and has no apt-get: install them by hand" >&2
+	declare -A fedora=([iproute2]=iproute [iptables]=iptables-nft [busybox-static]=busybox [build-essential]=gcc [createrepo-c]=createrepo_c
+		[libnss3-tools]=nss-tools [shellcheck]=ShellCheck [mypy]=python3-mypy [gpg]=gnupg2 [gpg-agent]=gnupg2)
+	for_dnf=()
+	for package in "${missing[@]}"; do for_dnf+=("${fedora[$package]:-$package}"); done
+	cat >&2 <<-END
+		install-deps: this machine lacks ${missing[*]} (Debian's names), and has no apt-get. Install them, and try again. On Fedora:
+		    dnf install ${for_dnf[*]}
+		On RHEL and its rebuilds, containerd and runc are in Docker's package containerd.io, and busybox is in EPEL.
+	END
 	exit 1
 fi
 if [ "$(id -u)" != 0 ]; then
@@ -37,13 +45,24 @@ if [ "$(id -u)" != 0 ]; then
 	exit 1
 fi
 
+# A Debian package enables its units for the next boot, with links. disable_new_units removes the new links of the requested packages.
+enabled_units() { compgen -G '/etc/systemd/system/*.wants/*' | sort || true; }
+enabled_before=$(enabled_units)
+disable_new_units() {
+	local link files
+	files=$(dpkg --listfiles "${missing[@]}" 2>/dev/null || true) # the installation may have failed
+	while read -r link; do
+		if grep -qF "/systemd/system/${link##*/}" <<<"$files"; then rm "$link"; fi
+	done < <(comm -13 <(echo "$enabled_before") <(enabled_units))
+}
+
 # Debian's way to say that no package may start or restart a service while it is installed.
 policy=/usr/sbin/policy-rc.d
 restore() {
 	rm -f "$policy"
 	if [ -e "$policy.picket" ]; then mv "$policy.picket" "$policy"; fi
 }
-trap restore EXIT
+trap 'restore; disable_new_units' EXIT
 [ ! -e "$policy" ] || mv "$policy" "$policy.picket"
 printf '#!/bin/sh\nexit 101\n' >"$policy"
 chmod 755 "$policy"
