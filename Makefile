@@ -2,9 +2,14 @@
 .DEFAULT_GOAL := build
 SHELL := /bin/bash
 
-# A Go older than 1.21, such as Debian 12's, cannot even read go.mod.
-ifeq ($(shell go list -m),)
-$(error picket needs Go $(shell sed -n 's/^go //p' go.mod) or later, first in PATH. Install it as https://go.dev/doc/install describes)
+# A Go older than 1.21, such as Debian 12's, cannot even read go.mod. sudo resets PATH, so go.dev's directory is the second choice.
+GO := go
+ifeq ($(shell go list -m 2>/dev/null),)
+export PATH := /usr/local/go/bin:$(PATH)
+GO := PATH='$(PATH)' go
+endif
+ifeq ($(shell $(GO) list -m),)
+$(error picket needs Go $(shell sed -n 's/^go //p' go.mod) or later, first in PATH. Install it as https://go.dev/doc/install describes$(if $(SUDO_USER),. If you have it elsewhere: sudo env "PATH=$$PATH" make $(MAKECMDGOALS)))
 endif
 
 VERSION ?= $(shell scripts/version 2>/dev/null || echo dev)
@@ -14,8 +19,9 @@ BUILD ?= $(or $(shell TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --forma
 LDFLAGS = -s -w -X main.version=$(VERSION) -X k8s.io/component-base/version.gitCommit=$(COMMIT)
 
 export CGO_ENABLED = 0
-# With the same flags everywhere, builds and tests share Go's cache.
-export GOFLAGS := $(shell go env GOFLAGS) -trimpath
+# With the same flags everywhere, builds and tests share Go's cache. The version is in LDFLAGS, so Go need not ask git, which refuses the
+# checkout of another user.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -buildvcs=false
 
 # make lint includes vet. TIMINGS names a directory for the events of go test, which have the duration of each test.
 GOTESTSUM = scripts/tool gotestsum --format standard-quiet --hide-summary skipped --jsonfile '$(TIMINGS)'/$@-$$$$.json --
@@ -34,10 +40,11 @@ FLEET_TIMEOUT = $(if $(PICKET_GATE),40m,3h)
 
 ## Build and try:
 ##   build                bin/picketd, bin/picket and bin/picket-logger
-##   run                  a fleet of three hosts on this machine, with the examples
+##   run                  a fleet of three hosts on this machine, in which a bad change stops at the canary
 ##   fleet                an empty fleet of N hosts (default 3)
 ##   fleet-down           remove that fleet
-##   packages             the release, in dist
+##   package              the package for this machine and the Ansible collection, in dist
+##   packages             the release for all platforms, in dist
 ##   clean                remove what these targets have made
 ##
 ## Before a commit:
@@ -86,9 +93,9 @@ help:
 build:
 	@set -o pipefail; GOGC=400 go build -v -ldflags '$(LDFLAGS)' -o bin/ ./cmd/... 2>&1 | scripts/progress
 
-# Each target that starts containers has deps as its first prerequisite, so that it fails before it installs or compiles anything.
+# Each target that starts containers begins with deps or lab-deps, so that it fails before it installs or compiles anything.
 deps:
-	@scripts/check-machine
+	@scripts/check-machine "$${TMPDIR:-/tmp}"
 	@scripts/install-deps.sh
 
 test-deps: deps
@@ -99,21 +106,35 @@ test-deps: deps
 # The further programs that single targets need, with their Debian packages. ci-deps installs all of them.
 RACE_DEPS = gcc=build-essential
 CONFORMANCE_DEPS = bash-static=bash-static
-PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c dnf=dnf
+PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c dnf=dnf sudo=sudo
 ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
 ci-deps: deps
 	@scripts/install-deps.sh npm=npm mypy=mypy $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
 	@$(MAKE) --no-print-directory test-deps
 
-run: deps build
-	@go run ./scripts/run
+# These targets need root, but compile as the owner of the checkout.
+MAKE_AS_OWNER = scripts/as-owner $(MAKE) --no-print-directory
+.PHONY: lab lab-deps
+lab-deps:
+	@scripts/check-machine
+	@scripts/install-deps.sh
+
+lab:
+	@mkdir -p .scratch
+	@set -o pipefail; GOGC=400 go build -v -ldflags '-s -w' -o bin/lab ./scripts/run 2>&1 | scripts/progress
+
+run: lab-deps
+	+@$(MAKE_AS_OWNER) build lab
+	@bin/lab
 
 N ?= 3
-fleet: deps build
-	@go run ./scripts/run fleet $(N)
+fleet: lab-deps
+	+@$(MAKE_AS_OWNER) build lab
+	@bin/lab fleet $(N)
 
 fleet-down stop:
-	@go run ./scripts/run fleet-down
+	+@$(MAKE_AS_OWNER) lab
+	@bin/lab fleet-down
 
 # To cache a result, go test would examine every file that a simulation has opened, which takes a minute.
 # GOGC speeds up the linker; the tests keep the default.
@@ -220,7 +241,7 @@ upgrade-test: deps
 # and firewalls and tokens. It also runs the log shippers of docs/host-logs.md. It installs the package in dist, which it builds unless it is of this commit.
 ansible-test: test-deps build
 	@scripts/install-deps.sh $(ANSIBLE_DEPS)
-	@[[ $(VERSION) != *dirty ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
+	@[[ $(VERSION) != *dirty && -e dist/SHA256SUMS ]] && compgen -G "dist/picket_*-$(BUILD)_$$(go env GOARCH).deb" >/dev/null || $(MAKE) packages ARCHS=$$(go env GOARCH) LAPTOPS=
 ifdef PICKET_GATE
 	$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v $(call selected,$@)
 else
@@ -275,9 +296,17 @@ LAPTOPS ?= darwin/amd64 darwin/arm64 windows/amd64
 packages:
 	@VERSION='$(VERSION)' BUILD='$(BUILD)' LDFLAGS='$(LDFLAGS)' LAPTOPS='$(LAPTOPS)' packaging/build $(ARCHS)
 
+# package makes only the deb or rpm for this machine, and the Ansible collection. It reuses the programs of make build.
+.PHONY: package native-package
+package:
+	+@$(MAKE_AS_OWNER) native-package
+
+native-package: build
+	@VERSION='$(VERSION)' BUILD='$(BUILD)' packaging/build --native
+
 # package-test installs, upgrades, removes and purges the package of this machine's architecture, in a container with systemd. It also
 # runs docs/tutorials; PACKAGEFLAGS=-update writes the actual output into these pages.
-package-test: ARCHS = $(shell go env GOARCH)
+package-test: ARCHS = $(shell $(GO) env GOARCH)
 package-test: LAPTOPS =
 package-test: deps packages
 	@scripts/install-deps.sh $(PACKAGE_DEPS)

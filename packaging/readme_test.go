@@ -31,17 +31,13 @@ func TestReadme(t *testing.T) {
 				r.edit = strings.NewReplacer("host-02", "host-01") // the only host is the canary
 			}
 			r.install(t, names)
-			var before []string
+			r.followPage(t, page, func(tutorial.Step) {})
+
 			door := r.hosts["host-01"]
-			r.followPage(t, page, func(tutorial.Step) {
-				if before == nil {
-					before = strings.Fields(door.Run(t, "picket get pods -o name"))
-				}
-			})
-			door.Until(t, fmt.Sprintf(`[ "$(picket logs -l app=hello --tail=1 | grep -c '^Hello from')" = %d ]`, len(names)))
-			untouched := door.Run(t, "picket get --ignore-not-found -o name "+strings.Join(before, " "))
+			door.Until(t, fmt.Sprintf(`[ "$(picket logs -l app=clock --tail=1 | grep -c ' UTC ')" = %d ]`, len(names)))
+			untouched := door.Run(t, "picket get pods -o name -l app=clock,pod-template-generation=1")
 			if len(strings.Fields(untouched)) != len(names)-1 {
-				t.Errorf("of the pods %s, only the canary should be replaced, but these are left: %s", before, untouched)
+				t.Errorf("only the canary's pod should be replaced, but these are left of the first pods: %s", untouched)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -20,29 +21,62 @@ const restartAfter = 2 * time.Second
 // exitLeft is its RestartPreventExitStatus.
 const exitLeft = 3
 
-// serve is the fleet's supervisor: it runs the hosts until ctx is done, and then removes the lab.
-func serve(ctx context.Context, p workspace, n int) (err error) {
-	l, err := lab.New(p.dir, n, lab.Options{Binaries: p.binDir(), Log: os.Stderr})
+// serve is the fleet's supervisor. If the checkout is deleted, nobody can run make fleet-down any more, so it then removes the fleet itself.
+func serve(ctx context.Context, p workspace, n int) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for chans.Sleep(ctx, time.Second) {
+			if p.isAbandoned() {
+				return
+			}
+		}
+	}()
+
+	if err := runHosts(ctx, p, n); err != nil || !p.isAbandoned() {
+		return err
+	}
+	return p.remove()
+}
+
+// runHosts runs the hosts until ctx is done, and then removes the lab.
+func runHosts(ctx context.Context, p workspace, n int) (err error) {
+	l, err := lab.New(p.fleetDir(), n, lab.Options{Binaries: p.binDir(), Log: os.Stderr})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
+	// The hosts usually fail for the same reason. So the first host starts alone, and the error has only its log.
+	if err := l.Hosts[0].Start(ctx); err != nil {
+		return fmt.Errorf("%s: %w", l.Hosts[0].Name, err)
+	}
 	if err := l.Start(ctx); err != nil {
 		return err
 	}
 	if err := l.Meet(ctx); err != nil {
-		return err
+		return fmt.Errorf("%w\n%s", err, loggedProblems(l))
 	}
+	for _, h := range l.Hosts {
+		if err := shareHost(h); err != nil {
+			return err
+		}
+	}
+
 	listener, err := net.Listen("unix", p.controlSocket())
 	if err != nil {
 		return err
 	}
+	if err := share(p.controlSocket(), l.Dir); err != nil {
+		return err
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("POST /heal", func(w http.ResponseWriter, _ *http.Request) { respond(w, l.Heal(), "All hosts are connected.") })
 	server := &http.Server{Handler: mux}
 	var wg sync.WaitGroup
 	for _, h := range l.Hosts {
-		k := &hostSupervisor{host: h, actions: make(chan hostAction)}
+		k := &hostSupervisor{lab: l, host: h, actions: make(chan hostAction)}
 		mux.Handle("POST /{verb}/"+h.Name, k)
 		wg.Go(func() { k.run(ctx) })
 	}
@@ -56,11 +90,12 @@ func serve(ctx context.Context, p workspace, n int) (err error) {
 
 // hostSupervisor simulates systemd and the power switch of one host.
 type hostSupervisor struct {
+	lab     *lab.Lab
 	host    *lab.Host
 	actions chan hostAction
 }
 
-// hostAction is a user's request to kill, crash or boot a host.
+// hostAction is a user's request to cut, kill, crash or boot a host.
 type hostAction struct {
 	verb string
 	done chan<- error
@@ -83,7 +118,7 @@ func (k *hostSupervisor) run(ctx context.Context) {
 			}
 		case <-again:
 			again = nil
-			if err := k.host.Start(ctx); err != nil {
+			if err := k.start(ctx); err != nil {
 				log.Printf("%s: %v", k.host.Name, err)
 			}
 			ended = k.host.Ended()
@@ -93,8 +128,18 @@ func (k *hostSupervisor) run(ctx context.Context) {
 	}
 }
 
+// start starts the host. Each run of the agent creates a new socket.
+func (k *hostSupervisor) start(ctx context.Context) error {
+	if err := k.host.Start(ctx); err != nil {
+		return err
+	}
+	return shareHost(k.host)
+}
+
 func (k *hostSupervisor) handleAction(ctx context.Context, o hostAction, ended <-chan struct{}, again <-chan time.Time) (<-chan struct{}, <-chan time.Time) {
 	switch o.verb {
+	case "cut":
+		o.done <- k.lab.Isolate(k.host)
 	case "kill":
 		o.done <- k.host.Kill()
 	case "crash":
@@ -102,10 +147,10 @@ func (k *hostSupervisor) handleAction(ctx context.Context, o hostAction, ended <
 		o.done <- k.host.Crash()
 	case "boot":
 		again = nil
-		o.done <- k.host.Start(ctx)
+		o.done <- k.start(ctx)
 		ended = k.host.Ended()
 	default:
-		o.done <- fmt.Errorf("unknown command %q: use kill, crash or boot", o.verb)
+		o.done <- fmt.Errorf("unknown command %q: use cut, kill, crash or boot", o.verb)
 	}
 	return ended, again
 }
@@ -118,14 +163,20 @@ func (k *hostSupervisor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-r.Context().Done():
 		return
 	}
-	if err := <-done; err != nil {
+	messages := map[string]string{
+		"cut":   "%s is disconnected. To connect it, run: bin/lab heal",
+		"kill":  "Killed the agent of %s. Its containers keep running, and the agent restarts in a few seconds.",
+		"crash": "%s is powered off. To start it, run: bin/lab boot %[1]s",
+		"boot":  "%s is ready.",
+	}
+	respond(w, <-done, fmt.Sprintf(messages[r.PathValue("verb")], k.host.Name))
+}
+
+// respond sends the error of an action, or else its message.
+func respond(w http.ResponseWriter, err error, message string) {
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	messages := map[string]string{
-		"kill":  "Killed the agent of %s. Its containers keep running, and the agent restarts in a few seconds.\n",
-		"crash": "%s is powered off. To start it, run: go run ./scripts/run boot %[1]s\n",
-		"boot":  "%s is ready.\n",
-	}
-	_, _ = fmt.Fprintf(w, messages[r.PathValue("verb")], k.host.Name) // the client may be gone
+	_, _ = fmt.Fprintln(w, message) // the client may be gone
 }

@@ -1,112 +1,97 @@
 package main
 
 import (
-	"bytes"
-	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"syscall"
-	"time"
 
-	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/scripts/lab"
 )
 
-// workspace holds the directories of the source (root) and of the lab (dir).
-type workspace struct{ root, dir string }
+// fleetLink leads from the checkout to the files of its fleet.
+const fleetLink = ".scratch/fleet"
+
+// workspace is a checkout, and the directory of its fleet. That directory is outside the checkout, whose path may be too long for a socket,
+// and whose owner could not delete root's files.
+type workspace struct{ root, storage string }
+
+// findWorkspace returns the workspace of the working directory.
+func findWorkspace() (workspace, error) {
+	root, err := os.Getwd()
+	if err != nil {
+		return workspace{}, err
+	}
+	root, err = filepath.EvalSymlinks(root)
+	sum := sha256.Sum256([]byte(root))
+	return workspace{root: root, storage: fmt.Sprintf("/var/lib/picket-lab-%x", sum[:4])}, err
+}
 
 func (p workspace) binDir() string        { return filepath.Join(p.root, "bin") }
-func (p workspace) controlSocket() string { return filepath.Join(p.dir, "control.sock") }
+func (p workspace) link() string          { return filepath.Join(p.root, fleetLink) }
+func (p workspace) fleetDir() string      { return filepath.Join(p.storage, "fleet") }
+func (p workspace) controlSocket() string { return filepath.Join(p.fleetDir(), "control.sock") }
 
-// logFile returns the supervisor's log. It is outside dir, which lab.New empties.
-func (p workspace) logFile() string { return p.dir + ".log" }
+// logFile returns the supervisor's log. It is outside fleetDir, which lab.New empties.
+func (p workspace) logFile() string { return filepath.Join(p.storage, "fleet.log") }
 
-// startSupervisor starts this program again as the fleet's supervisor and returns when all hosts are ready.
-func (p workspace) startSupervisor(ctx context.Context, n int) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(p.dir), 0o755); err != nil {
-		return err
-	}
-	log, err := os.OpenFile(p.logFile(), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	cmd := exec.Command(self, "serve", strconv.Itoa(n))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.root, log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("cannot start the fleet: %w", err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	for {
-		select {
-		case err := <-ended:
-			return fmt.Errorf("the fleet exited: %w; the last lines of its log (%s):\n%s", err, p.logFile(), sandbox.LogTail(p.logFile(), 20))
-		case <-ctx.Done():
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-			return errors.Join(ctx.Err(), <-ended)
-		case <-time.After(50 * time.Millisecond):
-			if _, err := p.request(ctx, http.MethodGet, "/"); err == nil {
-				return nil
-			}
-		}
-	}
+// hasFleetInCheckout reports whether a directory is in the place of the link. Releases up to 1.3.0 keep their fleet there.
+func (p workspace) hasFleetInCheckout() bool {
+	info, err := os.Lstat(p.link())
+	return err == nil && info.IsDir()
 }
 
-// stopFleet stops the supervisor, which removes the lab, and waits for it. It also removes the leftovers of a killed supervisor.
-func stopFleet(ctx context.Context, p workspace) error {
-	pid, runs := lab.Owner(p.dir)
-	_, err := os.Stat(p.dir)
-	if !runs && errors.Is(err, os.ErrNotExist) {
-		fmt.Println("No fleet is running.")
-		return nil
+// isAbandoned reports whether the link was deleted, with the checkout or by make clean.
+func (p workspace) isAbandoned() bool {
+	_, err := os.Lstat(p.link())
+	return errors.Is(err, os.ErrNotExist)
+}
+
+// create prepares an empty storage, and links the checkout to it.
+func (p workspace) create() error {
+	if err := p.remove(); err != nil {
+		return fmt.Errorf("cannot remove an earlier fleet: %w: run make fleet-down", err)
 	}
-	if runs {
-		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("cannot stop the fleet: %w", err)
-		}
-	}
-	for ; runs; _, runs = lab.Owner(p.dir) {
-		if !chans.Sleep(ctx, 50*time.Millisecond) {
-			return ctx.Err()
-		}
-	}
-	if err := lab.Clean(p.dir); err != nil {
-		return fmt.Errorf("the fleet has stopped, but the cleanup is incomplete: %w", err)
-	}
-	if err := os.Remove(p.logFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Mkdir(p.storage, 0o700); err != nil {
 		return err
 	}
-	fmt.Println("Stopped the fleet and removed its containers and files.")
-	return nil
+
+	var m sandbox.Mounter
+	if !canHoldOverlays(p.storage) {
+		fmt.Printf("The file system of %s cannot hold the files of containers, so the fleet keeps its files in memory.\n", p.storage)
+		m.Mount("picket-lab", p.storage, "tmpfs", 0, "mode=700")
+	}
+	m.Mkdir(filepath.Dir(p.link()))
+	if m.Err != nil {
+		return m.Err
+	}
+	return errors.Join(share(p.storage), os.Symlink(p.fleetDir(), p.link()))
 }
 
-// sendHostAction asks the supervisor to kill, crash or boot a host.
-func (p workspace) sendHostAction(ctx context.Context, verb, host string) error {
-	body, err := p.request(ctx, http.MethodPost, "/"+verb+"/"+host)
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-		return errors.New("no fleet is running: run make fleet")
-	}
-	fmt.Print(body)
-	return err
+// canHoldOverlays reports whether containerd can keep the changes of containers in dir. It cannot if dir is on an overlay, as in a container.
+func canHoldOverlays(dir string) bool {
+	trial := filepath.Join(dir, "trial")
+	lower := filepath.Join(trial, "lower")
+	var m sandbox.Mounter
+	m.Overlay(lower, lower, trial)
+	_ = errors.Join(sandbox.Unmount(trial), os.RemoveAll(trial)) // remove tries again
+	return m.Err == nil
 }
 
-// request sends a request to the supervisor.
-func (p workspace) request(ctx context.Context, method, path string) (string, error) {
-	body, err := sandbox.Request(ctx, sandbox.Client("", "unix", p.controlSocket()), method, "http://fleet"+path, "")
-	if err != nil && len(body) > 0 {
-		return "", errors.New(string(bytes.TrimSpace(body)))
+// remove removes what is left of a fleet that has stopped. It fails for a running fleet.
+func (p workspace) remove() error {
+	if p.hasFleetInCheckout() {
+		if err := lab.Clean(p.link()); err != nil {
+			return err
+		}
 	}
-	return string(body), err
+	if err := lab.Clean(p.fleetDir()); err != nil {
+		return err
+	}
+	if err := sandbox.Unmount(p.storage); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(p.storage), os.RemoveAll(p.link()))
 }

@@ -5,7 +5,6 @@ package recipes
 import (
 	"crypto/rand"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -65,11 +64,12 @@ func makeRun(t *testing.T) (s shell, l *lab.Lab, output string) {
 	}
 	configs, err := filepath.Abs("../../configs")
 	s.must(err)
-	checkout, err := os.MkdirTemp("", "") // t.TempDir is too long for sockets
-	s.must(err)
-	t.Cleanup(func() { s.run("cd " + checkout + " && run fleet-down && rm -r " + checkout) })
+	checkout := t.TempDir()
+	t.Cleanup(func() { s.run("cd " + checkout + " && run fleet-down") })
 	output = s.run(fmt.Sprintf("cd %s && ln -s %s bin && ln -s %s configs && run", checkout, labtest.Programs(t), configs))
-	l, err = lab.Open(filepath.Join(checkout, ".scratch/fleet"))
+	dir, err := filepath.EvalSymlinks(filepath.Join(checkout, ".scratch/fleet"))
+	s.must(err)
+	l, err = lab.Open(dir)
 	s.must(err)
 	return s, l, output
 }
