@@ -19,15 +19,15 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/netif"
 )
 
-// Address is the IP at which other hosts reach this host, according to the kernel's routing table.
+// Address is the IP at which other hosts reach this host.
 type Address struct {
 	IP   string
 	From addressSource
-	// link and onlyDefault are those of hostaddress.Tracker in the previous run; only for fromLastRun.
-	link        string
-	onlyDefault bool
+	// memory is set only for fromLastRun.
+	memory hostaddress.Memory
 	// onlyIPv6 is set if the host has IPv6, and no IPv4 address except on the bridges of containers.
 	onlyIPv6 bool
 }
@@ -39,7 +39,7 @@ const (
 	FromInterface    addressSource = iota // there was no route to any host
 	fromDefaultRoute                      // the source address towards the internet
 	FromSeed                              // the source address towards a host of cluster.join
-	fromLastRun                           // the same in the previous run, although the routing table now suggests another address
+	fromLastRun                           // the previous run has used or chosen it
 )
 
 // loopbackIP is the address of a host without any other address.
@@ -83,17 +83,18 @@ var containerBridges = []string{"docker", "podman", "cni", "virbr", "lxcbr", "lx
 
 // interfaceIPs returns the global addresses of the host, IPv4 first, without those of picket's own bridge. others are on containerBridges.
 func interfaceIPs() (own, others []netip.Addr) {
-	links, _ := net.Interfaces() // AddressTask tries again
-	for _, link := range links {
-		list := &own
-		if strings.HasPrefix(link.Name, "picket") {
-			continue
-		} else if slices.ContainsFunc(containerBridges, func(prefix string) bool { return strings.HasPrefix(link.Name, prefix) }) {
-			list = &others
+	addresses, _ := netif.Addresses() // AddressTask tries again
+	for _, a := range addresses {
+		isNamed := func(prefix string) bool { return strings.HasPrefix(a.Interface, prefix) }
+		switch {
+		case isNamed("picket"), !a.Addr().IsGlobalUnicast():
+			// No other host reaches it.
+		case slices.ContainsFunc(containerBridges, isNamed):
+			others = append(others, a.Addr())
+		default:
+			own = append(own, a.Addr())
 		}
-		*list = append(*list, slices.DeleteFunc(parseIPs(link.Addrs), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })...)
 	}
-	slices.SortStableFunc(own, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
 	return own, others
 }
 
@@ -114,10 +115,8 @@ func (c Config) joinsOtherHosts() bool {
 	})
 }
 
-func (p *Platform) localIPs() []netip.Addr { return parseIPs(p.InterfaceAddrs) }
-
-func parseIPs(interfaceAddrs func() ([]net.Addr, error)) (list []netip.Addr) {
-	addresses, _ := interfaceAddrs()
+func (p *Platform) localIPs() (list []netip.Addr) {
+	addresses, _ := p.InterfaceAddrs()
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			list = append(list, prefix.Addr())

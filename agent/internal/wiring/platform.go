@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -17,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/sys/freebind"
 	"github.com/picketd/picket/internal/sys/hostport"
+	"github.com/picketd/picket/internal/sys/netif"
 	"github.com/picketd/picket/internal/sys/outbound"
 	"github.com/picketd/picket/runtime"
 )
@@ -34,7 +36,7 @@ type Platform struct {
 	PeerHandler  func(*Agent) http.Handler                                            // simulations inject faults here
 
 	FindAddress    func(ClusterConfig) Address
-	ReadNetwork    func(ClusterConfig) hostaddress.Network
+	ReadNetwork    func(c ClusterConfig, own netip.Addr, peers []netip.AddrPort) hostaddress.Network
 	InterfaceAddrs func() ([]net.Addr, error)
 	Listeners      func() ([]hostport.Listener, error)
 	Capacity       func(dataDir string) corev1.ResourceList
@@ -56,7 +58,7 @@ func RealPlatform() *Platform {
 		PeerHandler:    (*Agent).PeerHandler,
 		FindAddress:    FindAddress,
 		ReadNetwork:    readNetwork,
-		InterfaceAddrs: net.InterfaceAddrs,
+		InterfaceAddrs: netif.InterfaceAddrs,
 		Listeners:      hostport.Listeners,
 		Capacity:       hostinfo.Capacity,
 		Measure:        hostinfo.Measure,

@@ -2,11 +2,12 @@ package hostinfo
 
 import (
 	"cmp"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"github.com/picketd/picket/internal/sys/netif"
 )
 
 // defaultSpeed is assumed for a network interface whose speed is unknown, such as a virtual machine's or a tunnel's: 1 Gbit/s.
@@ -34,14 +35,11 @@ func physicalSpeed(link string) (speed int64) {
 }
 
 func interfaceOf(address string) string {
-	ip, err := netip.ParseAddr(address)
-	all, _ := net.Interfaces()
-	for _, i := range all {
-		addresses, _ := i.Addrs()
-		for _, a := range addresses {
-			if own, bad := netip.ParsePrefix(a.String()); err == nil && bad == nil && own.Addr().Unmap() == ip.Unmap() {
-				return i.Name
-			}
+	ip, _ := netip.ParseAddr(address)
+	all, _ := netif.Addresses()
+	for _, a := range all {
+		if a.Addr() == ip.Unmap() {
+			return a.Interface
 		}
 	}
 	return ""

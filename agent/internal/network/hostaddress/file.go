@@ -16,9 +16,8 @@ type File string
 
 // record is the content of a File.
 type record struct {
-	Address
-	OnlyDefault bool     `json:"onlyDefault,omitempty"`
-	Join        []string `json:"join"` // see expand
+	Memory
+	Join []string `json:"join"` // see expand
 }
 
 // expand returns the entries of cluster.join with the content of its files. Names are not resolved, which may be impossible at a boot.
@@ -33,31 +32,28 @@ func expand(join []string) (entries []string) {
 	return entries
 }
 
-// Load returns the zero Tracker if the file does not exist, or was saved with other seeds.
-func (f File) Load(join []string) (Tracker, error) {
+// Load returns the zero Memory if the file does not exist. sameSeeds is false if it was saved with other seeds.
+func (f File) Load(join []string) (m Memory, sameSeeds bool, err error) {
 	text, err := os.ReadFile(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
-		return Tracker{}, nil
+		return Memory{}, false, nil
 	}
 	if err != nil {
-		return Tracker{}, err
+		return Memory{}, false, err
 	}
 	var r record
 	if err := json.Unmarshal(text, &r); err != nil {
-		return Tracker{}, err
+		return Memory{}, false, err
 	}
-	if !slices.Equal(r.Join, expand(join)) {
-		return Tracker{}, nil
-	}
-	return Tracker{Address: r.Address, OnlyDefault: r.OnlyDefault}, nil
+	return r.Memory, slices.Equal(r.Join, expand(join)), nil
 }
 
-// Save writes a confirmed address unless the file has it.
-func (f File) Save(t Tracker, join []string) error {
-	if saved, err := f.Load(join); err == nil && saved == t {
+// Save writes the file unless it is current.
+func (f File) Save(m Memory, join []string) error {
+	if saved, sameSeeds, _ := f.Load(join); sameSeeds && saved == m {
 		return nil
 	}
-	text, err := json.Marshal(record{Address: t.Address, OnlyDefault: t.OnlyDefault, Join: expand(join)})
+	text, err := json.Marshal(record{Memory: m, Join: expand(join)})
 	if err != nil {
 		return err
 	}

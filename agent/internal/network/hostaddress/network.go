@@ -1,8 +1,7 @@
 // Package hostaddress decides when a host of a fleet gives up its address.
 //
-// The address is the source of the routes to the seeds of cluster.join. But at a boot, a VPN, a bond, a VLAN or a static route may come
-// later than picketd, and until then the default route seems to lead to the seeds. So a host keeps the address that it had for
-// [Patience], unless that address was only the source of the default route.
+// While the host has its address and other hosts reach it there, it keeps that address, also through a restart. Routes are weak evidence:
+// they only choose a new address, and correct a guess that was made while a link was missing.
 package hostaddress
 
 import (
@@ -12,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/sys/netif"
 )
 
 // Addresses of the ranges for documentation, to which only a default route leads.
@@ -29,48 +30,90 @@ type Address struct {
 	Interface string     `json:"interface"`
 }
 
-// Route is the kernel's way to a seed.
+// pathSamples is how often a route is looked up to see all its paths. A multipath route chooses the path by the random port of a socket.
+const pathSamples = 32
+
+// Route is the kernel's way to another host.
 type Route struct {
+	To     netip.Addr
 	Source Address
-	// Specific is set if the seed is in the network of the source, or the default route has another source.
+	// Specific is set if the other host is in the network of the source, or the default route has another source.
 	Specific bool
-	// ToSelf is set if this host has the seed's address.
-	ToSelf bool
+}
+
+// Routes lead to several hosts.
+type Routes []Route
+
+// StartAt reports whether an address is the source of one of the routes.
+func (routes Routes) StartAt(ip netip.Addr) bool {
+	return slices.ContainsFunc(routes, func(r Route) bool { return r.Source.IP == ip })
 }
 
 // Network is the state of the host's network at one moment.
 type Network struct {
 	Assigned []Address // without link-local addresses
-	Routes   []Route   // to the seeds that have one, in the order of cluster.join
-	// Unresolved is set if a name in cluster.join has no address. Read does not set it.
-	Unresolved bool
+	ToSeeds  Routes    // in the order of cluster.join
+	ToPeers  Routes    // to a few hosts that are alive
+	Default  Address   // the source of the default route
+	// Reached is set if a packet of one of these peers has just arrived at the host's address. Read does not set it.
+	Reached bool
 }
 
-// Read asks the kernel for the host's addresses, and for its routes to the seeds. It sends nothing.
-func Read(seeds []netip.AddrPort) (n Network) {
-	networks := map[Address]netip.Prefix{}
-	links, _ := net.Interfaces() // the next check tries again
-	for _, link := range links {
-		addresses, _ := link.Addrs()
-		for _, text := range addresses {
-			prefix, err := netip.ParsePrefix(text.String())
-			if err != nil || prefix.Addr().IsLinkLocalUnicast() {
-				continue
+// Read asks the kernel for the host's addresses and routes. Of several paths, it prefers the path from own. It sends nothing.
+func Read(own netip.Addr, seeds, peers []netip.AddrPort) (n Network) {
+	networks := map[netip.Addr]netip.Prefix{}
+	addresses, _ := netif.Addresses() // without them, there is no address to move to
+	for _, a := range addresses {
+		if a.Interface != podBridge {
+			n.Assigned = append(n.Assigned, Address{IP: a.Addr(), Interface: a.Interface})
+			networks[a.Addr()] = a.Prefix
+		}
+	}
+
+	routesTo := func(hosts []netip.AddrPort) (routes Routes) {
+		for _, host := range hosts {
+			if source, isAssigned := n.find(preferredSource(host.String(), own)); isAssigned {
+				isSpecific := networks[source.IP].Contains(host.Addr()) || !isDefaultSource(source.IP)
+				routes = append(routes, Route{To: host.Addr(), Source: source, Specific: isSpecific})
 			}
-			a := Address{IP: prefix.Addr(), Interface: link.Name}
-			n.Assigned, networks[a] = append(n.Assigned, a), prefix
 		}
+		return routes
 	}
-	defaults := []netip.Addr{SourceTowards(Internet4), SourceTowards(Internet6)}
-	for _, seed := range seeds {
-		source, assigned := n.find(SourceTowards(seed.String()))
-		if !assigned || source.Interface == podBridge {
-			continue
-		}
-		specific := networks[source].Contains(seed.Addr()) || !slices.Contains(defaults, source.IP)
-		n.Routes = append(n.Routes, Route{Source: source, Specific: specific, ToSelf: n.Has(seed.Addr())})
-	}
+	n.ToSeeds = routesTo(seeds)
+	n.ToPeers = routesTo(peers)
+	n.Default, _ = n.find(SourceTowards(Internet4))
 	return n
+}
+
+func isDefaultSource(ip netip.Addr) bool {
+	if ip.Is4() {
+		return preferredSource(Internet4, ip) == ip
+	}
+	return preferredSource(Internet6, ip) == ip
+}
+
+// preferredSource is SourceTowards, but returns preferred if any path has that source.
+func preferredSource(addrPort string, preferred netip.Addr) (source netip.Addr) {
+	for range pathSamples {
+		source = SourceTowards(addrPort)
+		if source == preferred || !source.IsValid() {
+			break
+		}
+	}
+	return source
+}
+
+// firstSeed returns the zero Route if no seed has a route.
+func (n Network) firstSeed() Route {
+	if len(n.ToSeeds) == 0 {
+		return Route{}
+	}
+	return n.ToSeeds[0]
+}
+
+// bestRoute returns the route that most likely leads to the fleet.
+func (n Network) bestRoute() Route {
+	return slices.Concat(n.ToPeers, n.ToSeeds, Routes{{Source: n.Default}})[0]
 }
 
 func (n Network) find(ip netip.Addr) (Address, bool) {
@@ -81,17 +124,20 @@ func (n Network) find(ip netip.Addr) (Address, bool) {
 	return n.Assigned[i], true
 }
 
-// Has reports whether an interface has an address.
-func (n Network) Has(ip netip.Addr) bool {
+func (n Network) has(ip netip.Addr) bool {
 	_, assigned := n.find(ip)
 	return assigned
 }
 
-// isRenumbered reports whether the interface of an address has got another address in its place.
-func (n Network) isRenumbered(a Address) bool {
-	return !n.Has(a.IP) && slices.ContainsFunc(n.Assigned, func(other Address) bool {
-		return other.Interface == a.Interface && other.IP.Is4() == a.IP.Is4()
-	})
+// successorOf returns the address that an interface has in the place of a missing address.
+func (n Network) successorOf(missing Address) (Address, bool) {
+	for _, a := range n.Assigned {
+		isAlike := a.IP.Is4() == missing.IP.Is4() && !a.IP.IsLoopback()
+		if a.Interface == missing.Interface && isAlike {
+			return a, true
+		}
+	}
+	return Address{}, false
 }
 
 // SourceTowards returns the address from which this host would send to addrPort, or an invalid one if there is no route. Connecting a

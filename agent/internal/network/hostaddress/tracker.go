@@ -1,63 +1,108 @@
 package hostaddress
 
 import (
-	"slices"
+	"net/netip"
 	"time"
 )
 
-// Patience is how long a host waits for its address, or for the route from it, before it accepts the source of another route.
-const Patience = time.Minute
-
-// Verdict is what the state of the network means for the host's address.
-type Verdict int
-
-// The verdicts.
+// How long a reason to move must last.
 const (
-	Confirmed Verdict = iota // a route to a seed has this source
-	Awaited                  // the address or its route may still come
-	Outdated                 // the host must look for another address
+	// Recheck is for a change that leaves no doubt. It only excludes a wrong sample.
+	Recheck = time.Second
+	// unreachedTimeout outlasts a route that is gone for a moment.
+	unreachedTimeout = 25 * time.Second
+	// missingTimeout outlasts a link that comes late at a boot, or restarts.
+	missingTimeout = time.Minute
 )
+
+// Memory is what a host remembers for its next start.
+type Memory struct {
+	Address
+	// Former is the address that the host has given up because no interface had it. Its link may still come.
+	Former Address `json:"former,omitzero"`
+}
+
+// Move is a change of the address.
+type Move struct {
+	To    Memory
+	After time.Duration // how long its reason must last
+}
 
 // Tracker follows the address of one run of the agent.
 type Tracker struct {
-	Address Address // Interface is empty until it is known
-	// OnlyDefault is set if only the default route had this source at the last confirmation. Such an address may be a wrong guess.
-	OnlyDefault bool
+	Memory // its Interface is empty until it is known
+	// Guessed is set if the routes have chosen the address at this start, when the link to the fleet may have been missing.
+	Guessed bool
 
-	awaitedSince time.Time // zero while the address is confirmed
+	pending      Move // zero while there is no reason to move
+	pendingSince time.Time
 }
 
-// Check judges the address.
-func (t *Tracker) Check(n Network, now time.Time) Verdict {
-	own := slices.DeleteFunc(slices.Clone(n.Routes), func(r Route) bool { return r.Source.IP != t.Address.IP })
-	if len(own) == 0 {
-		return t.checkUnrouted(n, now)
+// Check returns the move that the network asks for, or the zero Move. The move is due when its reason has lasted for long enough.
+func (t *Tracker) Check(n Network, now time.Time) (m Move, isDue bool) {
+	if own, isAssigned := n.find(t.IP); isAssigned {
+		t.Address = own
 	}
-	t.Address, t.awaitedSince = own[0].Source, time.Time{}
-	t.OnlyDefault = !slices.ContainsFunc(own, func(r Route) bool { return r.Specific })
-	// A public or former seed must not confirm a guess for ever.
-	if first := n.Routes[0]; t.OnlyDefault && first.Specific && !first.ToSelf {
-		return Outdated
+	if seed := n.firstSeed(); seed.Specific && seed.Source == t.Address {
+		t.Guessed = false
 	}
-	return Confirmed
+
+	m = t.propose(n)
+	if m.After != t.pending.After {
+		t.pendingSince = now
+	}
+	t.pending = m
+	return m, m.To.IP.IsValid() && now.Sub(t.pendingSince) >= m.After
 }
 
-// checkUnrouted judges an address that is the source of no route to a seed.
-func (t *Tracker) checkUnrouted(n Network, now time.Time) Verdict {
-	if t.awaitedSince.IsZero() {
-		t.awaitedSince = now
-	}
-	isAssigned := n.Has(t.Address.IP)
-	hasBetterRoute := len(n.Routes) > 0 && (isAssigned || n.Routes[0].Specific)
-	// The routes say nothing if the name server is down, or if the seed is a floating address that this host has now.
-	isUnclear := n.Unresolved || !slices.ContainsFunc(n.Routes, func(r Route) bool { return !r.ToSelf })
+func (t *Tracker) propose(n Network) Move {
 	switch {
-	case n.isRenumbered(t.Address), t.OnlyDefault && hasBetterRoute:
-		return Outdated
-	case isAssigned && isUnclear:
-		return Awaited
-	case now.Sub(t.awaitedSince) >= Patience:
-		return Outdated
+	case t.isFormerBack(n):
+		return Move{Memory{Address: t.Former}, Recheck}
+	case !n.has(t.IP):
+		return t.replaceMissing(n)
+	case t.Guessed && t.isLinkToFleet(n.firstSeed()):
+		return Move{Memory{Address: n.firstSeed().Source}, Recheck}
+	case t.isUnreached(n):
+		return Move{Memory{Address: n.ToPeers[0].Source}, unreachedTimeout}
 	}
-	return Awaited
+	return Move{}
+}
+
+// isFormerBack ignores a second address on the same interface that the host does not send from, such as a floating address.
+func (t *Tracker) isFormerBack(n Network) bool {
+	isOtherLink := t.Former.Interface != t.Interface
+	return n.has(t.Former.IP) && (isOtherLink || n.ToPeers.StartAt(t.Former.IP))
+}
+
+func (t *Tracker) replaceMissing(n Network) Move {
+	routed := n.bestRoute()
+	successor, isRenumbered := n.successorOf(t.Address)
+	if !isRenumbered {
+		return Move{Memory{routed.Source, t.Address}, missingTimeout}
+	}
+	if routed.Specific || routed.Source.Interface == t.Interface {
+		successor = routed.Source
+	}
+	return Move{Memory{successor, t.Address}, Recheck}
+}
+
+// isLinkToFleet reports whether a route begins nearer to its seed than the host's address is. A VPN that only carries the traffic to the
+// fleet's network does not, and other hosts may be unable to reach its address.
+func (t *Tracker) isLinkToFleet(r Route) bool {
+	return r.Specific && commonBits(r.Source.IP, r.To) > commonBits(t.IP, r.To)
+}
+
+// isUnreached reports whether other hosts answer at another address, but not at this one. If none answers at all, a move would not help.
+func (t *Tracker) isUnreached(n Network) bool {
+	usesOtherAddress := len(n.ToPeers) > 0 && !n.ToPeers.StartAt(t.IP)
+	return usesOtherAddress && !n.Reached
+}
+
+// commonBits returns the length of the smallest network that has both addresses.
+func commonBits(a, b netip.Addr) (bits int) {
+	for netip.PrefixFrom(a, bits+1).Contains(b) {
+		bits++
+	}
+	return bits
 }

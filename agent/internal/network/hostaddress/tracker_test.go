@@ -11,54 +11,95 @@ import (
 func on(link, ip string) Address { return Address{IP: netip.MustParseAddr(ip), Interface: link} }
 
 func TestWhenAHostGivesUpItsAddress(t *testing.T) {
-	uplink, vpn, leased := on("eth0", "192.168.0.5"), on("wg0", "10.0.0.5"), on("eth0", "192.168.0.9")
+	var (
+		uplink = on("eth0", "192.168.0.5")
+		leased = on("eth0", "192.168.0.9")
+		backup = on("eth1", "172.16.0.5")
+		vpn    = on("wg0", "10.0.0.5")
+		newVPN = on("wg0", "10.1.0.5")
+		tunnel = on("tailscale0", "100.64.0.5")
+		both   = []Address{uplink, vpn}
+	)
+	seed := netip.MustParseAddr("10.0.0.1")
+	byDefault := func(source Address) Routes { return Routes{{To: seed, Source: source}} }
+	direct := func(source Address) Routes { return Routes{{To: seed, Source: source, Specific: true}} }
 	var (
 		nothing     = Network{}
-		onlyUplink  = Network{Assigned: []Address{uplink}, Routes: []Route{{Source: uplink}}}
-		newLease    = Network{Assigned: []Address{leased}, Routes: []Route{{Source: leased}}}
-		noNames     = Network{Assigned: []Address{uplink, vpn}}
-		noRoute     = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: uplink}}}
-		complete    = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: vpn, Specific: true}}}
-		fullTunnel  = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: vpn}}}
-		seedsOnBoth = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: uplink, Specific: true}, {Source: vpn, Specific: true}}}
-		onlyLAN     = Network{Assigned: []Address{uplink}, Routes: []Route{{Source: uplink, Specific: true}}}
-		oneName     = Network{Assigned: []Address{uplink, vpn}, Routes: onlyLAN.Routes, Unresolved: true}
-		publicSeed  = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: vpn, Specific: true}, {Source: uplink}}}
-		ownSeed     = Network{Assigned: []Address{uplink, vpn}, Routes: []Route{{Source: vpn, Specific: true, ToSelf: true}}}
+		onlyUplink  = Network{Assigned: []Address{uplink}, ToSeeds: byDefault(uplink)}
+		onlyLAN     = Network{Assigned: []Address{uplink}, ToSeeds: direct(uplink)}
+		newLease    = Network{Assigned: []Address{leased}, ToSeeds: byDefault(leased)}
+		renumbered  = Network{Assigned: []Address{uplink, newVPN}, ToSeeds: byDefault(uplink)}
+		noNames     = Network{Assigned: both, Default: uplink}
+		noRoute     = Network{Assigned: both, ToSeeds: byDefault(uplink)}
+		retired     = Network{Assigned: both, ToSeeds: byDefault(uplink), ToPeers: direct(vpn)}
+		complete    = Network{Assigned: both, ToSeeds: direct(vpn)}
+		fullTunnel  = Network{Assigned: both, ToSeeds: byDefault(vpn), ToPeers: byDefault(vpn), Reached: true}
+		publicSeed  = Network{Assigned: both, ToSeeds: append(direct(vpn), byDefault(uplink)...)}
+		subnetRoute = Network{Assigned: []Address{newVPN, tunnel}, ToSeeds: direct(tunnel), ToPeers: direct(tunnel), Reached: true}
+		failedOver  = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(backup), ToPeers: byDefault(backup)}
+		floating    = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), ToPeers: direct(uplink)}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
-	type check struct {
-		at      time.Duration
+	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
+	guessed := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}, Guessed: true} }
+	type phases []struct {
+		seconds int
 		network Network
-		want    Verdict
 	}
+	const hour = 3600
 	for name, c := range map[string]struct {
-		had    Address
-		checks []check
+		tracker Tracker
+		phases  phases
+		want    Address
+		moves   int
 	}{
-		"the VPN comes late":           {vpn, []check{{0, nothing, Awaited}, {time.Second, onlyUplink, Awaited}, {3 * time.Second, complete, Confirmed}}},
-		"a static route comes late":    {vpn, []check{{0, noRoute, Awaited}, {3 * time.Second, complete, Confirmed}}},
-		"the VPN never comes":          {vpn, []check{{0, onlyUplink, Awaited}, {time.Minute, onlyUplink, Outdated}}},
-		"the VPN restarts twice":       {vpn, []check{{0, onlyUplink, Awaited}, {time.Second, complete, Confirmed}, {time.Hour, onlyUplink, Awaited}}},
-		"a guess yields to a route":    {uplink, []check{{0, onlyUplink, Confirmed}, {time.Second, complete, Outdated}}},
-		"the default route changes":    {uplink, []check{{0, onlyUplink, Confirmed}, {time.Second, fullTunnel, Outdated}}},
-		"the seeds have moved":         {uplink, []check{{0, complete, Awaited}, {time.Minute, complete, Outdated}}},
-		"one of two networks is late":  {vpn, []check{{0, onlyLAN, Awaited}, {3 * time.Second, seedsOnBoth, Confirmed}}},
-		"one lookup fails":             {vpn, []check{{0, oneName, Awaited}, {time.Hour, oneName, Awaited}}},
-		"a public seed":                {uplink, []check{{0, onlyUplink, Confirmed}, {time.Second, publicSeed, Outdated}}},
-		"the only door's link is late": {uplink, []check{{0, onlyUplink, Confirmed}, {time.Second, ownSeed, Outdated}}},
-		"a floating seed comes here":   {uplink, []check{{0, onlyLAN, Confirmed}, {time.Second, ownSeed, Awaited}, {time.Hour, ownSeed, Awaited}}},
-		"DHCP gives another address":   {uplink, []check{{0, newLease, Outdated}}},
-		"IPv6 comes before DHCP":       {uplink, []check{{0, ipv6First, Awaited}}},
-		"the name server is down":      {vpn, []check{{0, noNames, Awaited}, {time.Hour, noNames, Awaited}}},
-		"seeds on two networks":        {vpn, []check{{0, seedsOnBoth, Confirmed}}},
+		"the VPN comes late":          {had(vpn), phases{{5, nothing}, {50, onlyUplink}, {hour, complete}}, vpn, 0},
+		"a static route comes late":   {had(vpn), phases{{hour, noRoute}, {hour, complete}}, vpn, 0},
+		"one of two networks is late": {had(vpn), phases{{50, onlyLAN}, {hour, complete}}, vpn, 0},
+		"the VPN never comes":         {had(vpn), phases{{65, onlyUplink}}, uplink, 1},
+		"the VPN comes after an hour": {had(vpn), phases{{hour, onlyUplink}, {5, noRoute}}, vpn, 2},
+		"the VPN restarts twice":      {had(vpn), phases{{50, onlyUplink}, {1, complete}, {50, onlyUplink}}, vpn, 0},
+		"there is no network":         {had(vpn), phases{{hour, nothing}}, vpn, 0},
+		"the first door is retired":   {had(vpn), phases{{hour, retired}}, vpn, 0},
+		"the name server is down":     {had(vpn), phases{{hour, noNames}}, vpn, 0},
+		"a guess yields to a link":    {guessed(uplink), phases{{5, onlyUplink}, {5, complete}}, vpn, 1},
+		"a public seed":               {guessed(uplink), phases{{5, onlyUplink}, {5, publicSeed}}, vpn, 1},
+		"a guess that nobody reaches": {guessed(uplink), phases{{30, retired}}, vpn, 1},
+		"a VPN becomes the way out":   {guessed(uplink), phases{{5, onlyUplink}, {hour, fullTunnel}}, uplink, 0},
+		"a VPN routes to the fleet":   {guessed(newVPN), phases{{hour, subnetRoute}}, newVPN, 0},
+		"a floating seed comes here":  {guessed(uplink), phases{{5, onlyLAN}, {hour, complete}}, uplink, 0},
+		"a floating address returns":  {had(leased), phases{{5, onlyLAN}, {hour, floating}}, uplink, 1},
+		"the uplink fails for 12 s":   {had(uplink), phases{{12, failedOver}}, uplink, 0},
+		"the uplink fails for good":   {had(uplink), phases{{30, failedOver}}, backup, 1},
+		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
+		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
+		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
+		"IPv6 comes before DHCP":      {had(uplink), phases{{hour, ipv6First}}, uplink, 0},
 	} {
-		tracker, boot := Tracker{Address: c.had}, time.Now()
-		for _, step := range c.checks {
-			if got := tracker.Check(step.network, boot.Add(step.at)); got != step.want {
-				t.Errorf("%s: after %s the verdict is %d, want %d", name, step.at, got, step.want)
+		now := time.Now()
+		moves := 0
+		for _, phase := range c.phases {
+			for range phase.seconds {
+				now = now.Add(time.Second)
+				if move, isDue := c.tracker.Check(phase.network, now); isDue {
+					c.tracker = Tracker{Memory: move.To}
+					moves++
+				}
 			}
 		}
+		if c.tracker.Address != c.want || moves != c.moves {
+			t.Errorf("%s: the host has %v after %d moves, want %v after %d", name, c.tracker.Address, moves, c.want, c.moves)
+		}
+	}
+}
+
+func TestTheFileOfRelease13IsRead(t *testing.T) {
+	f := File(filepath.Join(t.TempDir(), "address.json"))
+	if err := os.WriteFile(string(f), []byte(`{"ip":"10.0.0.5","interface":"wg0","onlyDefault":true,"join":["door:9745"]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, sameSeeds, err := f.Load([]string{"door:9745"}); !sameSeeds || got != (Memory{Address: on("wg0", "10.0.0.5")}) {
+		t.Errorf("got %v, %t, %v", got, sameSeeds, err)
 	}
 }
 
@@ -66,26 +107,26 @@ func TestAnAddressIsKeptForTheNextStart(t *testing.T) {
 	f := File(filepath.Join(t.TempDir(), "address.json"))
 	seeds := filepath.Join(t.TempDir(), "seeds")
 	join := []string{"file:" + seeds}
-	if a, err := f.Load(join); err != nil || a.Address.IP.IsValid() {
+	if a, _, err := f.Load(join); err != nil || a.IP.IsValid() {
 		t.Errorf("without a file: %v, %v", a, err)
 	}
 	if err := os.WriteFile(string(f), []byte(`{"ip":"10.0.`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := f.Load(join); err == nil {
+	if a, _, err := f.Load(join); err == nil {
 		t.Errorf("a damaged file has %v", a)
 	}
-	want := Tracker{Address: on("wg0", "10.0.0.5"), OnlyDefault: true}
+	want := Memory{Address: on("eth0", "192.168.0.5"), Former: on("wg0", "10.0.0.5")}
 	if err := f.Save(want, join); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := f.Load(join); err != nil || got != want {
+	if got, sameSeeds, err := f.Load(join); !sameSeeds || got != want {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if err := os.WriteFile(seeds, []byte("192.168.0.1:9745\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := f.Load(join); err != nil || got.Address.IP.IsValid() {
+	if got, sameSeeds, err := f.Load(join); err != nil || sameSeeds {
 		t.Errorf("with other seeds: %v, %v", got, err)
 	}
 }
