@@ -96,6 +96,8 @@ func (h *Host) Enter(ctx context.Context, r join.MembershipRequest) (m join.Memb
 	m, err = h.enter(ctx, r)
 	if err == nil && (m.Changed || h.Standalone) {
 		h.once.Do(func() { close(h.restart) })
+	} else if err == nil {
+		m.Changed, err = h.findMovedDoors(ctx, r.Token)
 	}
 	return m, err
 }

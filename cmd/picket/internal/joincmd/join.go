@@ -57,7 +57,8 @@ func NewJoinCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			is Ready, or reports which address and port is unreachable.
 
 			If the fleet rejects the host or is unreachable, the host stays unchanged. If the host is already in that fleet, the command
-			changes nothing, unless the token makes the host a door, the host was deleted, or its certificate has expired.
+			changes nothing, unless the token makes the host a door, the host was deleted, its certificate has expired, or it has lost
+			all doors and the token has their new addresses.
 
 			Other users of the host can see command-line arguments. To hide the token, pass it on standard input (-) or with
 			--token-file. To join without running a command, write the token to /etc/picket/join-token.`),
