@@ -13,8 +13,7 @@ import (
 
 // mayHaveRules reports whether pods may have left rules: the bridge or the network's directory exists.
 func (n *Network) mayHaveRules() bool {
-	_, noBridge := net.InterfaceByName(n.cfg.Bridge)
-	return noBridge == nil || n.hasUsedBridge()
+	return n.cfg.bridgeIndex() != 0 || n.hasUsedBridge()
 }
 
 // hasUsedBridge reports whether a pod has ever had an address of the built-in network.

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"net"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -118,7 +120,24 @@ func (t *natTable) applyExemptions(ctx context.Context, iptables string, wanted 
 			lines = append(lines, exemptionChanges(chain.name, wanted[chain], listing)...)
 		}
 	}
-	return t.applyRules(ctx, iptables, lines...)
+	if err := t.applyRules(ctx, iptables, lines...); err != nil {
+		return err
+	}
+	deleteClientFlows(t.cfg.Log, exemptedUDPPorts(lines), nil)
+	return nil
+}
+
+var udpExemption = regexp.MustCompile(` -d (\S+)/\d+ -p udp -m udp --dport (\d+) -j RETURN$`)
+
+// exemptedUDPPorts returns the UDP addresses in the commands of exemptionChanges. Their clients get another destination.
+func exemptedUDPPorts(lines []string) (ports []Port) {
+	for _, line := range lines {
+		if match := udpExemption.FindStringSubmatch(line); match != nil {
+			number, _ := strconv.ParseUint(match[2], 10, 16)
+			ports = append(ports, Port{Protocol: "udp", HostIP: match[1], HostPort: int32(number)})
+		}
+	}
+	return ports
 }
 
 // exemptionChanges returns the commands after which a chain has exactly the wanted exemptions.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -100,15 +99,15 @@ func (c Config) interfaceOverlaps(subnet netip.Prefix) []overlap {
 		return nil
 	}
 	addresses, _ := listAddresses(nil) // routesInto reports that netlink fails
-	bridge, _ := net.InterfaceByName(c.Bridge)
-	isOnBridge := bridge != nil && slices.Contains(bridgeSubnets(c.Bridge), subnet)
+	bridge := c.bridgeIndex()
+	isOnBridge := bridge != 0 && slices.Contains(bridgeSubnets(c.Bridge), subnet)
 	for _, a := range addresses {
-		isNewer := isOnBridge && a.LinkIndex > bridge.Index
+		isNewer := isOnBridge && a.LinkIndex > bridge
 		if isNewer || !subnet.Contains(addrOf(a.IP)) {
 			continue
 		}
-		if link, err := net.InterfaceByIndex(a.LinkIndex); err == nil && link.Name != c.Bridge {
-			text := fmt.Sprintf("runtime.podCIDR: interface %s has %s, which is in %s: choose an unused subnet", link.Name, a.IPNet, subnet)
+		if name := linkName(a.LinkIndex); name != "" && name != c.Bridge {
+			text := fmt.Sprintf("runtime.podCIDR: interface %s has %s, which is in %s: choose an unused subnet", name, a.IPNet, subnet)
 			return []overlap{{subnet, text, true}}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -121,9 +120,9 @@ func (c Config) checkCollision(ranges []netip.Prefix) error {
 			if !theirs.Overlaps(subnet) || (theirs.IsSingleIP() && theirs.Addr() == subnet.Addr()) { // tunnels take this address, which no pod gets
 				continue
 			}
-			if i, err := net.InterfaceByIndex(a.LinkIndex); err == nil && i.Name != c.Bridge {
+			if name := linkName(a.LinkIndex); name != "" && name != c.Bridge {
 				return fmt.Errorf("the host's pod range %s overlaps %s of interface %s: change the interface's address, or use a ClusterCIDR that "+
-					"no host network overlaps", subnet, theirs, i.Name)
+					"no host network overlaps", subnet, theirs, name)
 			}
 		}
 	}
@@ -138,10 +137,11 @@ func (n *Network) RangeStatus() RangeStatus {
 		n.log.Warn("cannot check whether the pod range overlaps another network", "error", err)
 	}
 	worst := worstOf(overlaps)
-	switch {
-	case worst.conflict && n.cfg.hasPodsIn(worst.subnet):
+	if worst.conflict && n.cfg.hasPodsIn(worst.subnet) {
 		status.Err = cmp.Or(status.Err, worst.err())
-	case status.Err == nil:
+	}
+	status.Err = cmp.Or(status.Err, n.checkRoutesToPods())
+	if status.Err == nil {
 		status.Overlap = worst.text
 	}
 	return status

@@ -3,7 +3,6 @@ package network
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -46,13 +45,31 @@ func (r route) String() string {
 	if r.via.IsValid() {
 		text += " via " + r.via.String()
 	}
-	if link, err := net.InterfaceByIndex(r.link); err == nil {
-		text += " dev " + link.Name
+	if name := linkName(r.link); name != "" {
+		text += " dev " + name
 	}
 	if r.table != unix.RT_TABLE_MAIN {
 		text += fmt.Sprint(" table ", r.table)
 	}
 	return text
+}
+
+// linkName returns "" for an interface that does not exist. Package net would read all interfaces.
+func linkName(index int) string {
+	link, err := netlink.LinkByIndex(index)
+	if err != nil {
+		return ""
+	}
+	return link.Attrs().Name
+}
+
+// bridgeIndex returns 0 before the first pod.
+func (c Config) bridgeIndex() int {
+	link, err := netlink.LinkByName(c.Bridge)
+	if err != nil {
+		return 0
+	}
+	return link.Attrs().Index
 }
 
 // overlaps reports whether the route leads to a network that has addresses of a subnet.
@@ -75,12 +92,12 @@ func (c Config) routesInto(subnets []netip.Prefix) (routes []route, total int, e
 	if len(subnets) == 0 {
 		return nil, 0, nil
 	}
-	bridge, _ := net.InterfaceByName(c.Bridge) // nil before the first pod
+	bridge := c.bridgeIndex()
 	allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
 	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, allTables, netlink.RT_FILTER_TABLE, func(entry netlink.Route) bool {
 		total++
 		r := routeOf(entry)
-		onBridge := bridge != nil && r.link == bridge.Index
+		onBridge := bridge != 0 && r.link == bridge
 		touches := func(subnet netip.Prefix) bool { return r.overlaps(subnet) || subnet.Contains(r.via) }
 		if entry.Type == unix.RTN_UNICAST && !onBridge && slices.ContainsFunc(subnets, touches) {
 			routes = append(routes, r)

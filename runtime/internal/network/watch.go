@@ -97,6 +97,11 @@ func (w *watcher) reconcile(ctx context.Context) {
 	if w.mayHaveRules() {
 		w.rangeRulesErr = w.rangeRules.sync(ctx, w.cfg.ranges())
 	}
+	if err == nil && w.cfg.bridgeIndex() != 0 {
+		if err = w.yieldToHostRules(ctx); err != nil && ctx.Err() == nil {
+			w.log.Error("cannot move picket's firewall rules behind those of the host; a host port may stay open", "error", err)
+		}
+	}
 	if missing || err != nil || w.rangeRulesErr != nil { // the next pass retries
 		w.lastFlush = time.Now()
 	}

@@ -123,6 +123,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 		return c.printPods(report, files, target)
 	}
 	err = cli.PrintResult(c.output, report, c.streams.Out, report.print)
+	noteOpenPorts(c.streams.ErrOut, files)
 	if err == nil && report.Errors > 0 {
 		err = cmdutil.ErrExit
 	}
