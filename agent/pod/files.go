@@ -196,7 +196,7 @@ func (r resolver) usesClusterDNS() bool {
 	return len(r.host.ClusterDNS) > 0 && (policy == corev1.DNSClusterFirstWithHostNet || (policy == corev1.DNSClusterFirst && !r.pod.Spec.HostNetwork))
 }
 
-// dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf.
+// dnsWarnings returns the kubelet's events for entries that are left out of the pod's resolv.conf, and an event if no entry works.
 func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
 	d, err := r.dnsConfig(from)
 	if err != nil {
@@ -213,7 +213,23 @@ func (r resolver) dnsWarnings(from hostFiles) (list []kubeEvent) {
 	if len(d.nameservers) < servers {
 		warn("Nameserver limits were exceeded, some nameservers", "nameserver line is: "+strings.Join(d.nameservers, " "))
 	}
+	if r.inheritsOnlyLoopback(d) {
+		list = append(list, kubeEvent{corev1.EventTypeWarning, reasons.DNSConfigForming, "the pod resolves no names, because it cannot reach the " +
+			"host's name server on the loopback address " + d.nameservers[0] + ": add another server to the host's /etc/resolv.conf or to the " +
+			"pod's dnsConfig.nameservers, or use hostNetwork"})
+	}
 	return list
+}
+
+// inheritsOnlyLoopback reports whether a pod with its own network has got only name servers on the host's loopback. A pod that sets such
+// an address itself runs a name server.
+func (r resolver) inheritsOnlyLoopback(d dns) bool {
+	setsServers := r.pod.Spec.DNSConfig != nil && len(r.pod.Spec.DNSConfig.Nameservers) > 0
+	if r.pod.Spec.HostNetwork || setsServers {
+		return false
+	}
+	isReachable := func(server string) bool { return !resolvconf.IsLoopback(server) }
+	return len(d.nameservers) > 0 && !slices.ContainsFunc(d.nameservers, isReachable)
 }
 
 func hostDNS(from hostFiles) (dns, error) {

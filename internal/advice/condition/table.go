@@ -45,6 +45,7 @@ var (
 	FleetNameChanged  = define(Row{Type: reasons.FleetNameChanged, Title: "Fleet name changed"})
 	FleetNameMismatch = define(Row{Type: "FleetNameMismatch", Title: "Fleet name mismatch"})
 	GossipKeysInvalid = define(Row{Type: "GossipKeysInvalid", Title: "Gossip keys invalid"})
+	HostPortConflict  = define(Row{Type: reasons.HostPortConflict, Title: "Host port conflict", Command: "ss -tulpn  # on HOST"})
 	ImageGCFailed     = define(Row{Type: reasons.ImageGCFailed, Title: "Image GC failed"})
 	ImageImportFailed = define(Row{Type: reasons.ImageImportFailed, Title: "Image import failed"})
 	ImportsFillDisk   = define(Row{Type: "ImportsFillDisk", Title: "Imported images fill the disk", Command: "picket image prune --host=HOST"})

@@ -105,6 +105,7 @@ const (
 	PodRangeOutsideClusterCIDR   = "PodRangeOutsideClusterCIDR"
 	PodRangeOverlap              = "PodRangeOverlap"
 	PodRangesExhausted           = "PodRangesExhausted"
+	ProgramCutOff                = "ProgramCutOff"
 	RefusedRepeatedly            = "RefusedRepeatedly"
 	RuncUsed                     = "RuncUsed"
 	SetupFailed                  = "SetupFailed"

@@ -22,7 +22,7 @@ func Read(path, resolved string) (string, error) {
 	if err != nil && !os.IsNotExist(err) {
 		return "", fmt.Errorf("cannot read the host's resolv.conf: %w", err)
 	}
-	if slices.ContainsFunc(Servers(string(data)), isLoopback) {
+	if slices.ContainsFunc(Servers(string(data)), IsLoopback) {
 		if upstream, err := os.ReadFile(resolved); err == nil {
 			return string(upstream), nil
 		}
@@ -40,7 +40,8 @@ func Servers(text string) (servers []string) {
 	return servers
 }
 
-func isLoopback(address string) bool {
+// IsLoopback reports whether a name server has a loopback address.
+func IsLoopback(address string) bool {
 	ip, err := netip.ParseAddr(address)
 	return err == nil && ip.IsLoopback()
 }

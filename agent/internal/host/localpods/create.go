@@ -30,7 +30,6 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 		if unusable == "" {
 			m.Pods.Release(h, now)
 			warnOfMissingKeys(m.Env, h.Pod)
-			m.warnOfListeners(h.Pod)
 			return h.Pod.Name, nil
 		}
 		m.Pods.Discard(h.Pod.UID, unusable)

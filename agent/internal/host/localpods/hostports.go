@@ -85,7 +85,6 @@ func (m *Manager) startPod(p *corev1.Pod, now time.Time) error {
 		return err
 	}
 	if taken == "" {
-		m.warnOfListeners(p)
 		return nil
 	}
 	m.markUnschedulable(m.Pods.ByUID[p.UID], taken)
@@ -131,7 +130,6 @@ func (m *Manager) AssignFreedPorts() (changed bool) {
 		case taken == "":
 			h.PortWait, h.ContentsDeadline = pods.PortWait{}, time.Time{}
 			h.Worker.Release()
-			m.warnOfListeners(h.Pod)
 		default:
 			m.markUnschedulable(h, taken)
 		}
@@ -164,9 +162,8 @@ func (m *Manager) assignPortsAtStart(byPod map[types.UID][]runtime.ContainerStat
 			taken = m.portOfProgram(h.Pod)
 		}
 		switch {
-		case h.StopRequest() != nil, taken == "" && !h.HasPorts():
-		case taken == "":
-			m.warnOfListeners(h.Pod)
+		case h.StopRequest() != nil, taken == "":
+			// The pod does not wait.
 		case rank(h) > 0:
 			m.markUnschedulable(h, taken)
 		default: // an older release let both run

@@ -3,17 +3,23 @@ package localpods
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/sys/hostport"
@@ -49,15 +55,17 @@ func publishedPorts(p *corev1.Pod) []corev1.ContainerPort {
 	return pod.HostPorts(p)
 }
 
-// findConflict returns the first listener that conflicts with one of a pod's ports. The listeners of the pods that it replaces do not count.
-func (m *Manager) findConflict(p *corev1.Pod, ports []corev1.ContainerPort) (conflict, bool) {
-	if len(ports) == 0 {
-		return conflict{}, false
-	}
+// readListeners returns the sockets that listen on the host.
+func (m *Manager) readListeners() []hostport.Listener {
 	listeners, err := m.listeners()
 	if err != nil {
-		m.Log.Warn("cannot check whether a program listens on a pod's host ports", "pod", p.Name, "error", err)
+		m.Log.Warn("cannot check whether a program listens on a pod's host ports", "error", err)
 	}
+	return listeners
+}
+
+// findConflict returns the first listener that conflicts with one of a pod's ports. The listeners of the pods that it replaces do not count.
+func (m *Manager) findConflict(p *corev1.Pod, ports []corev1.ContainerPort, listeners []hostport.Listener) (conflict, bool) {
 	for _, port := range ports {
 		protocol := string(cmp.Or(port.Protocol, corev1.ProtocolTCP))
 		for _, l := range listeners {
@@ -82,7 +90,10 @@ func (m *Manager) portOfProgram(p *corev1.Pod) string {
 	if d := m.specs.Entries[pods.Owner(p)]; d != nil && pods.IsDaemon(p) {
 		claimed = slices.DeleteFunc(claimed, func(port corev1.ContainerPort) bool { return pods.IncludesPort(d.Memory.HeldPorts, port) })
 	}
-	c, found := m.findConflict(p, claimed)
+	if len(claimed) == 0 {
+		return ""
+	}
+	c, found := m.findConflict(p, claimed, m.readListeners())
 	if !found {
 		return ""
 	}
@@ -97,12 +108,45 @@ func (m *Manager) recentPortOfProgram(h *pods.Pod) string {
 	return h.Listeners.Taken
 }
 
-// warnOfListeners reports a program that loses its traffic to a pod that has its ports.
-func (m *Manager) warnOfListeners(p *corev1.Pod) {
-	if c, found := m.findConflict(p, publishedPorts(p)); found {
-		m.Events.Record(events.ReferenceTo("v1", "Pod", p), corev1.EventTypeWarning, reasons.HostPortConflict,
-			c.String()+". The pod keeps the port, and gets that program's traffic: "+c.advice())
+// ReportCutOffPrograms reports the programs that lose their traffic to a pod. It is called regularly, because a program can start at any
+// time, and its listen call succeeds.
+func (m *Manager) ReportCutOffPrograms() {
+	listeners := sync.OnceValue(m.readListeners)
+	var messages []string
+	reported := map[types.UID]string{}
+	for _, p := range core.OwnPods(m.Env) {
+		ports := publishedPorts(p)
+		if h := m.Pods.ByUID[p.UID]; len(ports) == 0 || h == nil || !h.HasPorts() {
+			continue
+		}
+		c, found := m.findConflict(p, ports, inFamiliesOf(p, listeners()))
+		if !found {
+			continue
+		}
+		messages = append(messages, fmt.Sprintf("%s. Pod %s/%s gets that program's traffic: %s", c, p.Namespace, p.Name, c.advice()))
+		reported[p.UID] = c.String()
+		if m.cutOff[p.UID] != c.String() {
+			m.Events.Record(events.ReferenceTo("v1", "Pod", p), corev1.EventTypeWarning, reasons.HostPortConflict,
+				c.String()+". The pod keeps the port, and gets that program's traffic: "+c.advice())
+		}
 	}
+	m.cutOff = reported
+	slices.Sort(messages)
+	m.hosts.SetProblem(condition.HostPortConflict, reasons.ProgramCutOff, nodes.Shorten(strings.Join(messages, "; ")))
+}
+
+// inFamiliesOf returns the listeners in the IP families of a pod's addresses. Its ports are published only in these families.
+func inFamiliesOf(p *corev1.Pod, listeners []hostport.Listener) (selected []hostport.Listener) {
+	for _, l := range listeners {
+		own := l.Address.Addr()
+		accepts := func(a corev1.PodIP) bool {
+			return own == netip.IPv6Unspecified() || own.Is6() == strings.Contains(a.IP, ":")
+		}
+		if slices.ContainsFunc(p.Status.PodIPs, accepts) {
+			selected = append(selected, l)
+		}
+	}
+	return selected
 }
 
 // hasStarted reports whether a pod with these containers has got its ports: no container starts before.

@@ -21,6 +21,8 @@ type Manager struct {
 	hosts *hosts.Manager
 	// listeners lists the sockets that listen on the host.
 	listeners func() ([]hostport.Listener, error)
+	// cutOff has the conflicts that ReportCutOffPrograms has reported, by pod.
+	cutOff map[types.UID]string
 
 	Pods *pods.Set
 	// PodNumber returns a number that no other pod of this host has had.
