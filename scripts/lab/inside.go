@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/netip"
 	"os/exec"
+	"path/filepath"
+	"slices"
 
 	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -18,6 +20,19 @@ func (h *Host) Inside(f func() error) error { return runtimetest.InNetwork(h.Nam
 func (h *Host) Run(program string, args ...string) error {
 	return sandbox.Run(h.Namespace, exec.Command(sandbox.Tool(program), args...))
 }
+
+// Shell returns a command that runs a script in the host's network. With Options.PrivateCNI, it sees the files of the booted host.
+func (h *Host) Shell(script string) *exec.Cmd {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	line := slices.Concat([]string{"--net=" + h.Namespace}, h.mountWrapper(), []string{"sh", "-ec", script})
+	cmd := exec.Command(sandbox.Tool("nsenter"), line...)
+	cmd.Env = append(childEnv(), "PICKET_SOCKET="+h.Socket, "XDG_CACHE_HOME="+filepath.Join(h.Dir, "cache"))
+	return cmd
+}
+
+// RouterNamespace returns the network namespace of the bridge, which is also the gateway of the uplinks.
+func (l *Lab) RouterNamespace() string { return l.bridgeNamespace() }
 
 // RunIsolated runs a command in the bridge's network namespace, which has no route out of the lab, and waits for it. The command dies with
 // this process. Its exit status is in cmd.ProcessState, and is not an error.

@@ -1,2 +1,2 @@
-// Package networks tests real hosts that have two networks: which address a host advertises, and how the fleet follows a change of it.
+// Package networks tests real hosts with networks as people have them: several links, VPNs, firewalls, resolvers and other programs.
 package networks

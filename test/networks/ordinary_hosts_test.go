@@ -1,0 +1,197 @@
+//go:build realhost
+
+package networks
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+)
+
+// ordinaryHost is a host as people have it. Before its setup, eth0 has $ADDRESS in the fleet's network $NET.0/24, and eth1 has the default
+// route, through 198.18.0.1. That router is also the name server, and has 198.19.0.1 on the link of eth0.
+type ordinaryHost struct {
+	name string
+	// setup runs at each boot, before picketd. With wholeSite it runs on all hosts, and a third host is the only seed.
+	setup     string
+	wholeSite bool
+	// service runs beside picketd, and whenUp succeeds once it has started.
+	service, whenUp string
+	// story is what happens to the host while it has its pod.
+	story func(*site)
+	// problem is what picket status must say about a pod without a network. The remedy in its message must work.
+	problem string
+	// warning is what an event must say about a pod that resolves no name.
+	warning string
+}
+
+const (
+	secondUplink = "ip address flush dev eth0; ip address add 198.19.0.12/24 dev eth0\n"
+	// Tailscale asks table 52 before main.
+	table52   = "ip rule add priority 5270 lookup 52; ip route add throw $NET.0/24 table 52\n"
+	enableUFW = `mkdir -p /etc/ufw; cp -r $DEBIAN/etc/ufw $DEBIAN/etc/default /etc
+		cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw
+		ufw allow 9745; ufw allow 9746/tcp; ufw allow 2222/tcp; ufw --force enable
+	`
+	manyInterfaces = `for n in $(seq 150); do echo "link add veth$n up type veth peer name peer$n"; echo "link set peer$n up"; done | ip -batch -`
+)
+
+var ordinaryHosts = []ordinaryHost{
+	{name: "plain"},
+	{
+		name: "two_uplinks",
+		setup: secondUplink + `sysctl net.ipv4.fib_multipath_hash_policy=1
+			ip route replace default nexthop via 198.18.0.1 nexthop via 198.19.0.1`,
+		story: func(s *site) { s.stayQuiet(2 * time.Minute) },
+	},
+	{name: "backup_uplink", setup: backupUplink, story: func(s *site) {
+		s.shell("ip route delete default via 198.18.0.1; sleep 12; ip route add default via 198.18.0.1")
+	}},
+	{
+		name: "VPN_with_a_route_for_each_peer", wholeSite: true, story: (*site).retireFirstDoor,
+		setup: `ip address flush dev eth0; ip address add $ADDRESS/32 dev eth0; ip rule add priority 5270 lookup 52
+			for peer in 1 $PEERS; do ip route add $NET.$peer dev eth0 table 52; done`,
+	},
+	{name: "VPN_with_a_subnet_route", setup: table52 + "ip route add 10.0.0.0/8 via 198.18.0.1 table 52", problem: "10.0.0.0/8 via 198.18.0.1 dev eth1 table 52"},
+	{name: "VPN_as_the_way_out", setup: table52 + "ip route add default via 198.18.0.1 table 52", problem: "dev eth1 table 52"},
+	{name: "Outline", problem: "table 7113", setup: `ip rule add priority 28958 not fwmark 0x711e lookup 7113
+		ip route add throw $NET.0/24 table 7113; ip route add default via 198.18.0.1 table 7113`},
+	{name: "wg-quick", setup: `ip route add default via 198.18.0.1 table 51820
+		ip rule add not fwmark 51820 lookup 51820; ip rule add lookup main suppress_prefixlength 0`},
+	{name: "OpenVPN", setup: "for net in 0.0.0.0/1 128.0.0.0/1 10.0.0.0/8; do ip route add $net via 198.18.0.1; done"},
+	{name: "many_interfaces", setup: manyInterfaces},
+	{
+		name: "Docker",
+		service: `echo {} >/run/daemon.json
+			exec dockerd --config-file=/run/daemon.json --containerd=$DIR/c/c.sock --data-root=/run/docker-data --storage-driver=vfs \
+				--host=unix:///run/dockerd.sock --pidfile=/run/dockerd.pid --exec-root=/run/dockerd`,
+		whenUp: "docker --host=unix:///run/dockerd.sock network inspect bridge",
+	},
+	{name: "libvirt", setup: `sysctl net.ipv4.ip_forward=1; ip link add virbr0 up type bridge; ip address add 192.168.122.1/24 dev virbr0
+		iptables -I FORWARD -i virbr0 -j REJECT; iptables -I FORWARD -o virbr0 -j REJECT`},
+	{name: "ufw", setup: enableUFW, story: (*site).closePortWithUFW},
+	{name: "ufw_after_picket", story: func(s *site) { s.shell(enableUFW); s.closePortWithUFW() }},
+	{name: "default_policy_after_picket", story: func(s *site) { s.shell("iptables -A FORWARD -j REJECT") }},
+	{name: "systemd-resolved", setup: `mkdir /run/systemd/resolve
+		cp /etc/resolv.conf /run/systemd/resolve; echo nameserver 127.0.0.53 >/etc/resolv.conf`},
+	{name: "dnsmasq_on_loopback", setup: "echo nameserver 127.0.0.1 >/etc/resolv.conf", warning: "loopback"},
+	{name: "statsd_on_loopback", story: (*site).replaceStatsd},
+	{name: "web_server", story: (*site).restartWebServer},
+}
+
+const backupUplink = secondUplink + "ip route add default via 198.19.0.1 metric 200"
+
+// PICKET_RELEASE=COMMIT runs the rows with the programs of a release.
+func TestRealOrdinaryHosts(t *testing.T) {
+	t.Parallel()
+	for _, host := range ordinaryHosts {
+		t.Run(host.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, host)
+			s.followRemedy()
+			s.expectService("after the start")
+
+			if host.story != nil {
+				host.story(s)
+			}
+			s.stayQuiet(12 * time.Second) // one pass of each periodic check
+			s.expectService("after the story")
+
+			s.update()
+			s.expectService("after an update")
+
+			s.reboot()
+			s.followRemedy()
+			s.expectService("after a reboot")
+		})
+	}
+}
+
+// A host gives up an address at which nobody reaches it any more.
+func TestRealUplinkFailsForGood(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, ordinaryHost{setup: backupUplink})
+	s.Timeout = 2 * time.Minute
+	container := s.awaitContainer("")
+	s.shell("ip link set eth1 down")
+	began := time.Now()
+	s.awaitAddress(netip.MustParseAddr("198.19.0.12"))
+	t.Logf("the fleet has the address after %s", since(began))
+	s.keepsContainer(container)
+}
+
+func (s *site) retireFirstDoor() {
+	first := s.Hosts[2]
+	s.Run(first, "", "leave")
+	s.Run(s.witness, "", "delete", "node", first.Name, "--ignore-not-found")
+	s.Must(first.Crash())
+	s.peers = "11 12"
+	for _, h := range s.Hosts[:2] {
+		s.shellOn(h, "ip route delete $NET.13 table 52")
+	}
+	s.stayQuiet(80 * time.Second)
+}
+
+// closePortWithUFW runs the rule that picket check suggests.
+func (s *site) closePortWithUFW() {
+	const rule = "deny out on picket+ to any port 80 proto tcp"
+	s.shell("ufw deny 8080")
+	s.expectService("after ufw deny")
+	if note := s.shell("picket check - 2>&1 <<END\n" + webDaemon + "END"); !strings.Contains(note, "ufw route "+rule) {
+		s.T.Errorf("picket check does not say how to close the port:\n%s", note)
+	}
+
+	s.shell("ufw route " + rule)
+	s.Until("the port is closed", func() bool { return s.answers(s.witness, s.address, 8080, "pod") != nil })
+	s.shell("ufw reload")
+	if s.answers(s.witness, s.address, 8080, "pod") == nil {
+		s.T.Error("the port is open after ufw reload")
+	}
+	s.Must(s.podFetches(router))
+	s.shell("ufw route delete " + rule)
+}
+
+// replaceStatsd moves a sender that keeps its socket from a program to the pod, and back.
+func (s *site) replaceStatsd() {
+	const address = "127.0.0.1:8125"
+	program := s.listenUDP(s.subject.Namespace, address)
+	sender, err := s.subject.Dial(s.T.Context(), "udp", address)
+	s.Must(err)
+	defer sender.Close()
+	reaches := func(what string, receiver net.PacketConn) {
+		s.Eventually("a line reaches "+what, func() error {
+			_, _ = sender.Write([]byte("logins:1|c")) // it fails while nothing listens
+			_ = receiver.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+			_, _, err := receiver.ReadFrom(make([]byte, 100))
+			return err
+		})
+	}
+	s.update()
+	reaches("the program", program)
+
+	s.Must(program.Close())
+	uid := s.Run(s.subject, "", "get", "pods", "-o", "jsonpath={.items[0].metadata.uid}")
+	reaches("the pod", s.listenUDP(fmt.Sprintf("/proc/%d/root%s/run/pods/%s/net", s.subject.PID(), s.subject.Dir, uid), ":8125"))
+	reaches("the restarted program", s.listenUDP(s.subject.Namespace, address))
+}
+
+// restartWebServer lets a waiting pod take the port of a program that restarts.
+func (s *site) restartWebServer() {
+	server := s.serve(s.subject.Namespace, ":80", "program")
+	proxy := strings.NewReplacer("web", "proxy", "8080", "80", "8125", "8126").Replace(webDaemon)
+	s.Run(s.witness, proxy, "apply", "-f", "-")
+	s.awaitOutput("used by a program", "get", "events")
+	s.Must(s.answers(s.witness, s.address, 80, "program"))
+
+	s.Must(server.Close())
+	s.Eventually("the pod has the port", func() error { return s.answers(s.witness, s.address, 80, "pod") })
+	s.serve(s.subject.Namespace, ":80", "program")
+	s.awaitOutput("gets that program's traffic", "status")
+	s.awaitOutput("gets that program's traffic", "get", "events")
+
+	s.Run(s.witness, "", "delete", "daemonset/proxy")
+	s.Eventually("the program has the port", func() error { return s.answers(s.witness, s.address, 80, "program") })
+}
