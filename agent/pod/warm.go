@@ -3,6 +3,7 @@ package pod
 import (
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -27,6 +28,7 @@ const (
 
 // Prepare moves a pod from StageImages to StagePrepared.
 func (w *Worker) Prepare() {
+	w.retractPulled()
 	w.post(func(m *machine, _ time.Time) {
 		if m.stage == StageImages {
 			m.stage = StagePrepared
@@ -130,7 +132,36 @@ func (p *publisher) publishWarm(m *machine) {
 		return
 	}
 	p.published, p.prepared, p.trouble = true, prepared, trouble
-	if f := p.worker.cfg.OnPrepared; f != nil {
-		f(string(p.worker.pod.UID), prepared, trouble)
+	p.worker.reportPrepared(m.stage, prepared, trouble)
+}
+
+// pulledReport keeps a report of StageImages from counting for StagePrepared. The old pod would otherwise be stopped for a new pod of which
+// only the images exist.
+type pulledReport struct {
+	sync.Mutex
+	isLast      bool // OnPrepared has last been told that the images are pulled
+	isRetracted bool
+}
+
+func (w *Worker) reportPrepared(stage Stage, prepared bool, trouble string) {
+	if w.cfg.OnPrepared == nil {
+		return
+	}
+	w.pulled.Lock()
+	defer w.pulled.Unlock()
+	if stage == StageImages && w.pulled.isRetracted {
+		prepared = false
+	}
+	w.pulled.isLast = stage == StageImages && prepared
+	w.cfg.OnPrepared(string(w.pod.UID), prepared, trouble)
+}
+
+func (w *Worker) retractPulled() {
+	w.pulled.Lock()
+	defer w.pulled.Unlock()
+	w.pulled.isRetracted = true
+	if w.pulled.isLast {
+		w.pulled.isLast = false
+		w.cfg.OnPrepared(string(w.pod.UID), false, "")
 	}
 }

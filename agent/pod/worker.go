@@ -38,6 +38,8 @@ type Worker struct {
 
 	cancel       context.CancelFunc // cancels all actions, see Abandon
 	cancelStarts context.CancelFunc // cancels the actions that are useless once the pod stops
+
+	pulled pulledReport
 }
 
 // event applies an input to the machine. It is called on the worker's goroutine.
