@@ -26,7 +26,7 @@ type daemonSettings struct {
 	Host, Password, Path          string // of the backend, and Path is that of an input
 	Port, Listen                  int
 	Interval                      time.Duration // between flushes, scrapes or batches of input
-	TLS, UDP                      bool
+	TLS, UDP, DeadTarget          bool
 	Debug, Added, DropHalf, Empty bool
 	Copies                        int    // how often a shipper sends each line
 	Line                          string // the pod also prints it every ten seconds
@@ -72,6 +72,7 @@ var changeKinds = map[string]func(*silentChange){
 	"early-outage":  func(c *silentChange) { c.outageAt = 40 * time.Second },
 	"late-outage":   func(c *silentChange) { c.outageAt = 105 * time.Second },
 
+	"dead-target":    func(c *silentChange) { c.new.DeadTarget = true },
 	"deprecation":    func(c *silentChange) { c.new.Line = `level=warn msg="the setting workers is deprecated"` },
 	"error-null":     func(c *silentChange) { c.new.Line = `{"msg":"flushed","error":null}` },
 	"tls-probe":      func(c *silentChange) { c.new.Line = `http: TLS handshake error from 192.0.2.1:50000: EOF` },
@@ -86,7 +87,7 @@ var changeKinds = map[string]func(*silentChange){
 
 // Among the good changes, neverHeld resemble bad ones, but must not be held at any time. knownFalseAlarms cannot be told from bad ones.
 const (
-	neverHeld        = "deprecation error-null tls-probe moved-to-udp reverted-flood"
+	neverHeld        = "dead-target deprecation error-null tls-probe moved-to-udp reverted-flood"
 	knownFalseAlarms = "idle-canary long-outage failing-neighbor slowed-to-5m"
 )
 
@@ -105,6 +106,8 @@ type comparedDaemon struct {
 	command, config string   // templates
 	interval        time.Duration
 	usesTCP         bool
+	// isScraped is set for a shipper that serves metrics. Its answers to Prometheus keep its sent bytes up.
+	isScraped bool
 	// markers has a text for each input. The daemon works if it delivers all of them.
 	markers []string
 	// serve starts its backend, and feed is a client that calls it after a pause. Either may be nil.
@@ -227,7 +230,7 @@ LoadPlugin table
 `,
 	},
 	{
-		name: "prometheus", usesTCP: true, interval: 15 * time.Second,
+		name: "prometheus", usesTCP: true, isScraped: true, interval: 15 * time.Second,
 		markers: []string{fromNetwork}, serve: (*daemonBackend).serveWrites,
 		bad:   "drop-all tls-mismatch wrong-name wrong-password wrong-path wrong-port",
 		good:  goodForTCP + "moved-backend moved-listen backlog",
@@ -243,6 +246,21 @@ remote_write:
   basic_auth: {username: daemon, password: {{.Password}}}
   {{if .DropHalf}}write_relabel_configs: [{action: keep, source_labels: [parity], regex: "0"}]{{end}}
   {{if .Empty}}write_relabel_configs: [{action: keep, source_labels: [parity], regex: mistyped}]{{end}}
+`,
+	},
+	{
+		name: "vmagent", usesTCP: true, isScraped: true, interval: 15 * time.Second,
+		markers: []string{fromNetwork}, serve: (*daemonBackend).serveWrites,
+		bad:   "tls-mismatch wrong-name wrong-password wrong-port",
+		good:  "restart early-outage late-outage moved-backend deprecation dead-target",
+		files: []string{"/usr/bin/vmagent"},
+		command: `-promscrape.config={{.Config}} -httpListenAddr={{.IP}}:{{.Listen}} -remoteWrite.tmpDataPath={{.Dir}}/data
+			-remoteWrite.url=http{{if .TLS}}s{{end}}://{{.Host}}:{{.Port}}/
+			-remoteWrite.basicAuth.username=daemon -remoteWrite.basicAuth.password={{.Password}}`,
+		config: `global: {scrape_interval: {{.Interval.Seconds}}s}
+scrape_configs:
+- {job_name: first, metrics_path: /{{.Path}}, static_configs: [{targets: ["{{.Target}}"]}]}
+{{if .DeadTarget}}- {job_name: second, static_configs: [{targets: ["{{.IP}}:1"]}]}{{end}}
 `,
 	},
 	{

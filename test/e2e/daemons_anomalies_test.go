@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,6 +29,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	apiroute "github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -40,8 +43,8 @@ const (
 	stepTimeout = 5 * time.Minute
 )
 
-// comparedManifest takes a name, a version, a daemon, a command and a directory. A wave is held only while another host waits for the
-// change, so the door runs a pod too, which only sleeps.
+// comparedManifest takes a name, a version, a daemon, a command and a directory. The door runs a pod too, which only sleeps, and shows
+// that the change has passed.
 const comparedManifest = `apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: %[1]s}
@@ -209,10 +212,38 @@ func newAnomalyFleet(t *testing.T, d *comparedDaemon, root string) *anomalyFleet
 	hosts.Must(addNetwork(daemonNetwork, canary, door))
 	hosts.Must(addNetwork(backendNetwork, door, canary))
 	hosts.protect("--strict")
+	if d.isScraped {
+		hosts.Must(scrapeDaemons(t, door, d))
+	}
 	f := &anomalyFleet{door: door, canary: canary, client: hosts.clientset(door)}
 	f.watch(t.Context(), f.client.AppsV1().RESTClient(), "daemonsets")
 	f.watch(t.Context(), f.client.CoreV1().RESTClient(), "pods")
 	return f
+}
+
+// scrapeDaemons runs a Prometheus on the door, which scrapes all cases of a daemon until the test ends.
+func scrapeDaemons(t *testing.T, door *lab.Host, d *comparedDaemon) error {
+	targets := ""
+	for _, c := range anomalyCases() {
+		if c.daemon == d {
+			targets += fmt.Sprintf(`"%[1]s%[2]d:%[3]d", "%[1]s%[2]d:%[4]d", `, daemonNetwork, c.number+1, listenPort, movedListenPort)
+		}
+	}
+	dir := t.TempDir()
+	config := "scrape_configs: [{job_name: daemons, scrape_interval: 15s, static_configs: [{targets: [" + targets + "]}]}]"
+	debian, err := runtimetest.DebianDir()
+	if err := cmp.Or(err, os.WriteFile(dir+"/prometheus.yml", []byte(config), 0o600)); err != nil {
+		return err
+	}
+	cmd := exec.Command(debian+"/usr/bin/prometheus", "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data")
+	server, err := sandbox.Start(cmd, door.Namespace, dir+"/log")
+	t.Cleanup(func() {
+		if !server.IsRunning() {
+			t.Errorf("Prometheus has exited: %s", sandbox.LogTail(dir+"/log", 10))
+		}
+		_ = server.Stop(syscall.SIGKILL)
+	})
+	return err
 }
 
 // programs returns the daemon's files from root, or else from the packages of scripts/test-packages.sh.
@@ -287,6 +318,9 @@ func (r *anomalyRun) run(c *anomalyCase) {
 	r.t.Logf("%s after %.0f seconds: bad %t, was held %t, stays held %t", c, time.Since(started).Seconds(), c.bad, c.wasHeld, c.staysHeld)
 	if c.wasHeld && c.isAmong(neverHeld) {
 		r.t.Error("the harmless change was held")
+	}
+	if c.daemon.usesTCP && c.isAmong("wrong-name wrong-port") && !c.staysHeld {
+		r.t.Error("a shipper with a wrong address has passed")
 	}
 	if change.idle || change.longOutage {
 		r.endCircumstances()

@@ -81,6 +81,8 @@ type Result struct {
 	FailingNeighbors []string `json:"failingNeighbors,omitempty"`
 	// Lines are the last error lines of a pod with an anomaly.
 	Lines []string `json:"lines,omitempty"`
+	// RepeatsWarnings is set if the new pod does, unlike the old pod.
+	RepeatsWarnings bool `json:"repeatsWarnings,omitempty"`
 }
 
 // judged returns the signals that can show an anomaly.
@@ -154,11 +156,12 @@ func Compare(in Input, now time.Time) Result {
 	recent := in.New.Traffic.since(in.Started.Add(trafficGrace)).since(now.Add(-window))
 	r := Result{
 		At:     now,
-		Sent:   compareTraffic(in.Old.Traffic, recent),
 		Errors: compareLogs(in.Old.Log, in.New.Log.since(in.Started.Add(logGrace))),
 		CPU:    Signal{Old: in.Old.CPU, New: in.New.CPU},
 		Memory: Signal{Old: in.Old.Memory, New: in.New.Memory},
 	}
+	r.RepeatsWarnings = r.Errors.WarnsOnly || warnsSlowly(in.Old.Log, in.New.Log, in.Started.Add(logGrace))
+	r.Sent = compareTraffic(in.Old.Traffic, recent, r.minSentShare())
 	r.Neighbors, r.FailingNeighbors = judgeNeighbors(in.Neighbors, in.Began, now)
 	if in.NoBaseline != "" {
 		r.Sent, r.Errors = r.Sent.with(NotCompared, in.NoBaseline), r.Errors.with(NotCompared, in.NoBaseline)
@@ -168,15 +171,35 @@ func Compare(in Input, now time.Time) Result {
 	}
 	r.Pending = r.Pending || len(awaitedNeighbors(in.Neighbors, in.Began, now)) > 0
 	if in.IsReturn {
-		r.Pending = false
-		for _, s := range r.judged() {
-			s.WarnsOnly = s.Verdict == Anomaly
-		}
+		r.excuseReturn()
 	}
 	if len(r.Findings()) > 0 {
 		r.Lines = in.New.Log.LastErrors
 	}
 	return r
+}
+
+// minSentShare returns how much of the old pod's bytes the new pod must send. Repeated warnings and fewer bytes are both weak signs, but
+// together they are evidence.
+func (r Result) minSentShare() float64 {
+	if r.RepeatsWarnings {
+		return reducedShare
+	}
+	return 1.0 / trafficFactor
+}
+
+// excuseReturn lets a return to an earlier revision be held only if it sends nothing, as when its backend no longer exists.
+func (r *Result) excuseReturn() {
+	for _, s := range r.judged() {
+		s.WarnsOnly = s.Verdict == Anomaly
+	}
+	hasSent := r.Sent.New != nil && *r.Sent.New > 0
+	oldHasSent := r.Sent.Old != nil && *r.Sent.Old > 0
+	if hasSent || !oldHasSent {
+		r.Pending = false
+		return
+	}
+	r.Sent.WarnsOnly = false
 }
 
 // problemOf returns why a signal could not be measured for one of the pods; "" if it could.

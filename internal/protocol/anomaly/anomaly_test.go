@@ -2,6 +2,7 @@ package anomaly
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 )
@@ -155,7 +156,7 @@ func TestErrorLines(t *testing.T) {
 		`using log_level=error`:                                               levelWarning,
 		`ERROR_COUNT 0`:                                                       levelUnknown,
 	} {
-		if got := levelOf(line); got != want {
+		if got, _ := levelOf(line); got != want {
 			t.Errorf("%s: got the level %d, want %d", line, got, want)
 		}
 	}
@@ -261,6 +262,40 @@ func TestUnreachableHostsDoNotEndTheAnomalyOfANeighbor(t *testing.T) {
 		n := Neighbor{Name: "default/other", Created: began.Add(-time.Hour), Since: began.Add(time.Second), Crashes: true, HasFailed: hasFailed}
 		if got := Compare(Input{Began: began, Neighbors: []Neighbor{n}}, began.Add(time.Minute)).Neighbors; got.Verdict != want {
 			t.Errorf("with an earlier anomaly %t: %+v, want %s", hasFailed, got, want)
+		}
+	}
+}
+
+func TestTwoWeakSignsHold(t *testing.T) {
+	const refused = `level=warn msg="no delivery" err="connection refused"`
+	trace := "10:00:00 ERROR status 401" + strings.Repeat("\n    at org.example.Client.post(Client.java)", 16)
+	for name, tt := range map[string]struct {
+		lines         string
+		period, bytes int
+		isReturn      bool
+		want          State
+	}{
+		"warnings and a third":       {refused, 5, 330, false, Anomalous},
+		"a warning in each minute":   {refused, 63, 460, false, Anomalous},
+		"a warning at the start":     {refused, 1000, 330, false, Unnoticed},
+		"only warnings":              {refused, 5, 950, false, Unnoticed},
+		"only half":                  {"level=info msg=sent", 5, 500, false, Unnoticed},
+		"a level between brackets":   {"[10:00:00,123][ERROR][http    ] status 401", 5, 1000, false, Anomalous},
+		"an alert":                   {"2027/01/01 10:00:00 [alert] 1#1: a worker has exited", 5, 1000, false, Anomalous},
+		"a stack trace":              {trace, 5, 1000, false, Anomalous},
+		"a return that sends less":   {refused, 5, 50, true, Unnoticed},
+		"a return that sends no bit": {refused, 5, 0, true, Anomalous},
+	} {
+		in := Input{Started: start, Observed: start, Soak: 2 * time.Minute, IsReturn: tt.isReturn}
+		in.Old = observe(every(1, 1000), silent, -600, 0)
+		in.New = observe(every(1, tt.bytes), silent, 0, 120)
+		for second := 10; second <= 120; second += tt.period {
+			for line := range strings.Lines(tt.lines) {
+				in.New.Log.Add(at(second), line)
+			}
+		}
+		if r := Compare(in, at(120)); r.State() != tt.want {
+			t.Errorf("%s: state %d, want %d: %q", name, r.State(), tt.want, r.Findings())
 		}
 	}
 }

@@ -25,19 +25,22 @@ var (
 )
 
 // levelOf returns the level that a line states in a letter, before its message or in a field. Otherwise it guesses from the words.
-func levelOf(line string) level {
+func levelOf(line string) (kind level, isStated bool) {
 	line = colorCodes().ReplaceAllString(line, "")
+	if stated := statedLevel(line); stated != levelUnknown {
+		return stated, true
+	}
+	return guessLevel(strings.ToLower(line)), false
+}
+
+func statedLevel(line string) level {
 	if m := letterLevel().FindStringSubmatch(line); m != nil {
 		return map[string]level{"D": levelDebug, "I": levelInfo, "W": levelWarning, "E": levelError, "F": levelError}[m[1]+m[2]]
 	}
 	if stated := levelOfHeader(line); stated != levelUnknown {
 		return stated
 	}
-	line = strings.ToLower(line)
-	if stated := levelOfField(line); stated != levelUnknown {
-		return stated
-	}
-	return guessLevel(line)
+	return levelOfField(strings.ToLower(line))
 }
 
 // levelOfHeader finds a level among the time, the names and the numbers that precede a message, as in "12:00:00 [main] ERROR message".
@@ -48,7 +51,7 @@ func levelOfHeader(line string) level {
 			return stated
 		}
 		followsWord := false
-		for token := range strings.FieldsSeq(column) {
+		for token := range strings.FieldsSeq(strings.ReplaceAll(column, "][", "] [")) {
 			isWord := !strings.ContainsFunc(token, isNoLetter)
 			if strings.ContainsAny(token, `="`) || (followsWord && isWord) {
 				return levelUnknown
@@ -64,6 +67,9 @@ func levelOfHeader(line string) level {
 
 // levelOfToken accepts a name that is marked as a level: "ERROR", "[error]", "<error>" or "error:".
 func levelOfToken(token string) level {
+	if token == "[alert]" { // in other forms, it is the finding of a security agent that works
+		return levelError
+	}
 	bare := strings.TrimLeft(token, "[<")
 	name, rest := cutWord(bare)
 	isMarked := name == strings.ToUpper(name)

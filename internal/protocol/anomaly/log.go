@@ -16,6 +16,8 @@ const (
 	// A Log keeps keptLines lines. Only the first maxLine bytes of a line are read.
 	keptLines = 5
 	maxLine   = 400
+	// traceTime is how soon after an error the lines of its stack trace are written.
+	traceTime = 250 * time.Millisecond
 )
 
 // Second counts the lines of one second, without debug and trace lines.
@@ -32,12 +34,30 @@ type Log struct {
 	Seconds    []Second  `json:",omitempty"` // oldest first
 	LastErrors []string  `json:"-"`
 	Problem    string    `json:",omitempty"`
+
+	head traceHead // zero unless the last line was an error, or a part of its stack trace
+}
+
+// traceHead is an error that a stack trace may follow.
+type traceHead struct {
+	at       time.Time
+	isStated bool // it has a level, so the daemon's next message has one too
+}
+
+// isContinuedBy reports whether a line without a level belongs to the error.
+func (h traceHead) isContinuedBy(at time.Time, line string) bool {
+	isIndented := strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t")
+	return at.Sub(h.at).Abs() <= traceTime && (h.isStated || isIndented)
 }
 
 // Add counts a line. The lines of several containers need not be in order.
 func (l *Log) Add(at time.Time, line string) {
 	line = line[:min(len(line), maxLine)]
-	kind := levelOf(line)
+	kind, isStated := levelOf(line)
+	if !isStated && l.head.isContinuedBy(at, line) {
+		return
+	}
+	l.head = traceHead{}
 	if kind == levelDebug {
 		return
 	}
@@ -49,6 +69,7 @@ func (l *Log) Add(at time.Time, line string) {
 		l.Seconds[i].Others++
 		return
 	}
+	l.head = traceHead{at, isStated}
 	if kind == levelWarning {
 		l.Seconds[i].Warnings++
 	}
@@ -135,6 +156,18 @@ func compareLogs(oldLog, newLog Log) Signal {
 	}
 	all.WarnsOnly = all.Verdict == Anomaly
 	return all
+}
+
+// warnsSlowly reports whether the new pod repeats warnings that may be too few to be an anomaly. Prometheus logs a failed delivery once in
+// a minute, so the first warning may be from before the end of the start.
+func warnsSlowly(oldLog, newLog Log, startEnd time.Time) bool {
+	old, all := oldLog.tally(), newLog.tally()
+	if old == nil || all == nil {
+		return false
+	}
+	repeats := all.last.Sub(all.first) >= minErrorSpan && all.last.After(startEnd)
+	isNew := all.errorRate > errorFactor*old.errorRate
+	return repeats && isNew && !all.hasEnded(newLog.To)
 }
 
 // compareErrors compares the Errors of two logs. what names these lines.

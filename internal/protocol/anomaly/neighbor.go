@@ -73,7 +73,7 @@ func judgeNeighbors(troubled []Neighbor, began, now time.Time) (_ Signal, onlyHe
 	switch awaited := awaitedNeighbors(troubled, began, now); {
 	case len(onlyHere) > 0:
 		message := shortlist.Sentence.Join(onlyHere, maxNamed) + " began to fail here, but not on the hosts without the change"
-		return Signal{}.withAnomaly(message, "breaks "+path.Base(onlyHere[0])), onlyHere
+		return Signal{}.withAnomaly(message, path.Base(onlyHere[0])+" fails"), onlyHere
 	case len(awaited) > 0:
 		return Signal{Verdict: NotCompared, Message: "it is not known yet whether a rollback repairs " + shortlist.Sentence.Join(awaited, maxNamed)}, onlyHere
 	case len(everywhere) > 0:

@@ -13,6 +13,8 @@ const Retention = 15 * time.Minute
 const (
 	// It is an anomaly if a pod sends less than one part in trafficFactor.
 	trafficFactor = 10
+	// Beside new warnings, it is an anomaly if a pod sends less than reducedShare. Its answers to Prometheus may be most of the rest.
+	reducedShare = 0.75
 	// minBytes is more than the keepalives of an idle connection.
 	minBytes = 256
 )
@@ -78,7 +80,8 @@ func (t Traffic) leastWithin(period time.Duration) uint64 {
 
 // compareTraffic compares with the old pod's quietest period of the same length, not with its average. So neither a daemon that sends in
 // bursts nor the end of a backlog looks like an anomaly. The old pod must show two such periods, because one could be a single burst.
-func compareTraffic(old, recent Traffic) Signal {
+// It is an anomaly if the new pod sends less than minShare of that.
+func compareTraffic(old, recent Traffic, minShare float64) Signal {
 	s := Signal{Old: old.rate(), New: recent.rate()}
 	switch problem := problemOf(old.Problem, recent.Problem); {
 	case problem != "":
@@ -94,7 +97,7 @@ func compareTraffic(old, recent Traffic) Signal {
 	switch least := old.leastWithin(period); {
 	case least < minBytes:
 		return s.with(NotCompared, fmt.Sprintf("the old pod had pauses of %.0f seconds", period.Seconds()))
-	case *s.New*trafficFactor < min(float64(least)/period.Seconds(), *s.Old):
+	case *s.New < minShare*min(float64(least)/period.Seconds(), *s.Old):
 		share := *s.New * 100 / *s.Old
 		brief := fmt.Sprintf("sends %.0f %% less", 100-math.Ceil(share))
 		return s.withAnomaly("the new pod "+brief, brief)
