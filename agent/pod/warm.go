@@ -127,41 +127,49 @@ func (p *publisher) publishWarm(m *machine) {
 		return n.kind != corev1.EventTypeNormal && n.reason != reasons.DNSConfigForming && n.reason != reasons.LimitLeftOut
 	})
 	m.events = slices.Compact(m.events) // every try to pull an image adds the same events
-	prepared, trouble := m.warmProgress()
-	if (p.published && prepared == p.prepared && trouble == p.trouble) || m.stop != nil {
+	if m.stop != nil {
 		return
 	}
-	p.published, p.prepared, p.trouble = true, prepared, trouble
+	prepared, trouble := m.warmProgress()
+	p.published = true
+	p.worker.reported.Lock()
+	defer p.worker.reported.Unlock()
 	p.worker.reportPrepared(m.stage, prepared, trouble)
 }
 
-// pulledReport keeps a report of StageImages from counting for StagePrepared. The old pod would otherwise be stopped for a new pod of which
-// only the images exist.
-type pulledReport struct {
+// preparedReport is what OnPrepared has last been told. A report of StageImages must not count for StagePrepared: the old pod would be
+// stopped for a new pod of which only the images exist.
+type preparedReport struct {
 	sync.Mutex
-	isLast      bool // OnPrepared has last been told that the images are pulled
-	isRetracted bool
+	isSent   bool
+	prepared bool
+	trouble  string
+	stage    Stage
+	// needsMore is set by Prepare, before the worker's goroutine has left StageImages.
+	needsMore bool
 }
 
+// reportPrepared calls OnPrepared if the progress has changed. The caller holds the lock of w.reported.
 func (w *Worker) reportPrepared(stage Stage, prepared bool, trouble string) {
-	if w.cfg.OnPrepared == nil {
-		return
-	}
-	w.pulled.Lock()
-	defer w.pulled.Unlock()
-	if stage == StageImages && w.pulled.isRetracted {
+	last := &w.reported
+	if stage == StageImages && last.needsMore {
 		prepared = false
 	}
-	w.pulled.isLast = stage == StageImages && prepared
-	w.cfg.OnPrepared(string(w.pod.UID), prepared, trouble)
+	isNews := !last.isSent || prepared != last.prepared || trouble != last.trouble
+	last.isSent, last.stage = true, stage
+	last.prepared, last.trouble = prepared, trouble
+	if isNews && w.cfg.OnPrepared != nil {
+		w.cfg.OnPrepared(string(w.pod.UID), prepared, trouble)
+	}
 }
 
+// retractPulled withdraws the report that a pod in StageImages is prepared.
 func (w *Worker) retractPulled() {
-	w.pulled.Lock()
-	defer w.pulled.Unlock()
-	w.pulled.isRetracted = true
-	if w.pulled.isLast {
-		w.pulled.isLast = false
-		w.cfg.OnPrepared(string(w.pod.UID), false, "")
+	last := &w.reported
+	last.Lock()
+	defer last.Unlock()
+	last.needsMore = true
+	if last.isSent {
+		w.reportPrepared(last.stage, last.prepared, last.trouble)
 	}
 }

@@ -39,7 +39,7 @@ type Worker struct {
 	cancel       context.CancelFunc // cancels all actions, see Abandon
 	cancelStarts context.CancelFunc // cancels the actions that are useless once the pod stops
 
-	pulled pulledReport
+	reported preparedReport
 }
 
 // event applies an input to the machine. It is called on the worker's goroutine.
@@ -233,9 +233,6 @@ type publisher struct {
 	ended     bool
 	gone      bool
 	published bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
-
-	prepared bool // like trouble, as last passed to OnPrepared
-	trouble  string
 }
 
 func (p *publisher) publish(m *machine, now time.Time) {
