@@ -127,7 +127,7 @@ func (t *natTable) applyExemptions(ctx context.Context, iptables string, wanted 
 	return nil
 }
 
-var udpExemption = regexp.MustCompile(` -d (\S+)/\d+ -p udp -m udp --dport (\d+) -j RETURN$`)
+var udpExemption = regexp.MustCompile(` -d (\S+)/\d+ -p udp -m udp --dport (\d+) `)
 
 // exemptedUDPPorts returns the UDP addresses in the commands of exemptionChanges. Their clients get another destination.
 func exemptedUDPPorts(lines []string) (ports []Port) {
