@@ -62,11 +62,20 @@ func withoutVersion(meta metav1.ObjectMeta) metav1.ObjectMeta {
 	return meta
 }
 
+// alreadyExists says how to update a Secret or a ConfigMap. Otherwise users delete it first, which leaves nothing to roll back to.
+func alreadyExists(w api.Write) error {
+	err := apierrors.NewAlreadyExists(w.Resource, w.Name)
+	if w.Resource.Resource == "secrets" || w.Resource.Resource == "configmaps" {
+		err.ErrStatus.Message += ". To update it, end the same command with: --dry-run=client -o yaml | picket apply -f -"
+	}
+	return err
+}
+
 // CheckPreconditions returns an API error if a write does not match the current object.
 func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
 	switch {
 	case w.Create && exists:
-		return apierrors.NewAlreadyExists(w.Resource, w.Name)
+		return alreadyExists(w)
 	case !w.Create && !exists:
 		return apierrors.NewNotFound(w.Resource, w.Name)
 	case !exists:

@@ -40,7 +40,10 @@ func (b *Binding) completeHistory(undo bool) {
 			if b.isWithdrawn(name, undo) {
 				id, isKnown = revisionmeta.Absent, true
 			}
-			if id == revisionmeta.Absent && b.isRequired(b.templates[i], name) {
+			isMissing := id == revisionmeta.Absent && b.isRequired(b.templates[i], name)
+			if isMissing && b.isCreatedAgain(name, r) {
+				isKnown = false // see revisionmeta.WithdrawnSecrets
+			} else if isMissing {
 				id, isKnown = b.versionID(name), true // no pod has run without it
 				if id == revisionmeta.Absent {
 					continue

@@ -28,8 +28,12 @@ func (b Binding) Record(history []*appsv1.ControllerRevision) {
 	delete(current.Annotations, revisionmeta.AnnotationContents) // a new revision has the annotations of its DaemonSet
 	for i, r := range history {
 		isNew := !slices.ContainsFunc(b.History, func(stored *appsv1.ControllerRevision) bool { return stored.Name == r.Name })
-		if isNew || (r.Name == b.proven && i < last) { // a later undo restores what its pods have run with until now
+		if isNew {
 			delete(r.Annotations, revisionmeta.AnnotationUnknown)
+		} else if r.Name == b.proven && i < last { // a later undo restores what its pods have run with until now
+			withdrawn := revisionmeta.WithdrawnSecrets(r)
+			delete(r.Annotations, revisionmeta.AnnotationUnknown)
+			markUnknown(r, withdrawn)
 		}
 	}
 	if b.Contents == nil {

@@ -51,6 +51,14 @@ func (b *Binding) isWithdrawn(entry string, undo bool) bool {
 	return o.Deleted && slices.Contains(b.entries(b.templates[len(b.templates)-1]), entry) && slices.Contains(b.entries(&b.DaemonSet.Spec.Template), entry)
 }
 
+// isCreatedAgain reports whether the write creates a Secret that was deleted after a revision had begun. The new contents then need a
+// revision of their own, and so a canary.
+func (b *Binding) isCreatedAgain(entry string, r *appsv1.ControllerRevision) bool {
+	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
+	wasWithdrawn := revisionmeta.IsSecret(entry) && before.Deleted && before.Time.After(r.CreationTimestamp.Time)
+	return wasWithdrawn && b.versionID(entry) != revisionmeta.Absent
+}
+
 // DropMissingSecrets lets the restored revisions of a DaemonSet read the Secrets themselves whose snapshots the backup has omitted.
 func (t Transaction) DropMissingSecrets(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) {
 	isMissing := func(entry, id string) bool {
@@ -73,7 +81,8 @@ func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.Controller
 	for _, entry := range contents.Names() {
 		id := contents[entry]
 		isKept := slices.ContainsFunc(kept, func(c revisionmeta.Contents) bool { return c[entry] == id })
-		if !revisionmeta.IsSecret(entry) || id == revisionmeta.Absent || isKept {
+		hadContent := id != revisionmeta.Absent || slices.Contains(revisionmeta.WithdrawnSecrets(r), entry)
+		if !revisionmeta.IsSecret(entry) || !hadContent || isKept {
 			continue
 		}
 		if live, stored := store.Get(objects.Key(snapshotOf(ds, entry, id).Source())); stored && idOf(live) != id {

@@ -1,0 +1,18 @@
+package revisionmeta
+
+import (
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+)
+
+// WithdrawnSecrets returns the entries of the Secrets that were deleted while a revision used them, and then created again. The revision
+// lists them as both Absent and unknown. Its pods keep what they have, but no new pod can start.
+func WithdrawnSecrets(r *appsv1.ControllerRevision) (entries []string) {
+	for entry := range strings.SplitSeq(r.Annotations[AnnotationUnknown], ",") {
+		if IsSecret(entry) && ContentsOf(r)[entry] == Absent {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
