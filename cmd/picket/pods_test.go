@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/apitest"
@@ -91,8 +93,12 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 	}
 	unobserved := last(1, 2, "RolloutPaused")
 	unobserved.Generation = 2
+	var explainsAll atomic.Bool
 	host := startHost(t)
 	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+		if name.Name == "z" && !explainsAll.Load() {
+			return nil, apierrors.NewNotFound(appsv1.Resource("daemonsets"), name.Name)
+		}
 		return clitest.WhyOf(clitest.SetOf(name.Namespace, name.Name, 2, 1, 2, ""), daemonset.RolloutPaused, ""), nil
 	}
 	for i := range statuscmd.MaxWhyRequests {
@@ -116,5 +122,11 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 		if out, code := outputOf(t, host, "status"); code != c.code {
 			t.Errorf("%s: exit code %d\n%s", name, code, out)
 		}
+	}
+
+	explainsAll.Store(true)
+	host.Cache.Set(apitest.DaemonSets, last(1, 2, "RolloutInProgress"))
+	if out, code := outputOf(t, host, "status"); code != 0 {
+		t.Errorf("a daemon set that the agent finds healthy is a problem:\n%s", out)
 	}
 }

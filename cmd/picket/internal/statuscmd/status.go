@@ -87,6 +87,9 @@ func NewStatusCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *co
 // judged by their conditions.
 const MaxWhyRequests = 10
 
+// maxBriefHosts limits the hosts in the further, brief answers. In a small fleet, that covers all daemon sets.
+const maxBriefHosts = 10_000
+
 // fetchImagesAtRisk returns the images at risk, or nil after an error. It skips the request unless a daemon set may have such images,
 // because the agent may wait several seconds for a registry and for other hosts.
 func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
@@ -177,6 +180,7 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 	rebooting := slices.ContainsFunc(nodes, func(n corev1.Node) bool { return report.IsRebooting(&n) })
 	examined := make([]report.DaemonSet, len(sets))
 	unsettled, unplaced := MaxWhyRequests, MaxWhyRequests // separate budgets, so that notes do not crowd out problems
+	brief := maxBriefHosts / max(1, len(nodes))
 	for i := range sets {
 		ds, budget := &sets[i], &unsettled
 		examined[i].DaemonSet = ds
@@ -188,7 +192,8 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 		case (!report.IsSettled(ds) || report.HasNoHosts(ds)) && *budget > 0:
 			*budget--
 			examined[i].Why, err = cli.FetchWhy(ctx, f, name)
-		case report.DependsOnLabels(ds), report.HasMisscheduled(ds), rebooting && !report.IsSettled(ds):
+		case report.DependsOnLabels(ds), report.HasMisscheduled(ds), (rebooting || brief > 0) && !report.IsSettled(ds):
+			brief--
 			examined[i].Why, err = cli.DecodeWhy(cli.RequestWhy(ctx, f, name, true))
 		}
 		if err != nil && !apierrors.IsNotFound(err) { // if it was deleted after the list, its conditions still count
