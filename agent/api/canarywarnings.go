@@ -4,6 +4,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/nocanary"
@@ -34,14 +35,29 @@ func probeWarnings(cache *Cache, obj Object) (warnings []string) {
 	if !ok {
 		return nil
 	}
-	var defaults map[string]string
-	if cm, ok := cache.Get(corev1.Resource("configmaps"), protect.Namespace, protect.ConfigMap); ok {
-		defaults = cm.(*corev1.ConfigMap).Data
-	}
-	for _, w := range timing.LateProbes(ds, protect.OfConfigMap(defaults)) {
+	for _, w := range timing.LateProbes(ds, fleetDefaults(cache)) {
 		warnings = append(warnings, w.Field+": "+w.Text)
 	}
 	return warnings
+}
+
+func fleetDefaults(cache *Cache) protect.Values {
+	var data map[string]string
+	if cm, ok := cache.Get(corev1.Resource("configmaps"), protect.Namespace, protect.ConfigMap); ok {
+		data = cm.(*corev1.ConfigMap).Data
+	}
+	return protect.OfConfigMap(data)
+}
+
+// withFleetDefaults returns a DaemonSet with the defaults that a door is about to give it, and any other object as it is.
+func withFleetDefaults(cache *Cache, obj Object) Object {
+	ds, ok := obj.(*appsv1.DaemonSet)
+	if !ok || metav1.HasAnnotation(ds.ObjectMeta, protect.AnnotationCopy) {
+		return obj
+	}
+	ds = ds.DeepCopy()
+	protect.Copy{Values: fleetDefaults(cache).For(ds.Annotations)}.Store(&ds.ObjectMeta)
+	return ds
 }
 
 // watchReturns returns a function to call after the write of an object. It warns about the DaemonSets that a ConfigMap's earlier contents

@@ -354,7 +354,7 @@ func (o *objectWriter) defaultAndValidate(c *call, obj, before Object, warnings 
 	if len(errs) > 0 {
 		return warnings, errInvalid(c, obj.GetName(), errs)
 	}
-	for _, warning := range append(manifest.Warnings(obj), manifest.Doubts(obj)...) {
+	for _, warning := range append(manifest.Warnings(obj), manifest.Doubts(withFleetDefaults(o.cache, obj))...) {
 		if !specUnchanged || !strings.HasPrefix(warning.Field, "spec.") {
 			warnings = append(warnings, warning.String())
 		}

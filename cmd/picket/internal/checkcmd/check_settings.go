@@ -24,7 +24,9 @@ func (r *checkReport) addSettings(ctx context.Context, file int, ref manifest.Re
 		return err
 	}
 	next := protect.Copy{Values: defaults.For(ds.Annotations)}
+	unprotected := manifest.Doubts(ds)
 	next.Store(&ds.ObjectMeta)
+	r.withdrawDoubts(file, ref, unprotected, manifest.Doubts(ds))
 	if t.client != nil && protect.CanaryCount(ds.Annotations) > 0 {
 		stored, err := t.storedDaemonSet(ctx, ds)
 		if err != nil {
@@ -38,6 +40,17 @@ func (r *checkReport) addSettings(ctx context.Context, file int, ref manifest.Re
 	p := &r.Files[file].Placements[len(r.Files[file].Placements)-1]
 	p.Settings, p.BlindSpot = protect.Settings(ds.Annotations), blindSpotOf(ds)
 	return nil
+}
+
+// withdrawDoubts removes the warnings about an object that apply only without the fleet's defaults.
+func (r *checkReport) withdrawDoubts(file int, ref manifest.Ref, without, with []manifest.Warning) {
+	findings := &r.Files[file].Findings
+	count := len(*findings)
+	*findings = slices.DeleteFunc(*findings, func(f finding) bool {
+		isSame := func(w manifest.Warning) bool { return w.Field == f.Field && w.Text == f.Message }
+		return f.Object == ref.String() && slices.ContainsFunc(without, isSame) && !slices.ContainsFunc(with, isSame)
+	})
+	r.Warnings -= count - len(*findings)
 }
 
 // blindSpotOf returns a note for a protected daemon that only the comparison with its old pod can judge.

@@ -44,7 +44,8 @@ func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 
 			Each canary compares its new pod with the old pod, and warns if the daemon sends much less, keeps logging errors or makes
 			another daemon fail. With --strict, such an anomaly holds the update until it has ended, or until you undo or promote the update.
-			Warnings in a log hold no update, and a return to a revision that has run on all hosts is never held.
+			Warnings in a log hold an update only if the daemon also sends less. A return to a revision that has run on all hosts is held
+			only if it sends nothing.
 
 			The command sets the key protect of the ConfigMap ` + protect.Namespace + `/` + protect.ConfigMap + `, and restarts no container.
 			Only admins can run it.`),
@@ -148,9 +149,9 @@ func printResult(defaults protect.Values, sets []appsv1.DaemonSet, out io.Writer
 			text += title + ": " + daemonset.Named(names) + "\n"
 		}
 	}
-	list("Not before their current update has ended, or their failed ConfigMap is corrected", later)
-	list("Not changed, because they have their own "+protect.Annotation, own)
-	list("Without a canary, because their update strategy is OnDelete", onDelete)
+	list("These DaemonSets keep their settings until their update has ended, or their failed ConfigMap is corrected", later)
+	list("These DaemonSets keep their settings, because they have their own "+protect.Annotation, own)
+	list("These DaemonSets have no canary, because their update strategy is OnDelete", onDelete)
 	_, err := io.WriteString(out, text)
 	return err
 }
