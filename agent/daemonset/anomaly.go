@@ -43,8 +43,9 @@ func (p *planner) comparisonCause(pod Pod) cause {
 		return cause{}
 	}
 	isAccepted, isShare := p.weighAnomalies()
+	isLastWithHosts := p.rule.othersFinished() && !p.isProtectedCanary()
 	switch {
-	case isAccepted, p.rule.othersFinished(), p.needsNoWaves(), p.isFix(): // no wave needs to be protected from this revision
+	case isAccepted, isLastWithHosts, p.needsNoWaves(), p.isFix(): // no wave needs to be protected from this revision
 	case p.comparison == anomaly.Pending:
 		return cause{code: codeComparing}
 	case p.ownWave() == 1, isShare:
@@ -112,7 +113,7 @@ func anomalyText(w messageArgs) string {
 // describeAnomalyHold explains a wave that an anomaly holds.
 func (b whyBuilder) describeAnomalyHold() (why, command string) {
 	why = anomalyHoldMessage + describeHosts(b.statuses, (*Status).holdsWave, func(s *Status) string { return s.Explain(b.ds.Name) })
-	if _, undo := b.undoAdvice((*Status).isOld); undo != "" {
+	if _, undo := b.undoAdvice(b.changedHosts()); undo != "" {
 		return why, undo + "  # if the new pod is the cause; to accept the anomaly, run: " + promoteCommand(b.ds)
 	}
 	return why, promoteCommand(b.ds) + "  # accepts the anomaly; or apply a corrected version"

@@ -101,9 +101,18 @@ func (a *attempt) onFound(pod Pod) {
 // onTurnOver ends the host's turn and the progress deadline. The watch continues.
 func (a *attempt) onTurnOver() { *a.m = a.m.afterTurn() }
 
+// onAbsent is the event of each plan on a host that has and gets no pod. It keeps the deadline of the hosts that cannot create their pod,
+// because this host may be the only door.
+func (a *attempt) onAbsent() {
+	before := *a.m
+	a.onTurnOver()
+	a.m.OthersUnable = before.OthersUnable
+	a.m.UnableFor = before.UnableFor
+}
+
 // onWithheld ends the attempt, because the host may not create its first pod yet.
 func (a *attempt) onWithheld() {
-	a.onTurnOver()
+	a.onAbsent()
 	a.m.Watch = watch{}
 }
 
@@ -133,7 +142,7 @@ func (a *attempt) settleTurn() {
 		return
 	}
 	if !a.placement.ShouldRun && len(a.pods) == 0 {
-		a.onTurnOver()
+		a.onAbsent()
 		return
 	}
 	// No update broke the pod, and this revision does not change it.

@@ -95,7 +95,7 @@ func awaitedHosts(ds *appsv1.DaemonSet, statuses []Status, code Code) func(*Stat
 }
 
 // blockedCondition returns ConditionBlocked with the hosts that need attention.
-func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, course WaveProgress, at Position) appsv1.DaemonSetCondition {
+func blockedCondition(ds *appsv1.DaemonSet, statuses []Status, course WaveProgress, at Position, complete bool) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionBlocked, Status: corev1.ConditionFalse, Reason: reasons.NotBlocked, Message: "the rollout is not blocked"}
 	explain := func(s *Status) string {
 		if isLate(s) {
@@ -128,7 +128,7 @@ func blockedCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses
 		{reasons.WindowClosed, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
 	} {
 		// Only a stuck host blocks an update that has reached all hosts.
-		if isComplete(ds, sum) && blocker.reason != BlockedByStuckHost {
+		if complete && blocker.reason != BlockedByStuckHost {
 			continue
 		}
 		hasHosts := blocker.hosts != nil && anyStatus(statuses, blocker.hosts)
@@ -174,8 +174,6 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 		return halted + ". " + failure.HostAdvice
 	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
-	case rollsBack(ds) && !protect.PlacementOf(ds.Annotations).New:
-		return halted + ". Apply a working version; meanwhile, picket rolls back if it can"
 	}
 	return halted + ". Apply a working version"
 }

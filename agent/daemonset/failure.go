@@ -57,5 +57,8 @@ func (p *planner) isStuckPeer(node string) bool {
 
 // hasFailedCheck reports whether the open wave of an update that could continue has failed its check.
 func (p *planner) hasFailedCheck() bool {
-	return p.view.Common.Stage.Failed && p.hasPendingUpdate() && !p.isPaused()
+	stage := p.view.Common.Stage
+	judgesCanary := p.isProtected() && stage.OpenWave() == 1 // even if no other host waits
+	isUnderWay := p.hasPendingUpdate() || judgesCanary
+	return stage.Failed && isUnderWay && !p.isPaused()
 }

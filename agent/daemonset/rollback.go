@@ -54,7 +54,10 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 	}
 
 	// A new Secret begins waves too, often just before the next template. They say nothing against a template that all hosts run.
-	forConfig := anyStatus(statuses, func(s *Status) bool { return s.isOld() && s.OnlyConfig && s.Silent == "" })
+	forConfig := anyStatus(statuses, func(s *Status) bool {
+		hasTemplate := s.isOld() || protect.IsOn(ds.Annotations) // a protected canary may be the only host
+		return hasTemplate && s.OnlyConfig && s.Silent == ""
+	})
 	if stage.Failed && !forConfig {
 		return revisionmeta.OutcomeFailed
 	}
@@ -227,7 +230,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	to := revisionmeta.LastGood(withLateOutcomes(history, statuses))
 	from = RevisionHash(current)
 	switch {
-	case outcomeOf(current) == revisionmeta.OutcomeAvailable, revisionOutcome(ds, statuses, Stage{}) == revisionmeta.OutcomeAvailable:
+	case outcomeOf(current) == revisionmeta.OutcomeAvailable, isTemplateProven(ds, statuses):
 		return nil, from, fmt.Sprintf("revision %d was available on all hosts before, so its pod template is not the cause", current.Revision)
 	case onlyConfigFailed(statuses, from):
 		return nil, from, fmt.Sprintf("revision %d ran on all hosts before its ConfigMaps or Secrets changed", current.Revision)
@@ -249,6 +252,9 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, from, fmt.Sprintf("a return to revision %d would also undo revision %d on hosts whose pods are available and unchanged",
 			to.Revision, history[last-1].Revision)
 	}
+	if secrets := revisionmeta.WithdrawnSecrets(to); len(secrets) > 0 {
+		return nil, from, fmt.Sprintf("revision %d needs the deleted contents of %s", to.Revision, Named(secrets))
+	}
 	template, err := Template(to)
 	if err != nil {
 		return nil, from, err.Error()
@@ -257,6 +263,16 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	back.Spec.Template = *template
 	setAnnotation(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
 	return back, from, ""
+}
+
+// isTemplateProven reports whether the statuses show that the current template has been available on all hosts. With protection that is
+// no proof by itself: all pods may belong to canaries, which can still fail.
+func isTemplateProven(ds *appsv1.DaemonSet, statuses []Status) bool {
+	isFromEarlierUpdate := anyStatus(statuses, func(s *Status) bool { return s.OnlyConfig })
+	if protect.IsOn(ds.Annotations) && !isFromEarlierUpdate {
+		return false
+	}
+	return revisionOutcome(ds, statuses, Stage{}) == revisionmeta.OutcomeAvailable
 }
 
 // withLateOutcomes corrects the outcomes of earlier revisions whose pods have failed in their watch, or have recovered, since the outcome was

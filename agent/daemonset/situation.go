@@ -88,6 +88,9 @@ func (s *situation) ownWaveSpec() Wave {
 // isCanary reports whether this host is in the first wave, and that wave is open.
 func (s *situation) isCanary() bool { return s.view.Common.Stage.OpenWave() == 1 && s.ownWave() == 1 }
 
+// isProtectedCanary reports whether this host's pod is judged as a canary even if no other host waits for the change.
+func (s *situation) isProtectedCanary() bool { return s.isCanary() && s.isProtected() }
+
 // leadsOtherWaves reports whether this host's wave has begun, and the last wave still waits.
 func (s *situation) leadsOtherWaves() bool {
 	stage := s.view.Common.Stage

@@ -23,7 +23,8 @@ func (p *planner) isSoaking(pod Pod) bool {
 	if p.hasPassed(end) {
 		return p.attempt.lacksContactAfter(end)
 	}
-	return p.rule.needsSoak()
+	awaitsOwnWave := p.Memory.Watch.BeforeWaves && stage.Number == 0 && p.ownWave() == 1 && !p.view.Ran
+	return awaitsOwnWave || p.rule.needsSoak()
 }
 
 // Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the

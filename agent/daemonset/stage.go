@@ -95,9 +95,11 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 	isRemainingGate := func(home uint) bool { return home >= wave && waves[home-1].isGate() }
 	next := s.Waves  // the first wave that must not be skipped
 	pending := false // a host that counts still needs the update
+	soaking := false // a host that counts has a pod of this version in its soak time
 	for _, node := range t.View.sortedNames() {
 		p := t.peerOrSelf(node, self)
-		counts := t.View.isCounted(node)
+		staysOff := t.onlyCanaries && t.wasOffBefore(node)
+		counts := t.View.isCounted(node) && !staysOff
 
 		// A wave with a soak time or Hold is not skipped because its hosts have no old pod.
 		countsAsPlaced := counts && p.Placed
@@ -107,7 +109,7 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 		}
 		// Nor is it skipped because its hosts are unreachable.
 		if !counts {
-			if t.isMissing(node) && isRemainingGate(p.Home) {
+			if t.isMissing(node) && isRemainingGate(p.Home) && !t.isDispensable(node, waves[p.Home-1]) {
 				next = min(next, p.Home)
 			}
 			continue
@@ -120,18 +122,20 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 		if open && p.FailedLate {
 			return 0, false
 		}
+		soaking = soaking || p.Soaking
 		if p.needsUpdate() {
 			pending = true
 			next = min(next, max(p.Wave, wave)) // an unavailable host does not report its wave
 		}
 	}
 
+	isAwaited := t.protected && (open || (s.Number == 0 && soaking))
 	switch {
 	case s.Number > 0 && t.isFinished(self) && t.othersFinished():
 		// The update is over on all hosts, including excluded and reaped hosts. Hosts that join later wait for no wave.
 		return stageOpening(s.Waves), true
-	case !pending:
-		// A stage ends only while a host that counts has an older revision.
+	case !pending && !isAwaited:
+		// A stage ends only while a host that counts has an older revision. But clients wait for the end of a protected wave.
 		return 0, false
 	case open && waves[wave-1].Hold:
 		// Only a user ends this wave.
@@ -258,7 +262,7 @@ func (t Turn) allowsStageEnd(p Peer, open bool) bool {
 		return true
 	}
 	// Any other host must have acknowledged the stage, and must not be in its turn.
-	if !p.hasAcked(t.Digest) || p.Updating {
+	if !t.isUpToDate(p) || p.Updating {
 		return false
 	}
 	// A host that abstains or is not placed does not start in this stage.
@@ -271,12 +275,18 @@ func (t Turn) allowsStageEnd(p Peer, open bool) bool {
 	return p.Done && !waitsForSoak
 }
 
+// isUpToDate reports whether a host has acknowledged all that it is expected to.
+func (t Turn) isUpToDate(p Peer) bool {
+	hasVersion := p.Told && p.Version == t.View.Version()
+	return p.hasAcked(t.Digest) || (t.onlyCanaries && hasVersion)
+}
+
 // hasSoaked reports whether the host's pod of this version has been available for the soak time. The version alone does not distinguish
 // concurrent changes of ConfigMaps, so a reachable host must acknowledge the view. For an unreachable host the last status counts.
 func (t Turn) hasSoaked(p Peer) bool {
 	hasPassed := p.Placed && p.Done && !p.Soaking // a host that is not placed never reports that its pod soaks
 	lastStatusCounts := p.Failed && p.Version == t.View.Version()
-	statusCounts := p.hasAcked(t.Digest) || lastStatusCounts
+	statusCounts := t.isUpToDate(p) || lastStatusCounts
 	return hasPassed && statusCounts
 }
 
@@ -301,7 +311,8 @@ func (t Turn) needsSoak() bool {
 	return isUpdating && !t.othersFinished()
 }
 
-// isIsolated reports whether the fleet has other hosts, and none of them is reachable.
+// isIsolated reports whether the fleet has other hosts, and none of them is reachable. With protection, a host does not count that was
+// unreachable before this version, which therefore is not the cause.
 func (t Turn) isIsolated() bool {
 	others := false
 	for _, node := range t.View.sortedNames() {
@@ -311,9 +322,32 @@ func (t Turn) isIsolated() bool {
 		if !t.Peers[node].Failed {
 			return false
 		}
-		others = true
+		others = others || !t.wasOffBefore(node)
 	}
 	return others
+}
+
+// wasOffBefore reports whether the DaemonSet is protected, and a host is unreachable that no update has been changing.
+func (t Turn) wasOffBefore(node string) bool {
+	p := t.Peers[node]
+	return t.protected && p.Failed && !p.Updating && p.Version != t.View.Version()
+}
+
+// isDispensable reports whether a missing host is no reason to open its wave. No user has chosen the hosts of a percentage, which are one or
+// two in a small fleet. A host that reaches only a minority may itself be cut off.
+func (t Turn) isDispensable(node string, home Wave) bool {
+	if home.share.Percent == 0 || home.Hold || !t.wasOffBefore(node) {
+		return false
+	}
+	lead := 1 // of the reachable hosts
+	for _, p := range t.Peers {
+		if p.Failed {
+			lead--
+		} else {
+			lead++
+		}
+	}
+	return lead > 0
 }
 
 // isUntouched reports whether a host last reported that it is not placed, waits for its wave, or is done without a new pod, so the update

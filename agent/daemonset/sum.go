@@ -65,10 +65,11 @@ func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonS
 	sum.NumberUnavailable = sum.DesiredNumberScheduled - sum.NumberAvailable
 	at := rest.Course.currentPosition(ds, statuses, rest.Done > 0)
 	wave := rest.Course.describePosition(at)
+	complete := isComplete(ds, sum) && !rest.Course.judgesCanary(ds, statuses)
 	sum.Conditions = []appsv1.DaemonSetCondition{
 		withTransitionTime(ds, statuses, rest, availableCondition(ds, sum, statuses)),
-		withTransitionTime(ds, statuses, rest, progressingCondition(ds, sum, statuses, wave)),
-		withTransitionTime(ds, statuses, rest, blockedCondition(ds, sum, statuses, rest.Course, at)),
+		withTransitionTime(ds, statuses, rest, progressingCondition(ds, sum, statuses, wave, complete)),
+		withTransitionTime(ds, statuses, rest, blockedCondition(ds, statuses, rest.Course, at, complete)),
 	}
 	sum.Conditions = append(sum.Conditions, unstableCondition(ds, statuses, rest)...)
 	sum.Conditions = append(sum.Conditions, bothFailCondition(ds, sum.DesiredNumberScheduled, statuses, rest)...)
@@ -144,10 +145,9 @@ func availableCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, status
 	return c
 }
 
-func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string) appsv1.DaemonSetCondition {
+func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string, complete bool) appsv1.DaemonSetCondition {
 	c := appsv1.DaemonSetCondition{Type: ConditionProgressing, Status: corev1.ConditionTrue}
 	c.Message = fmt.Sprintf("%d of %d pods are updated", sum.UpdatedNumberScheduled, sum.DesiredNumberScheduled)
-	complete := isComplete(ds, sum)
 	named := func(s *Status) bool {
 		needsUpdate := s.Placed && !s.Updated
 		return needsUpdate || isBehind(ds, s)
@@ -155,6 +155,7 @@ func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, stat
 	switch {
 	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }):
 		c.Status, c.Reason = corev1.ConditionFalse, reasons.ProgressDeadlineExceeded
+		c.Message += withPrefix("; ", describeCrash(ds, statuses))
 		named = func(s *Status) bool { return isStuck(ds, s) }
 	case complete && sum.NumberUnavailable == 0:
 		c.Reason = reasons.RolloutComplete

@@ -115,7 +115,10 @@ type Turn struct {
 	AcksJoins bool
 
 	protected bool // see package protect
-	fewFail   bool // the first wave has ended, and too few pods are failing to halt the update
+	// onlyCanaries: a protected update has left no old pod, although its first wave has not ended. Hosts then acknowledge no further
+	// view of the version, and doors exclude no host.
+	onlyCanaries bool
+	fewFail      bool // the first wave has ended, and too few pods are failing to halt the update
 }
 
 // Ruling is the result of the rule.

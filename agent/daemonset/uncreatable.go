@@ -111,7 +111,7 @@ func (p *planner) uncreatableAt() (at time.Time, ok bool) {
 		return at, false
 	}
 	hasTried, isFirst := !observes, true
-	hosts, unreachable := 1, 0
+	hosts, unreachable, offBefore := 1, 0, 0
 	for node, w := range p.others {
 		if w.Reaped {
 			continue
@@ -121,6 +121,7 @@ func (p *planner) uncreatableAt() (at time.Time, ok bool) {
 		switch {
 		case w.Failed || !p.view.Common.isCounted(node):
 			unreachable++
+			offBefore += int(oneIf(p.rule.wasOffBefore(node)))
 		case p.view.mayCreatePod(s):
 			return at, false
 		case s.Kept, s.Code.namesWave(), !s.Aside: // it does not try
@@ -131,11 +132,13 @@ func (p *planner) uncreatableAt() (at time.Time, ok bool) {
 	}
 	// A host that reaches only a minority does not roll back: the network may be the cause, and the other hosts may run the revision.
 	reachesMajority := 2*unreachable < hosts
+	otherHalfWasOff := 2*unreachable == hosts && offBefore == unreachable
+	reachesEnough := reachesMajority || otherHalfWasOff
 	at = p.deadlineAfter(since)
 	if !isFirst {
 		at = at.Add(rollbackDelay)
 	}
-	return at, hasTried && reachesMajority
+	return at, hasTried && reachesEnough
 }
 
 // mayCreatePod reports whether another host may be able to create the pod of the current revision, or has done so.

@@ -38,6 +38,9 @@ type watch struct {
 	Record trial.Record `json:",omitzero"`
 	// Trouble is recorded only for protected DaemonSets.
 	Trouble trouble `json:",omitzero"`
+	// BeforeWaves: the pod has replaced a broken pod of a protected DaemonSet, which waits for no wave. A door reacts within seconds, so
+	// this is not saved.
+	BeforeWaves bool `json:"-"`
 }
 
 func (w *watch) exists() bool { return w.Revision != "" }
@@ -103,6 +106,7 @@ func (a *attempt) watchSuccessor(old Pod) {
 	ignored := a.crashes(old) && !wasJudged
 	onlyConfig := old.Revision == a.view.Revision && !templateFailed
 	a.beginWatch(ignored, onlyConfig)
+	a.m.Watch.BeforeWaves = a.m.Watch.exists() && a.isProtected() && a.view.Common.Stage.Number == 0
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.

@@ -7,6 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -85,7 +86,7 @@ const (
 	WaveDone    = "Done"
 )
 
-// Position is the current wave of an update and its state. It is zero if no host has an older revision, while the last wave is open, and if
+// Position is the current wave of an update and its state. It is zero if no host has an older revision or is a canary, while the last wave is open, and if
 // the last wave is next and only unreachable hosts are left.
 type Position struct {
 	Wave     uint      // the open or next wave, counted from 1
@@ -102,8 +103,8 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	}
 	wave, open := c.Stage.currentWave()
 	p := Position{Wave: wave}
-	pending := false         // a host that is reachable or awaited has an older revision
-	var unreachable []string // hosts with an older revision that the update continues without
+	pending := c.judgesCanary(ds, statuses) // or a host that is reachable or awaited has an older revision
+	var unreachable []string                // hosts with an older revision that the update continues without
 	for i := range statuses {
 		s := &statuses[i]
 		awaited := c.waitsFor(ds, s)
@@ -156,6 +157,21 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		p.State = WaveOpen // a door is about to end it
 	}
 	return p
+}
+
+// judgesCanary reports whether a protected update still waits for the verdict about its canaries, even if they are the only hosts.
+func (c WaveProgress) judgesCanary(ds *appsv1.DaemonSet, statuses []Status) bool {
+	if c.Stage.Waves == 0 || c.Stage.HasEnded(1) || !protect.IsOn(ds.Annotations) {
+		return false
+	}
+	if c.Stage.Number == 0 { // a broken pod is replaced before its wave begins
+		return anyStatus(statuses, func(s *Status) bool { return s.Code == CodeSoaking && s.Silent == "" })
+	}
+	isOnTrial := func(s *Status) bool {
+		hasTrouble := s.Placed && s.Updated && !s.Available && s.Silent == ""
+		return s.Code.isSoak() || hasTrouble
+	}
+	return c.Check != nil || c.Stage.Failed || anyStatus(statuses, isOnTrial)
 }
 
 // untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
@@ -239,7 +255,7 @@ func (c WaveProgress) describeWave(p Position) string {
 	case c.TooOld != "":
 		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case p.State == WaveWaiting && len(p.WaitsFor) > 0:
-		return title + " begins after " + Named(p.WaitsFor)
+		return title + " begins when " + hostsHave(p.WaitsFor) + " acknowledged it"
 	case p.State == WaveWaiting:
 		return title + " is about to begin"
 	case p.State == WaveSoaking:

@@ -39,7 +39,7 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"one has not heard of the change", "Hold", "", 0,
 			[]Status{later("a", 1), later("b", 2), whyWord("c", old, true, unheard)},
-			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) begins after c", "", "Waiting 0/1, Waiting 0/1, Waiting 0/1",
+			RolloutProgressing, "0 of 3 pods are updated; wave 1 of 3 (host=a) begins when c has acknowledged it", "", "Waiting 0/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"the canary has to prove itself", "10m", "", 1,
@@ -89,7 +89,7 @@ func TestWhyInWaves(t *testing.T) {
 		{
 			"between two waves", "Hold", "", 2,
 			[]Status{done("a"), whyWord("b", old, false, updating), later("c", 3)},
-			RolloutProgressing, "1 of 3 pods are updated; wave 2 of 3 (host=b) begins after b", "", "Done 1/1, Waiting 0/1, Waiting 0/1",
+			RolloutProgressing, "1 of 3 pods are updated; wave 2 of 3 (host=b) begins when b has acknowledged it", "", "Done 1/1, Waiting 0/1, Waiting 0/1",
 		},
 		{
 			"only a lost host is left", "Hold", "", 4,

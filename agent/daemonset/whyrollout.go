@@ -165,17 +165,17 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		}
 		return failure + b.notRolledBack() + hint, command
 	case reason == reasons.CheckFailed:
-		hint, command := b.undoAdvice((*Status).isOld)
+		hint, command := b.undoAdvice(b.changedHosts())
 		return wave + b.notRolledBack() + hint, command
 	case reason == reasons.RemovalHeld:
-		_, undo := b.undoAdvice((*Status).isOld)
+		_, undo := b.undoAdvice(b.changedHosts())
 		return removalMessage(b.ds), cmp.Or(undo, "picket apply -f FILE") + "  # to remove the pods instead, run: " + promoteCommand(b.ds)
 	case reason == reasons.AnomalyHeld:
 		return b.describeAnomalyHold()
 	case len(b.updatingHosts()) > 0:
 		// The update still makes progress, so the remaining reasons do not block it yet.
 	case reason == reasons.CheckNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
-		_, undo := b.undoAdvice((*Status).isOld)
+		_, undo := b.undoAdvice(b.changedHosts())
 		if undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}
@@ -254,6 +254,14 @@ func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
 		"picket delete node " + late[0] + "  # continues without the host, and deletes its labels; picket admit adds it again"
 }
 
+// changedHosts selects the hosts whose statuses show what the update changes: those that wait for it, or else the canaries.
+func (b whyBuilder) changedHosts() func(*Status) bool {
+	if anyStatus(b.statuses, (*Status).isOld) {
+		return (*Status).isOld
+	}
+	return (*Status).hasPlacedPod
+}
+
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.
 func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
 	hint = b.unrecordedConfigHint()
@@ -271,6 +279,8 @@ func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 	switch to := revisionmeta.UndoTarget(b.ds, withLateOutcomes(b.history, b.statuses)); {
 	case to == nil:
 		return "", ""
+	case len(revisionmeta.WithdrawnSecrets(to)) > 0:
+		return "; apply a corrected Secret", ""
 	case to.Name != b.history[len(b.history)-2].Name:
 		return "", fmt.Sprintf("%s --to-revision=%d", rolloutCommand(b.ds, "undo"), to.Revision)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -232,6 +233,11 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 		if n := b.Loop.NodeObject(s.Node); n != nil {
 			hosts[s.Node] = nodes.ForPlacement(n)
 		}
+	}
+	// An accepted or corrected rollback is no news. Below level 8, only this annotation shows a rollback at all.
+	isRollbackOver := !revisionmeta.HasFailed(d.Object) && !statusof.IsHalted(d.Object.Status)
+	if isRollbackOver && fleetlevel.Level8.EnabledAt(d.Common.Level) {
+		delete(d.Object.Annotations, daemonset.AnnotationRolledBack)
 	}
 	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
 	why.Generation, why.Failure = d.ShownGeneration, d.Failure()

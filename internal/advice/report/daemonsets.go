@@ -83,6 +83,8 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 		s.add(p)
 		return p.Reason
 	case ds.Status.ObservedGeneration < ds.Generation:
+	case IsDoneWhereReachable(ds, true) && !isUnstable(ds):
+		return state // the unreachable hosts are reported
 	case isComplete(ds):
 		state = daemonset.RolloutComplete
 	case progress.Reason == reasons.RolloutPaused:

@@ -87,3 +87,14 @@ func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 	}
 	return p, c.Status == corev1.ConditionTrue
 }
+
+// IsDoneWhereReachable reports whether only hosts lack an update that are off for another reason. A host that has had the new pod counts
+// as such only if wasAwayBefore: the caller has not seen it fail during the update.
+func IsDoneWhereReachable(ds *appsv1.DaemonSet, wasAwayBefore bool) bool {
+	// Pods with a fallback image do not run the change.
+	if ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+		return false
+	}
+	reason := ConditionOf(ds, failure.ConditionHostsAway).Reason
+	return reason == reasons.WillCatchUp || (reason == reasons.LostAfterUpdate && wasAwayBefore)
+}

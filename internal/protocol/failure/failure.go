@@ -24,6 +24,8 @@ const (
 	ConditionFailed appsv1.DaemonSetConditionType = reasons.UpdateFailed
 	// ConditionAtRisk reports when a new pod that is in trouble fails the update, and what happens then.
 	ConditionAtRisk appsv1.DaemonSetConditionType = reasons.UpdateAtRisk
+	// ConditionHostsAway reports that an update is complete on all reachable hosts, and lists the others.
+	ConditionHostsAway appsv1.DaemonSetConditionType = reasons.HostsAway
 	// ConditionBothFail reports that pods still fail after a rollback.
 	ConditionBothFail appsv1.DaemonSetConditionType = reasons.BothVersionsFail
 )

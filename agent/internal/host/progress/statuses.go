@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -107,6 +108,8 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
 	doubts.StaysHeld = d.FollowHold(status, m.Now())
+	doubts.InFirstWave = at.Wave == 1
+	doubts.Away = m.hostsAway(d, status, statuses)
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
 	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided
 	// A halt does not stay if a door would roll back.
@@ -114,6 +117,9 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		all := m.StatusesOf(d)
 		back, _, _ := daemonset.Rollback(d.Object, d.Revisions, all)
 		doubts.StaysHalted = back == nil
+		if back != nil {
+			announceRollback(status.Conditions)
+		}
 	}
 	if !recheck.IsZero() {
 		d.WakeUpBy(recheck)
@@ -283,4 +289,13 @@ func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 		m.aggregatePace = m.PaceSince(began).AtLeast(core.BatchPause(len(m.hosts.Roster)))
 	}
 	return core.Tick
+}
+
+// announceRollback extends the message of a halted update.
+func announceRollback(conditions []appsv1.DaemonSetCondition) {
+	for i := range conditions {
+		if conditions[i].Type == daemonset.ConditionBlocked {
+			conditions[i].Message += "; meanwhile, picket rolls back if it can"
+		}
+	}
 }

@@ -1,10 +1,12 @@
 package progress
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -13,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -68,8 +71,23 @@ func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
 // ApplyStage records that the stored stage of an update has changed.
 func (m *Manager) ApplyStage(name types.NamespacedName) {
 	if d, ok := m.specs.Entries[name]; ok {
+		m.announceStage(name, d)
 		d.InvalidateView()
 		d.StatusStale = true
+	}
+}
+
+// announceStage records the event for a new stage. Several doors may write the same stage, so the first door that is alive reports it.
+func (m *Manager) announceStage(name types.NamespacedName, d *specs.Entry) {
+	isFirstDoor := m.Fleet.SelfIsDoor() && m.hosts.Doors.Rank(m.Node.Name, "") == 0
+	if !isFirstDoor || !m.localPods.Adopted || d.Object == nil {
+		return
+	}
+	stage := m.stageOf(name, d)
+	hasAdvanced := stage.Number > 0 && stage.Number < 2*stage.Waves && stage.Number != d.Common.Stage.Number
+	if hasAdvanced && !stage.Failed {
+		stored, _ := m.Store.Get(objects.StageKey(name))
+		m.Events.Record(d.Reference(), corev1.EventTypeNormal, reasons.Wave, m.CourseOf(d).Entered(stage.Number)+", by "+cmp.Or(stored.Author, "picketd"))
 	}
 }
 

@@ -132,6 +132,9 @@ func (d *Entry) IsSettled() bool {
 	if stage := d.Common.Stage; d.Object != nil && stage.HasEnded(1) && !stage.IsLast() {
 		return false // the waves must end even if all hosts have skipped them
 	}
+	if d.HasProtectedCanary() {
+		return false // its wave must end even if no other host waits for it
+	}
 	return d.Object != nil && d.OwnStatus.Class(d.Object, CurrentRevision(d.Revisions)) != daemonset.ClassPending && !d.Memory.Rollout.Stuck && len(d.Common.Exclusions) == 0 &&
 		(len(d.Waves) == 0 || d.Classes.Count[daemonset.ClassPending] == 0) // any door may have to begin the next wave
 }

@@ -85,6 +85,11 @@ func (d *Entry) CheckQuery() string {
 	return d.Object.Annotations[wavecheck.Annotation]
 }
 
+// HasProtectedCanary reports whether the first wave of a protected update is open.
+func (d *Entry) HasProtectedCanary() bool {
+	return d.Object != nil && d.Common.Stage.OpenWave() == 1 && protect.IsOn(d.Object.Annotations)
+}
+
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is never checked.
 func (d *Entry) CheckedWave() uint {
 	wave := d.Common.Stage.OpenWave()

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -35,6 +36,20 @@ type Doubts struct {
 	StaysHalted bool
 	// StaysHeld is set if an anomaly has held the wave for a further soak time. Many holds end by themselves before that.
 	StaysHeld bool
+	// InFirstWave is set if the update is at its first wave.
+	InFirstWave bool
+	// Away is set if the update waits for nothing but hosts that are unreachable.
+	Away HostsAway
+}
+
+// HostsAway has the reason and the message of failure.ConditionHostsAway.
+type HostsAway struct{ Reason, Message string }
+
+// AwaitsVerdict reports whether the canaries of a protected update have yet to pass, although they may be all hosts.
+func (d *Entry) AwaitsVerdict() bool {
+	progress := statusof.DaemonSet(d.Object.Status, daemonset.ConditionProgressing)
+	hasCanary := d.HasProtectedCanary() || (d.Doubts.InFirstWave && protect.IsOn(d.Object.Annotations))
+	return hasCanary && progress.Reason != reasons.RolloutComplete
 }
 
 // FollowHold times the hold by an anomaly that a new status shows, and returns Doubts.StaysHeld.
@@ -84,7 +99,17 @@ func (d *Entry) addVerdict(shown *appsv1.DaemonSet) {
 		s.ObservedGeneration = min(s.ObservedGeneration, shown.Generation-1)
 	}
 	if s.UpdatedNumberScheduled == s.DesiredNumberScheduled {
-		s.UpdatedNumberScheduled = max(0, s.UpdatedNumberScheduled-d.Doubts.Failing)
+		unproven := d.Doubts.Failing
+		if d.AwaitsVerdict() {
+			unproven = max(unproven, 1)
+		}
+		s.UpdatedNumberScheduled = max(0, s.UpdatedNumberScheduled-unproven)
+	}
+	if away := d.Doubts.Away; away.Reason != "" && !failed && s.ObservedGeneration >= shown.Generation {
+		s.Conditions = append(s.Conditions, appsv1.DaemonSetCondition{
+			Type: failure.ConditionHostsAway, Status: corev1.ConditionTrue, Reason: away.Reason, Message: away.Message,
+			LastTransitionTime: metav1.NewTime(d.ChangedAt).Rfc3339Copy(),
+		})
 	}
 	if o := d.Doubts.Outlook; o.Message != "" && s.ObservedGeneration >= shown.Generation {
 		s.Conditions = append(s.Conditions, appsv1.DaemonSetCondition{

@@ -42,3 +42,17 @@ func anomalyOf(name string, statuses []daemonset.Status) (text string) {
 	}
 	return text
 }
+
+// passedAnomalyOf lists the hosts whose new pod has an anomaly that has not stopped the update, or returns "".
+func passedAnomalyOf(statuses []daemonset.Status) string {
+	var hosts []string
+	for _, s := range statuses {
+		if s.Updated && !s.Unheard && s.Trial.Health.Has(trial.Anomalous) {
+			hosts = append(hosts, s.Node)
+		}
+	}
+	if len(hosts) == 0 {
+		return ""
+	}
+	return "anomaly on " + daemonset.Named(hosts)
+}

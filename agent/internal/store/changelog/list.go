@@ -81,7 +81,9 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 		v.Outcome, v.Cause = history.Held, cmp.Or(anomalyOf(d.Object.Name, m.StatusesOf(d)), blocked.Message)
 	case isObserved && statusof.IsHalted(s):
 		v.Outcome = history.Halted
-	case !isObserved, s.UpdatedNumberScheduled < s.DesiredNumberScheduled:
+	case isObserved && slices.Contains([]string{reasons.WillCatchUp, reasons.LostAfterUpdate}, d.Doubts.Away.Reason):
+		v.Outcome = history.Complete
+	case !isObserved, d.AwaitsVerdict(), s.UpdatedNumberScheduled < s.DesiredNumberScheduled:
 		v.Outcome = history.Progressing
 	case s.DesiredNumberScheduled > 0 && 2*s.NumberAvailable <= s.DesiredNumberScheduled:
 		v.Outcome, v.Cause = history.Unavailable, fmt.Sprintf("%d of %d pods available", s.NumberAvailable, s.DesiredNumberScheduled)
@@ -92,6 +94,9 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 		v.Cause = f.String()
 	} else if isObserved && (v.Outcome == history.Progressing || v.Outcome == history.Unavailable) {
 		v.Cause = cmp.Or(troubleOf(d.Object.Name, m.StatusesOf(d)), v.Cause)
+	}
+	if v.Cause == "" && isObserved && len(d.Waves) > 0 {
+		v.Cause = passedAnomalyOf(m.StatusesOf(d))
 	}
 	return v
 }

@@ -160,7 +160,7 @@ func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.Contro
 		next.Placement = protect.Placement{New: next.New}
 	default:
 		next.Returned = c.returns || (next.Returned && u == nil)
-		m.markPlacement(&next.Placement, ds, was, current, u != nil)
+		m.markPlacement(&next.Placement, ds, was, current)
 	}
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
 	switch {

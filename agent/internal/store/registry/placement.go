@@ -28,22 +28,6 @@ func (m *Manager) hasPassedWaves(d *specs.Entry) bool {
 	return d.Common.Stage.Waves == 0 || d.Common.Stage.IsLast()
 }
 
-// isCompleteOnCanaries reports whether only the canaries of a DaemonSet have pods, and these are updated and healthy. Clients then report
-// the update as complete during the soak time, so its revision counts as good if a user replaces it.
-func (m *Manager) isCompleteOnCanaries(d *specs.Entry) (complete bool) {
-	if d == nil || d.Common.Stage.OpenWave() != 1 || d.Common.Stage.Failed {
-		return false
-	}
-	for _, s := range m.progress.StatusesOf(d) {
-		isHealthy := s.Updated && s.Available && !s.Kept && !s.Unstable && s.Trial.Disruptions == 0 && s.Silent == ""
-		if (s.Generation < d.Object.Generation && s.Silent == "") || (s.Placed && !isHealthy) {
-			return false
-		}
-		complete = complete || s.Placed
-	}
-	return complete
-}
-
 // noteDeletion remembers a DaemonSet that has passed its waves. `replace --force` deletes it, and creates it again.
 func (m *Manager) noteDeletion(ds *appsv1.DaemonSet) {
 	maps.DeleteFunc(m.replaced, func(_ manifest.Ref, at time.Time) bool { return m.Now().Sub(at) > replacedWithin })
@@ -52,16 +36,15 @@ func (m *Manager) noteDeletion(ds *appsv1.DaemonSet) {
 	}
 }
 
-// markPlacement sets the Placement of a protected DaemonSet's Copy. current is the revision of the write, and begins is set if
-// that is another than the stored one.
-func (m *Manager) markPlacement(next *protect.Placement, ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision, begins bool) {
+// markPlacement sets the Placement of a protected DaemonSet's Copy. current is the revision of the write.
+func (m *Manager) markPlacement(next *protect.Placement, ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision) {
 	if was == nil {
 		deleted, wasReplaced := m.replaced[manifest.RefOf(ds)]
 		next.New = !wasReplaced || m.Now().Sub(deleted) > replacedWithin
 		return
 	}
 	d := m.entryOf(ds)
-	if m.hasPassedWaves(d) || (begins && m.isCompleteOnCanaries(d)) {
+	if m.hasPassedWaves(d) {
 		*next = protect.Placement{}
 	}
 	switch {

@@ -28,9 +28,6 @@ func (m *Manager) protectSuccession(ds *appsv1.DaemonSet, stored, history []*app
 	}
 	if replaced, err := specs.RevisionNamed(history, was); err == nil && d.Tentative(m.Now()) == nil {
 		revisionmeta.SetUnproven(replaced, m.keepsDefaults(d) && !m.hasPassedWaves(d))
-		if m.isCompleteOnCanaries(d) {
-			revisionmeta.MarkAvailable(replaced)
-		}
 	}
 	if c.undo {
 		return nil

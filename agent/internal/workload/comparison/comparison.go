@@ -132,7 +132,7 @@ func (m *Manager) StateOf(name types.NamespacedName, d *specs.Entry, pods []daem
 	case !hasResult:
 		return anomaly.Pending
 	case r.hasFindings() && protect.AnomalyPolicy(d.Object.Annotations) == protect.AnomalyWarn:
-		// With Hold, only an anomaly that can hold is reported, because later waves take a reported anomaly for one that a user has accepted.
+		// With Hold, the planner gets only an anomaly that can hold. See ReportWarning.
 		return anomaly.Anomalous
 	}
 	return r.stateAt(m.Now())
@@ -145,6 +145,17 @@ func (m *Manager) NameAnomaly(name types.NamespacedName, s *daemonset.Status) {
 	}
 	s.Detail, s.Reason = m.resultOf(name).Brief(), ""
 	s.Reason = s.Explain(name.Name)
+}
+
+// ReportWarning adds to this host's status an anomaly that only warns, although the DaemonSet has Hold. It leaves it out during the waves
+// between the first and the last, which would take it for an accepted anomaly. It runs in the loop.
+func (m *Manager) ReportWarning(name types.NamespacedName, d *specs.Entry, s *daemonset.Status) {
+	r, stage := m.resultOf(name), d.Common.Stage
+	isOfNewPod := r.pod == s.PodUID && s.Updated && !s.Kept
+	isUnambiguous := stage.OpenWave() == 1 || stage.IsReleased()
+	if isOfNewPod && isUnambiguous && r.hasFindings() {
+		s.Trial.Health |= trial.Anomalous
+	}
 }
 
 func (r result) hasFindings() bool { return len(r.Findings()) > 0 }

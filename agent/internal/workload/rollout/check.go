@@ -27,7 +27,9 @@ import (
 // check allows that stage too, and otherwise 0.
 func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *specs.Entry, next uint, now time.Time) uint {
 	wave, stage, c := d.CheckedWave(), d.Common.Stage, &d.Check
-	skipsStages := next > stage.Number+1
+	// The waves end at once when all hosts are updated, but a protected canary must pass even if it is the only host.
+	hasCanaryPod := d.HasProtectedCanary() && d.Object.Status.DesiredNumberScheduled > 0
+	skipsStages := next > stage.Number+1 && !hasCanaryPod
 	if wave == 0 || skipsStages || !d.IsPending() {
 		*c = specs.WaveCheck{}
 		return next

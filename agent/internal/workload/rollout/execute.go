@@ -105,18 +105,22 @@ func (m *Manager) recordRollout(d *specs.Entry, before, after daemonset.Status) 
 	isBlocked := after.Code == daemonset.CodeFailed || after.Code == daemonset.CodeHalted || after.Code == daemonset.CodeAside
 	hasNewReason := after.Code != before.Code || after.Detail != before.Detail
 	var reason string
+	text := after.Reason
 	switch {
 	case becomesStuck && d.Memory.Rollout.Watch.Verdict.Halts():
 		reason = reasons.FailedAfterUpdate
 	case becomesStuck:
 		reason = reasons.ProgressDeadlineExceeded
+		if limit, _ := daemonset.MaxRestarts(d.Object); int(after.Trial.Disruptions) > limit {
+			text = fmt.Sprintf("the update has failed before its deadline, after more than %d restarts: %s", limit, text)
+		}
 	case isBlocked && hasNewReason:
 		reason = reasons.RolloutBlocked
 	default:
 		return
 	}
-	m.Log.Warn(after.Reason, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
-	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, after.Reason)
+	m.Log.Warn(text, "reason", reason, "daemonset", d.Object.Namespace+"/"+d.Object.Name)
+	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reason, text)
 }
 
 // StopMode is how an action of the kind Delete stops its pod.

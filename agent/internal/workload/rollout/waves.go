@@ -69,7 +69,6 @@ func (m *Manager) WriteStage(name types.NamespacedName, d *specs.Entry, number u
 	text := m.progress.CourseOf(d).Entered(number)
 	ref := objects.WorkloadRef(name)
 	m.Log.Info(text, strings.ToLower(ref.Kind), types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, "by", author)
-	m.Events.Record(d.Reference(), corev1.EventTypeNormal, reasons.Wave, text+", by "+author)
 	return nil
 }
 

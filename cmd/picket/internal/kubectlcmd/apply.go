@@ -206,6 +206,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		created, err := viewerOf(mapping)
 		viewer, _ = created.(*progressViewer)
 		if viewer != nil {
+			viewer.skipsAway = true
 			viewer.logProgress()
 		}
 		return created, err

@@ -9,7 +9,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 )
 
-// anomalyKey records in shown that the comparison with an anomaly was printed.
+// anomalyKey records in shown that the comparison with an anomaly that can hold was printed.
 const anomalyKey = "comparison with an anomaly"
 
 // comparisonPrinter shows old pods beside new pods: at the end of the first soak of a rollout, and at its first anomaly.
@@ -18,16 +18,22 @@ type comparisonPrinter struct {
 	shown *shown
 	fetch func(*daemonset.Why) (list []report.Comparison, omitted int)
 
-	soaking   *daemonset.Why // the last state in which a host compared its pods
-	shownSoak bool
+	soaking                 *daemonset.Why // the last state in which a host compared its pods
+	shownSoak, shownAnomaly bool
 }
 
 func (p *comparisonPrinter) print(why *daemonset.Why) {
 	switch {
 	case p.shown.has(anomalyKey):
-	case slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Anomaly }):
+	case report.IsHeldByAnomaly(why):
 		p.shown.add(anomalyKey)
 		p.show(why)
+	case p.shownAnomaly:
+	case slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Anomaly }):
+		p.shownAnomaly = true
+		if slices.ContainsFunc(p.show(why), canHold) {
+			p.shown.add(anomalyKey)
+		}
 	case p.shownSoak:
 	case p.hasSoakEnded(why):
 		p.shownSoak = true
@@ -52,11 +58,14 @@ func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
 }
 
 // show also lists the hosts whose soak was too short for a result, as not compared.
-func (p *comparisonPrinter) show(why *daemonset.Why) {
+func (p *comparisonPrinter) show(why *daemonset.Why) []report.Comparison {
 	list, omitted := p.fetch(why)
 	if len(list) > 0 {
 		fmt.Fprintln(p.out, report.DescribeComparisons(list, omitted))
 	}
+	return list
 }
+
+func canHold(c report.Comparison) bool { return len(c.HoldingFindings()) > 0 }
 
 func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == daemonset.HostAvailable }

@@ -2,6 +2,7 @@ package kubectlcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -59,6 +60,8 @@ type progressViewer struct {
 	pods     report.Pods
 	forLog   bool // see logProgress
 	shown    shown
+	// skipsAway ends the wait when only unreachable hosts are left, as apply does. rollout status waits for them, as in Kubernetes.
+	skipsAway bool
 
 	stopDeadline func() // see exitOnFailedStart; nil if no deadline runs
 
@@ -66,7 +69,7 @@ type progressViewer struct {
 	final   chan struct{} // closed to request the last refresh
 	done    chan struct{} // closed when refreshLoop has returned
 
-	heldMessage  string // the last status, if the rollout waits for a promotion or its window
+	heldMessage  string // the last status, if the rollout waits for a promotion, its window or unreachable hosts
 	lastText     string
 	lastObserved appsv1.DaemonSet
 }
@@ -95,6 +98,9 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 			v.heldMessage, text, done = held, held, true
 		}
 	}
+	if err == nil {
+		done, err = v.judgeAbsence(&ds, done)
+	}
 	v.warnAboutRisk(&ds)
 	v.lastObserved = ds
 	v.limitFirstStart(&ds, done || err != nil)
@@ -106,6 +112,27 @@ func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (strin
 	}
 	v.lastText = text
 	return cli.EscapeControls(text), done, err
+}
+
+// judgeAbsence returns whether the wait ends, if only unreachable hosts lack the update. done is kubectl's opinion, which ignores the
+// hosts that have never had a pod.
+func (v *progressViewer) judgeAbsence(ds *appsv1.DaemonSet, done bool) (bool, error) {
+	away := report.ConditionOf(ds, failure.ConditionHostsAway)
+	if away.Reason == "" {
+		return done, nil
+	}
+	text := fmt.Sprintf("daemon set %q: %s", ds.Name, away.Message)
+	isFirstStatus := v.lastObserved.Name == ""
+	switch {
+	case v.skipsAway && report.IsDoneWhereReachable(ds, isFirstStatus):
+		v.heldMessage = "Warning: " + text + "\n"
+		return true, nil
+	case v.skipsAway && done:
+		return false, errors.New(text)
+	case !done && v.shown.add(text):
+		fmt.Fprintln(v.out, "Waiting for "+text)
+	}
+	return done, nil
 }
 
 // warnAboutRisk prints what happens next when a new pod gets into trouble. The message then changes with each restart, which is no news.
