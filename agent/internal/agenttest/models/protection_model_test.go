@@ -21,7 +21,7 @@ func TestProtectionModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	seeds, _ := modelSeeds(t, pinnedProtections, func() (seeds []uint64) {
 		for seed := range uint64(20) {
-			seeds = append(seeds, seed+1)
+			seeds = append(seeds, seed+1, firstShapedSeed+seed)
 		}
 		seeds = slices.Concat(seeds, taintedSeeds(10), pinnedProtections)
 		slices.Sort(seeds)
@@ -47,7 +47,18 @@ var pinnedProtections = []uint64{
 
 	200002, // the canary is tainted during its soak time
 	200009, // a pod is deleted beside a tainted host, which later loses its taint
+
+	firstShapedSeed, firstShapedSeed + 1, firstShapedSeed + 2, firstShapedSeed + 3, firstShapedSeed + 4,
 }
+
+// firstShapedSeed is the first seed whose fleet has one of the protectionShapes.
+const firstShapedSeed = 300000
+
+// protectionShapes have a group for each host. The DaemonSet selects the group a.
+var protectionShapes = []struct {
+	groups     string
+	hasHostOff bool
+}{{"a", false}, {"aa", false}, {"bbabb", false}, {"baa", false}, {"aa", true}}
 
 // These values add to those of TestChangeModel and TestTrialModel.
 const (
@@ -100,9 +111,11 @@ type protectedChange struct {
 type protectionSequence struct {
 	groups   []string // by host
 	twoDoors bool
-	writer   axisValue
-	first    protectedChange // the installation
-	changes  []protectedChange
+	// hasHostOff adds a selected host that is off all the time.
+	hasHostOff bool
+	writer     axisValue
+	first      protectedChange // the installation
+	changes    []protectedChange
 }
 
 func drawProtectionSequence(seed uint64) protectionSequence {
@@ -129,10 +142,34 @@ func drawProtectionSequence(seed uint64) protectionSequence {
 	for range 2 + r.IntN(2) {
 		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
 	}
-	if seed >= firstTaintedSeed {
+	switch {
+	case seed >= firstShapedSeed:
+		q.takeShape(seed)
+	case seed >= firstTaintedSeed:
 		q.addNodeEdits(r)
 	}
 	return q
+}
+
+// takeShape gives the fleet a shape, which no placement changes. No host is disconnected, because the others may lack a majority.
+func (q *protectionSequence) takeShape(seed uint64) {
+	shape := protectionShapes[seed%uint64(len(protectionShapes))]
+	q.groups = strings.Split(shape.groups, "")
+	q.hasHostOff = shape.hasHostOff
+	q.twoDoors = false
+	fit := func(c *protectedChange) {
+		c.groups = "a"
+		if c.flaw == flawBlackHole {
+			c.flaw = flawCrash
+		}
+		if c.event == amidCutLink {
+			c.event = amidReboot
+		}
+	}
+	fit(&q.first)
+	for i := range q.changes {
+		fit(&q.changes[i])
+	}
 }
 
 // addNodeEdits lets a tainted host miss a good update, before the other changes.

@@ -67,6 +67,9 @@ func runProtection(f *agenttest.Fleet, q protectionSequence) {
 	}
 	m.await(time.Minute, "the hosts are connected", m.AllReady)
 	m.Hosts[0].Apply(agenttest.DefaultsOf(fmt.Sprintf(`%s, wave-soak: %s, progress-deadline: "%.0f"`, agenttest.ProtectOn, protectedSoak, protectedDeadline.Seconds())))
+	if q.hasHostOff {
+		m.addHostThatIsOff()
+	}
 	m.install()
 	for _, c := range q.changes {
 		m.change(c)
@@ -90,6 +93,24 @@ func (m *protectionRun) addHost(group string) {
 	h.Fake.SetOnStart(func(c runtime.ContainerConfig) { h.started.Store(c.ID, startProcess(c)) })
 	m.Hosts, m.machines = append(m.Hosts, h.FleetHost), append(m.machines, h)
 	m.startAgent(h)
+}
+
+// addHostThatIsOff adds a host that the oracle ignores.
+func (m *protectionRun) addHostThatIsOff() {
+	h := m.Prepare(agenttest.ModelHostName(20), false)
+	h.Config.Node.Labels["group"], h.Config.Cluster.Profile = "a", "wan"
+	h.Boot()
+	m.pass(time.Minute)
+	h.PowerCut()
+	m.pass(3 * time.Minute)
+}
+
+// hasSucceeded reports whether apply --wait ends without an error, and status has no problem that the sequence has not caused.
+func (m *protectionRun) hasSucceeded() bool {
+	if m.hasHostOff {
+		return report.IsDoneWhereReachable(m.daemonSet(), false)
+	}
+	return m.Hosts[0].RolledOut() && m.Hosts[0].FleetStatus().OK
 }
 
 func (m *protectionRun) startAgent(h *protectedHost) {
@@ -261,7 +282,7 @@ func (m *protectionRun) allRun(v protectedVersion) bool {
 
 func (m *protectionRun) awaitCompletion(limit time.Duration, v protectedVersion) {
 	m.await(limit, fmt.Sprintf("Ends: %v completes", v), func() bool {
-		return m.allRun(v) && m.Hosts[0].RolledOut() && m.Hosts[0].FleetStatus().OK && m.AllReady() && m.StatusesArrived()
+		return m.allRun(v) && m.hasSucceeded() && m.AllReady() && m.StatusesArrived()
 	})
 	m.attempt, m.good, m.goodName = nil, append(m.good, v), newestRevision(m.ModelFleet)
 	m.written = []protectedPod{v.protectedPod}
