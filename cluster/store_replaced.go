@@ -139,7 +139,7 @@ func (l *replacedLog) saveReplaced(tx *bbolt.Tx, objects []Object, replaced []re
 		if o.lost {
 			v[1] = 1
 		} else if len(record) >= compressFrom && !o.private && !l.privacy.isPrivate(o.Key) {
-			v[0], record = compressedFormat, s2.Encode(nil, record)
+			v[0], record = compressedFormat, s2.Encode(nil, record) //nolint:staticcheck // earlier releases read this format
 		}
 		v = append(binary.BigEndian.AppendUint64(v, uint64(l.now().Unix())), record...)
 		if err := bucket.Put(replacedKey(o.Key, o.Version), v); err != nil {

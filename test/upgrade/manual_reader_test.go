@@ -76,7 +76,7 @@ func (r *reader) provideFiles(m manual) {
 	r.write("shipper.env", "TOKEN=secret\n")
 	r.write("manifests/web.yaml", fmt.Sprintf(idleDaemonSet, "web"))
 	r.Must(os.MkdirAll(filepath.Join(r.home, "prod/manifests"), 0o700))
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // all releases accept such a key
 	r.Must(err)
 	r.write("backup.key", identity.String()+"\n")
 	r.recipient = identity.Recipient().String()

@@ -29,7 +29,7 @@ func readRecipients(list []string) ([]age.Recipient, error) {
 			defer f.Close()
 			from = f
 		}
-		keys, err := age.ParseRecipients(from)
+		keys, err := age.ParseRecipients(from) //nolint:staticcheck // users have X25519 keys
 		if err != nil {
 			return nil, fmt.Errorf("--recipient %s: %w", text, err)
 		}
