@@ -253,7 +253,7 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 			to.Revision, history[last-1].Revision)
 	}
 	if secrets := revisionmeta.WithdrawnSecrets(to); len(secrets) > 0 {
-		return nil, from, fmt.Sprintf("revision %d needs the deleted contents of %s", to.Revision, Named(secrets))
+		return nil, from, fmt.Sprintf("revision %d needs the deleted contents of %s", to.Revision, revisionmeta.Describe(secrets))
 	}
 	template, err := Template(to)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -35,5 +36,21 @@ func TestAnUndoThatRestoresNothingIsRefused(t *testing.T) {
 		f.awaitImage("busybox:2")
 		f.Must(undo()) // it restores the image
 		f.awaitImage("busybox:1")
+	})
+}
+
+func TestAnUndoToAWithdrawnSecretIsRefused(t *testing.T) {
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
+		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.door.After(5 * time.Second)
+		f.door.Apply(agenttest.SecretOf("used", "two"))
+		f.door.After(10 * time.Second)
+
+		first, sets := f.door.Entries()[agenttest.Web].Revisions[0], f.Client(f.door, pki.Admin).AppsV1().DaemonSets("default")
+		_, err := sets.Patch(t.Context(), "web", types.StrategicMergePatchType, first.Data.Raw, metav1.PatchOptions{})
+		if err == nil || !strings.Contains(err.Error(), "would change nothing") {
+			t.Errorf("the undo gets %v", err)
+		}
 	})
 }

@@ -310,3 +310,13 @@ func (f *shapedFleet) expect(s protectionStory) {
 		t.Errorf("the history lacks revision 2 with the outcome %s: %+v", s.outcome, list.Changes)
 	}
 }
+
+func TestADoorInTheMinorityReportsNoSuccess(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "sSS", func(f *shapedFleet) {
+		f.change(protectionStories["a good change"])
+		if f.awaitVerdict() == nil {
+			f.T.Error("the change has succeeded on one of three hosts")
+		}
+	})
+}

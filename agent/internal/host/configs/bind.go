@@ -110,6 +110,9 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 	inUse := Current(b.History)
 	if stored >= 0 {
 		inUse = revisionmeta.ContentsOf(b.History[stored])
+		for _, entry := range revisionmeta.WithdrawnSecrets(b.History[stored]) {
+			delete(inUse, entry) // an undo cannot restore it
+		}
 	}
 	contents := revisionmeta.Contents{}
 	for name, id := range live {
