@@ -4,6 +4,7 @@ package packaging
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,6 +24,7 @@ func TestReadme(t *testing.T) {
 	}
 	for _, names := range [][]string{{"host-01"}, {"host-01", "host-02", "host-03"}} {
 		t.Run(fmt.Sprint("hosts=", len(names)), func(t *testing.T) {
+			t.Parallel()
 			site, r := newSite(t, onlyIPv4), reader{hosts: map[string]labtest.Container{}}
 			for i, name := range names {
 				r.hosts[name] = site.newHost(t, i+1)
@@ -35,9 +37,12 @@ func TestReadme(t *testing.T) {
 
 			door := r.hosts["host-01"]
 			door.Until(t, fmt.Sprintf(`[ "$(picket logs -l app=clock --tail=1 | grep -c ' UTC ')" = %d ]`, len(names)))
-			untouched := door.Run(t, "picket get pods -o name -l app=clock,pod-template-generation=1")
-			if len(strings.Fields(untouched)) != len(names)-1 {
-				t.Errorf("only the canary's pod should be replaced, but these are left of the first pods: %s", untouched)
+			const created = `.metadata.creationTimestamp}'`
+			changedAt := strings.TrimSpace(door.Run(t, `picket get controllerrevisions -l app=clock -o jsonpath='{.items[?(@.revision==2)]`+created))
+			pods := strings.Fields(door.Run(t, `picket get pods -l app=clock -o jsonpath='{.items[*]`+created))
+			replaced := slices.DeleteFunc(pods, func(createdAt string) bool { return createdAt <= changedAt })
+			if changedAt == "" || len(replaced) != 1 {
+				t.Errorf("only the canary's pod should be newer than the change at %s, but pods were created at %v", changedAt, replaced)
 			}
 		})
 	}
