@@ -43,10 +43,12 @@ func OfUpdate(ds *appsv1.DaemonSet, hosts []int) (e Estimate, ok bool) {
 		}
 		e.Starts += (n + parallel - 1) / parallel
 		remaining -= n
-		if remaining > 0 { // the update is complete when no host waits
+		othersWait := remaining > 0
+		isProtectedCanary := i == 0 && protect.IsOn(ds.Annotations)
+		if othersWait || isProtectedCanary {
 			e.Soak += waves[i].Soak
-			e.Hold = e.Hold || waves[i].Hold
 		}
+		e.Hold = e.Hold || (othersWait && waves[i].Hold)
 	}
 	return e, true
 }

@@ -82,7 +82,7 @@ func TestOfUpdate(t *testing.T) {
 	}{
 		{"", "", []int{1, 1, 2}, "about 5m (soak time 3m, pod starts 4 x an estimated 30s)"},
 		{"", "", []int{0, 0, 4}, "about 4m ("},
-		{"", "", []int{1, 0, 0}, "about 30s ("},
+		{"", "", []int{1, 0, 0}, "about 2m30s ("},
 		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}", []int{1, 10, 89}, "starts 11 x"},
 		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 2}}", []int{1, 0, 3}, "starts 3 x"},
 		{"", "minReadySeconds: 10, " + podWith("readinessProbe: {initialDelaySeconds: 20}"), []int{1, 0, 3}, "about 6m ("},
