@@ -45,7 +45,7 @@ var ordinaryHosts = []ordinaryHost{
 		name: "two_uplinks",
 		setup: secondUplink + `sysctl net.ipv4.fib_multipath_hash_policy=1
 			ip route replace default nexthop via 198.18.0.1 nexthop via 198.19.0.1`,
-		story: func(s *site) { s.stayQuiet(2 * time.Minute) },
+		story: (*site).preferOtherUplink,
 	},
 	{name: "backup_uplink", setup: backupUplink, story: func(s *site) {
 		s.shell("ip route delete default via 198.18.0.1; sleep 12; ip route add default via 198.18.0.1")
@@ -121,6 +121,17 @@ func TestRealUplinkFailsForGood(t *testing.T) {
 	s.awaitAddress(netip.MustParseAddr("198.19.0.12"))
 	t.Logf("the fleet has the address after %s", since(began))
 	s.keepsContainer(container)
+}
+
+// preferOtherUplink first leaves both uplinks equal. Then most lookups of the route return the address that the host has not chosen.
+func (s *site) preferOtherUplink() {
+	s.stayQuiet(40 * time.Second)
+	own, other := "198.18.0.1", "198.19.0.1"
+	if s.address.String() == "198.19.0.12" {
+		own, other = other, own
+	}
+	s.shell("ip route replace default nexthop via " + own + " weight 1 nexthop via " + other + " weight 50")
+	s.stayQuiet(80 * time.Second)
 }
 
 func (s *site) retireFirstDoor() {
