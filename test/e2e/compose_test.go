@@ -70,6 +70,13 @@ func TestRealComposeProject(t *testing.T) {
 	mustApply()
 	f.matches(inPod("tail -n 1 /agent.conf; pwd"), "^good again\n/tmp\n$")
 
+	write("compose.yaml", strings.Replace(composeFile, "grep -q good", "grep -q typo", 1))
+	if _, err := apply(); err == nil {
+		t.Fatal("a command that fails has passed")
+	}
+	write("compose.yaml", composeFile+"    working_dir: /tmp\n") // the earlier file ends the failure
+	mustApply()
+
 	inPod("(sleep 1; killall sleep) >/dev/null 2>&1 &")
 	f.Until("the container has restarted with an empty tmpfs", func() bool {
 		const statuses = "jsonpath={range .items[*].status.containerStatuses[*]}{.restartCount}{.ready} {end}"

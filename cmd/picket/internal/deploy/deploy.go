@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -16,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/filemerge"
 	"github.com/picketd/picket/internal/spec/project"
+	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -112,9 +114,14 @@ func (d *Deployment) compare(ctx context.Context, object manifest.Object) (Chang
 }
 
 // keepFailure leaves the record of a failed update to the door, as kubectl apply does. Its removal would accept or retry that update.
+// But another manifest than the failed one ends the failure, even if it has the restored template. A failed ConfigMap needs its own correction.
 func keepFailure(merged, current manifest.Object) {
 	ds, ok := merged.(*appsv1.DaemonSet)
 	if !ok {
+		return
+	}
+	isOtherManifest := !reflect.DeepEqual(restored.LastApplied(ds), restored.LastApplied(current.(*appsv1.DaemonSet)))
+	if isOtherManifest && current.GetAnnotations()[revisionmeta.AnnotationSkipped] == "" {
 		return
 	}
 	for _, key := range []string{revisionmeta.AnnotationFailed, revisionmeta.AnnotationSkipped} {
