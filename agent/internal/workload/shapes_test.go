@@ -311,6 +311,18 @@ func (f *shapedFleet) expect(s protectionStory) {
 	}
 }
 
+func TestTheHistoryBlamesNoRevisionForHostsThatAreOff(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "sSS", func(f *shapedFleet) {
+		list, err := f.door.Loop.Changelog.List(f.T.Context())
+		f.Must(err)
+		namesHosts := func(c history.Change) bool { return c.Number == 1 && strings.Contains(c.Cause, "Unreachable: ") }
+		if !slices.ContainsFunc(list.Changes, namesHosts) {
+			f.T.Errorf("the history does not say that hosts are off: %+v", list.Changes)
+		}
+	})
+}
+
 func TestADoorInTheMinorityReportsNoSuccess(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "sSS", func(f *shapedFleet) {

@@ -87,6 +87,9 @@ func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
 		v.Outcome = history.Progressing
 	case s.DesiredNumberScheduled > 0 && 2*s.NumberAvailable <= s.DesiredNumberScheduled:
 		v.Outcome, v.Cause = history.Unavailable, fmt.Sprintf("%d of %d pods available", s.NumberAvailable, s.DesiredNumberScheduled)
+		if d.Doubts.Away.Reason == reasons.MostHostsAway { // the revision need not be the cause
+			v.Cause += ": " + d.Doubts.Away.Message
+		}
 	default:
 		v.Outcome = history.Complete
 	}
