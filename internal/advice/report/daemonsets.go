@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -42,6 +43,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	line := DaemonSetLine{
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
+		HostsAway: ConditionOf(ds, failure.ConditionHostsAway).Reason,
 	}
 	// A fleet without a registry has this failure all the time, so it follows the other problems.
 	lacksRegistry := ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesUnreachable
@@ -126,9 +128,8 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == reasons.RolledBack {
 		s.add(rollout)
 	}
-	explained := false
+	explained := awaitsOnlyUnreachable(why.Hosts)
 	for _, h := range s.bestDetailsFirst(why.Hosts) {
-		explained = explained || h.State == daemonset.HostSilent
 		if HasProblem(h) {
 			explained = true
 			p := Problem{DaemonSet: of, Hosts: []string{h.Host}, Reason: ReasonOf(h), Message: h.Message, Since: h.Since, Command: podCommand(why, h)}
@@ -142,6 +143,16 @@ func (s *Status) addWhy(why *daemonset.Why) {
 		rollout.SoakSeconds = soakAhead(why.Waves)
 		s.add(rollout)
 	}
+}
+
+// awaitsOnlyUnreachable reports whether some hosts are unreachable, and all others have finished their update and its soak time.
+func awaitsOnlyUnreachable(hosts []daemonset.WhyHost) bool {
+	isSilent := func(h daemonset.WhyHost) bool { return h.State == daemonset.HostSilent }
+	isBusy := func(h daemonset.WhyHost) bool {
+		isDone := h.Current && h.State == daemonset.HostAvailable && h.Reason == ""
+		return h.Placed && !isSilent(h) && !isDone
+	}
+	return slices.ContainsFunc(hosts, isSilent) && !slices.ContainsFunc(hosts, isBusy)
 }
 
 func soakAhead(waves []daemonset.WhyWave) (seconds int64) {

@@ -74,6 +74,7 @@ func (s *Status) addReady(host string, ready corev1.NodeCondition) {
 		}
 	default:
 		s.Hosts.NotHeard++
+		p.Unreachable = true
 		p.Command = "picket status  # on " + host
 		if ready.Reason == reasons.NodeDown {
 			p.Command += ", after you start it"

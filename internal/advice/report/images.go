@@ -51,7 +51,8 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 	case daemonset.ImagesImported, daemonset.ImagesLocal:
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
-		if !isComplete(ds) && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)) {
+		runsEverywhere := isComplete(ds) || IsDoneWhereReachable(ds, true)
+		if !runsEverywhere && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)) {
 			switch setImage := setImageCommand(ds, wrongImages(ds, why)); {
 			case setImage == "":
 			case why != nil && why.Rollout.Files != "":

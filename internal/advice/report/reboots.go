@@ -48,7 +48,7 @@ func (s *Status) addAvailability(n *corev1.Node, ready corev1.NodeCondition) {
 	default:
 		s.Hosts.NotHeard++
 		s.add(Problem{
-			Hosts: []string{n.Name}, Reason: reasons.RebootOverdue, Since: &metav1.Time{Time: r.Deadline}, groupByMessage: true,
+			Hosts: []string{n.Name}, Reason: reasons.RebootOverdue, Since: &metav1.Time{Time: r.Deadline}, Unreachable: true, groupByMessage: true,
 			Message: "the host has not returned from its reboot for Job " + r.Job,
 			Command: "journalctl -b -p warning  # on the console of " + n.Name + "; if the host is permanently gone, run: picket delete node " + n.Name,
 		})

@@ -117,6 +117,8 @@ type DaemonSetLine struct {
 	Updated   int32  `json:"updated"`
 	Available int32  `json:"available"`
 	Rollout   string `json:"rollout"` // one of daemonset's Rollout constants
+	// HostsAway is the reason of the condition HostsAway, if the rollout waits for nothing but unreachable hosts.
+	HostsAway string `json:"hostsAway,omitempty"`
 	// Progress is the line for a log; see Conclude.
 	Progress string `json:"progress,omitempty"`
 	// Message and Command are a note, not a problem: the rollout waits for a promotion, no host runs the daemon set, or images run without
@@ -141,6 +143,8 @@ type Problem struct {
 	SoakSeconds int64 `json:"soakSeconds,omitempty"`
 	// Final is true if the problem needs a user, so that a program should stop waiting. Conclude finds more such problems than Build.
 	Final bool `json:"final,omitempty"`
+	// Unreachable is true if the problem is that its hosts are off or do not answer.
+	Unreachable bool `json:"unreachable,omitempty"`
 	// Files names the manifest files that made a failing change. Evidence has further lines, such as the end of the log. Conclude sets
 	// both for one problem of a daemon set.
 	Files    string `json:"files,omitempty"`

@@ -138,7 +138,7 @@ Troubleshooting guide: ` + troubleshootingURL + "\n"
 func TestStatusIsOfOneMoment(t *testing.T) {
 	before, after := clitest.SetOf("default", "web", 3, 3, 2, "WaitingForAvailability"), clitest.SetOf("default", "web", 3, 3, 3, "RolloutComplete")
 	s := statusOf(nil, before, clitest.WhyOf(after, daemonset.RolloutComplete, "complete"))
-	if got := fmt.Sprintf("%v %+v", s.OK, s.DaemonSets); got != "true [{Namespace:default Name:web Desired:3 Updated:3 Available:3 Rollout:Complete Progress: Message: Command:}]" {
+	if got := fmt.Sprintf("%v %+v", s.OK, s.DaemonSets); got != "true [{Namespace:default Name:web Desired:3 Updated:3 Available:3 Rollout:Complete HostsAway: Progress: Message: Command:}]" {
 		t.Errorf("%s", got)
 	}
 }
