@@ -41,6 +41,8 @@ type file struct {
 	Confidential bool `json:"confidential"`
 	// ShowConfigMaps exempts the data of the file's ConfigMaps from Confidential.
 	ShowConfigMaps bool `json:"showConfigMaps"`
+	// ShowDaemonSets does the same for the specs of its DaemonSets.
+	ShowDaemonSets bool `json:"showDaemonSets"`
 }
 
 // NewPlanCommand returns `picket plan`.

@@ -204,3 +204,19 @@ func TestAPlanShowsOnlyTheConfigMapsOfAFileThatAllowsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlanShowsTheDaemonSetsOfAFileThatAllowsIt(t *testing.T) {
+	before := web + login + conf
+	after := strings.NewReplacer("hunter", "hunter2", "web:1", "web:2").Replace(before)
+	files := func(text string) []sent {
+		return []sent{{"name": "web.yaml", "content": []byte(text), "confidential": true, "showDaemonSets": true}}
+	}
+	p, err := runPlan(t, startDoor(t, before), "picket:admins", sent{"before": files(before), "after": files(after)})
+	got := fmt.Sprint(p)
+	if err != nil || !strings.Contains(got, "image: web:1") || !strings.Contains(got, "image: web:2") {
+		t.Errorf("the images are missing: %v in:\n%s", err, got)
+	}
+	if strings.Contains(got, "hunter") || strings.Contains(got, "aHVudGVy") {
+		t.Errorf("the password is in:\n%s", got)
+	}
+}

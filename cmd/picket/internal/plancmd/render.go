@@ -25,7 +25,7 @@ type secrecy int
 
 const (
 	showAll  secrecy = iota
-	showData         // of a ConfigMap. Its metadata stays hidden, because an annotation can have a copy or a checksum of other values
+	showData         // of a ConfigMap, or the spec of a DaemonSet. The metadata stays hidden, because an annotation can have a copy or a checksum of other values
 	showNothing
 )
 
@@ -35,7 +35,7 @@ func (f file) secrecyOf(kind string) secrecy {
 		return showNothing
 	case !f.Confidential:
 		return showAll
-	case kind == manifest.KindConfigMap && f.ShowConfigMaps:
+	case kind == manifest.KindConfigMap && f.ShowConfigMaps, kind == manifest.KindDaemonSet && f.ShowDaemonSets:
 		return showData
 	}
 	return showNothing
@@ -45,7 +45,7 @@ func (f file) secrecyOf(kind string) secrecy {
 func (s secrecy) hide(fields, other map[string]any, differs string) map[string]any {
 	shown := maps.Clone(fields)
 	for name, value := range fields {
-		isData := name == "data" || name == "binaryData"
+		isData := name == "data" || name == "binaryData" || name == "spec"
 		if s == showNothing || (s == showData && !isData) {
 			shown[name] = mask(value, other[name], differs)
 		}
