@@ -305,6 +305,12 @@ func (f *fleet) keep(name, out string) {
 // serveImages starts a registry on the controller, which the machines use for a registry's name.
 func (f *fleet) serveImages(name string, images ...string) {
 	f.t.Helper()
+	f.serve(runtimetest.Image{}, name, images...)
+}
+
+// serve is serveImages for other content than busybox.
+func (f *fleet) serve(content runtimetest.Image, name string, images ...string) {
+	f.t.Helper()
 	check := func(err error) {
 		if err != nil {
 			f.t.Fatalf("cannot serve the images: %v", err)
@@ -313,7 +319,7 @@ func (f *fleet) serveImages(name string, images ...string) {
 	registry, err := runtimetest.NewRegistryIn("", labtest.ControllerAddress+":0")
 	check(err)
 	f.t.Cleanup(func() { _ = registry.Close() })
-	image, err := runtimetest.Image{}.Build()
+	image, err := content.Build()
 	check(err)
 	for _, tag := range images {
 		check(registry.Push(name+"/"+tag, image))

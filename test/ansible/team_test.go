@@ -3,6 +3,7 @@
 package ansible
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,18 +11,22 @@ import (
 	"github.com/picketd/picket/test/recipes"
 )
 
-// changingPlaybooks are all playbooks with the arguments with which they would change a host or use the keys.
-var changingPlaybooks = [][]string{
-	{"site", "--extra-vars=picket_taints=changed:PreferNoSchedule"},
-	{"upgrade", "--extra-vars=picket_programs=~/picket"},
-	{"reboot"},
-	{"rotate_certificates"},
-	{"rotate_gossip"},
-	{"rotate_authority"},
-	{"remove_host", "--extra-vars=picket_remove=host-03"},
-	{"kubeconfig", "--extra-vars=picket_user=ana"},
-	{"uninstall", "--extra-vars=picket_uninstall=true"},
-}
+// These are all playbooks, with the arguments with which they would change a host or use the keys.
+var (
+	playbooksWithKeys = [][]string{
+		{"site", "--extra-vars=picket_taints=changed:PreferNoSchedule"},
+		{"rotate_certificates"},
+		{"rotate_gossip"},
+		{"rotate_authority"},
+		{"kubeconfig", "--extra-vars=picket_user=ana"},
+	}
+	playbooksWithoutKeys = [][]string{
+		{"upgrade", "--extra-vars=picket_programs=~/picket"},
+		{"reboot"},
+		{"remove_host", "--extra-vars=picket_remove=host-03"},
+		{"uninstall", "--extra-vars=picket_uninstall=true"},
+	}
+)
 
 // Several people manage one fleet, each with a copy of the keys. host-03 is new at first.
 func TestSecondController(t *testing.T) {
@@ -36,6 +41,7 @@ func TestSecondController(t *testing.T) {
 
 	f.checkRefusals()
 	f.checkCopyOfTheKeys()
+	f.checkMaintenanceWithoutKeys()
 	f.checkHostThatMissedAKey()
 	f.checkInterruptedRotations()
 	f.checkLostKeys()
@@ -54,7 +60,11 @@ func (f *fleet) files() string {
 func (f *fleet) checkRefusals() {
 	before, keys := f.files(), f.shell("cat stale/gossip.keys stale/ca.crt foreign/gossip.keys foreign/ca.crt")
 	for directory, message := range map[string]string{"missing": "has no CA", "stale": "is stale: the gossip keys", "foreign": "belongs to another fleet"} {
-		for _, playbook := range changingPlaybooks {
+		playbooks := playbooksWithKeys
+		if directory == "foreign" {
+			playbooks = slices.Concat(playbooksWithKeys, playbooksWithoutKeys)
+		}
+		for _, playbook := range playbooks {
 			for _, limit := range []string{"all", "host-03"} {
 				out, err := f.try(playbook[0], append(playbook[1:], "--limit="+limit, "--extra-vars=picket_pki_dir=~/"+directory)...)
 				if err == nil || !strings.Contains(out, message) {
@@ -91,6 +101,23 @@ func (f *fleet) checkCopyOfTheKeys() {
 	if out := f.play("site", twoDoors); f.changed(out) || f.files() != before {
 		f.t.Errorf("a directory with older certificates changes the hosts:\n%s", out)
 	}
+}
+
+// checkMaintenanceWithoutKeys runs the playbooks that write no keys. They must not make a stale directory look current.
+func (f *fleet) checkMaintenanceWithoutKeys() {
+	f.shell("cp -a prod/pki vaulted && echo key >vault-password && ansible-vault encrypt --vault-password-file=vault-password vaulted/ca.key vaulted/gossip.keys")
+	f.failSite("encrypted with Ansible Vault.*ca.key, gossip.keys", "--extra-vars=picket_pki_dir=~/vaulted")
+
+	for _, directory := range []string{"missing", "stale", "vaulted"} {
+		keys := "--extra-vars=picket_pki_dir=~/" + directory
+		f.play("upgrade", keys, "--limit=host-03")
+		f.play("reboot", keys, "--check")
+	}
+	const noKeys = "--extra-vars=picket_pki_dir=~/missing"
+	f.play("uninstall", noKeys, "--check")
+	f.play("remove_host", noKeys, "--check", "--extra-vars=picket_remove=host-03")
+	f.failSite("is stale", "--extra-vars=picket_pki_dir=~/stale")
+	f.shell("test ! -e missing")
 }
 
 // checkHostThatMissedAKey changes the keys by hand while host-03 is left out. A host that is behind does not make the directory stale.

@@ -24,6 +24,8 @@
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: survey
+      vars:
+        picket_needs_keys: false
 
     - name: Leave the fleet
       ansible.builtin.include_role:

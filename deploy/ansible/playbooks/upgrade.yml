@@ -11,6 +11,8 @@
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: survey
+      vars:
+        picket_needs_keys: false
 
 - name: Upgrade picket, one host at a time
   hosts: picket

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from ..module_utils.picket import Json, PicketError
+from ..plugin_utils import shared
 from ..plugin_utils.controller import run_on_controller
 from ..plugin_utils.reporting import ReportingAction
 
@@ -19,6 +20,10 @@ class ActionModule(ReportingAction):
 
     def execute(self, task_vars: Json) -> Json:
         _, options = self.validate_argument_spec(OPTIONS)
+        with shared.locked_file(options["argv"]):  # with the strategy free, each host has this task
+            return self.run_command(options)
+
+    def run_command(self, options: Json) -> Json:
         is_created = options["creates"] and Path(options["creates"]).exists()
         is_removed = options["removes"] and not Path(options["removes"]).exists()
         if is_created or is_removed:

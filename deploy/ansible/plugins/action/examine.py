@@ -49,24 +49,35 @@ class ActionModule(ReportingAction):
         if options["as_witness"]:
             return self.ask_witness(task_vars)
         name = task_vars["inventory_hostname"]
+        if "picket" not in task_vars["groups"]:
+            raise PicketError("The inventory has no group picket. Put all hosts of the fleet into that group")
         words = self.words_of_templates(options["manifests"], task_vars) if options["may_gather_facts"] else set()
-        is_first = name == task_vars["ansible_play_batch"][0]
-        if options["only_doors"]:
-            doors = self.likely_doors(options, task_vars)
-            templates_need_all_hosts = "hostvars" in words and may_use_facts(words, task_vars)
-            if name not in doors and not templates_need_all_hosts:
-                return {"skipped": True, "msg": "A run that only updates the manifests connects only to doors"}
-            is_first = name in doors[:1]
+        if not options["only_doors"]:
+            return self.examine(options, task_vars, words, is_first=name == task_vars["ansible_play_batch"][0])
 
-        is_partial = options["only_doors"] or len(task_vars["ansible_play_batch"]) < len(task_vars["groups"]["picket"])
+        doors = self.likely_doors(options, task_vars)
+        if name in doors:
+            return self.examine(options, task_vars, words, is_first=name == doors[0])
+        templates_need_all_hosts = "hostvars" in words and may_use_facts(words, task_vars)
+        if not templates_need_all_hosts:
+            return {"skipped": True, "msg": "A run that only updates the manifests connects only to doors"}
+        try:
+            return self.examine(options, task_vars, words, is_first=False)
+        except AnsibleError as error:  # a template that does need these facts fails
+            self.caution([f"{name} does not answer, so the templates are rendered without its facts"])
+            return {"skipped": True, "msg": str(error)}
+
+    def examine(self, options: Json, variables: Json, words: Set[str], is_first: bool) -> Json:
+        """words are those of the templates. The first host also lists the fleet's hosts, unless the run examines all of them."""
+        is_partial = options["only_doors"] or len(variables["ansible_play_batch"]) < len(variables["groups"]["picket"])
         arguments = {"nodes": is_first and is_partial, "protection": options["protection"], "salt": shared.salt()}
-        result = self.call(arguments, task_vars)
+        result = self.call(arguments, variables)
         if result.get("failed"):
             return result
-        result["default_node"] = default_node(name, result)
+        result["default_node"] = default_node(variables["inventory_hostname"], result)
         result["settings"] = {"picket_pki_dir": options["directory"], "picket_fleet": options["fleet"]}
-        if options["may_gather_facts"] and may_use_facts(words | self.words_of_variables(task_vars), task_vars):
-            return self.with_facts(result, task_vars)
+        if options["may_gather_facts"] and may_use_facts(words | self.words_of_variables(variables), variables):
+            return self.with_facts(result, variables)
         return result
 
     def ask_witness(self, variables: Json) -> Json:
@@ -82,15 +93,16 @@ class ActionModule(ReportingAction):
         return {**result, "default_node": default_node(self._task.delegate_to, result)}
 
     def likely_doors(self, options: Json, variables: Json) -> List[str]:
-        """Returns the probable doors of this run, or its first host."""
+        """Returns the probable doors of this batch. If the whole play has none, it returns the first host."""
 
         def guess() -> List[str]:
             certified = certified_doors(options["directory"], variables) if options["directory"] else []
             return certified or list(variables["groups"]["picket"][:1])
 
-        batch = variables["ansible_play_batch"]
+        batch: List[str] = variables["ansible_play_batch"]
         doors = options["doors"] or shared.first_value([self._task._uuid, "doors"], guess)
-        return [host for host in doors if host in batch] or batch[:1]
+        has_door = not set(doors).isdisjoint(variables["ansible_play_hosts"])
+        return [host for host in doors if host in batch] if has_door else batch[:1]
 
     def words_of_variables(self, variables: Json) -> Set[str]:
         return mentioned(texts_in([value for name, value in variables.items() if name.startswith("picket_")]), variables)

@@ -10,6 +10,7 @@ from ..module_utils.picket import Json, PicketError, shortlist
 from ..plugin_utils import agreement, shared, sources
 from ..plugin_utils.check import Source, check
 from ..plugin_utils.compose import convert
+from ..plugin_utils.differences import Comparison
 from ..plugin_utils.rendering import Reader
 from ..plugin_utils.reporting import ReportingAction
 
@@ -25,6 +26,10 @@ OPTIONS = {
     "command": {"type": "path", "default": "picket"},
     "known": {"type": "dict", "default": {}},
 }
+WHOLE_FLEET = (
+    "--limit, serial and when do not limit a change of the manifests: it reaches all hosts of the fleet. To try a change on one host first, "
+    "give it a canary, with picket_protect: true or the annotation picket.io/waves"
+)
 
 
 class Delivery:
@@ -42,7 +47,8 @@ class Delivery:
         root = reader.resolve(options["src"])
         self.files = reader.read_all(root, options["projects"])
         self.directories = dict.fromkeys(self.files, root)
-        self.warnings = check(options["command"], list(self.manifests().values()))
+        self.warnings = check(options["command"], list(self.manifests().values()), options["diff_templates"]) + reader.warnings
+        self.warnings += sources.unread_files(root, list(self.files), expects_manifests=not options["projects"] and not options["allow_empty"])
 
     def add_project(self, reader: Reader, command: str, path: Path) -> None:
         project = convert(command, path, lambda file: reader.read(file).content)
@@ -88,14 +94,15 @@ def gather(reader: Reader, options: Json) -> Delivery:
 
 
 class ActionModule(ReportingAction):
-    """The option known has what the role has learned: the digest of the door's files, the absent doors, and the hosts that will change."""
+    """The option known has what the role has learned, such as the digest of the door's files; see check_manifests.yml."""
 
     module = "manifests"
 
     def execute(self, task_vars: Json) -> Json:
         _, options = self.validate_argument_spec(OPTIONS)
         known = options["known"]
-        delivery = gather(Reader(self, task_vars, known.get("absent_doors", [])), options)
+        reader = Reader(self, task_vars, known.get("absent_doors", []))
+        delivery = gather(reader, options)
         arguments = {name: value for name, value in options.items() if name not in ("command", "projects", "known")}
         arguments["hosts"] = known.get("hosts", [])
 
@@ -110,12 +117,16 @@ class ActionModule(ReportingAction):
         contents = {name: source.content for name, source in delivery.manifests().items()}
         if contents and not self._task.loop:
             agreement.compare_with_first_door(scope, task_vars["inventory_hostname"], contents)
+        if options["plan"] and shared.is_first(["variables", options["src"], delivery.state_digest()]):
+            delivery.warnings += Comparison(reader, list(delivery.manifests().values())).warnings()
 
         if "missing" in result:
             result = self.call_silently({**arguments, "payload": delivery.payload(result["missing"], task_vars)}, task_vars)
         if "missing" in result:
             raise PicketError(f"Another program is changing {directory.DIRECTORY}, so nothing was copied. Run the task again")
         result.pop("authority", None)
+        if known.get("is_partial") and any(step.get("hosts") for step in result.get("plan", [])):
+            result["cautions"].append(WHOLE_FLEET)
         self.report(result, delivery, options["plan"], scope)
         if result.get("unmanaged") and (options["plan"] or self._task.check_mode):
             kept = f"{task_vars['inventory_hostname']} keeps files, because Ansible has no record of copying them"
@@ -129,7 +140,7 @@ class ActionModule(ReportingAction):
             return [item for item in items if shared.is_first([scope, item])]
 
         if with_advice:
-            self.caution(new(delivery.warnings))
+            self.caution_once(delivery.warnings)
             self.show(new(["\n".join(delivery.notes[name]) for name in result.get("copied", []) if delivery.notes.get(name)]))
         self.show(new(result.pop("lines", [])))
         self.caution(new(result.pop("cautions", [])))

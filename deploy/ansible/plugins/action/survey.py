@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from ansible.errors import AnsibleError
 
 from ..module_utils.picket import Json, PicketError, shortlist
+from ..plugin_utils import omissions
 from ..plugin_utils.reporting import ReportingAction
 from ..plugin_utils.survey import Survey
 
@@ -14,11 +15,15 @@ OPTIONS = {
     "doors": {"type": "list", "elements": "str", "default": []},  # those that the user has named
     "has_token": {"type": "bool", "default": False},
     "only_doors": {"type": "bool", "default": False},  # the run uses no keys, and most of its hosts were not examined
+    "needs_keys": {"type": "bool", "default": True},  # otherwise the directory only shows whether these are the hosts of its fleet
     "signs": {"type": "bool", "default": False},  # the run uses the directory even if picketd maintains all certificates
     "may_add_doors": {"type": "bool", "default": False},
     "is_brief": {"type": "bool", "default": False},  # the run needs no host, so it asks only a few
     "needs_doors": {"type": "bool", "default": False},
     "overwrite": {"type": "bool", "default": False},
+    "entry": {"type": "dict", "default": {}},  # the result of enter, if the whole role runs
+    "pushes": {"type": "bool", "default": False},
+    "work_on_doors": {"type": "list", "elements": "str", "default": []},  # what the variables ask for
     "earlier": {"type": "dict", "default": {}},  # the result of the last round
     "answers": {"type": "list", "elements": "dict", "default": []},  # of the witnesses of that round
 }
@@ -45,9 +50,8 @@ class ActionModule(ReportingAction):
         silent = survey.silent_hosts()
         if survey.uses_keys and silent and not survey.members:
             self.caution([f"These hosts do not answer, so picket_pki_dir was not compared with their keys: {shortlist(silent)}"])
-        strangers = [host.name for host in survey.batch if host.name not in result["members"]]
-        if options["only_doors"] and strangers:
-            self.show([f"Not in the fleet: {shortlist(strangers, 20)}. Remove them from the inventory, or add them with a run without --tags"])
+        if options["entry"]:
+            self.caution_once(omissions.describe(survey, task_vars))
         return result
 
     def configured_fleet(self, variables: Json) -> str:

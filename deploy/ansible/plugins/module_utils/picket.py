@@ -13,6 +13,8 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 COMMAND_SECONDS = 180
 # A module that waits returns after this time even without news, so that a lost connection is noticed.
 ROUND_SECONDS = 30
+# picketd sets these labels on every host.
+STANDARD_LABELS = ("kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", "beta.kubernetes.io/os", "beta.kubernetes.io/arch")
 
 
 class PicketError(Exception):

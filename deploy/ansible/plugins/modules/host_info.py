@@ -49,6 +49,7 @@ certificate: {description: The host's certificate in PEM form. It is empty if th
 nodes: {description: For each host of the fleet whether it is a door., returned: if I(nodes=true) and picketd answers, type: dict}
 """
 
+import json
 import os
 import stat
 from pathlib import Path
@@ -57,7 +58,7 @@ from typing import Dict, List
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import configuration, directory, keys, system
-from ..module_utils.picket import Json, PicketError, find_program, run_module
+from ..module_utils.picket import STANDARD_LABELS, Json, PicketError, find_program, run_module
 
 TIMER_SETTINGS = Path("/etc/picket/reboot.env")
 UFW_SETTINGS = Path("/etc/ufw/ufw.conf")
@@ -75,7 +76,7 @@ COPIED_FILES = [
     "usr/local/bin/picket*",
     "usr/share/keyrings/picket.asc",
 ]
-NODE_LINES = r"""{range .items[*]}{.metadata.name} {.metadata.annotations.picket\.io/door}{"\n"}{end}"""
+NODE_LINES = r"""{range .items[*]}{.metadata.name};{.metadata.annotations.picket\.io/door};{.metadata.labels}{"\n"}{end}"""
 
 
 def read_packages() -> Json:
@@ -140,10 +141,19 @@ def read_protection() -> Dict[str, str]:
     return {"protect": protect.strip(), "on_anomaly": on_anomaly.strip()}
 
 
-def read_nodes() -> Dict[str, bool]:
+def own_labels(text: str) -> str:
+    """Leaves out the labels that every host has, because a fleet can have thousands of hosts."""
+    return ",".join(f"{key}={value}" for key, value in json.loads(text or "{}").items() if key not in STANDARD_LABELS)
+
+
+def read_nodes() -> Json:
     """Returns no hosts for the first release, whose Nodes do not tell doors apart."""
-    rows = [line.split() for line in system.run("picket", "get", "nodes", "--output=jsonpath=" + NODE_LINES).splitlines()]
-    return {row[0]: row[1] == "true" for row in rows if len(row) == 2}
+    rows = [line.split(";") for line in system.run("picket", "get", "nodes", "--output=jsonpath=" + NODE_LINES).splitlines()]
+    rows = [row for row in rows if len(row) == 3 and row[1]]
+    return {
+        "nodes": {name: is_door == "true" for name, is_door, _ in rows},
+        "node_labels": {name: own_labels(labels) for name, _, labels in rows},
+    }
 
 
 def examine(options: Json, _check_mode: bool) -> Json:
@@ -154,7 +164,7 @@ def examine(options: Json, _check_mode: bool) -> Json:
         raise PicketError(f"The user with ID {os.geteuid()} cannot read {error.filename}. Become root, and set no other become_user") from None
     is_running_member = bool(result["certificate"]) and result["units"]["picketd.service"]["active"]
     if is_running_member and options["nodes"]:
-        result["nodes"] = read_nodes()
+        result.update(read_nodes())
     if is_running_member and options["protection"] and keys.is_door(result["certificate"]):
         result["protection"] = read_protection()
     return result

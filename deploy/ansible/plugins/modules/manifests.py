@@ -10,7 +10,8 @@ description:
     pruned or left running, and the end of protection. With C(--diff), it has the diff of each object.
   - No output has a value of a Secret, of a vaulted file or of a template, except with I(diff_templates). The names of objects and fields
     are shown.
-  - All doors must get the same objects. The task fails before the copy if a template depends on the host.
+  - All doors must get the same objects. The task fails before the copy if a template depends on the host, unless that is the only host.
+  - The task warns if a variable of a template differs between the hosts of the group C(picket). See the filter C(picketd.picket.per_group).
   - The history of the fleet names the controller's user and, if I(src) is in a Git checkout, the commit.
   - The module deletes no object, and waits for no rollout. See M(picketd.picket.prune) and M(picketd.picket.wait).
 author: The picket authors
@@ -48,7 +49,9 @@ options:
   diff_templates:
     type: bool
     default: false
-    description: Whether C(--diff) shows the values of ConfigMaps from templates that are not vaulted. Vaulted variables in them are shown too.
+    description:
+      - Whether to print the warnings of templates that are not vaulted, and with C(--diff) the values of their ConfigMaps and DaemonSets.
+      - Vaulted variables in them are shown too.
   prune_follows:
     type: bool
     default: false
@@ -163,7 +166,7 @@ class Change:
                     "name": name,
                     "content": base64.b64encode(content).decode(),
                     "confidential": name in state.records[CONFIDENTIAL],
-                    "showConfigMaps": directory.rendered_line(name, directory.digest(content)) in rendered,
+                    **dict.fromkeys(("showConfigMaps", "showDaemonSets"), directory.rendered_line(name, directory.digest(content)) in rendered),
                 }
                 for name, content in sorted(files.items())
                 if directory.is_manifest(name)

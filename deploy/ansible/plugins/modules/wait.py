@@ -24,6 +24,21 @@ options:
     type: bool
     default: false
     description: Whether to ignore the problems of hosts that are not in I(hosts). Problems of DaemonSets always count.
+  allow_unreachable:
+    type: bool
+    default: false
+    description:
+      - Whether to succeed with a warning if hosts are off, as C(picket apply --wait) does. They catch up when they return.
+      - The module still fails if a host was lost after it had got the change, or if most hosts of a DaemonSet are off.
+  connected:
+    type: list
+    elements: str
+    default: []
+    description: Hosts to which I(allow_unreachable) does not apply, because Ansible has just reached them.
+  only_own_pods:
+    type: bool
+    default: false
+    description: Whether to ignore the problems of DaemonSets, except those of the pods on I(hosts).
   ignore_reasons:
     type: list
     elements: str
@@ -53,6 +68,7 @@ attributes:
   diff_mode: {support: N/A, description: The module changes nothing.}
 notes:
   - With release 1.1.0 or earlier on the host, only a rollback and an outdated file end the wait before I(timeout).
+  - With release 1.3.0 or earlier on the host, I(allow_unreachable) has no effect.
 """
 
 EXAMPLES = r"""
@@ -81,11 +97,14 @@ CONFIRM_SECONDS = 3
 MAX_PROBLEMS = 5
 # These problems affect no daemon.
 HARMLESS_REASONS = ["ImportsFillDisk"]
+NOT_JOINED = "NotJoined"
+ADDRESS_ADVICE = "If the hosts cannot resolve or reach the names in the inventory, set picket_address for each host"
 
 
 def headline(problem: Json) -> str:
     place = " on ".join(filter(None, [problem.get("daemonSet"), shortlist(problem.get("hosts", []))]))
-    return f"{place or 'The fleet'} ({problem['reason']}): {problem['message']}"
+    advice = ". " + ADDRESS_ADVICE if problem["reason"] == NOT_JOINED else ""
+    return f"{place or 'The fleet'} ({problem['reason']}): {problem['message']}{advice}"
 
 
 def failure(problems: List[Json], prefix: str = "") -> PicketError:
@@ -106,9 +125,26 @@ def counts(problem: Json, options: Json) -> bool:
     """Problems of Jobs remain until the Job is deleted, and a host or daemon that a Job has broken has its own problem."""
     if "job" in problem or problem["reason"] in options["ignore_reasons"] + HARMLESS_REASONS:
         return False
-    if "daemonSet" in problem or "hosts" not in problem or not options["ignore_other_hosts"]:
-        return True
-    return not set(problem["hosts"]).isdisjoint(options["hosts"])
+    is_on_own_host = not set(problem.get("hosts", [])).isdisjoint(options["hosts"])
+    if "daemonSet" in problem:
+        return is_on_own_host or not options["only_own_pods"]
+    return is_on_own_host or "hosts" not in problem or not options["ignore_other_hosts"]
+
+
+def name_of(daemon: Json) -> str:
+    return "{namespace}/{name}".format(**daemon)
+
+
+def unreachable_hosts(status: Json) -> List[str]:
+    return sorted(host for problem in status["problems"] if problem.get("unreachable") for host in problem["hosts"])
+
+
+def missing_hosts(hosts: List[str], status: Json) -> Json:
+    """Returns the problem of hosts that have not joined, with the cause that the asked host knows."""
+    causes = [problem for problem in status["problems"] if problem["reason"] == NOT_JOINED]
+    message = ". ".join(["not in the fleet yet", *map(headline, causes[:1])])
+    command = "picket status  # on that host; if you have removed the host, remove it from the inventory"
+    return {"hosts": hosts, "reason": "Missing", "message": message, "command": command, "hasCause": bool(causes)}
 
 
 def status_of(*problems: Json) -> Json:
@@ -126,6 +162,7 @@ class Wait:
         self.final_since: Optional[float] = None
         self.printed: Dict[str, str] = {}
         self.milestones: List[str] = []
+        self.at_start: Optional[Json] = None  # the hosts that were off, and the DaemonSets that were being updated
         vars(self).update(json.loads(options["resume"] or "{}"))
 
     def read_status(self, options: Json) -> Json:
@@ -133,27 +170,43 @@ class Wait:
             if self.missing:
                 nodes = picket("get", "nodes", "--output=json").json()["items"]
                 self.missing = sorted(set(self.missing) - {node["metadata"]["name"] for node in nodes})
-            if self.missing:
-                command = "picket status  # on that host; if you have removed the host, remove it from the inventory"
-                return status_of({"hosts": self.missing, "reason": "Missing", "message": "not in the fleet yet", "command": command})
-            if options["state"] == "joined":
+            if options["state"] == "joined" and not self.missing:
                 return status_of()
             status = picket("status", "--output=json").json()
         except PicketError as error:  # picketd may be starting
             return status_of({"reason": "NoStatus", "message": str(error), "command": "journalctl -u picketd"})
+        if self.missing:
+            return status_of(missing_hosts(self.missing, status))
         earlier.complete_status(status)
+        if self.at_start is None:
+            updating = [name_of(daemon) for daemon in status["daemonSets"] if daemon.get("rollout") != "Complete" and "hostsAway" not in daemon]
+            self.at_start = {"off": unreachable_hosts(status), "updating": updating}
         return status
+
+    def is_excused(self, problem: Json, status: Json, options: Json) -> bool:
+        """Reports whether a problem is only that hosts are off, for a reason that has nothing to do with the change."""
+        if not options["allow_unreachable"] or not problem.get("unreachable") or self.at_start is None:
+            return False
+        if any(daemon["rollout"] == "Progressing" and "hostsAway" not in daemon for daemon in status["daemonSets"]):
+            return False  # the hosts that are up have not finished
+
+        away = {name_of(daemon): daemon.get("hostsAway") for daemon in status["daemonSets"]}
+        is_minority = "MostHostsAway" in away.values()
+        is_connected = not set(problem["hosts"]).isdisjoint(options["connected"])
+        were_off = set(problem["hosts"]).issubset(self.at_start["off"])
+        got_change = any(away.get(name) == "LostAfterUpdate" for name in self.at_start["updating"])
+        return not is_minority and not is_connected and (were_off or not got_change)
 
     def news(self, status: Json, problems: List[Json]) -> List[str]:
         lines = []
         for daemon in status["daemonSets"]:
-            name = "{namespace}/{name}".format(**daemon)
+            name = name_of(daemon)
             is_known = self.printed[name] == daemon["progress"] if name in self.printed else daemon["rollout"] == "Complete"
             self.printed[name] = daemon["progress"]
             if not is_known:
                 lines.append(daemon["progress"])
         for problem in problems:
-            key = f"{problem['reason']} {shortlist(problem.get('hosts', []))}"
+            key = f"{problem['reason']} {shortlist(problem.get('hosts', []))} {problem.get('hasCause')}"
             if "daemonSet" not in problem and key not in self.printed:
                 self.printed[key] = ""
                 lines.append(headline(problem))
@@ -163,7 +216,7 @@ class Wait:
         """Each count of updated pods extends the deadline only once, so a pod that keeps failing does not."""
         soaks = {problem["daemonSet"]: problem["soakSeconds"] for problem in status["problems"] if "soakSeconds" in problem}
         for daemon in status["daemonSets"]:
-            name = "{namespace}/{name}".format(**daemon)
+            name = name_of(daemon)
             soak = soaks.get(name, 0)
             soaks_again = soak > 0 and daemon.get("rollout") == "Blocked"  # an anomaly holds the wave
             milestone = f"{name} {daemon['updated']} {soak} {soaks_again}"
@@ -193,6 +246,16 @@ def unpruned(status: Json) -> List[str]:
     return [f"These objects are in no file, but still in the fleet: {shortlist(names, 20)}. {advice}"] if names else []
 
 
+def left_behind(status: Json) -> List[str]:
+    """Returns the warnings about hosts that do not run what the manifests say, although that is no problem of this run."""
+    notes = status.get("labelsChanged", []) + status.get("misscheduled", [])
+    warnings = ["\n".join(with_command(f"{note['daemonSet']} on {shortlist(note['hosts'])}: {note['message']}", note)) for note in notes]
+    off = unreachable_hosts(status)
+    if off:
+        warnings.append(f"These hosts are unreachable, and will catch up when they return: {shortlist(off, 20)}")
+    return warnings
+
+
 def wait(options: Json, check_mode: bool) -> Json:
     for name in ("timeout", "settle"):
         if options[name] < 0:
@@ -204,14 +267,15 @@ def wait(options: Json, check_mode: bool) -> Json:
     while True:
         began = time.monotonic()
         status = state.read_status(options)
-        problems = [problem for problem in status["problems"] if counts(problem, options)]
+        problems = [problem for problem in status["problems"] if counts(problem, options) and not state.is_excused(problem, status, options)]
         state.extend_deadline(status, options["timeout"])
         is_failing = any(problem.get("final") for problem in problems)
         lines = [] if is_failing else state.news(status, problems)  # another call would delay the failure
         if state.is_over(problems, options):
             if options["state"] == "healthy":
                 lines.append("picket status finds no problem" + ("" if status["ok"] else " that concerns this run"))
-            return {"lines": lines, "cautions": unpruned(status) if options["warn_unpruned"] else [], "daemon_sets": status["daemonSets"]}
+            cautions = left_behind(status) + (unpruned(status) if options["warn_unpruned"] else [])
+            return {"lines": lines, "cautions": cautions, "daemon_sets": status["daemonSets"]}
         time.sleep(max(POLL_SECONDS, time.monotonic() - began))  # the status of a large fleet is expensive
         if lines or time.monotonic() >= round_end:
             return {"lines": lines, "resume": json.dumps(vars(state))}
@@ -222,6 +286,9 @@ def main() -> None:
         "state": {"choices": ["healthy", "joined"], "default": "healthy"},
         "hosts": {"type": "list", "elements": "str", "default": []},
         "ignore_other_hosts": {"type": "bool", "default": False},
+        "allow_unreachable": {"type": "bool", "default": False},
+        "connected": {"type": "list", "elements": "str", "default": []},
+        "only_own_pods": {"type": "bool", "default": False},
         "ignore_reasons": {"type": "list", "elements": "str", "default": []},
         "timeout": {"type": "int", "default": 300},
         "settle": {"type": "int", "default": 5},

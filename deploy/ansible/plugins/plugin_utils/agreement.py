@@ -9,28 +9,39 @@ from ..module_utils.directory import digest
 from ..module_utils.picket import Json, PicketError, object_name
 from . import shared
 
-REMEDY = (
-    "All hosts would get the version of one door. For values that differ between hosts, use the annotation picket.io/from-node, "
-    "or overrides. No manifest was copied"
-)
+HOW_TO = 'See "Give each group its values" in the manual\'s page on Ansible'
+PER_HOST = "For values that differ between hosts, use the annotation picket.io/from-node, or overrides"
+REMEDY = f"All hosts would get the version of one door. {PER_HOST}. {HOW_TO}. No manifest was copied"
 # The variables and facts that tell hosts apart.
 HOST_VARIABLES = ("inventory_hostname", "inventory_hostname_short", "ansible_host", "picket_node", "picket_address")
 HOST_FACTS = ("hostname", "nodename", "fqdn", "machine_id")
 
 
-def object_digests(content: bytes) -> Dict[str, str]:
-    """Returns a digest for each object of a valid manifest file, which ignores comments and layout."""
+def fleet_hosts(variables: Json) -> List[str]:
+    """Without the role, an inventory need not have the group."""
+    return list(variables["groups"].get("picket") or variables["ansible_play_hosts_all"])
+
+
+def objects_of(content: bytes) -> Dict[str, Json]:
+    """Returns the objects of a manifest file by their names. All scalars are strings."""
     try:
         documents = list(yaml.load_all(content, Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader)))
     except yaml.YAMLError:  # such as a stream of JSON objects
-        return {"the file": digest(content)}
-    digests = {}
+        return {"the file": {"digest": digest(content)}}
+    objects = {}
     for document in documents:
         for item in document.get("items", [document]) if isinstance(document, dict) else []:
-            metadata = item.get("metadata") or {}
+            metadata = item.get("metadata") if isinstance(item, dict) else None
+            if not isinstance(metadata, dict):  # a template that was rendered for another host can be invalid
+                continue
             name = object_name({"kind": item.get("kind", ""), "name": metadata.get("name"), "namespace": metadata.get("namespace", "default")})
-            digests[name] = digest(json.dumps(item, sort_keys=True).encode())
-    return digests
+            objects[name] = item
+    return objects
+
+
+def object_digests(content: bytes) -> Dict[str, str]:
+    """Returns a digest for each object, which ignores comments and layout."""
+    return {name: digest(json.dumps(item, sort_keys=True).encode()) for name, item in objects_of(content).items()}
 
 
 def differing_object(ours: Dict[str, str], theirs: Dict[str, str]) -> Optional[str]:

@@ -3,7 +3,9 @@
 from pathlib import Path
 from typing import Iterator, List, NamedTuple, Sequence, Tuple
 
+from ..module_utils.directory import digest
 from ..module_utils.picket import Json, PicketError
+from . import shared
 from .controller import run_on_controller
 
 # Keeps a command line below the limit of the operating system.
@@ -16,6 +18,7 @@ class Source(NamedTuple):
     path: Path
     content: bytes
     confidential: bool
+    is_rendered: bool = False
     from_open_template: bool = False  # it is confidential only because a variable could be a password
 
 
@@ -28,30 +31,53 @@ def run_check(command: str, paths: Sequence[str], stdin: bytes = b"") -> List[Js
     return [{**finding, "file": file["file"]} for file in files for finding in file["findings"]]
 
 
+def describe(place: str, finding: Json) -> str:
+    line = f":{finding['line']}" if "line" in finding else ""
+    return ": ".join(filter(None, [place + line, finding.get("object"), finding.get("field"), finding["message"]]))
+
+
 def open_findings(command: str, paths: List[str]) -> Iterator[Tuple[str, str]]:
     for start in range(0, len(paths), FILES_PER_COMMAND):
         for finding in run_check(command, paths[start : start + FILES_PER_COMMAND]):
-            place = finding["file"] + (f":{finding['line']}" if "line" in finding else "")
-            yield finding["severity"], ": ".join(filter(None, [place, finding.get("object"), finding.get("field"), finding["message"]]))
+            yield finding["severity"], describe(finding["file"], finding)
 
 
-def confidential_findings(command: str, source: Source) -> Iterator[Tuple[str, str]]:
-    """Gives only line numbers, because a message or the name of a field can quote the file."""
-    advice = "pass the decrypted or rendered file to: picket check -"
-    findings = run_check(command, ["-"], source.content)
-    lines = [str(finding.get("line", "?")) for finding in findings if finding["severity"] == "error"]
+def may_quote_secret(finding: Json) -> bool:
+    """An error that belongs to no object can quote any line of the file."""
+    if "object" not in finding:
+        return bool(finding["severity"] == "error")
+    return bool(finding["object"].startswith("secret/"))
+
+
+def confidential_findings(command: str, source: Source, show_templates: bool) -> Iterator[Tuple[str, str]]:
+    """Gives only line numbers unless the user has allowed more, because a message or the name of a field can quote the file."""
+    hidden = []
+    for finding in run_check(command, ["-"], source.content):
+        if show_templates and source.from_open_template and not may_quote_secret(finding):
+            yield finding["severity"], describe(f"{source.path}, as rendered", finding)
+        else:
+            hidden.append(finding)
+
+    if not source.from_open_template:
+        advice = f"run: ansible-vault view {source.path} | picket check -"
+    elif show_templates or all(map(may_quote_secret, hidden)):
+        advice = "which may quote a Secret, render the file with the module ansible.builtin.template, and run picket check on the result"
+    else:
+        advice = "set picket_diff_templates=true (diff_templates)"
+    lines = [str(finding.get("line", "?")) for finding in hidden if finding["severity"] == "error"]
     if lines:
         yield "error", f"{source.path} has errors in line {', '.join(lines)}. To see them, {advice}"
-    elif findings:
+    elif hidden:
         yield "warning", f"{source.path}: to see the warnings, {advice}"
 
 
-def check(command: str, sources: List[Source]) -> List[str]:
+def check(command: str, sources: List[Source], show_templates: bool) -> List[str]:
     """Returns the warnings, and raises the errors."""
-    findings = list(open_findings(command, [str(source.path) for source in sources if not source.confidential]))
+    digests = {str(source.path): digest(source.content) for source in sources if not source.confidential}
+    findings = shared.first_value([command, digests], lambda: list(open_findings(command, list(digests))))
     for source in sources:
         if source.confidential:
-            findings += confidential_findings(command, source)
+            findings += confidential_findings(command, source, show_templates)
     errors = [text for severity, text in findings if severity == "error"]
     if errors:
         raise PicketError("No manifest was copied. " + errors[0], errors)

@@ -1,7 +1,8 @@
 """The hosts of the group picket, with what is known about each of them."""
 
 from collections.abc import Mapping
-from typing import Any, Dict, List, Optional
+from functools import cached_property
+from typing import Any, Dict, List, Optional, Set
 
 from ansible.errors import AnsibleError
 
@@ -23,6 +24,11 @@ def is_same_name(inventory_name: str, node: str) -> bool:
     return longer == shorter or longer.startswith(shorter + ".")
 
 
+def is_rendered(value: object) -> bool:
+    """Before ansible-core 2.19, hostvars has the text of a template that needs an undefined variable."""
+    return isinstance(value, (str, int, float)) and "{{" not in str(value)
+
+
 def variable_of(variables: Any, name: str) -> Any:
     """Returns None if a host's variable is undefined, or needs facts that the run has not gathered."""
     try:
@@ -35,7 +41,8 @@ def variable_of(variables: Any, name: str) -> Any:
 class Host:
     def __init__(self, name: str, variables: Any, token_of_play: bool) -> None:
         self.name = name
-        self.given_node = str(variable_of(variables, "picket_node") or "")
+        node = variable_of(variables, "picket_node")
+        self.given_node = str(node) if is_rendered(node) else ""
         token = variable_of(variables, "picket_join_token")
         self.has_token = token_of_play if token is None and "picket_join_token" not in variables else token != ""
         self.info: Optional[Json] = None  # the result of host_info
@@ -68,6 +75,7 @@ class Inventory:
         self.keys = KeyDirectory(directory) if directory else None
         self.trusts_directory = True  # false if the run does not compare the directory with the fleet
         self.nodes: Dict[str, bool] = {}  # for each host of the fleet whether it is a door, if a host has reported that
+        self.node_labels: Dict[str, str] = {}  # for the same hosts, as "a=b,c=d"
         self.nodes_by_short_name: Dict[str, List[str]] = {}
 
     def learn(self, name: str, info: Json) -> None:
@@ -75,6 +83,7 @@ class Inventory:
         if self.nodes:
             return
         self.nodes = info.get("nodes", {})
+        self.node_labels = info.get("node_labels", {})
         for node in self.nodes:
             self.nodes_by_short_name.setdefault(node.partition(".")[0], []).append(node)
 
@@ -91,6 +100,17 @@ class Inventory:
             return full
         similar = self.nodes_by_short_name.get(full.partition(".")[0], [])
         return next((node for node in similar if is_same_name(full, node) and node not in self.hosts), full)
+
+    @cached_property
+    def unclaimed_nodes(self) -> Set[str]:
+        """The hosts of the fleet that have a name which the inventory does not show, for example from a fact."""
+        return set(self.nodes) - {self.node_of(host) for host in self.hosts.values()}
+
+    @cached_property
+    def unidentified_hosts(self) -> Set[str]:
+        """The hosts that were not asked, and may be one of the unclaimed nodes."""
+        nameless = [host for host in self.hosts.values() if host.info is None and not host.given_node]
+        return {host.name for host in nameless if self.unclaimed_nodes and self.node_of(host) not in self.nodes}
 
     def is_door(self, host: Host) -> bool:
         """The host's newest certificate decides. For a host that was not asked, the fleet knows better than the controller."""

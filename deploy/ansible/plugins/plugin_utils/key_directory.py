@@ -4,6 +4,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Dict, Iterable, List, Optional, Set
 
+from ansible.parsing.vault import is_encrypted
+
 from ..module_utils import keys
 from ..module_utils.picket import Json
 from . import certificate
@@ -20,6 +22,9 @@ class KeyDirectory:
 
     def exists(self) -> bool:
         return (self.path / keys.AUTHORITIES).exists()
+
+    def vaulted_files(self) -> List[str]:
+        return [name for name in ("ca.key", keys.AUTHORITIES, keys.GOSSIP_KEYS) if is_encrypted(keys.read_text(self.path / name))]
 
     def host_directory(self, node: str) -> Path:
         return self.path / "hosts" / node

@@ -24,25 +24,45 @@ def check_name(members: List[Host], fleet: str) -> None:
 
 
 def check_keys(members: List[Host], keys: KeyDirectory) -> None:
-    if not keys.exists():
+    """Is for a run that may write keys."""
+    vaulted = keys.vaulted_files()
+    if vaulted:
+        raise PicketError(
+            f"picket_pki_dir ({keys.path}) has files that are encrypted with Ansible Vault, which picket cannot use: {shortlist(vaulted)}. "
+            "Copy the directory to a private place, run ansible-vault decrypt on these files, and set picket_pki_dir to that copy"
+        )
+    if members and not keys.exists():
         hosts = shortlist([host.name for host in members])
         raise PicketError(
             f"picket_pki_dir ({keys.path}) has no CA, but these hosts belong to a fleet: {hosts}. Correct the path, or get the directory from "
             f"the controller that manages the fleet. A run with --tags picket_manifests needs no keys. {LAST_RESORT}"
         )
-    unknown = {host.name: keys.unknown_subjects(host.info or {}) for host in members}
-    differing = [host for host in members if unknown[host.name]]
-    if not differing:
-        return
-    hosts = shortlist([host.name for host in differing])
-    subjects = " and ".join(unknown[differing[0].name])
-    own = differing[0].own_certificate
-    shares_keys = len(unknown[differing[0].name]) == 1 or (own is not None and own.signer in (keys.signer, keys.next_signer))
-    if shares_keys:
+    check_same_fleet(members, keys)
+
+    ahead = [host for host in members if keys.unknown_subjects(host.info or {})]
+    if ahead:
+        hosts = shortlist([host.name for host in ahead])
+        subjects = " and ".join(keys.unknown_subjects(ahead[0].info or {}))
         raise PicketError(
             f"picket_pki_dir ({keys.path}) is stale: the {subjects} of {hosts} have changed since it was copied. {SHARING}. {LAST_RESORT}"
         )
-    if len(differing) < len(members):
+
+
+def is_foreign(host: Host, keys: KeyDirectory) -> bool:
+    """Reports whether a host shares neither its gossip keys nor a CA with the directory."""
+    own = host.own_certificate
+    is_signed = own is not None and own.signer in (keys.signer, keys.next_signer)
+    return len(keys.unknown_subjects(host.info or {})) > 1 and not is_signed
+
+
+def check_same_fleet(members: List[Host], keys: KeyDirectory) -> None:
+    """Accepts a directory that is missing, vaulted or stale."""
+    foreign = [host for host in members if is_foreign(host, keys)] if keys.exists() and not keys.vaulted_files() else []
+    if not foreign:
+        return
+    hosts = shortlist([host.name for host in foreign])
+    subjects = " and ".join(keys.unknown_subjects(foreign[0].info or {}))
+    if len(foreign) < len(members):
         raise PicketError(
             f"The {subjects} of {hosts} are not those in picket_pki_dir ({keys.path}), which the other hosts use. Remove these hosts from the "
             "inventory, or move them into this fleet with --limit and -e picket_overwrite_keys=true"

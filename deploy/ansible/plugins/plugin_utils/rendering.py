@@ -23,6 +23,7 @@ class Reader:
     def __init__(self, action: Any, variables: Json, absent_doors: Sequence[str] = ()) -> None:
         """absent_doors are the fleet's doors that do not run the task."""
         self.action, self.variables, self.absent_doors = action, variables, list(absent_doors)
+        self.warnings: List[str] = []
 
     def resolve(self, path: str) -> Path:
         return Path(self.action._loader.get_basedir(), path).absolute()
@@ -61,12 +62,15 @@ class Reader:
             raise PicketError(f"Cannot decrypt {path}: {error}. Pass its password, for example with --ask-vault-pass") from None
 
     def render_for_all_hosts(self, template: Source) -> Source:
-        """Refuses a template whose objects depend on the name of the host. That needs no second door."""
+        """Refuses a template whose objects depend on the name of the host. That needs no second door, but a second host."""
         content = self.render(template, self.variables)
         name = self.object_of_this_host(template, content)
         if name:
-            raise PicketError(f"In {template.path}, {name} depends on the host that renders the template. {agreement.REMEDY}")
-        return Source(template.path, content, confidential=True, from_open_template=not template.confidential)
+            problem = f"In {template.path}, {name} depends on the host that renders the template"
+            if len(agreement.fleet_hosts(self.variables)) > 1:
+                raise PicketError(f"{problem}. {agreement.REMEDY}")
+            self.warnings.append(f"{problem}, which is refused as soon as the fleet has a second host. {agreement.PER_HOST}")
+        return Source(template.path, content, confidential=True, is_rendered=True, from_open_template=not template.confidential)
 
     def object_of_this_host(self, template: Source, content: bytes) -> str:
         words = mentioned([template.content.decode(errors="replace")], self.variables)
@@ -88,6 +92,15 @@ class Reader:
         action = self.action
         plugin = action._shared_loader_obj.lookup_loader.get("ansible.builtin.template", loader=action._loader, templar=action._templar)
         return plugin.run([str(path)], variables=variables, **RENDER_AS_TEXT)[0]
+
+    def render_with(self, template: Source, variables: Json) -> bytes:
+        """Unlike with render, the variables also apply to the template's own lookups in every release of Ansible."""
+        templar = self.action._templar
+        own, templar.available_variables = templar.available_variables, variables
+        try:
+            return self.render(template, variables)
+        finally:
+            templar.available_variables = own
 
     def render(self, template: Source, variables: Json) -> bytes:
         try:

@@ -10,6 +10,7 @@ from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 
 from ..module_utils.picket import Json, PicketError
+from . import shared
 
 
 def printable(line: str) -> str:
@@ -66,6 +67,10 @@ class ReportingAction(ActionBase):
 
     def caution(self, lines: Iterable[str]) -> None:
         self.show(("Warning: " + line for line in lines), constants.COLOR_WARN)
+
+    def caution_once(self, lines: Iterable[str]) -> None:
+        """Leaves out what the task of another host has printed in this run."""
+        self.caution(line for line in lines if shared.is_first(line))
 
     def show(self, lines: Iterable[str], color: Optional[str] = None) -> None:
         text = "\n".join(map(printable, lines))

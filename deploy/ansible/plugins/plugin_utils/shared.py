@@ -1,31 +1,35 @@
 """Values that the hosts of a run share. Ansible runs the task of each host in a process of its own."""
 
+import fcntl
 import json
-import os
 import secrets
-import tempfile
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Callable
+from typing import IO, Any, Callable, Iterator
 
 from ansible import constants
 
 from ..module_utils.directory import digest
 
 
-def first_value(key: object, compute: Callable[[], Any]) -> Any:
-    """Returns the first value that any process of this run has computed for the key. Ansible removes the private directory at its exit."""
+@contextmanager
+def locked_file(key: object) -> Iterator[IO[str]]:
+    """Opens the file of a key, for one process at a time. Ansible removes the private directory at its exit."""
     path = Path(constants.DEFAULT_LOCAL_TMP, "picket-" + digest(json.dumps(key).encode()))
-    if not path.exists():
-        descriptor, staged = tempfile.mkstemp(dir=path.parent)
-        with os.fdopen(descriptor, "w") as file:
-            json.dump(compute(), file)
-        try:
-            os.link(staged, path)
-        except FileExistsError:
-            pass  # another process was faster
-        finally:
-            os.unlink(staged)
-    return json.loads(path.read_text())
+    with path.open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        yield file
+
+
+def first_value(key: object, compute: Callable[[], Any]) -> Any:
+    """Returns the value that the first process of this run has computed for the key. The other processes wait for it."""
+    with locked_file(key) as file:
+        text = file.read()
+        if not text:
+            text = json.dumps(compute())
+            file.write(text)
+    return json.loads(text)
 
 
 def is_first(key: object) -> bool:

@@ -12,6 +12,7 @@ from ..module_utils import directory
 from ..module_utils.picket import Command, Json, PicketError
 
 TEMPLATE_SUFFIX = ".j2"
+OTHER_TEMPLATE_SUFFIXES = (TEMPLATE_SUFFIX, ".jinja", ".jinja2")
 PLAYBOOK = re.compile(rb"^(- |  )(hosts|(ansible[.]builtin[.])?import_playbook):", re.MULTILINE)
 MANIFEST = re.compile(rb"^(apiVersion|kind):", re.MULTILINE)
 
@@ -66,6 +67,18 @@ def select(root: Path, others: List[Path]) -> List[str]:
     if not is_shared:
         return names
     return [name for name in names if (is_template(name) or directory.is_manifest(name)) and not is_of_ansible(root, name)]
+
+
+def unread_files(root: Path, names: List[str], expects_manifests: bool) -> List[str]:
+    """Returns warnings about the selected files, with their names on the host. picketd itself reports the manifests of subdirectories."""
+    warnings = []
+    for name in names:
+        path = root / name
+        if name.endswith(OTHER_TEMPLATE_SUFFIXES) and MANIFEST.search(path.read_bytes()):
+            warnings.append(f"{path} is not deployed, because the name of a template must end in .yaml.j2, .yml.j2 or .json.j2")
+    if expects_manifests and not any(map(directory.is_manifest, names)):
+        warnings.append(f"No manifests are deployed, because {root} has no file whose name ends in .yaml, .yml or .json")
+    return warnings
 
 
 @lru_cache(maxsize=None)

@@ -11,12 +11,24 @@ DEFAULT_FLEET = "picket"
 NO_KEYS = {"fingerprints": {}, "certificate": "", "configured_fleet": "", "nodes": {}}
 
 
+def hosts_of_role(variables: Json, entry: Json) -> List[str]:
+    """Returns the hosts that run the role's tasks together with the current host. entry is its result of the action plugin enter."""
+    batch: List[str] = variables["ansible_play_batch"]
+    if not entry:
+        return batch
+    if not entry["in_lockstep"]:
+        return [variables["inventory_hostname"]]
+    return [name for name in batch if variables["hostvars"].raw_get(name).get("picket_entry", {}).get("run") == entry["run"]]
+
+
 class Survey:
     """options are those of the action plugin survey."""
 
     def __init__(self, options: Json, variables: Json) -> None:
         self.options = options
-        results = {name: variables["hostvars"][name].get("picket_host") for name in variables["ansible_play_batch"]}
+        names = hosts_of_role(variables, options["entry"])
+        self.excluded = sorted(set(variables["ansible_play_batch"]) - set(names))
+        results = {name: variables["hostvars"][name].get("picket_host") for name in names}
         examined = {name: result for name, result in results.items() if is_examined(result)}
         directories = [info["settings"]["picket_pki_dir"] for info in examined.values()]
         self.inventory = Inventory(variables, options["directory"] or max(directories, default=""), options["has_token"])
@@ -39,7 +51,8 @@ class Survey:
         self.unreachable = set(variables["ansible_play_hosts_all"]) - set(variables["ansible_play_hosts"])
         self.is_offline = any(not host.is_managed for host in self.examined or self.members or self.batch)
         may_use_keys = self.inventory.keys is not None and not options["only_doors"]
-        self.uses_keys = may_use_keys and (self.is_offline or options["signs"])
+        self.compares_keys = may_use_keys and (self.is_offline or options["signs"])
+        self.uses_keys = self.compares_keys and options["needs_keys"]
         self.needs_doors = options["needs_doors"] or (self.uses_keys and options["may_add_doors"])
 
     def as_it_will_be(self, info: Json) -> Json:
@@ -51,10 +64,13 @@ class Survey:
         return {**info, **NO_KEYS} if is_foreign else info
 
     def check(self) -> None:
-        if not self.options["only_doors"]:
+        keys = self.inventory.keys
+        if self.options["needs_keys"] and not self.options["only_doors"]:
             refusals.check_same_settings([host for host in self.examined if not host.is_managed])
-        if self.uses_keys and self.inventory.keys and self.members:
-            refusals.check_keys(self.members, self.inventory.keys)
+        if keys and self.uses_keys:
+            refusals.check_keys(self.members, keys)
+        elif keys and self.compares_keys:
+            refusals.check_same_fleet(self.members, keys)
 
         fleet = self.options["fleet"]
         is_written = self.options["may_add_doors"] and self.is_offline
@@ -87,7 +103,8 @@ class Survey:
         unknown.sort(key=lambda host: host.name not in likely)
         if not unknown:
             return []
-        if self.uses_keys and not self.members:
+        has_keys_to_compare = self.compares_keys and inventory.keys is not None and inventory.keys.exists()
+        if (self.uses_keys or has_keys_to_compare) and not self.members:
             return unknown
         if named and self.examined:
             return []
@@ -99,9 +116,7 @@ class Survey:
                 return running + unknown
             return running if self.options["may_add_doors"] else []
 
-        # A door has a name that the inventory does not tell, for example from a fact.
-        known_nodes = {inventory.node_of(host) for host in inventory.hosts.values()}
-        lacks_door = any(is_door and node not in known_nodes for node, is_door in inventory.nodes.items())
+        lacks_door = any(inventory.nodes[node] for node in inventory.unclaimed_nodes)
         return [host for host in unknown if inventory.node_of(host) not in inventory.nodes] if lacks_door and self.needs_doors else []
 
     def doors(self) -> List[str]:
@@ -133,7 +148,8 @@ class Survey:
     def is_in_fleet(self, host: Host) -> bool:
         if host.info:
             return host.is_member
-        return not self.inventory.nodes or self.inventory.node_of(host) in self.inventory.nodes
+        inventory = self.inventory
+        return not inventory.nodes or inventory.node_of(host) in inventory.nodes or host.name in inventory.unidentified_hosts
 
     def result(self) -> Json:
         witnesses = self.witnesses()
@@ -143,11 +159,13 @@ class Survey:
         members = [host for host in self.batch if self.is_in_fleet(host)]
         return {
             "witnesses": [],
+            "excluded": self.excluded,
             "doors": self.doors(),
             "present": self.inventory.doors(may_add=False),
             "members": [host.name for host in members],
             "names": {name: self.inventory.node_of(host) for name, host in self.inventory.hosts.items()},
-            "confirmed": [host.name for host in members if host.info or self.inventory.nodes],
+            "confirmed": [host.name for host in members if host.info or self.inventory.node_of(host) in self.inventory.nodes],
+            "connected": [self.inventory.node_of(host) for host in self.examined],
             "issued": [host.name for host in self.batch if self.inventory.keys and not host.is_managed],
         }
 

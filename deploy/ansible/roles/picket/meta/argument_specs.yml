@@ -8,8 +8,8 @@ argument_specs:
         type: path
         description:
           - Directory on the controller for the fleet's CA and keys. The first run creates it. Keep a copy in a safe place.
-          - Every playbook compares it with the keys of the hosts, and refuses a missing, stale or foreign directory.
-          - A run with C(--tags picket_manifests) does not need it.
+          - A playbook that writes keys refuses a missing or stale directory. Every playbook refuses the directory of another fleet.
+          - C(upgrade), C(reboot), C(remove_host), C(uninstall) and a run with C(--tags picket_manifests) do not need it.
           - Not needed for hosts that have run C(picket init) or C(picket join), or that have C(picket_join_token).
       picket_overwrite_keys:
         type: bool
@@ -112,6 +112,7 @@ argument_specs:
           - Directory on the controller with manifests. The role checks them and copies them to the doors, which apply them to the fleet.
           - Files may be encrypted with Ansible Vault. A file such as C(db.yaml.j2) is a template for C(db.yaml).
           - When you remove a file from this directory, the role removes its copy from the doors.
+          - Without it, each run warns that it deploys nothing, unless the inventory sets it to an empty string.
       picket_compose_projects:
         type: list
         elements: path
@@ -127,8 +128,8 @@ argument_specs:
         type: bool
         default: false
         description:
-          - Whether C(--diff) shows the values of ConfigMaps from templates. Secrets and vaulted files stay hidden.
-          - Leave it off if a template puts a password into a ConfigMap.
+          - Whether to print the warnings of templates, and with C(--diff) the values of their ConfigMaps and DaemonSets.
+          - Secrets and vaulted files stay hidden. Leave it off if a template puts a password into a ConfigMap or a DaemonSet.
       picket_prune:
         type: bool
         default: false

@@ -1,7 +1,7 @@
 - name: Note that this run changes the fleet
   ansible.builtin.set_fact:
     picket_has_changed: true
-  run_once: true
+  run_once: "{{ picket_in_lockstep }}"
   tags: [always]
 
 - name: Install picket

@@ -10,9 +10,10 @@
     prune_follows: "{{ picket_prune }}"
     known:
       digest: "{{ picket_host.manifests_digest }}"
-      absent_doors: "{{ picket_door_list | reject('in', ansible_play_batch) | list }}"
+      absent_doors: "{{ picket_door_list | reject('in', picket_batch) | list }}"
+      is_partial: "{{ picket_is_partial }}"
       hosts: >-
-        {{ ansible_play_batch | map('extract', hostvars, ['picket_changes', 'placements']) | flatten(levels=1) if picket_installs | default(false) else [] }}
+        {{ picket_batch | map('extract', hostvars, ['picket_changes', 'placements']) | flatten(levels=1) if picket_installs | default(false) else [] }}
   check_mode: true
   register: picket_plan
   any_errors_fatal: true

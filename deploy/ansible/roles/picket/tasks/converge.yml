@@ -8,13 +8,10 @@
   when: picket_host is skipped
   tags: [never, picket_manifests]
 
-- name: Check the names and types of the variables
-  ansible.builtin.validate_argument_spec:
+- name: Check the variables
+  picketd.picket.check_variables:
     argument_spec: "{{ (lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') | from_yaml).argument_specs.main.options }}"
   tags: [always]
-
-- name: Check the variables
-  ansible.builtin.import_tasks: variables.yml
 
 - name: Find what differs on the host
   picketd.picket.compare:
@@ -52,6 +49,6 @@
 
 - name: Prune, and verify the fleet
   ansible.builtin.import_tasks: verify.yml
-  run_once: true
+  run_once: "{{ picket_in_lockstep }}"
   delegate_to: "{{ picket_asked_host }}"
   tags: [picket_manifests]

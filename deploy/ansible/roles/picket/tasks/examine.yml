@@ -6,6 +6,6 @@
     fleet: "{{ picket_fleet }}"
     manifests: "{{ picket_manifests_dir }}"
     protection: "{{ picket_protects }}"
-    may_gather_facts: "{{ picket_gathers_facts | default(false) and picket_facts is skipped }}"
+    may_gather_facts: "{{ picket_gathers_facts | default(false) and picket_entry is skipped }}"
   vars: {picket_present_doors: []}
   register: picket_host

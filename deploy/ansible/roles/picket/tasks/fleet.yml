@@ -7,7 +7,7 @@
 
 - name: Set the protection of the fleet
   ansible.builtin.import_tasks: protect.yml
-  when: picket_protects | bool and picket_asked_host in picket_door_list
+  when: picket_protects | bool
 
 - name: Prune before the health check, because a removed DaemonSet may be unhealthy
   ansible.builtin.import_tasks: prune.yml

@@ -1,6 +1,6 @@
 - name: Find the doors
   ansible.builtin.import_tasks: doors.yml
-  vars: {picket_needs_doors: true}
+  vars: {picket_needs_doors: true, picket_needs_keys: false}
 
 - name: Delete the host from the fleet
   ansible.builtin.command:

@@ -4,7 +4,7 @@
     argv: ["{{ picket_command }}", pki, init, "--dir={{ picket_authority_dir }}", "--cluster={{ picket_fleet }}"]
     creates: "{{ picket_authority_dir }}/ca.crt"
   when: picket_authority_dir | length > 0
-  run_once: true
+  run_once: "{{ picket_in_lockstep }}"
 
 - name: Issue or renew the host's certificate
   picketd.picket.certificate:

@@ -1,7 +1,7 @@
 # picket reboot runs on a door. That door reboots last, in a Job of its own that another host follows, so no task loses its connection.
 - name: Find the doors
   ansible.builtin.import_tasks: doors.yml
-  vars: {picket_needs_doors: true}
+  vars: {picket_needs_doors: true, picket_needs_keys: false}
 
 - name: Publish the host's name to the other hosts of this run
   ansible.builtin.set_fact:

@@ -9,6 +9,7 @@
 
 - name: Ask the hosts
   ansible.builtin.import_tasks: survey.yml
+  vars: {picket_needs_keys: false}
 
 - name: Stop and disable the timers, which differ between releases
   ansible.builtin.shell: find /etc/systemd/system -type l -name 'picket-*.timer' -delete && systemctl stop 'picket-*.timer'

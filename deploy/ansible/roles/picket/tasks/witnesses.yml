@@ -4,7 +4,7 @@
   delegate_to: "{{ item }}"
   loop: "{{ picket_survey.witnesses }}"
   register: picket_answers
-  run_once: true
+  run_once: "{{ picket_in_lockstep }}"
   tags: [always]
 
 - name: Use the answers

@@ -143,13 +143,31 @@ picket_on_all_hosts: "{{ picket_installs | default(false) or picket_opens_ports 
 picket_only_pushes: "{{ picket_pushes | default(false) and not picket_on_all_hosts | bool }}"
 picket_is_selected: "{{ picket_on_all_hosts | bool or picket_pushes | default(false) }}"
 
+# With the strategy free, each host runs the role as if it were a batch of its own. The collection's playbooks are linear.
+picket_own_entry: "{{ {'run': picket_entry.run, 'in_lockstep': picket_entry.in_lockstep} if picket_is_whole_role | default(false) else {} }}"
+picket_in_lockstep: "{{ picket_own_entry.in_lockstep | default(true) }}"
+# The hosts that run the role together. A condition of the play may exclude other hosts of its batch.
+picket_batch: "{{ ansible_play_batch | reject('in', picket_survey.excluded) | list }}"
+picket_concurrent_hosts: "{{ picket_batch if picket_in_lockstep | bool else ansible_play_batch }}"
+# --limit, serial or a condition leaves out hosts. A host that is off does not count.
+picket_is_partial: >-
+  {{ groups['picket'] | reject('in', ansible_play_hosts_all) | list | length > 0
+  or groups['picket'] | intersect(ansible_play_hosts) | difference(picket_concurrent_hosts) | length > 0 }}
+# The batch has no door, but the play has.
+picket_has_other_doors: >-
+  {{ picket_door_list | intersect(picket_batch) | length == 0 and picket_door_list | intersect(ansible_play_hosts) | length > 0 }}
+picket_work_on_doors: >-
+  {{ {'update the manifests': picket_deploys | bool, 'set the protection': picket_protects | bool, 'prune': picket_prune | bool}
+  | dict2items | selectattr('value') | map(attribute='key') | list }}
+picket_is_idle_door: "{{ picket_pushes | default(false) and inventory_hostname in picket_door_list and not picket_deploys | bool }}"
+
 # The hosts of this run that are in the fleet at its end. A run that only updates the manifests adds no host.
-picket_batch_members: "{{ ansible_play_batch if picket_installs | default(false) else picket_survey.members | select('in', ansible_play_batch) | list }}"
+picket_batch_members: "{{ picket_batch if picket_installs | default(false) else picket_survey.members | select('in', ansible_play_batch) | list }}"
 picket_batch_nodes: >-
-  {{ ansible_play_batch | map('extract', hostvars, ['picket_changes', 'node']) | list if picket_installs | default(false)
+  {{ picket_batch | map('extract', hostvars, ['picket_changes', 'node']) | list if picket_installs | default(false)
   else picket_survey.confirmed | select('in', ansible_play_batch) | map('extract', picket_survey.names) | list }}
 # The host that reports on the fleet: a door, if the run has one.
-picket_asked_host: "{{ (picket_batch_members | select('in', picket_door_list) | list or picket_batch_members or ansible_play_batch) | first }}"
+picket_asked_host: "{{ (picket_batch_members | select('in', picket_door_list) | list or picket_batch_members or picket_batch) | first }}"
 
 picket_kubeconfig_path: "{{ picket_kubeconfig | default(picket_user | default('') ~ '.kubeconfig') | expanduser | realpath }}"
 picket_user_arguments: [pki, user, "{{ picket_user }}", "--role={{ picket_user_role | default('admin') }}"]
