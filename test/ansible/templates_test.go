@@ -1,0 +1,129 @@
+//go:build ansible
+
+package ansible
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
+)
+
+// Only the door d has a connection, which is to the controller itself. In check mode, the module only reads files there.
+const (
+	groupedInventory = `
+picket:
+  hosts: {d: {ansible_connection: local, ansible_python_interpreter: /usr/bin/python3}, a: }
+  vars: {ansible_ssh_executable: /bin/false, level: info, picket_group_labels: {db: {role: db}}}
+  children:
+    db:
+      hosts: {db1: , db2: }
+      vars: {level: debug, only_db: 1}`
+	planOnDoor = `[{hosts: d, gather_facts: false, environment: {PICKET_SOCKET: no-agent}, tasks: [picketd.picket.manifests: {src: manifests, diff_templates: "{{ show | default(false) }}"}]}]`
+
+	levelDaemon = `apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers: [{name: web, image: "busybox:1", args: ["{{ level }}"], envFrom: [{configMapRef: {name: conf}}]}]
+`
+	levelConfig  = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: conf}\ndata: {LEVEL: '{{ level }}'}\n---\n"
+	levelDiffers = `Warning: .*web\.yaml\.j2: level differs between a, d and the group db, but %s has the value of d .*"Give each group its values"`
+)
+
+func TestVariablesOfTemplates(t *testing.T) {
+	t.Parallel()
+	programs := labtest.Programs(t)
+	using := func(expression string) string { return strings.Replace(levelDaemon, "{{ level }}", expression, 1) }
+	notOnDB := "      affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: " +
+		"[{matchExpressions: [{key: role, operator: NotIn, values: [db]}]}]}}}\n"
+	inDaemon := strings.Replace(levelDiffers, "%s", "daemonset/default/web", 1)
+	const taint = "all: {vars: {picket_group_taints: {db: ['dedicated=db:NoSchedule']}}}"
+	const perGroup = "{% for tier, level in groups.picket | map('extract', hostvars) | picketd.picket.per_group('tier', 'level') %}"
+
+	for name, c := range map[string]struct {
+		template, inventory, flags string
+		want                       string // a warning or an error; "" if there must be none
+		fails                      bool
+	}{
+		"a group differs":       {template: levelDaemon, want: inDaemon},
+		"only a group has it":   {template: using("{{ only_db | default(0) }}"), want: "only_db differs between a, d and the group db"},
+		"through a variable":    {template: using("{{ flag }}"), inventory: "all: {vars: {flag: '{{ level }}'}}", want: inDaemon},
+		"through a file":        {template: using("{{ lookup('template', 'included.j2') }}"), want: inDaemon},
+		"through vars":          {template: using("{{ vars['level'] }}"), want: inDaemon},
+		"by its groups":         {template: using("{{ 'db' in group_names }}"), want: "group_names differs"},
+		"one host differs":      {template: using("{{ port }}"), inventory: "all: {vars: {port: 1}, hosts: {a: {port: 2}}}", want: "the group db, d and a,"},
+		"in a ConfigMap":        {template: levelConfig + using("x"), want: strings.Replace(levelDiffers, "%s", "configmap/default/conf", 1)},
+		"only the group runs":   {template: levelDaemon + "      nodeSelector: {role: db}\n", want: inDaemon},
+		"a label set by hand":   {template: levelDaemon + "      nodeSelector: {rack: r1}\n", want: inDaemon},
+		"null fields":           {template: levelDaemon + "      affinity: null\n      tolerations: ~\n", want: inDaemon},
+		"a tolerated taint":     {template: levelDaemon + "      tolerations: [{operator: Exists}]\n", inventory: taint, want: inDaemon},
+		"a taint":               {template: levelDaemon, inventory: taint},
+		"an affinity":           {template: levelConfig + levelDaemon + notOnDB},
+		"in a comment":          {template: "# {{ level }}\n" + using("x")},
+		"of a named host":       {template: using("{{ hostvars.db1.level }}")},
+		"from the command line": {template: levelDaemon, flags: "-e level=warn"},
+		"only the door has it":  {template: using("{{ token }}"), inventory: "all: {hosts: {d: {token: x}}}"},
+		"unused variables": {
+			template:  "# {{ lookup('template', 'included.j2') }}\n" + using("x"),
+			inventory: `all: {hosts: {a: {run: "{{ lookup('pipe', 'touch evaluated') }}", key: !vault "$ANSIBLE_VAULT;1.1;AES256\n6162"}}}`,
+		},
+		"a random value": {template: "# {{ level }}\n" + using("{{ 999999999 | random }}")},
+
+		"a group without a tier": {template: perGroup + levelConfig + "{% endfor %}", fails: true, want: "d has no variable tier"},
+		"a tier with two values": {
+			template: perGroup + levelConfig + "{% endfor %}", flags: "-e tier=x", fails: true, want: "level differs between d and db1, although both have tier: x",
+		},
+		"the name of a host": {template: using("{{ inventory_hostname }}"), fails: true, want: "depends on the host that renders"},
+
+		"a hidden warning": {template: using("x") + "      priority: 1\n", want: "to see the warnings, set picket_diff_templates=true"},
+		"a shown warning":  {template: using("x") + "      priority: 1\n", flags: "-e show=true", want: `as rendered:10: daemonset/default/web: .*priority`},
+		"an error in a Secret": {
+			template: secretManifest("login", "x") + "data: {hunter2: 1}\n", flags: "-e show=true", fails: true, want: "has errors in line",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newPlanner(t, programs, groupedInventory+"\n"+c.inventory, c.template)
+			out, err := f.command("sh", "-c", ansiblePlaybook()+" -i inventory.yml --check plan.yml "+c.flags).CombinedOutput()
+			if (err != nil) != c.fails {
+				t.Errorf("the run ends with %v:\n%s", err, out)
+			}
+			f.matchOutput(string(out), c.want)
+			f.refuseOutput(string(out), "hunter2", "UNREACHABLE")
+			f.shell("test ! -e evaluated")
+			if c.want == "" {
+				f.refuseOutput(string(out), "differs between")
+			}
+		})
+	}
+
+	t.Run("the name of the only host", func(t *testing.T) {
+		t.Parallel()
+		const oneHost = "picket: {hosts: {d: {ansible_connection: local, ansible_python_interpreter: /usr/bin/python3}}}"
+		f := newPlanner(t, programs, oneHost, using("{{ inventory_hostname }}"))
+		f.matchOutput(f.shell("ansible-playbook -i inventory.yml --check plan.yml"), "Warning: .*depends on the host that renders")
+	})
+}
+
+// newPlanner returns a controller without machines, which has one template.
+func newPlanner(t *testing.T, programs, inventory, template string) *fleet {
+	t.Helper()
+	collection, err := filepath.Abs("../../deploy/ansible")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &fleet{t: t, dir: t.TempDir()}
+	f.shell("mkdir -p manifests collections/ansible_collections/picketd && ln -s " + programs + " bin && " +
+		"cp -r " + collection + " collections/ansible_collections/picketd/picket")
+	f.write("inventory.yml", inventory)
+	f.write("plan.yml", planOnDoor)
+	f.write("included.j2", "{{ level }}")
+	f.write("manifests/web.yaml.j2", template)
+	return f
+}
