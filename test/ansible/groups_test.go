@@ -61,6 +61,10 @@ func TestValuesPerGroup(t *testing.T) {
 	labtest.Exec(t, "ip", "link", "set", "vb-host-04", "down")
 	f.machines[0].Eventually("picket get node host-04 | grep NotReady")
 	f.matchOutput(f.push(), "Warning: host-04 does not answer", "Warning: .*catch up.*host-04")
+
+	// No host of that group can try a change.
+	f.shell("rm prod/manifests/conf.yaml.j2 && sed -i s/warn/debug/ group_vars/db.yml")
+	f.failSite("web-db|host-04", onlyManifests, "--extra-vars=picket_patience=5")
 }
 
 // expectLevels checks the argument and the file of the one pod that each host runs.

@@ -29,7 +29,7 @@ options:
     default: false
     description:
       - Whether to succeed with a warning if hosts are off, as C(picket apply --wait) does. They catch up when they return.
-      - The module still fails if a host was lost after it had got the change, or if most hosts of a DaemonSet are off.
+      - The module still fails if a host was lost after it had got the change, or if most hosts of the fleet or of an update are off.
   connected:
     type: list
     elements: str
@@ -139,6 +139,13 @@ def unreachable_hosts(status: Json) -> List[str]:
     return sorted(host for problem in status["problems"] if problem.get("unreachable") for host in problem["hosts"])
 
 
+def reaches_too_few(status: Json) -> bool:
+    """Reports whether most hosts of the fleet are unreachable, or most hosts of a DaemonSet while they lack its update."""
+    if 2 * status["hosts"]["notHeard"] > status["hosts"]["total"]:
+        return True
+    return any(daemon.get("hostsAway") == "MostHostsAway" and daemon["updated"] < daemon["desired"] for daemon in status["daemonSets"])
+
+
 def missing_hosts(hosts: List[str], status: Json) -> Json:
     """Returns the problem of hosts that have not joined, with the cause that the asked host knows."""
     causes = [problem for problem in status["problems"] if problem["reason"] == NOT_JOINED]
@@ -191,11 +198,10 @@ class Wait:
             return False  # the hosts that are up have not finished
 
         away = {name_of(daemon): daemon.get("hostsAway") for daemon in status["daemonSets"]}
-        is_minority = "MostHostsAway" in away.values()
         is_connected = not set(problem["hosts"]).isdisjoint(options["connected"])
         were_off = set(problem["hosts"]).issubset(self.at_start["off"])
         got_change = any(away.get(name) == "LostAfterUpdate" for name in self.at_start["updating"])
-        return not is_minority and not is_connected and (were_off or not got_change)
+        return not reaches_too_few(status) and not is_connected and (were_off or not got_change)
 
     def news(self, status: Json, problems: List[Json]) -> List[str]:
         lines = []
