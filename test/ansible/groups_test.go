@@ -53,8 +53,8 @@ func TestValuesPerGroup(t *testing.T) {
 	f.checkChangesOfOneGroup()
 	f.checkHostThatChangesItsGroup()
 
-	f.write("prod/manifests/conf.yaml.j2", strings.Replace(levelConfig, "level", "log_level", 1))
-	f.matchOutput(f.push("--check"), `Warning: .*conf\.yaml\.j2: log_level differs between .* and the group db,`)
+	f.write("prod/manifests/conf.yaml.j2", strings.Replace(levelConfig, "level", "verbosity", 1))
+	f.matchOutput(f.push("--check"), `Warning: .*conf\.yaml\.j2: verbosity differs between .* and the group db,`)
 
 	// A template that may use the facts of other hosts makes a push connect to them, but one of them is off.
 	f.write("prod/manifests/conf.yaml.j2", strings.Replace(levelConfig, "level", "ansible_facts.system", 1))
@@ -73,7 +73,7 @@ func (f *fleet) expectLevels(levels ...string) {
 	for i, level := range levels {
 		name := f.machines[i].Name
 		got := f.machines[0].Run("picket logs $(picket get pods -o name --field-selector=spec.nodeName=" + name + ")")
-		if want := "--level=" + level + ", level = " + level + "\n"; got != want {
+		if want := "--verbosity=" + level + ", verbosity = " + level + "\n"; got != want {
 			f.t.Errorf("the pod on %s prints %q, want %q", name, got, want)
 		}
 	}
@@ -99,7 +99,7 @@ func (f *fleet) checkChangesOfOneGroup() {
 	restarted := f.restartedHosts(func() {
 		f.shell("sed -i s/debug/loud/ group_vars/db.yml")
 		out := f.failSite("default/web-db.*RolledBack.*on host-03", onlyManifests, "--diff", "--extra-vars=picket_diff_templates=true")
-		f.matchOutput(out, `(?m)^\+ +- --level=loud$`, "web-db will restart on 2 hosts, expected canary: host-03")
+		f.matchOutput(out, `(?m)^\+ +- --verbosity=loud$`, "web-db will restart on 2 hosts, expected canary: host-03")
 		f.refuseOutput(out, "web-other")
 	})
 	if !slices.Equal(restarted, []string{"host-03"}) {
