@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/test/recipes"
 )
 
 // ordinaryHost is a host as people have it. Before its setup, eth0 has $ADDRESS in the fleet's network $NET.0/24, and eth1 has the default
@@ -146,9 +148,12 @@ func (s *site) retireFirstDoor() {
 	s.stayQuiet(80 * time.Second)
 }
 
-// closePortWithUFW runs the rule that picket check suggests.
+// closePortWithUFW runs the rule that SECURITY.md and picket check suggest.
 func (s *site) closePortWithUFW() {
-	const rule = "deny out on picket+ to any port 80 proto tcp"
+	command, err := recipes.Command("../../SECURITY.md", "What is exposed without credentials", "ufw route")
+	s.Must(err)
+	rule := strings.TrimPrefix(command, "ufw route ")
+
 	s.shell("ufw deny 8080")
 	s.expectService("after ufw deny")
 	if note := s.shell("picket check - 2>&1 <<END\n" + webDaemon + "END"); !strings.Contains(note, "ufw route "+rule) {

@@ -52,6 +52,7 @@ var quickStartRecipes = []recipe{
 
 // setupSections show how to set up a fleet, to maintain it or to diagnose it. They are not about theft or loss, so they need no recipe.
 var setupSections = []place{
+	{security, "What is exposed without credentials"}, // TestRealOrdinaryHosts runs its rule for ufw
 	{recovery, "Daily backups"},
 	{certificatesDoc, "Create a fleet"},
 	{certificatesDoc, "Turn on automatic renewal"},
