@@ -189,7 +189,11 @@ func (s *site) replaceStatsd() {
 	reaches("the program", program)
 
 	s.Must(program.Close())
-	uid := s.Run(s.subject, "", "get", "pods", "-o", "jsonpath={.items[0].metadata.uid}")
+	var uid string
+	s.Until("the replaced pod is no longer listed", func() bool {
+		uid = s.Run(s.subject, "", "get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
+		return len(strings.Fields(uid)) == 1
+	})
 	reaches("the pod", s.listenUDP(fmt.Sprintf("/proc/%d/root%s/run/pods/%s/net", s.subject.PID(), s.subject.Dir, uid), ":8125"))
 	reaches("the restarted program", s.listenUDP(s.subject.Namespace, address))
 }
