@@ -52,7 +52,8 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 		line.Message, line.Command = c.Message, command
 	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
 		runsEverywhere := isComplete(ds) || IsDoneWhereReachable(ds, true)
-		if !runsEverywhere && (c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)) {
+		mayBeCause := c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)
+		if !runsEverywhere && mayBeCause {
 			switch setImage := setImageCommand(ds, wrongImages(ds, why)); {
 			case setImage == "":
 			case why != nil && why.Rollout.Files != "":
