@@ -17,19 +17,23 @@ data:
         journalctl_path: /conf/journalctl
         merge: true # also the end of the previous boot
         priority: debug
-        all: true # otherwise a message of more than 4 KiB is empty
         convert_message_bytes: true
-        storage: file_storage
-        resource: {host.name: "${env:NODE}"}
+        <<: &common
+          storage: file_storage
+          retry_on_failure: {enabled: true, max_elapsed_time: 0s} # while the disk is full
+          resource: {host.name: "${env:NODE}"}
+        operators: [{type: sanitize_utf8, field: body.MESSAGE, on_error: send_quiet}]
       file_log:
         include: [/var/log/**/*.log]
         exclude: [/var/log/containers/*] # links to the pods' logs
         include_file_path: true
-        storage: file_storage
-        resource: {host.name: "${env:NODE}"}
+        max_log_size: 128KiB
+        <<: *common
         operators:
-          # The collector opens its own log, so that the check below finds a file on every host, but does not send it.
-          - {type: filter, expr: 'attributes["log.file.path"] matches "/pods/[^/]+_logs-otlp-"'}
+          # Its own log gives the check a file on every host. copytruncate can leave zeros.
+          - {type: filter, expr: 'attributes["log.file.path"] matches "/pods/[^/]+_logs-otlp-" or trim(body, "\x00") == ""'}
+          - {type: sanitize_utf8, id: path, field: 'attributes["log.file.path"]'}
+          - {type: sanitize_utf8, id: name, field: 'attributes["log.file.name"]'}
           - {type: container, if: 'attributes["log.file.path"] matches "^/var/log/(picket/)?pods/"'}
     extensions:
       basicauth:
@@ -45,13 +49,26 @@ data:
             - pull: {exporter: {prometheus: {host: "", port: 8888, without_type_suffix: true, without_units: true}}}
   journalctl: |
     #!/usr/bin/sh
-    # Without a saved position, begin with the last lines, which picketd has written about this pod.
-    exec journalctl "$@" --lines=100
+    # After a failure, as at the memory limit below, read one entry without its large fields.
+    if rm /dev/shm/reader 2>/dev/null; then timeout 5 journalctl "$@" --lines=100 | head -n 1; exit; fi
+    ln -s /proc/$$ /dev/shm/reader
+    # This record proves the delivery if a filter passes no entry.
+    journalctl -qmn 1 | grep -q . && printf '{"MESSAGE":"logs-otlp reads the journal","__CURSOR":"%s","__REALTIME_TIMESTAMP":"%s"}\n' \
+      "$(expr "$*" : '.*--after-cursor \(.*\)')" "$(date +%s)000000"
+    ulimit -d 32768
+    exec journalctl "$@" --lines=100 --all
+  probe: |
+    #!/usr/bin/sh
+    # journalctl misses a journal that has moved, until it restarts.
+    journal=$(ls -t /var/log/journal/*/system.journal /run/log/journal/*/system.journal 2>/dev/null | grep -vm 1 '\..*/')
+    [ -z "$journal" ] || find -L /dev/shm/reader/fd -maxdepth 1 -samefile "$journal" | grep -q . && exit
+    pid=$(readlink /dev/shm/reader) && rm /dev/shm/reader && kill "${pid#/proc/}"
+    echo "$journal is not being read"; exit 1
   start: |
     #!/usr/bin/sh -e
-    # The collector drops what the backend refuses, as with a wrong password. So each revision gets a copy of the positions and the queue,
-    # and a revision that returns within an hour continues where it has stopped.
+    # The collector drops refused records. So each revision gets a copy of the state, to which a rollback returns.
     cd /state
+    rm -f /dev/shm/reader
     [ -e current ] || { mkdir -p "$REVISION"; ln -sfn "$REVISION" current; }
     touch current/
     find . -mindepth 1 -maxdepth 1 -type d -mmin +60 -exec rm -r {} +
@@ -65,7 +82,7 @@ metadata:
   name: logs-otlp
   annotations:
     picket.io/protect: "true"
-    # The proof of delivery. Because of its first line, picket skips it while no door has prometheus.url.
+    # The proof of delivery. Its first line skips it while no door has prometheus.url.
     picket.io/wave-check: |
       # picket:optional
       label_replace(sum(up{pod="$(POD)"}) > bool 0,
@@ -85,7 +102,10 @@ spec:
   template:
     metadata:
       labels: {app: logs-otlp}
-      annotations: {prometheus.io/scrape: "true"}
+      annotations:
+        prometheus.io/scrape: "true"
+        # Debian on arm64 has no /lib64, and must not get one.
+        picket.io/overrides: '[{nodes: kubernetes.io/arch=amd64, spec: {volumes: [{name: lib64, hostPath: {path: /lib64, type: Directory}}]}}]'
     spec:
       automountServiceAccountToken: false
       tolerations: [{operator: Exists}]
@@ -104,7 +124,7 @@ spec:
             - {name: SSL_CERT_DIR, value: /secret} # besides the image's public CAs
             - {name: GOMEMLIMIT, value: 200MiB}
           ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
-          readinessProbe: {httpGet: {path: /metrics, port: metrics}, periodSeconds: 3}
+          readinessProbe: {exec: {command: [/conf/probe]}, timeoutSeconds: 5}
           resources:
             limits: {memory: 300Mi}
           securityContext:
@@ -115,7 +135,7 @@ spec:
             - {name: config, mountPath: /conf}
             - {name: secret, mountPath: /secret}
             - {name: state, mountPath: /state}
-            - {name: logs, mountPath: /var/log, readOnly: true}
+            - {name: logs, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
             - {name: volatile-journal, mountPath: /run/log, readOnly: true}
             # The image has only the collector. The host's own journalctl can always read the host's journal.
             - {name: usr, mountPath: /usr, readOnly: true}
@@ -129,4 +149,4 @@ spec:
         - {name: volatile-journal, hostPath: {path: /run/log, type: Directory}}
         - {name: usr, hostPath: {path: /usr, type: Directory}}
         - {name: lib, hostPath: {path: /lib, type: Directory}}
-        - {name: lib64, hostPath: {path: /lib64, type: DirectoryOrCreate}} # Debian on arm64 has none
+        - {name: lib64, hostPath: {path: /lib, type: Directory}}

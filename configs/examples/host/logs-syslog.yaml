@@ -19,16 +19,26 @@ data:
     # With flow control, the saved position passes only lines that were sent. So the journal is the buffer during an outage.
     log { source { systemd-journal(); }; destination(server); flags(flow-control); };
 
-    # syslog-ng's own messages go to the pod's log, and not to the journal. A named destination has a counter.
+    # syslog-ng's own messages go to the pod's log. A named destination has a counter.
     destination connection_errors { pipe("/dev/stderr"); };
     log {
       source { internal(); };
+      if (message("^syslog-ng starting up")) { destination(server); }; # proves the delivery if a filter passes no line
       if (message("connection (broken|closed|failed)")) { destination(connection_errors); }
       else { destination { pipe("/dev/stdout"); }; };
     };
   # The probe asks syslog-ng for its counters, and saves them for the second container, which serves them to Prometheus.
   probe.sh: |
-    syslog-ng-ctl stats | awk -F ';' '
+    read -r id </etc/machine-id
+    journal=/run/log/journal/$id/system.journal
+    [ -e "$journal" ] || journal=/var/log/journal/$id/system.journal
+    open=0
+    for file in /proc/1/fd/*; do [ "$file" -ef "$journal" ] && open=1; done
+    # syslog-ng misses a journal that has moved, until it reloads.
+    [ $open = 0 ] && [ -e "$journal" ] && syslog-ng-ctl reload
+    syslog-ng-ctl stats | awk -F ';' -v open=$open '
+      BEGIN { print "syslogng_journal_open", open }
+      $2 == "server#0" && $5 == "queued" { print "syslogng_queued", $6 }
       $2 == "server#0" && $5 ~ /^(written|dropped|truncated_count)$/ { print "syslogng_" $5 "_total", $6; answered = 1 }
       $2 == "connection_errors" { print "syslogng_connection_errors_total", $6 }
       END { exit !answered }' >/counters/new && mv /counters/new /counters/syslog-ng.prom
@@ -44,8 +54,10 @@ metadata:
       # picket:optional
       label_replace(sum(up{pod="$(POD)"}) > bool 0,
         "picket_cause", "up is 0 (Prometheus cannot scrape port 9577)", "", "")
+      or label_replace(sum(syslogng_journal_open{pod="$(POD)"}) > bool 0,
+        "picket_cause", "syslogng_journal_open is 0 (the journal is not being read)", "", "")
       or label_replace(sum(syslogng_written_total{pod="$(POD)"}) > bool 0,
-        "picket_cause", "syslogng_written_total is 0 (no line of the journal was sent)", "", "")
+        "picket_cause", "syslogng_written_total is 0 (no line was sent)", "", "")
       or label_replace(sum(syslogng_connection_errors_total{pod="$(POD)"})
           <= bool (sum(syslogng_connection_errors_total{pod="$(POD)"} offset 5m) or vector(0)),
         "picket_cause", "syslogng_connection_errors_total has grown (the server is unreachable or rejects the host)", "", "")
@@ -73,7 +85,7 @@ spec:
             - {name: tls, mountPath: /tls}
             - {name: counters, mountPath: /counters}
             - {name: position, mountPath: /var/lib/syslog-ng}
-            - {name: persistent-journal, mountPath: /var/log, readOnly: true}
+            - {name: persistent-journal, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
             - {name: volatile-journal, mountPath: /run/log, readOnly: true}
             - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
         - name: counters

@@ -24,6 +24,8 @@ spec:
       securityContext:
         runAsUser: 65534
         runAsGroup: 65534
+        appArmorProfile:
+          type: Unconfined # on Ubuntu, the default profile denies D-Bus
         seccompProfile:
           type: RuntimeDefault
       containers:
