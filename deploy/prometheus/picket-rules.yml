@@ -247,3 +247,59 @@ groups:
           summary: "{{ $labels.instance }} does not receive timely responses from other hosts"
           description: The host is overloaded, or its network loses packets.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketgossipunhealthy
+
+  # For the recipes logs-otlp and logs-syslog, as the job for /sd/daemons scrapes them. The name of a copy must begin like the recipe's.
+  - name: picket-log-shippers
+    rules:
+      - alert: PicketLogsRefused
+        # The collector has no series before its first failure, so increase() misses that failure.
+        expr: |
+          max by (instance, namespace, daemonset) (
+            increase(otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"}[10m]) > 0
+              or (otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"} > 0 unless otelcol_exporter_send_failed_log_records offset 10m)
+              or increase(syslogng_connection_errors_total{daemonset=~"logs-syslog.*"}[10m]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "The backend has refused logs of {{ $labels.instance }}"
+          description: The backend of {{ $labels.daemonset }} has answered with an error, or a connection to it has failed. Lines may be lost.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogsrefused
+
+      - alert: PicketLogsNotDelivered
+        expr: |
+          max by (instance, namespace, daemonset) (
+            (otelcol_exporter_queue_size{daemonset=~"logs-otlp.*"} > 0
+              unless on (instance, pod, exporter) increase(otelcol_exporter_sent_log_records[2m]) > 0)
+            or (syslogng_queued{daemonset=~"logs-syslog.*"} > 0 unless increase(syslogng_written_total[2m]) > 0))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backend accepts no logs of {{ $labels.instance }}"
+          description: Lines of {{ $labels.daemonset }} are waiting, and none has been delivered.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogsnotdelivered
+
+      - alert: PicketLogQueueFull
+        expr: |
+          max by (instance, namespace, daemonset) (
+            otelcol_exporter_queue_size{daemonset=~"logs-otlp.*"} / otelcol_exporter_queue_capacity > 0.8
+              or increase(otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"}[2m]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue of logs on {{ $labels.instance }} is filling up"
+          description: When its queue or disk is full, {{ $labels.daemonset }} stops reading, and a restart loses lines.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogqueuefull
+
+      - alert: PicketLogsNotRead
+        expr: |
+          max by (instance, namespace, pod) (
+            kube_pod_status_ready{job=~"picket.*", pod=~"logs-(otlp|syslog).*", condition="true"} == 0
+              or (up{daemonset=~"logs-(otlp|syslog).*"} == 0 and on (instance) up{job=~"picket.*"} == 1)
+              or syslogng_journal_open == 0
+              or (otelcol_process_uptime{daemonset=~"logs-otlp.*"}
+                unless on (instance, pod) otelcol_receiver_accepted_log_records{receiver="journald"} > 0))
+          unless on (instance) job_instance:picket_host_rebooting:max
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The logs of {{ $labels.instance }} are not being read"
+          description: Pod {{ $labels.namespace }}/{{ $labels.pod }} is not ready, finds no journal, or cannot be scraped.
+          runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogsnotread

@@ -400,3 +400,91 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{instance="host-02"}', value: 1}
+
+  - name: PicketLogsRefused
+    interval: 1m
+    input_series:
+      - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="first-failure"}', values: '_x20 400x20'}
+      - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="later-failure"}', values: '5x19 9x20'}
+      - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="past-failure"}', values: '5x40'}
+      - {series: 'otelcol_exporter_send_failed_log_records{daemonset="traces", instance="other-daemon"}', values: '0+1x40'}
+      - {series: 'syslogng_connection_errors_total{daemonset="logs-syslog", instance="closed"}', values: '0x19 1x20'}
+      - {series: 'syslogng_connection_errors_total{daemonset="logs-syslog", instance="connected"}', values: '0x40'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsRefused", alertstate="firing"})
+        eval_time: 19m
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsRefused", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{instance="first-failure"}', value: 1}
+          - {labels: '{instance="later-failure"}', value: 1}
+          - {labels: '{instance="closed"}', value: 1}
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsRefused", alertstate="firing"})
+        eval_time: 31m
+
+  - name: PicketLogsNotDelivered
+    interval: 1m
+    input_series:
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="outage"}', values: '0x9 10+10x20'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="outage"}', values: '0+10x9 90x20'}
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="never-sent"}', values: '_x11 10x20'}
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="busy"}', values: '50x30'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="busy"}', values: '0+10x30'}
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="quiet"}', values: '0x30'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="quiet"}', values: '1x30'}
+      - {series: 'syslogng_queued{daemonset="logs-syslog", instance="no-server"}', values: '0x9 100x20'}
+      - {series: 'syslogng_written_total{daemonset="logs-syslog", instance="no-server"}', values: '0+10x9 90x20'}
+      - {series: 'syslogng_queued{daemonset="logs-syslog", instance="busy"}', values: '3x30'}
+      - {series: 'syslogng_written_total{daemonset="logs-syslog", instance="busy"}', values: '0+10x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsNotDelivered", alertstate="firing"})
+        eval_time: 11m
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsNotDelivered", alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{instance="outage"}', value: 1}
+          - {labels: '{instance="never-sent"}', value: 1}
+          - {labels: '{instance="no-server"}', value: 1}
+
+  - name: PicketLogQueueFull
+    interval: 1m
+    input_series:
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="outage"}', values: '0+8001x12'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="outage"}', values: '100000x12'}
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="busy"}', values: '50000x12'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="busy"}', values: '100000x12'}
+      - {series: 'otelcol_exporter_enqueue_failed_log_records{daemonset="logs-otlp", instance="full-disk"}', values: '_x9 100+100x3'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicketLogQueueFull", alertstate="firing"})
+        eval_time: 9m
+      - expr: count by (instance) (ALERTS{alertname="PicketLogQueueFull", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{instance="outage"}', value: 1}
+          - {labels: '{instance="full-disk"}', value: 1}
+
+  - name: PicketLogsNotRead
+    interval: 1m
+    input_series:
+      - {series: 'kube_pod_status_ready{job="picket", instance="crash", pod="logs-otlp-a", condition="true"}', values: '1x9 0x20'}
+      - {series: 'kube_pod_status_ready{job="picket", instance="other-daemon", pod="web-a", condition="true"}', values: '0x30'}
+      - {series: 'kube_pod_status_ready{job="picket", instance="host-09", pod="logs-otlp-b", condition="true"}', values: '0x30'}
+      - {series: 'picket_host_rebooting{job="picket", instance="host-01", node="host-09"}', values: '1x30'}
+      - {series: 'up{job="daemons", daemonset="logs-otlp", instance="firewall"}', values: '1x9 0x20'}
+      - {series: 'up{job="picket", instance="firewall"}', values: '1x30'}
+      - {series: 'up{job="daemons", daemonset="logs-otlp", instance="off"}', values: '0x30'}
+      - {series: 'up{job="picket", instance="off"}', values: '0x30'}
+      - {series: 'syslogng_journal_open{instance="closed-journal"}', values: '1x9 0x20'}
+      - {series: 'otelcol_process_uptime{daemonset="logs-otlp", instance="no-journal"}', values: '_x10 1+60x20'}
+      - {series: 'otelcol_process_uptime{daemonset="logs-otlp", instance="quiet"}', values: '1+60x30'}
+      - {series: 'otelcol_receiver_accepted_log_records{daemonset="logs-otlp", instance="quiet", receiver="journald"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsNotRead", alertstate="firing"})
+        eval_time: 11m
+      - expr: count by (instance) (ALERTS{alertname="PicketLogsNotRead", alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{instance="crash"}', value: 1}
+          - {labels: '{instance="firewall"}', value: 1}
+          - {labels: '{instance="closed-journal"}', value: 1}
+          - {labels: '{instance="no-journal"}', value: 1}
