@@ -30,7 +30,7 @@ internal_poll_interval = 0.02
 interpreter_python = /usr/bin/python3
 `
 
-// fleet is three machines, and their controller, which also runs Prometheus and the backend. The journal of host-01 is volatile, and those
+// fleet is some machines, and their controller, which also runs Prometheus and the backend. The journal of host-01 is volatile, and those
 // of the others are persistent.
 type fleet struct {
 	t        *testing.T
@@ -40,6 +40,27 @@ type fleet struct {
 
 // onFleet runs a test on a controller of its own, with the inventory of the page. picket is not installed yet.
 func onFleet(t *testing.T, test func(f *fleet)) {
+	t.Helper()
+	onMachines(t, 3, func(f *fleet) {
+		f.shell("ansible-galaxy collection install /usr/share/picket/ansible-collection.tar.gz")
+		f.write("ansible.cfg", ansibleSettings)
+		f.write("inventory.yml", strings.ReplaceAll(f.printed("picket:"), "amd64", goruntime.GOARCH))
+		test(f)
+	})
+}
+
+// onHost runs a test with one machine, on which picket is installed. The test gives it the images.
+func onHost(t *testing.T, test func(f *fleet)) {
+	t.Helper()
+	onMachines(t, 1, func(f *fleet) {
+		host := f.door()
+		f.shell("cp prod/*.deb " + filepath.Join(host.Dir, "root/root/picket.deb"))
+		host.Run("dpkg --install picket.deb && systemctl start picketd && picket init --cluster=prod --address=" + host.Address)
+		test(f)
+	})
+}
+
+func onMachines(t *testing.T, count int, test func(f *fleet)) {
 	t.Helper()
 	if !runtimetest.InMachine() {
 		t.Parallel()
@@ -53,15 +74,12 @@ func onFleet(t *testing.T, test func(f *fleet)) {
 	}
 	f := &fleet{t: t, dir: dir}
 	f.shell("ssh-keygen -q -t ed25519 -N '' -f key")
-	for i := 1; i <= 3; i++ {
+	for i := 1; i <= count; i++ {
 		f.machines = append(f.machines, labtest.BootMachine(t, fmt.Sprintf("host-%02d", i), fmt.Sprintf("10.0.0.%d", i), dir, f.path("key")))
 	}
 	dist, err := filepath.Abs("../../dist")
 	f.must(err)
 	f.shell("mkdir prod && ln -s " + dist + "/picket_*_" + goruntime.GOARCH + ".deb prod && dpkg-deb --extract prod/*.deb package")
-	f.shell("ansible-galaxy collection install /usr/share/picket/ansible-collection.tar.gz")
-	f.write("ansible.cfg", ansibleSettings)
-	f.write("inventory.yml", strings.ReplaceAll(f.printed("picket:"), "amd64", goruntime.GOARCH))
 	for _, m := range f.machines {
 		m.Eventually("systemctl is-active containerd")
 	}
@@ -189,8 +207,8 @@ func (f *fleet) giveArchive(path string) {
 	}
 }
 
-// door is where the tests run picket. It is not the canary, in whose journal sshd would log each command.
-func (f *fleet) door() *labtest.Machine { return f.machines[2] }
+// door is where the tests run picket. Among several hosts, it is not the canary, in whose journal sshd would log each command.
+func (f *fleet) door() *labtest.Machine { return f.machines[len(f.machines)-1] }
 
 // containers returns the containers of each machine.
 func (f *fleet) containers() (all []string) {

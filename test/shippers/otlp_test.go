@@ -83,6 +83,9 @@ func otlp(f *fleet) shipper {
 			{"a wrong journal mount", "{path: /run/log,", "{path: /run/lock,", "otelcol_receiver_accepted_log_records is 0"},
 		},
 	}
+	s.filter = func(manifest string) string {
+		return f.replace(manifest, "priority: debug", "priority: warning\n        units: [nginx]")
+	}
 	s.checkData = func() { f.checkOTLPData(s) }
 	return s
 }

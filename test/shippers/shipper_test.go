@@ -3,6 +3,7 @@
 package shippers
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +19,9 @@ import (
 
 const site = "ansible-playbook -i inventory.yml picketd.picket.site"
 
+// recipesDir may be that of a release, to see what its recipes lose.
+var recipesDir = cmp.Or(os.Getenv("PICKET_RECIPES"), "../../configs/examples/host")
+
 // shipper is a recipe with its backend, which runs on the controller.
 type shipper struct {
 	name   string // of the DaemonSet, and of its file in configs/examples/host
@@ -28,6 +32,8 @@ type shipper struct {
 	received func() string
 	// bad are changes that the check must stop. The first is a wrong credential.
 	bad []badChange
+	// filter is a good change, after which the shipper sends no line of an idle host.
+	filter func(manifest string) string
 	// checkData tests what only this shipper promises. It runs while the shipper works on all hosts, and may be nil.
 	checkData func()
 }
@@ -41,7 +47,7 @@ type badChange struct {
 // manifest returns the recipe with the backend's address, a short soak time, and the Secret.
 func (f *fleet) manifest(s shipper) string {
 	f.t.Helper()
-	recipe, err := os.ReadFile("../../configs/examples/host/" + s.name + ".yaml")
+	recipe, err := os.ReadFile(filepath.Join(recipesDir, s.name+".yaml"))
 	f.must(err)
 	text := f.replace(string(recipe), "logs.example.com", labtest.ControllerAddress)
 	return f.withShortSoak(text) + "---\n" + s.secret
@@ -109,11 +115,14 @@ func (f *fleet) testDelivery(s shipper) {
 		f.t.Logf("a good change took %s", time.Since(began).Round(time.Second))
 	}
 	update() // the hosts are idle
+	for _, manifest := range []string{s.filter(good), good} {
+		f.withFile(manifest, "picket apply -f FILE --wait")
+	}
 	f.startNumbering()
 	if s.checkData != nil {
 		s.checkData()
 	}
-	for range goodChanges - 1 {
+	for range goodChanges - 3 {
 		update()
 	}
 	for _, m := range f.machines {
@@ -138,7 +147,7 @@ const numbering = `n=0
 while [ ! -e /run/stop ]; do n=$((n + 1)); echo "numbered line $n of $1." | logger; sleep 0.2; done
 echo $n >/run/numbered`
 
-var numberedPattern = regexp.MustCompile(`numbered line \d+ of host-\d+\.`)
+var numberedPattern = regexp.MustCompile(`numbered line \d+ of [a-z]+-\d+\.`)
 
 func (f *fleet) startNumbering() {
 	f.t.Helper()
@@ -159,25 +168,34 @@ func (f *fleet) expectAllNumbers(s shipper) {
 			lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, m.Name))
 		}
 	}
-	var arrived []string
-	f.eventually("all numbered lines arrive", func() error {
-		arrived = numberedPattern.FindAllString(s.received(), -1)
-		seen := map[string]bool{}
-		for _, line := range arrived {
-			seen[line] = true
-		}
-		var lost []string
-		for _, line := range lines {
-			if !seen[line] {
-				lost = append(lost, line)
-			}
-		}
-		if len(lost) > 0 {
+	f.expectLines(s, lines, 0)
+}
+
+// expectLines waits until the backend has all but maxLost of some numbered lines, and reports the duplicates.
+func (f *fleet) expectLines(s shipper, lines []string, maxLost int) {
+	f.t.Helper()
+	f.eventually("the numbered lines arrive", func() error {
+		lost, duplicates := s.count(lines)
+		if len(lost) > maxLost {
 			return fmt.Errorf("%d of %d are missing, from %q to %q", len(lost), len(lines), lost[0], lost[len(lost)-1])
 		}
+		f.t.Logf("%s: %d lines, %d lost, %d duplicates", s.name, len(lines), len(lost), duplicates)
 		return nil
 	})
-	f.t.Logf("%s: %d lines, none lost, %d duplicates", s.name, len(lines), len(arrived)-len(lines))
+}
+
+func (s shipper) count(lines []string) (lost []string, duplicates int) {
+	arrivals := map[string]int{}
+	for _, line := range numberedPattern.FindAllString(s.received(), -1) {
+		arrivals[line]++
+	}
+	for _, line := range lines {
+		if arrivals[line] == 0 {
+			lost = append(lost, line)
+		}
+		duplicates += max(arrivals[line]-1, 0)
+	}
+	return lost, duplicates
 }
 
 // eventually waits for a check that reads all that the backend has received, which is too slow for frequent polls.

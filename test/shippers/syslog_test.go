@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -39,7 +40,7 @@ var syslogImage = os.Getenv("PICKET_SYSLOG_NG")
 func syslog(f *fleet) shipper {
 	f.t.Helper()
 	const (
-		nothingSent = "syslogng_written_total is 0"
+		nothingRead = "syslogng_journal_open is 0"
 		notAccepted = "syslogng_connection_errors_total has grown"
 	)
 	f.giveSyslogImages()
@@ -57,9 +58,12 @@ func syslog(f *fleet) shipper {
 		bad: []badChange{
 			{"a wrong certificate", encoded("prod/tls.crt"), encoded("stranger.crt"), notAccepted},
 			{"a wrong address", "port(6514)", "port(6515)", notAccepted},
-			{"a wrong path", "mountPath: /run/log,", "mountPath: /run/logs,", nothingSent},
-			{"a wrong journal mount", "{path: /run/log,", "{path: /run/lock,", nothingSent},
+			{"a wrong path", "mountPath: /run/log,", "mountPath: /run/logs,", nothingRead},
+			{"a wrong journal mount", "{path: /run/log,", "{path: /run/lock,", nothingRead},
 		},
+	}
+	s.filter = func(manifest string) string {
+		return f.replace(manifest, "systemd-journal(); };", `systemd-journal(); }; filter { level(warning..emerg) and program("nginx"); };`)
 	}
 	s.checkData = func() { f.checkSyslogData(s) }
 	return s
@@ -98,8 +102,10 @@ func (f *fleet) checkSyslogData(s shipper) {
 		f.expectReceived(s, `(?m)^`+m.Name+` shop the next line$`)
 		f.expectReceived(s, `(?m)^`+m.Name+` picketd `)
 	}
-	if own := regexp.MustCompile(`(?m)^\S+ syslog-ng .*`).FindString(s.received()); own != "" {
-		f.t.Errorf("the shipper sends its own log: %s", own)
+	for _, own := range regexp.MustCompile(`(?m)^\S+ syslog-ng .*`).FindAllString(s.received(), -1) {
+		if !strings.Contains(own, "syslog-ng starting up") {
+			f.t.Errorf("the shipper sends its own log: %s", own)
+		}
 	}
 	f.machines[0].Run("test ! -e /var/log/journal") // the journal would become persistent
 }

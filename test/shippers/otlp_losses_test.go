@@ -1,0 +1,142 @@
+//go:build ansible
+
+package shippers
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	logs "go.opentelemetry.io/proto/otlp/logs/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
+	"github.com/picketd/picket/test/recipes"
+)
+
+// gateway stands before the backend. It decodes each request with Google's protobuf library, which refuses text that is not UTF-8.
+type gateway struct {
+	backend *httputil.ReverseProxy // answers 502 while the backend is down
+	refusal atomic.Int32           // a status code, or 0
+}
+
+func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	status := int(g.refusal.Load())
+	if status != 0 {
+		w.WriteHeader(status)
+		return
+	}
+
+	var request bytes.Buffer
+	if err := decodeLogs(io.TeeReader(r.Body, &request)); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	r.Body = io.NopCloser(&request)
+	g.backend.ServeHTTP(w, r)
+}
+
+func decodeLogs(compressed io.Reader) error {
+	reader, err := gzip.NewReader(compressed)
+	if err != nil {
+		return err
+	}
+	encoded, err := io.ReadAll(reader)
+	if err != nil {
+		return err
+	}
+	return proto.Unmarshal(encoded, &logs.LogsData{})
+}
+
+func otlpScene(f *fleet) (*scene, *gateway) {
+	f.t.Helper()
+	of := otlp(f)
+	authorities := x509.NewCertPool()
+	authorities.AppendCertsFromPEM([]byte(f.read("backend.crt")))
+	g := &gateway{backend: httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: labtest.ControllerAddress + ":4318"})}
+	g.backend.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities}}
+	g.backend.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	listener, err := net.Listen("tcp", labtest.ControllerAddress+":4320")
+	f.must(err)
+	go func() { _ = http.ServeTLS(listener, g, f.path("backend.crt"), f.path("backend.key")) }() // until the process ends
+
+	s := newScene(f, of, f.replace(f.manifest(of), ":4318", ":4320"))
+	s.readsFiles = true
+	return s, g
+}
+
+func TestOTLPShipperLosesNothing(t *testing.T) {
+	ofFiles := []situation{
+		{"copytruncate leaves a hole of 200 MB", func(s *scene) {
+			const size = "200000000"
+			s.host.Run("truncate --size=0 " + logFile + " && " + s.numbered(100) + " | dd of=" + logFile + " oflag=seek_bytes seek=" + size)
+		}},
+		{"a file has a line of 100 MB", func(s *scene) {
+			s.host.Run(`head --bytes=100000000 /dev/zero | tr '\0' x >blob && echo >>blob && ` + s.numbered(100) + " >>blob && mv blob /var/log/blob.log")
+		}},
+	}
+	onHost(t, func(f *fleet) {
+		s, _ := otlpScene(f)
+		s.playWithin(300, "otelcol-contrib|journalctl", slices.Concat(lossless, ofFiles))
+	})
+}
+
+func TestOTLPShipperAlerts(t *testing.T) {
+	onHost(t, func(f *fleet) {
+		s, g := otlpScene(f)
+		s.startAlerts()
+		s.play([]situation{
+			{"the backend refuses", func(s *scene) {
+				began := time.Now()
+				for _, status := range []int32{http.StatusInternalServerError, http.StatusNotFound, http.StatusUnauthorized} {
+					g.refusal.Store(status)
+					s.logFor(8*time.Second, 25)
+					g.refusal.Store(0)
+					s.acceptLoss()
+				}
+				s.expectAlert("PicketLogsRefused", began)
+			}},
+			{"a restart with a full queue", restartWithFullQueue},
+			{"the queue's file is damaged", damageQueue},
+		})
+	})
+}
+
+func restartWithFullQueue(s *scene) {
+	const perReceiver = 200 // two batches
+	began := time.Now()
+	s.stopBackend()
+	s.host.Run(s.numbered(101_000) + " >>" + logFile)
+	s.logFor(10*time.Second, 100)
+	s.expectAlert("PicketLogQueueFull", began)
+	s.expectAlert("PicketLogsNotDelivered", began)
+
+	s.host.Run("picket delete pod --selector=app=" + s.name)
+	s.stopBackend = s.startBackend()
+	lines := s.logged
+	s.acceptLoss()
+	s.expectLines(s.shipper, lines, 2*perReceiver)
+}
+
+// damageQueue overwrites all pages of the file but its two headers, as a power failure can.
+func damageQueue(s *scene) {
+	began := time.Now()
+	s.host.Run("pkill -STOP otelcol && file=$(ls " + s.stateDir() + "/current/exporter_*) && " +
+		"dd if=/dev/zero of=$file bs=4096 seek=2 count=$(($(stat --format=%s $file) / 4096 - 2)) conv=notrunc && pkill -KILL otelcol")
+	s.log(100)
+	s.expectAlert("PicketLogsNotRead", began)
+
+	remedy, err := recipes.Block(alertsPage, "rm /var/lib/logs-otlp")
+	s.must(err)
+	s.host.Run("set -e\n" + remedy)
+}

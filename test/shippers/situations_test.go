@@ -1,0 +1,44 @@
+//go:build ansible
+
+package shippers
+
+import (
+	"time"
+)
+
+// This file has the situations from public reports that can happen to any shipper.
+
+const restartJournald = "systemctl restart systemd-journald && journalctl --flush"
+
+// lossless are the situations in which every line must arrive.
+var lossless = []situation{
+	{"the disk of the state is full", func(s *scene) {
+		s.host.Run("cd " + s.stateDir() + " && fallocate --length $(df --block-size=1 --output=avail . | tail -n 1) filler")
+		s.logFor(15*time.Second, 150)
+		s.host.Run("rm " + s.stateDir() + "/filler")
+	}},
+	{"a line is in Latin-1", func(s *scene) {
+		const latin1 = `printf 'caf\351\n'`
+		s.host.Run(s.logging(40) + " && " + latin1 + " | tee -a " + logFile + " /var/log/$(" + latin1 + ").log | logger && " + s.logging(40))
+	}},
+	{"an entry has a binary field of 8 MB", func(s *scene) {
+		const entry = `python3 -c 'import os, socket
+field = os.urandom(8 << 20)
+file = os.memfd_create("entry", os.MFD_ALLOW_SEALING)
+os.write(file, b"MESSAGE=a crash\nCOREDUMP\n" + len(field).to_bytes(8, "little") + field + b"\n")
+import fcntl; fcntl.fcntl(file, fcntl.F_ADD_SEALS, 15)
+journal = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+journal.connect("/run/systemd/journal/socket")
+socket.send_fds(journal, [], [file])'`
+		s.host.Run(s.logging(40) + " && " + entry + " && " + s.logging(40))
+		s.expectReceived(s.shipper, "a crash")
+	}},
+	{"journald restarts", func(s *scene) { s.host.Run(restartJournald) }},
+	{"the journal becomes persistent", func(s *scene) { s.host.Run("mkdir /var/log/journal && " + restartJournald) }},
+	{"the journal is vacuumed", func(s *scene) { s.host.Run("journalctl --rotate && sleep 1 && journalctl --vacuum-time=1s") }},
+	{"the journal is deleted", func(s *scene) { s.host.Run("rm -r /var/log/journal && mkdir /var/log/journal && " + restartJournald) }},
+	{"the journal gets a new disk", func(s *scene) { s.host.Run("mount -t tmpfs journal /var/log/journal && " + restartJournald) }},
+	{"the journal becomes volatile", func(s *scene) {
+		s.host.Run("echo Storage=volatile >>/etc/systemd/journald.conf && " + restartJournald)
+	}},
+}
