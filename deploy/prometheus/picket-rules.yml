@@ -281,11 +281,13 @@ groups:
         expr: |
           max by (instance, namespace, daemonset) (
             otelcol_exporter_queue_size{daemonset=~"logs-otlp.*"} / otelcol_exporter_queue_capacity > 0.8
-              or increase(otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"}[2m]) > 0)
+              or increase(otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"}[10m]) > 0
+              or (otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"} > 0
+                unless otelcol_exporter_enqueue_failed_log_records offset 10m))
         labels: {severity: warning}
         annotations:
           summary: "The queue of logs on {{ $labels.instance }} is filling up"
-          description: When its queue or disk is full, {{ $labels.daemonset }} stops reading, and a restart loses lines.
+          description: When its queue or disk is full, {{ $labels.daemonset }} stops reading, and can lose lines.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogqueuefull
 
       - alert: PicketLogsNotRead

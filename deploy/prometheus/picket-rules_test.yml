@@ -453,7 +453,7 @@ tests:
       - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="outage"}', values: '100000x12'}
       - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="busy"}', values: '50000x12'}
       - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="busy"}', values: '100000x12'}
-      - {series: 'otelcol_exporter_enqueue_failed_log_records{daemonset="logs-otlp", instance="full-disk"}', values: '_x9 100+100x3'}
+      - {series: 'otelcol_exporter_enqueue_failed_log_records{daemonset="logs-otlp", instance="full-disk"}', values: '_x10 100x3'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketLogQueueFull", alertstate="firing"})
         eval_time: 9m

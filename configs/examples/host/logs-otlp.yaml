@@ -10,7 +10,7 @@ data:
       otlp_http:
         endpoint: https://logs.example.com:4318 # your backend, without /v1/logs
         auth: {authenticator: basicauth}
-        retry_on_failure: {max_elapsed_time: 0s} # for as long as the backend is down
+        retry_on_failure: {max_elapsed_time: 0s} # no limit
         sending_queue: {storage: file_storage, sizer: items, queue_size: 100000, block_on_overflow: true}
     receivers:
       journald:
@@ -20,7 +20,7 @@ data:
         convert_message_bytes: true
         <<: &common
           storage: file_storage
-          retry_on_failure: {enabled: true, max_elapsed_time: 0s} # while the disk is full
+          retry_on_failure: {enabled: true, max_elapsed_time: 0s}
           resource: {host.name: "${env:NODE}"}
         operators: [{type: sanitize_utf8, field: body.MESSAGE, on_error: send_quiet}]
       file_log:
@@ -49,14 +49,16 @@ data:
             - pull: {exporter: {prometheus: {host: "", port: 8888, without_type_suffix: true, without_units: true}}}
   journalctl: |
     #!/usr/bin/sh
+    cursor=$(expr "$*" : '.*--after-cursor \(.*\)')
+    set -- "$@" --lines=100 ${cursor:+--no-tail}
     # After a failure, as at the memory limit below, read one entry without its large fields.
-    if rm /dev/shm/reader 2>/dev/null; then timeout 5 journalctl "$@" --lines=100 | head -n 1; exit; fi
+    if rm /dev/shm/reader 2>/dev/null; then timeout 5 journalctl "$@" | head -n 1; exit; fi
     ln -s /proc/$$ /dev/shm/reader
-    # This record proves the delivery if a filter passes no entry.
+    # This record proves the delivery with any filter.
     journalctl -qmn 1 | grep -q . && printf '{"MESSAGE":"logs-otlp reads the journal","__CURSOR":"%s","__REALTIME_TIMESTAMP":"%s"}\n' \
-      "$(expr "$*" : '.*--after-cursor \(.*\)')" "$(date +%s)000000"
+      "$cursor" "$(date +%s)000000"
     ulimit -d 32768
-    exec journalctl "$@" --lines=100 --all
+    exec journalctl "$@" --all
   probe: |
     #!/usr/bin/sh
     # journalctl misses a journal that has moved, until it restarts.
@@ -74,6 +76,9 @@ data:
     find . -mindepth 1 -maxdepth 1 -type d -mmin +60 -exec rm -r {} +
     [ -d "$REVISION" ] || { rm -rf copy; cp -r current/. copy; mv copy "$REVISION"; }
     ln -sfn "$REVISION" current
+    # Without reserved space, a full disk drops queued records.
+    queue=current/exporter_otlp_http__logs
+    touch $queue; fallocate -nl 16M $queue || true
     exec /otelcol-contrib --config=/conf/config.yaml
 ---
 apiVersion: apps/v1
@@ -137,7 +142,7 @@ spec:
             - {name: state, mountPath: /state}
             - {name: logs, mountPath: /var/log, readOnly: true, mountPropagation: HostToContainer}
             - {name: volatile-journal, mountPath: /run/log, readOnly: true}
-            # The image has only the collector. The host's own journalctl can always read the host's journal.
+            # The image has no journalctl.
             - {name: usr, mountPath: /usr, readOnly: true}
             - {name: lib, mountPath: /lib, readOnly: true}
             - {name: lib64, mountPath: /lib64, readOnly: true}
