@@ -19,19 +19,19 @@ import (
 	"github.com/picketd/picket/internal/spec/window"
 )
 
-// These are the annotations that only Jobs have. Jobs also have those of package daemonset for waves, failures and the progress deadline.
+// These annotations apply only to Jobs. Package daemonset has those for waves, failures and the progress deadline.
 const (
 	// AnnotationRunOn must be RunOnEveryHost.
 	AnnotationRunOn = "picket.io/run-on"
-	// AnnotationReboot is RebootAlways or RebootIfRequired. The host then reboots in its turn, after the pod has succeeded.
+	// AnnotationReboot is RebootAlways or RebootIfRequired. A host reboots in its turn, after the pod has succeeded.
 	AnnotationReboot = "picket.io/reboot"
 	// AnnotationSettle is how long a host must stay healthy after its reboot, as a duration.
 	AnnotationSettle = "picket.io/reboot-settle"
 	// AnnotationBefore and AnnotationAfter are shell commands that must succeed on a host before and after its reboot.
 	AnnotationBefore = "picket.io/reboot-before"
 	AnnotationAfter  = "picket.io/reboot-after"
-	// AnnotationHosts is the number of the Job's hosts, and AnnotationMissed the number of those that it has missed. They are not stored:
-	// see Report.ApplyTo.
+	// AnnotationHosts is the number of the Job's hosts, and AnnotationMissed the number of those that it has missed.
+	// They are not stored: see Report.ApplyTo.
 	AnnotationHosts  = "picket.io/hosts"
 	AnnotationMissed = "picket.io/missed-hosts"
 )
@@ -60,7 +60,8 @@ var RebootChecks = []string{AnnotationSettle, AnnotationBefore, AnnotationAfter}
 // ParseSettle parses the value of AnnotationSettle.
 func ParseSettle(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > 24*time.Hour {
+	isInRange := d >= 0 && d <= 24*time.Hour
+	if err != nil || !isInRange {
 		return 0, errors.New("must be a duration between 0s and 24h, such as 2m")
 	}
 	return d, nil
@@ -98,26 +99,31 @@ func OptionsOf(j *batchv1.Job) Options {
 		Parallelism: 1, Deadline: DefaultDeadline, HasPod: len(j.Spec.Template.Spec.Containers) > 0,
 		Continue: strings.EqualFold(j.Annotations[daemonset.AnnotationOnFailure], OnFailureContinue),
 	}
-	if n := j.Spec.Parallelism; n != nil {
-		o.Parallelism = int(*n)
+	if j.Spec.Parallelism != nil {
+		o.Parallelism = int(*j.Spec.Parallelism)
 	}
-	if n := j.Spec.BackoffLimit; n != nil {
-		o.BackoffLimit = min(int(*n), MaxBackoffLimit)
+	if j.Spec.BackoffLimit != nil {
+		o.BackoffLimit = min(int(*j.Spec.BackoffLimit), MaxBackoffLimit)
 	}
 	o.Suspended = (j.Spec.Suspend != nil && *j.Spec.Suspend) || o.Parallelism == 0
+
 	for _, value := range []string{RebootAlways, RebootIfRequired} {
 		if strings.EqualFold(j.Annotations[AnnotationReboot], value) {
-			o.Reboot, o.Deadline = value, DefaultRebootDeadline
-			o.Settle, o.Before, o.After = DefaultSettle, j.Annotations[AnnotationBefore], j.Annotations[AnnotationAfter]
+			o.Reboot = value
+			o.Deadline = DefaultRebootDeadline
+			o.Settle = DefaultSettle
+			o.Before = j.Annotations[AnnotationBefore]
+			o.After = j.Annotations[AnnotationAfter]
 		}
 	}
-	if settle, err := ParseSettle(j.Annotations[AnnotationSettle]); err == nil {
+
+	settle, err := ParseSettle(j.Annotations[AnnotationSettle])
+	if err == nil {
 		o.Settle = settle
 	}
-	if text := j.Annotations[daemonset.AnnotationDeadline]; text != "" {
-		if n, err := strconv.ParseInt(strings.TrimSuffix(text, "s"), 10, 64); err == nil && n > 0 {
-			o.Deadline = seconds(n)
-		}
+	n, err := strconv.ParseInt(strings.TrimSuffix(j.Annotations[daemonset.AnnotationDeadline], "s"), 10, 64)
+	if err == nil && n > 0 {
+		o.Deadline = seconds(n)
 	}
 	return o
 }
@@ -135,24 +141,26 @@ func Compare(a, b *batchv1.Job) int {
 	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.UID, b.UID))
 }
 
-// AsDaemonSet returns what the code for pods, placement and waves reads of a Job. Its pods never restart, because each attempt is a new pod.
+// AsDaemonSet returns what the code for pods, placement and waves reads of a Job.
 func AsDaemonSet(j *batchv1.Job) *appsv1.DaemonSet {
 	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{
-		Namespace: j.Namespace, Name: daemonset.NameForJob(j.Name), UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp,
-		Annotations: map[string]string{},
+		Namespace: j.Namespace, Name: daemonset.NameForJob(j.Name), UID: j.UID, Generation: j.Generation,
+		CreationTimestamp: j.CreationTimestamp, Annotations: map[string]string{},
 	}}
 	for _, key := range []string{daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak, window.Annotation} {
 		if value, ok := j.Annotations[key]; ok {
 			ds.Annotations[key] = value
 		}
 	}
+
 	template := j.Spec.Template.DeepCopy()
-	template.Spec.RestartPolicy = corev1.RestartPolicyNever
+	template.Spec.RestartPolicy = corev1.RestartPolicyNever // each attempt is a new pod
 	if template.Labels == nil {
 		template.Labels = map[string]string{}
 	}
 	maps.Copy(template.Labels, map[string]string{
-		batchv1.JobNameLabel: j.Name, "job-name": j.Name, batchv1.ControllerUidLabel: string(j.UID), "controller-uid": string(j.UID),
+		batchv1.JobNameLabel: j.Name, "job-name": j.Name,
+		batchv1.ControllerUidLabel: string(j.UID), "controller-uid": string(j.UID),
 	})
 	ds.Spec.Template = *template
 	ds.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{batchv1.ControllerUidLabel: string(j.UID)}}
@@ -179,7 +187,8 @@ type Candidate struct {
 
 // NewScope returns the scope of a new Job.
 func NewScope(j *batchv1.Job, members []Candidate) Scope {
-	ds, s := AsDaemonSet(j), Scope{Absent: map[string]uint64{}}
+	ds := AsDaemonSet(j)
+	s := Scope{Absent: map[string]uint64{}}
 	for _, m := range members {
 		if !daemonset.Place(ds, m.Node).ShouldRun {
 			continue

@@ -22,8 +22,8 @@ func TaintObstacle(daemonSet, why string) string {
 	return fmt.Sprintf("%s: the DaemonSet %s would not start again, because %s; remove the taint, or delete the pod", briefTaint, daemonSet, why)
 }
 
-// briefObstacle returns the brief form of why a host cannot reboot, or the detail itself if it has none. summary is the detail up to its
-// first colon.
+// briefObstacle returns the brief form of why a host cannot reboot, or the detail itself if it has none. summary is the
+// detail up to its first colon.
 func briefObstacle(detail, summary string) string {
 	for brief, whole := range rebootObstacles {
 		if detail == whole || summary == brief {

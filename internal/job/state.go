@@ -23,6 +23,7 @@ const (
 	Interrupted State = "Interrupted"     // the host began the Job, and the result is not known
 	Missed      State = "Missed"          // the host did not run the Job, and will not
 	NotPlaced   State = reasons.NotPlaced // the host no longer fits
+	notBegun    State = ""                // only in a record: the host's turn has not begun
 )
 
 // states are indexed by daemonset.JobStatus.State. The meaning of a number never changes.
@@ -132,11 +133,14 @@ func (c Cause) word() string {
 	return reasons.Unknown
 }
 
+// text returns the sentence that users see for a cause and its detail.
 func (c Cause) text(detail string) string {
+	endsWithTime := c == causeSoaking || c == causeSettling
+	endsWithDetail := endsWithTime || c.listsActivity() || c.listsDaemons()
 	switch {
 	case int(c) >= len(causes):
 		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)
-	case c == causeSoaking, c == causeSettling, c == causeBusy, c == causeStayedBusy, c.listsDaemons():
+	case endsWithDetail:
 		return causes[c].text + " " + detail
 	case c == causeCannotReboot:
 		detail = cmp.Or(rebootObstacles[detail], detail)
@@ -144,31 +148,38 @@ func (c Cause) text(detail string) string {
 	return joinReason(causes[c].text, detail)
 }
 
-// shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a pod's reason,
-// or for a list of daemons.
+// shortDetail returns the part of a detail that is sent to other hosts. A status has no room for the message after a
+// pod's reason, or for a list of daemons.
 func (c Cause) shortDetail(detail string) string {
 	reason, _, _ := strings.Cut(detail, ": ")
-	if c == causeCannotReboot {
+	isAboutPod := c == causePodFailed || c == causeNotStarted || c == causeStopped
+	listsUnits := c == causeUnitFailed || c == causeRelapsed
+	switch {
+	case c == causeCannotReboot:
 		return briefObstacle(detail, reason)
-	}
-	if (c == causePodFailed || c == causeNotStarted || c == causeStopped) && !strings.Contains(reason, " ") {
+	case isAboutPod && !strings.Contains(reason, " "):
 		return reason
-	}
-	if c == causeUnitFailed || c == causeRelapsed {
+	case c.listsActivity():
+		activity, _, _ := strings.Cut(detail, " (")
+		return activity
+	case listsUnits:
 		detail = strings.ReplaceAll(detail, ".service", "") // systemctl adds it
 	}
-	if what, _, _ := strings.Cut(detail, " ("); c == causeBusy || c == causeStayedBusy {
-		return what
-	}
-	if first, _, several := strings.Cut(detail, ", "); several && (c.listsDaemons() || c == causeUnitFailed || c == causeRelapsed) {
+
+	isList := c.listsDaemons() || listsUnits
+	first, _, several := strings.Cut(detail, ", ")
+	if isList && several {
 		return first[strings.IndexByte(first, '/')+1:] + " and more"
 	}
 	return detail
 }
 
+// listsActivity reports whether the detail is an activity that a shutdown would interrupt.
+func (c Cause) listsActivity() bool { return c == causeBusy || c == causeStayedBusy }
+
 // listsDaemons reports whether the detail is what the host lacks to be back in service.
 func (c Cause) listsDaemons() bool {
-	return c == causeRecovering || c == causeNotRecovered || c == causeAwaitingDaemons || c == causeDaemonsLost
+	return slices.Contains([]Cause{causeRecovering, causeNotRecovered, causeAwaitingDaemons, causeDaemonsLost}, c)
 }
 
 // isFailedReboot reports whether the host did not return to service in its turn, or may still go down.

@@ -34,7 +34,7 @@ type View struct {
 	Finish *Finish
 	// Window is the state of the maintenance window by this host's clock. The caller plans again when it changes.
 	Window window.State
-	// Older is the namespace and name of an unfinished Job that reboots and is older (see Compare); "" if there is none.
+	// Older is the namespace and name of an older unfinished Job that reboots (see Compare); "" if there is none.
 	Older string
 	// Stalled is that of the last Decision. Only Summarize reads it.
 	Stalled bool
@@ -48,13 +48,13 @@ type Self struct {
 	Synced time.Time
 	// Isolated is since when this host is a door that reaches none of the other hosts; zero if that is not so. Synced restarts when it ends.
 	Isolated time.Time
-	// NewState is set if the host's state file may be newer than the Job, so that the host may have run the Job and forgotten it.
+	// NewState is set if the host's state file may be newer than the Job: the host may have run it and forgotten that.
 	NewState bool
 	// ClockOffset is how far this host's clock is ahead of the fleet's, by which the Job and its finish are dated.
 	ClockOffset time.Duration
 	// ShuttingDown is set while the host shuts down. It then starts nothing.
 	ShuttingDown bool
-	// CannotSave is set if the record of the previous Decision could not be saved. The host then starts nothing, and says so.
+	// CannotSave is set if the previous Decision's record could not be saved. The host starts nothing, and reports why.
 	CannotSave bool
 	Machine    Machine // only needed if the Job reboots
 }
@@ -65,7 +65,7 @@ type Machine struct {
 	Ready  bool
 	// Daemons has the DaemonSets that may keep a pod on the host, and whether their pods are available. It must be complete if Ready is set.
 	Daemons map[string]bool
-	// Unable is why the host cannot reboot, cannot tell whether it has to, or was refused a reboot; "" if none of these applies.
+	// Unable is why the host cannot reboot, cannot tell whether it has to, or was refused a reboot; otherwise "".
 	Unable string
 	// Obstacle is why a reboot would end a daemon for good; "" if it would not.
 	Obstacle string
@@ -85,13 +85,13 @@ type Machine struct {
 type System struct {
 	// Unknown is set until it has been inspected, and after an error.
 	Unknown bool
-	// Busy is what a shutdown would interrupt, such as a package manager, or the error of the inspection; "" if there is nothing.
+	// Busy is what a shutdown would interrupt, such as a package manager, or the inspection's error; otherwise "".
 	Busy    string
 	Booting bool
-	// Failed and Restarting are systemd's units that have failed, and those that it is about to restart after a failure. They are sorted.
+	// Failed are the failed systemd units, and Restarting those that await a restart after a failure. Both are sorted.
 	Failed, Restarting []string
-	// Recent are those of Failed that may still recover, because they have only just failed. Transient are those that a program has
-	// created at run time, such as the health probes of Podman.
+	// Recent are those of Failed that may still recover, because they have only just failed. Transient are those that a
+	// program has created at run time, such as the health probes of Podman.
 	Recent, Transient []string
 }
 
@@ -132,7 +132,7 @@ type Pod struct {
 	Held time.Time
 	// ExitCode is that of the first container that failed, or 0 if the pod succeeded; nil if there is none.
 	ExitCode *int32
-	// Failure is the reason of a failed pod or its container, such as OOMKilled, with details after ": ". It may be empty.
+	// Failure is the reason of a failed pod or its container, such as OOMKilled, with details after ": "; or "".
 	Failure string
 	// Lost is set if the pod failed because a container was lost, so that its exit code is not known.
 	Lost bool
@@ -143,15 +143,21 @@ func PodOf(base daemonset.Pod, pod *corev1.Pod) Pod {
 	pod = containertext.PodWithout(pod) // the failure is stored, and sent to all hosts
 	p := Pod{Pod: base, Failure: joinReason(pod.Status.Reason, pod.Status.Message)}
 	if pod.Status.Phase == corev1.PodSucceeded {
-		p.Started, p.ExitCode = true, new(int32)
+		p.Started = true
+		p.ExitCode = new(int32)
 		return p
 	}
+
 	// Init containers come last, because a sidecar is stopped after the failure that ends the pod.
 	for _, c := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
 		end := c.State.Terminated
-		p.Started = p.Started || c.State.Running != nil || end != nil || c.RestartCount > 0
-		p.Busy = p.Busy || (c.State.Running != nil && !isSidecar(pod, c.Name))
-		if end == nil || end.ExitCode == 0 || p.ExitCode != nil {
+		isRunning := c.State.Running != nil
+		hasStarted := isRunning || end != nil || c.RestartCount > 0
+		p.Started = p.Started || hasStarted
+		p.Busy = p.Busy || (isRunning && !isSidecar(pod, c.Name))
+
+		isFirstFailure := end != nil && end.ExitCode != 0 && p.ExitCode == nil
+		if !isFirstFailure {
 			continue
 		}
 		p.Lost = end.Reason == reasons.Unknown
@@ -217,8 +223,8 @@ type Record struct {
 	Stale     uint64                        `json:"stale,omitempty"`
 	Evictions map[string]daemonset.Eviction `json:"evictions,omitempty"`
 	Timers    Timers                        `json:"timers,omitzero"`
-	// Displaced are the last Jobs of this name that the host had begun when another one replaced them. Of two Jobs that were created
-	// concurrently, the loser can return with an edit. The caller then sets Self.NewState.
+	// Displaced are the last Jobs of this name that the host had begun when another one replaced them. Of two Jobs that
+	// were created concurrently, the loser can return with an edit. The caller then sets Self.NewState.
 	Displaced []types.UID `json:"displaced,omitempty"`
 }
 
@@ -231,7 +237,7 @@ func (r Record) forJob(uid types.UID) Record {
 		return r
 	}
 	displaced := r.Displaced
-	if r.State != "" {
+	if r.State != notBegun {
 		displaced = append(slices.Clip(displaced), r.UID)
 	}
 	return Record{UID: uid, Displaced: displaced[max(len(displaced)-maxDisplaced, 0):]}
@@ -239,6 +245,12 @@ func (r Record) forJob(uid types.UID) Record {
 
 // InTurn reports whether the host has begun the Job and has no result yet.
 func (r Record) InTurn() bool { return r.State.isInTurn() }
+
+// isInAttempt reports whether the host has begun an attempt, and has not recorded its end.
+func (r Record) isInAttempt() bool { return r.State == Running && r.Next.IsZero() }
+
+// isBetweenSteps reports whether the host is in its turn, and waits for the next attempt or for the reboot.
+func (r Record) isBetweenSteps() bool { return r.State == Running && !r.Next.IsZero() }
 
 // Decision is the result of Plan. The caller executes it in the order of the fields.
 type Decision struct {
@@ -249,7 +261,7 @@ type Decision struct {
 	Status daemonset.Status
 	Send   bool
 	Next   []string
-	// Actions create and delete pods. A Create is executed once, and never repeated after an error: see Observed.CreateError.
+	// Actions create and delete pods. A Create is never repeated, even after an error: see Observed.CreateError.
 	Actions []daemonset.Action
 	// Evicts: a taint evicts the Job's pods from this host.
 	Evicts bool
@@ -257,8 +269,8 @@ type Decision struct {
 	Release bool
 	// CheckRequired: the caller must find out Machine.Required now. It must not use a result from before the first such decision.
 	CheckRequired bool
-	// Check: the caller must repeat this command until it passes, and report it in Machine.Check. It must drop the result when a Decision
-	// has another Check.
+	// Check: the caller must repeat this command until it passes, and report it in Machine.Check. It must drop the
+	// result when a Decision has another Check.
 	Check Check
 	// Reboot: the caller must request the reboot. Only one decision for a Job has it.
 	Reboot bool
@@ -266,7 +278,7 @@ type Decision struct {
 	Raise bool
 	// Blockers are the hosts that this host waits for.
 	Blockers []daemonset.Blocker
-	// Stage, Finish and Delete are set only on doors: write the next stage, write the finish, and delete the Job after its TTL.
+	// Stage, Finish and Delete are set only on doors: write the next stage, write the finish, delete the expired Job.
 	Stage  uint
 	Finish *Finish
 	Delete bool
