@@ -24,7 +24,7 @@ const (
 const (
 	// maxFinishHosts limits Finish.Hosts.
 	maxFinishHosts = 100
-	// syncGrace is how long a door that has just synced waits for the statuses of other hosts before a timer fails the Job.
+	// syncGrace is how long a door that has just synced waits for other hosts' statuses before a timer fails the Job.
 	syncGrace = 10 * time.Second
 )
 
@@ -54,11 +54,13 @@ func (p *planner) coordinate() {
 		p.Delete = p.hasExpired()
 		return
 	}
+
 	reason, message := p.outcome()
 	if reason != "" {
 		p.Decision.Finish = p.newFinish(reason, message)
 		return
 	}
+
 	p.awaitFailure()
 	reason, message = p.failure()
 	if reason == "" {
@@ -82,8 +84,8 @@ func (p *planner) isIsolated() bool { return !p.host.Isolated.IsZero() }
 // isolatedInformedAt returns when an isolated door stops waiting for a sync.
 func (p *planner) isolatedInformedAt() time.Time { return p.host.Isolated.Add(syncGrace) }
 
-// mayBeMistaken reports whether a timer may have expired only because this door lacks news. An isolated door leaves that to the other
-// doors, because a failure would replace their finish, unless they cannot complete the Job without it.
+// mayBeMistaken reports whether a timer may have expired only because this door lacks recent statuses. An isolated door
+// does not fail the Job then, because that would replace the finish of the other doors, unless they need it to finish.
 func (p *planner) mayBeMistaken(reason string) bool {
 	if p.isIsolatedFromDoors() {
 		_, absent := p.Scope.Absent[p.self]
@@ -112,7 +114,7 @@ func isStall(reason string) bool {
 	return reason == reasons.ProgressDeadlineExceeded || reason == reasons.HostLost
 }
 
-// hasExpired reports whether ttlSecondsAfterFinished has passed. A Job is not deleted under a reachable host that is in its turn.
+// hasExpired reports whether ttlSecondsAfterFinished has passed, and no reachable host is still working on its turn.
 func (p *planner) hasExpired() bool {
 	end, applies := p.expiry()
 	if !applies || !p.hasPassed(end) {
@@ -140,13 +142,15 @@ func (p *planner) expiry() (end time.Time, applies bool) {
 
 // outcome returns how the Job has ended if it needs nothing more from any host; otherwise "".
 func (p *planner) outcome() (reason, message string) {
-	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, func(h host) bool { return !h.isSettled() && (!h.removed || p.isOffDuty(&h)) }) {
+	isAwaited := func(h host) bool { return !h.isSettled() && (!h.removed || p.isOffDuty(&h)) }
+	if p.Scope.hasPresentHost() && slices.ContainsFunc(p.hosts, isAwaited) {
 		return "", ""
 	}
 	reason, message = p.hostFailure(true)
 	if reason != "" {
 		return reason, message
 	}
+
 	succeeded := len(p.names(func(h *host) bool { return h.state == Succeeded }))
 	missed := p.names(func(h *host) bool { return h.state != Succeeded && h.state != NotPlaced })
 	switch {
@@ -155,7 +159,7 @@ func (p *planner) outcome() (reason, message string) {
 	case succeeded == 0:
 		return reasons.NoHosts, "no host ran the Job; it missed " + daemonset.Named(missed)
 	case len(missed) > 0:
-		return reasons.HostsMissed, fmt.Sprintf("succeeded on %s, but missed %s", countHosts(succeeded), daemonset.Named(missed))
+		return reasons.HostsMissed, "succeeded on " + countHosts(succeeded) + ", but missed " + daemonset.Named(missed)
 	}
 	return ReasonCompleted, "succeeded on " + countHosts(succeeded)
 }
@@ -170,34 +174,44 @@ func (p *planner) failure() (reason, message string) {
 	if p.isPastDeadline() {
 		return ReasonDeadlineExceeded, "the Job was active for longer than activeDeadlineSeconds"
 	}
-	t := &p.Record.Timers
+
 	lost := p.knownOverdue()
 	if len(lost) > 0 {
-		return reasons.HostLost, fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
+		message = fmt.Sprintf("%s did not return within the progress deadline of %s", daemonset.Named(lost), p.Deadline)
+		return reasons.HostLost, message
 	}
-	if !t.Idle.IsZero() && p.hasPassed(t.Idle.Add(p.Deadline)) {
-		return reasons.ProgressDeadlineExceeded, joinReason(fmt.Sprintf("no host could start within the progress deadline of %s", p.Deadline), p.obstacle().message)
+	idle := p.Record.Timers.Idle
+	if !idle.IsZero() && p.hasPassed(idle.Add(p.Deadline)) {
+		message = fmt.Sprintf("no host could start within the progress deadline of %s", p.Deadline)
+		return reasons.ProgressDeadlineExceeded, joinReason(message, p.obstacle().message)
 	}
 	return "", ""
 }
 
 // hostFailure returns why a host fails the Job; "" if none does. Unless strict is set, only failures of reboots count.
 func (f *fleet) hostFailure(strict bool) (reason, message string) {
-	if nodes := f.names(func(h *host) bool { return h.state.isFinal() && h.cause().isFailedReboot() }); len(nodes) > 0 {
-		return reasons.RebootFailed, f.failedOn(nodes)
+	broken := f.names(func(h *host) bool { return h.state.isFinal() && h.cause().isFailedReboot() })
+	if len(broken) > 0 {
+		return reasons.RebootFailed, f.failedOn(broken)
 	}
-	if nodes := f.names(func(h *host) bool { return h.removed && !h.isSettled() && !f.isOffDuty(h) }); len(nodes) > 0 && (strict || f.Reboots()) {
-		return reasons.HostLost, daemonset.Named(nodes) + " left the member list without a result"
+
+	removed := f.names(func(h *host) bool { return h.removed && !h.isSettled() && !f.isOffDuty(h) })
+	removalFailsJob := strict || f.Reboots()
+	if removalFailsJob && len(removed) > 0 {
+		return reasons.HostLost, daemonset.Named(removed) + " left the member list without a result"
 	}
-	if nodes := f.names(func(h *host) bool { return h.state.IsFailure() }); len(nodes) > 0 && strict {
-		if slices.ContainsFunc(f.hosts, func(h host) bool {
-			return h.cause() == causeStopped && f.statusOf(h.name).Status.Detail == ReasonDeadlineExceeded
-		}) {
-			return ReasonDeadlineExceeded, f.failedOn(nodes)
-		}
-		return ReasonBackoffLimitExceeded, f.failedOn(nodes)
+
+	failed := f.names(func(h *host) bool { return h.state.IsFailure() })
+	ranOutOfTime := func(h host) bool {
+		return h.cause() == causeStopped && f.statusOf(h.name).Status.Detail == ReasonDeadlineExceeded
 	}
-	return "", ""
+	switch {
+	case !strict, len(failed) == 0:
+		return "", ""
+	case slices.ContainsFunc(f.hosts, ranOutOfTime):
+		return ReasonDeadlineExceeded, f.failedOn(failed)
+	}
+	return ReasonBackoffLimitExceeded, f.failedOn(failed)
 }
 
 // failedOn lists hosts that have failed, with the reason of the first.
@@ -212,14 +226,14 @@ func (f *fleet) failedOn(nodes []string) string {
 
 // isPastDeadline reports whether activeDeadlineSeconds has passed, by this host's clock or by that of a door.
 func (p *planner) isPastDeadline() bool {
-	if finish := p.View.Finish; finish != nil && finish.Reason == ReasonDeadlineExceeded {
+	if p.View.Finish != nil && p.View.Finish.Reason == ReasonDeadlineExceeded {
 		return true
 	}
 	end, applies := p.activeDeadline()
 	return applies && p.hasPassed(end)
 }
 
-// activeDeadline returns when activeDeadlineSeconds ends by this host's clock, or false if it is not set or spec.suspend is true.
+// activeDeadline returns when activeDeadlineSeconds ends by this host's clock, or false if it does not apply.
 func (p *planner) activeDeadline() (end time.Time, applies bool) {
 	spec := &p.Job.Spec
 	suspended := spec.Suspend != nil && *spec.Suspend
@@ -230,12 +244,15 @@ func (p *planner) activeDeadline() (end time.Time, applies bool) {
 }
 
 func (p *planner) newFinish(reason, message string) *Finish {
-	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(p.now.Add(-p.host.ClockOffset).Truncate(time.Second))}
+	fleetTime := p.now.Add(-p.host.ClockOffset).Truncate(time.Second)
+	f := &Finish{Reason: reason, Message: message, Time: metav1.NewTime(fleetTime)}
 	for i := range p.hosts {
-		if h := &p.hosts[i]; h.state != Succeeded || h.cause() == causeRelapsed {
+		h := &p.hosts[i]
+		if h.state != Succeeded || h.cause() == causeRelapsed {
 			f.Hosts = append(f.Hosts, p.describe(h).afterFinish())
 		}
 	}
+
 	rank := map[State]int{Missed: 1, NotPlaced: 2}
 	slices.SortStableFunc(f.Hosts, func(a, b Host) int { return cmp.Compare(rank[a.State], rank[b.State]) })
 	f.Omitted = max(len(f.Hosts)-maxFinishHosts, 0)

@@ -14,7 +14,7 @@ type fleet struct {
 	Options
 	id   id
 	self string
-	// common is the view that the hosts agree on. Its roster has exactly the hosts of the scope, and none of them is out.
+	// common is the view that the hosts agree on. Its roster has exactly the hosts of the scope; none is out.
 	common daemonset.Common
 	digest daemonset.Digest
 	own    daemonset.Status
@@ -45,6 +45,7 @@ func newFleet(v *View, self string) fleet {
 	for _, node := range v.Scope.Hosts {
 		c.Roster[node] = daemonset.Entry{Number: v.Common.Roster[node].Number}
 	}
+
 	if len(v.Scope.Absent) > 0 {
 		c.Exclusions = make(map[string]daemonset.Exclusion, len(v.Scope.Absent))
 		for node, entry := range v.Scope.Absent {
@@ -74,10 +75,14 @@ func (f *fleet) survey(own daemonset.Status, wave uint) {
 func (f *fleet) statusOf(node string) daemonset.PeerStatus {
 	w, listed := f.Others[node]
 	if node == f.self {
-		w, listed = daemonset.PeerStatus{Status: f.own, Told: true}, true
+		w = daemonset.PeerStatus{Status: f.own, Told: true}
+		listed = true
 	}
-	if !w.Told || w.Status.Job.State == 0 || w.Status.Job.ID != f.id {
-		w.Status, w.Told = daemonset.Status{}, false
+
+	isForThisJob := w.Told && w.Status.Job.State != 0 && w.Status.Job.ID == f.id
+	if !isForThisJob {
+		w.Status = daemonset.Status{}
+		w.Told = false
 	}
 	w.Failed = w.Failed || !listed
 	return w
@@ -87,8 +92,8 @@ func (f *fleet) hostOf(node string) host {
 	w := f.statusOf(node)
 	s := &w.Status
 	h := host{
-		name: node, state: Waiting, job: s.Job, view: s.View, since: s.Since, wave: w.Wave, reported: w.Told, updating: s.Updating,
-		aside: s.Aside, removed: f.Common.Roster[node].Out, excluded: f.common.Excluded(node),
+		name: node, state: Waiting, job: s.Job, view: s.View, since: s.Since, wave: w.Wave, reported: w.Told,
+		updating: s.Updating, aside: s.Aside, removed: f.Common.Roster[node].Out, excluded: f.common.Excluded(node),
 	}
 	h.failed = w.Failed || h.removed
 	if h.reported {
@@ -99,26 +104,32 @@ func (f *fleet) hostOf(node string) host {
 
 func (h *host) cause() Cause { return Cause(h.job.Cause) }
 
-// isWorking reports whether the host is in its turn, and can report the end of it.
-func (h *host) isWorking() bool {
-	return h.state.isInTurn() && !h.failed && h.cause() != causeNoRuntime && h.cause() != causeCannotSave
+// isImpaired reports whether the host cannot list its containers or cannot save its record.
+func (h *host) isImpaired() bool {
+	return h.cause() == causeNoRuntime || h.cause() == causeCannotSave
 }
+
+// isWorking reports whether the host is in its turn, and can report the end of it.
+func (h *host) isWorking() bool { return h.state.isInTurn() && !h.failed && !h.isImpaired() }
 
 // isAway reports whether the Job continues without the host, because the host was absent from the start.
 func (h *host) isAway() bool {
-	return h.excluded && h.state == Waiting && (h.failed || !h.reported || h.cause() == causeNoRuntime)
+	isStillAbsent := h.failed || !h.reported || h.cause() == causeNoRuntime
+	return h.excluded && h.state == Waiting && isStillAbsent
 }
 
 // isSettled reports whether the Job needs nothing more from the host.
 func (h *host) isSettled() bool { return h.state.isFinal() || h.state == NotPlaced || h.isAway() }
 
-// peerOf translates a host for the rule of rolling updates: a host that has not run the Job has an old and available pod.
+// peerOf translates a host for the rule of rolling updates. Until it has a result, the rule sees an old, available pod.
 func (f *fleet) peerOf(h *host) daemonset.Peer {
 	p := daemonset.Peer{
-		Told: h.reported, View: h.view, Placed: h.state != NotPlaced, Aside: h.aside, Available: !h.job.Unavailable, Updating: h.updating,
-		Done: h.state.isFinal() && !h.updating, Old: !h.state.isFinal() && h.state != NotPlaced, Soaking: h.cause() == causeSoaking,
-		Wave: uint(h.job.Wave), Home: h.wave, Failed: h.failed,
+		Told: h.reported, View: h.view, Placed: h.state != NotPlaced, Aside: h.aside, Available: !h.job.Unavailable,
+		Updating: h.updating, Soaking: h.cause() == causeSoaking, Wave: uint(h.job.Wave), Home: h.wave, Failed: h.failed,
 	}
+	p.Done = h.state.isFinal() && !h.updating
+	p.Old = !h.state.isFinal() && p.Placed
+
 	switch {
 	case f.Reboots():
 		p.Aside = p.Aside && !h.failed // a host that is down counts, even while it waits for its wave
@@ -133,19 +144,25 @@ func (f *fleet) peerOf(h *host) daemonset.Peer {
 
 // newTurn returns the arguments of the rule for all hosts of the Job.
 func (f *fleet) newTurn() daemonset.Turn {
-	peers, budget := make(map[string]daemonset.Peer, len(f.hosts)), f.Parallelism
+	peers := make(map[string]daemonset.Peer, len(f.hosts))
+	budget := f.Parallelism
 	for i := range f.hosts {
 		h := &f.hosts[i]
 		if !h.excluded {
 			peers[h.name] = f.peerOf(h)
 			continue
 		}
-		peers[h.name] = daemonset.Peer{Failed: true, Home: h.wave} // even if it is reachable, it starts only with a higher entry
-		if f.Reboots() && (h.isAway() || h.failed) {
+
+		// Even if an excluded host is reachable, it starts only after it has raised its roster entry.
+		peers[h.name] = daemonset.Peer{Failed: true, Home: h.wave}
+		isDown := h.isAway() || h.failed
+		if f.Reboots() && isDown {
 			budget-- // an absent host that is down counts too
 		}
 	}
-	return daemonset.Turn{Self: f.self, View: f.common, Digest: f.digest, Peers: peers, Before: byName, Budget: func(int) int { return budget }}
+
+	budgetOf := func(int) int { return budget }
+	return daemonset.Turn{Self: f.self, View: f.common, Digest: f.digest, Peers: peers, Before: byName, Budget: budgetOf}
 }
 
 func byName(a, b string) bool { return a < b }
@@ -158,35 +175,37 @@ func (f *fleet) nextStage() uint {
 	return f.newTurn().NextStage(f.Waves)
 }
 
-// isHeld reports whether the hosts of the open wave have their results, and the next wave waits for a soak time or a promotion.
+// isHeld reports whether the hosts of the open wave have their results, and the next wave awaits a soak or a promotion.
 func (f *fleet) isHeld() bool {
 	stage := f.common.Stage
 	if stage.OpenWave() == 0 || stage.Admits(stage.Waves) {
 		return false
 	}
+
 	for i := range f.hosts {
-		if h := &f.hosts[i]; !h.isSettled() && (h.cause() != causeWave || stage.Admits(uint(h.job.Wave))) {
+		h := &f.hosts[i]
+		awaitsLaterWave := h.cause() == causeWave && !stage.Admits(uint(h.job.Wave))
+		if !h.isSettled() && !awaitsLaterWave {
 			return false
 		}
 	}
 	if f.Waves[stage.OpenWave()-1].Hold {
 		return true
 	}
-	// Without Hold, the wave is either soaking, or ends as soon as all hosts have acknowledged the view, or was not tried by any host.
-	for i := range f.hosts {
-		if h := &f.hosts[i]; h.cause() == causeSoaking && !h.failed {
-			return true
-		}
-	}
-	return len(f.unresponsive()) == 0 && f.nextStage() == 0
+
+	// Without Hold, the wave is soaking, or ends once all hosts have acknowledged the view, or no host has tried it.
+	isSoaking := slices.ContainsFunc(f.hosts, func(h host) bool { return h.cause() == causeSoaking && !h.failed })
+	return isSoaking || (len(f.unresponsive()) == 0 && f.nextStage() == 0)
 }
 
-// unresponsive returns the hosts that count against the budget because they are unreachable or have not acknowledged the view.
+// unresponsive returns the hosts that use up parallelism: they are unreachable, or have not acknowledged the view.
 func (f *fleet) unresponsive() (nodes []string) {
 	for i := range f.hosts {
 		h := &f.hosts[i]
 		p := f.peerOf(h)
-		if !h.isAway() && (p.View != f.digest || (p.Failed && p.Placed && !p.Aside)) {
+		countsAsFailed := p.Failed && p.Placed && !p.Aside
+		isUnresponsive := countsAsFailed || p.View != f.digest
+		if isUnresponsive && !h.isAway() {
 			nodes = append(nodes, h.name)
 		}
 	}
@@ -195,8 +214,12 @@ func (f *fleet) unresponsive() (nodes []string) {
 
 // isPaused reports whether the Job waits on purpose.
 func (f *fleet) isPaused() bool {
-	return f.Suspended || (f.Reboots() && f.Older != "") || f.Window.Closed || f.isHeld()
+	mayNotStart := f.Suspended || f.awaitsOlderJob() || f.Window.Closed
+	return mayNotStart || f.isHeld()
 }
+
+// awaitsOlderJob reports whether this Job and an older, unfinished Job both reboot hosts.
+func (f *fleet) awaitsOlderJob() bool { return f.Reboots() && f.Older != "" }
 
 // isOffDuty reports whether the Job needs nothing from a host until the maintenance window opens.
 func (f *fleet) isOffDuty(h *host) bool { return f.Window.Closed && !h.state.isInTurn() }

@@ -20,9 +20,9 @@ const (
 type Timers struct {
 	// Lost has the hosts that count and are unreachable, and since when.
 	Lost map[string]time.Time `json:"lost,omitempty"`
-	// Overdue is the first host of Lost that has missed the deadline of a Job that reboots. It stays when that host returns.
+	// Overdue is the first host of Lost to miss the deadline of a Job that reboots. It stays when that host returns.
 	Overdue string `json:"overdue,omitempty"`
-	// Idle is since when no host has been in its turn although the Job is not paused; zero if that is not so. Only doors have it.
+	// Idle is since when no host has been in its turn although the Job is not paused, or zero. Only doors have it.
 	Idle time.Time `json:"idle,omitzero"`
 	// Progress grows with each result, stage and version. Idle restarts then.
 	Progress uint64 `json:"progress,omitempty"`
@@ -37,7 +37,7 @@ func (p *planner) runTimers() {
 		return
 	}
 	p.awaitInformed()
-	// A host that has its reboot ahead follows the unreachable hosts even if it is not informed.
+	// A host that has yet to reboot runs the timers of unreachable hosts even without a sync: all doors may be down.
 	if p.isInformed() || p.mayGoDown() {
 		p.runLostTimers()
 	}
@@ -51,14 +51,16 @@ func (p *planner) runLostTimers() {
 	t := &p.Record.Timers
 	p.noteOverdue() // the deadline may have passed while the agent was stopped
 	lost := p.lostHosts(t.Lost)
-	t.Unsaved, t.Lost = t.Unsaved || !maps.EqualFunc(lost, t.Lost, time.Time.Equal), lost
+	t.Unsaved = t.Unsaved || !maps.EqualFunc(lost, t.Lost, time.Time.Equal)
+	t.Lost = lost
 	p.noteOverdue()
 }
 
 // runIdleTimer updates Timers.Idle and Decision.Stalled.
 func (p *planner) runIdleTimer() {
 	t := &p.Record.Timers
-	progress, busy := p.Common.Generation+uint64(p.Common.Stage.Number), false
+	progress := p.Common.Generation + uint64(p.Common.Stage.Number)
+	busy := false
 	for i := range p.hosts {
 		h := &p.hosts[i]
 		busy = busy || h.isWorking()
@@ -66,15 +68,21 @@ func (p *planner) runIdleTimer() {
 			progress++
 		}
 	}
+
 	idle := t.Idle
+	timerRuns := p.isDoor && !busy && !p.isPaused()
+	clockWasSetBack := idle.After(p.now)
+	timerRestarts := idle.IsZero() || progress > t.Progress || clockWasSetBack
 	switch {
-	case !p.isDoor || busy || p.isPaused():
+	case !timerRuns:
 		idle = time.Time{}
-	case idle.IsZero() || progress > t.Progress || idle.After(p.now):
+	case timerRestarts:
 		idle = p.now
 	}
 	t.Unsaved = t.Unsaved || !idle.Equal(t.Idle)
-	t.Idle, t.Progress = idle, max(progress, t.Progress)
+	t.Idle = idle
+	t.Progress = max(progress, t.Progress)
+
 	if idle.IsZero() {
 		p.Decision.Stalled = false
 		return
@@ -87,7 +95,8 @@ func (p *planner) runIdleTimer() {
 // mayGoDown reports whether this host counts for a Job that reboots, and has its reboot still ahead.
 func (p *planner) mayGoDown() bool {
 	state := stateOf(p.own.Job)
-	return p.Reboots() && (state == Waiting || state == Running) && !p.common.Excluded(p.self)
+	isBeforeReboot := state == Waiting || state == Running
+	return p.Reboots() && isBeforeReboot && !p.common.Excluded(p.self)
 }
 
 // noteOverdue saves that a host has missed the deadline, because there may be no door that can write the finish.
@@ -99,7 +108,8 @@ func (p *planner) noteOverdue() {
 	p.awaitOverdueHosts()
 	nodes := p.overdueHosts()
 	if len(nodes) > 0 {
-		t.Overdue, p.Save = nodes[0], true
+		t.Overdue = nodes[0]
+		p.Save = true
 	}
 }
 
@@ -124,67 +134,78 @@ func (p *planner) knownOverdue() []string {
 	return nodes
 }
 
-// rememberedOverdue returns a host that has missed the deadline according to this host's record or another host's status; nil if none has.
+// rememberedOverdue returns a host that this host's record or another host's status lists as overdue; nil if none does.
 func (p *planner) rememberedOverdue() []string {
-	if node := p.Record.Timers.Overdue; node != "" {
-		return []string{node}
+	if p.Record.Timers.Overdue != "" {
+		return []string{p.Record.Timers.Overdue}
 	}
-	if witnesses := p.names(func(h *host) bool { return h.cause() == causeHostLost }); len(witnesses) > 0 {
+	witnesses := p.names(func(h *host) bool { return h.cause() == causeHostLost })
+	if len(witnesses) > 0 {
 		return []string{p.statusOf(witnesses[0]).Status.Detail}
 	}
 	return nil
 }
 
-// lostHosts returns the next value of Timers.Lost. A host that is not in its turn has the whole deadline in each maintenance window.
+// lostHosts returns the next value of Timers.Lost.
 func (p *planner) lostHosts(before map[string]time.Time) (lost map[string]time.Time) {
 	room := maxLost - len(before)
 	for i := range p.hosts {
+		// A host that is not in its turn gets the whole deadline again in each maintenance window.
 		h := &p.hosts[i]
 		since, listed := before[h.name]
-		if !p.isLost(h) || p.isOffDuty(h) || (!listed && room == 0) {
+		needsTimer := p.isLost(h) && !p.isOffDuty(h)
+		fits := listed || room != 0
+		if !needsTimer || !fits {
 			continue
 		}
+
 		if !listed {
 			room--
 			since = p.now
 		}
-		if h.state == Rebooting && !h.since.IsZero() && h.since.Before(since) {
-			since = h.since // this host may have been down meanwhile
+		rebootedEarlier := h.state == Rebooting && !h.since.IsZero() && h.since.Before(since)
+		if rebootedEarlier {
+			since = h.since // this host may have been down itself when that reboot began
 		}
+		if since.After(p.now) { // the clock was set back
+			since = p.now
+		}
+
 		if lost == nil {
 			lost = map[string]time.Time{}
 		}
 		lost[h.name] = since
-		if since.After(p.now) { // the clock was set back
-			lost[h.name] = p.now
-		}
 	}
 	return lost
 }
 
-// isLost reports whether the Job fails unless an unreachable host returns. With Continue, the other hosts take their turns first.
+// isLost reports whether the Job fails unless an unreachable host returns.
 func (f *fleet) isLost(h *host) bool {
 	if f.Reboots() {
 		return h.failed && h.state != NotPlaced && !h.isAway()
 	}
-	return h.failed && !h.isSettled() && !f.Continue
+	return h.failed && !h.isSettled() && !f.Continue // with Continue, the other hosts take their turns first
 }
 
-// saveTimers saves the record if the timers have changed, but not in the first seconds of a Job: most Jobs are over by then.
+// saveTimers saves the record if the timers have changed, but not in the first seconds, in which most Jobs finish.
 func (p *planner) saveTimers() {
 	t := &p.Record.Timers
 	if !t.Unsaved {
 		return
 	}
+
 	due := instant.Max(t.Saved, p.Job.CreationTimestamp.Time).Add(timersSaveInterval)
 	clockWasSetBack := t.Saved.After(p.now)
 	switch {
-	case p.Save, clockWasSetBack: // the interval does not apply
+	case p.Save, clockWasSetBack:
+		// The interval does not apply, so the timers are saved now.
 	case p.View.Finish != nil: // the timers are not worth a write of their own
 		return
 	case !p.hasPassed(due):
 		p.wakeAt(due)
 		return
 	}
-	t.Saved, t.Unsaved, p.Save = p.now, false, true
+	t.Saved = p.now
+	t.Unsaved = false
+	p.Save = true
 }
