@@ -52,34 +52,44 @@ const (
 // describe returns the state of a host while the Job is not finished.
 func (f *fleet) describe(h *host) Host {
 	s := f.statusOf(h.name).Status
-	d := Host{Node: h.name, State: h.state, Attempts: int(h.job.Attempts), Wave: int(h.wave), Unreachable: h.failed, Since: metav1.NewTime(h.since)}
+	d := Host{Node: h.name, State: h.state, Attempts: int(h.job.Attempts), Wave: int(h.wave), Unreachable: h.failed}
+	d.Since = metav1.NewTime(h.since)
 	if h.job.Exited {
-		code := int32(h.job.ExitCode)
-		d.ExitCode = &code
+		d.ExitCode = new(int32(h.job.ExitCode))
 	}
 	if s.HasPod {
 		d.Pod = daemonset.PodName(f.Job.Name, s.PodUID)
 	}
-	switch why := h.cause(); {
+
+	why := h.cause()
+	switch {
 	case h.state.isFinal() && why == causeNone:
+		// A result without a cause needs no explanation.
 	case h.removed && !h.state.isFinal():
-		d.Reason, d.Message = HostRemoved, "the host is no longer in the member list"
+		return d.because(HostRemoved, "the host is no longer in the member list")
 	case h.isAway():
-		d.Reason, d.Message = HostUnreachable, "the host was unreachable or not ready when the Job was created"
+		return d.because(HostUnreachable, "the host was unreachable or not ready when the Job was created")
 	case h.failed && h.state == Rebooting:
-		d.Reason, d.Message = causeGoingDown.word(), "the host is rebooting"
+		return d.because(causeGoingDown.word(), "the host is rebooting")
 	case h.failed && !h.isSettled():
-		d.Reason, d.Message = HostUnreachable, "the host is unreachable"
+		return d.because(HostUnreachable, "the host is unreachable")
 	case !h.reported:
-		d.Reason, d.Message = HostNoStatus, "the host has not reported on this Job"
+		return d.because(HostNoStatus, "the host has not reported on this Job")
 	case why != causeNone:
-		d.Reason, d.Message = why.word(), explainCause(why, s, d)
+		return d.because(why.word(), explainCause(why, s, d))
 	case s.Code != daemonset.CodeNone:
-		d.Reason, d.Message = s.Code.String(), s.Explain(f.Job.Name)
+		return d.because(s.Code.String(), s.Explain(f.Job.Name))
 	case h.state == Waiting:
-		d.Reason, d.Message = HostAwaitingTurn, "waiting for its turn"
+		return d.because(HostAwaitingTurn, "waiting for its turn")
 	}
 	return d
+}
+
+// because returns h with a reason and a message.
+func (h Host) because(reason, message string) Host {
+	h.Reason = reason
+	h.Message = message
+	return h
 }
 
 // explainCause returns the text for a host whose status has a cause. Only this host's own status has the whole detail.
@@ -91,7 +101,9 @@ func explainCause(why Cause, s daemonset.Status, d Host) string {
 			text = d.ExitText()
 		}
 	}
-	if d.State == Running && (why == causePodFailed || why == causeNotStarted || why == causePodLost) {
+
+	attemptFailed := why == causePodFailed || why == causeNotStarted || why == causePodLost
+	if d.State == Running && attemptFailed {
 		return fmt.Sprintf("waiting for attempt %d: %s", d.Attempts+1, text)
 	}
 	return text
@@ -102,16 +114,19 @@ func (h Host) ExitText() string { return fmt.Sprint("exit code ", *h.ExitCode) }
 
 // afterFinish returns the state of a host in a finished Job.
 func (h Host) afterFinish() Host {
+	wasUnreachable := h.Unreachable || h.Reason == HostUnreachable
 	switch {
-	case h.State == Waiting && (h.Unreachable || h.Reason == HostUnreachable):
+	case h.State == Waiting && wasUnreachable:
 		h.State = Missed
 	case h.State == Waiting:
-		h.State, h.Reason, h.Message = Missed, HostJobFinished, "the Job finished before the host's turn"
+		h.State = Missed
+		return h.because(HostJobFinished, "the Job finished before the host's turn")
 	case h.State == Rebooting && h.Unreachable:
-		h.Reason, h.Message = HostNotReturned, "the host has not returned from its reboot"
 		h.State = Interrupted
+		return h.because(HostNotReturned, "the host has not returned from its reboot")
 	case h.State == Running && h.Unreachable:
-		h.State, h.Message = Interrupted, h.Message+", and was running the Job"
+		h.State = Interrupted
+		h.Message += ", and was running the Job"
 	}
 	return h
 }

@@ -79,16 +79,19 @@ func (c *Counts) add(s State) {
 	c.Desired++
 }
 
-// Summarize returns the report of a Job. self is this host's Node, and own the status of its last Decision, if there was one.
+// Summarize returns the report of a Job. self is this host's Node, and own the status of its last Decision, if any.
 func Summarize(v View, self *corev1.Node, own daemonset.Status) *Report {
 	f := newFleet(&v, self.Name)
 	f.survey(own, daemonset.WaveOf(v.Waves, self.Labels))
 	j := v.Job
 	r := &Report{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "JobReport"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: j.Namespace, Name: j.Name, UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp},
-		Reboot:     f.Reboot, Started: metav1.NewTime(v.startTime().Truncate(time.Second)), Hosts: make([]Host, len(f.hosts)),
+		TypeMeta: metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "JobReport"},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: j.Namespace, Name: j.Name, UID: j.UID, Generation: j.Generation, CreationTimestamp: j.CreationTimestamp,
+		},
+		Reboot: f.Reboot, Started: metav1.NewTime(v.startTime().Truncate(time.Second)), Hosts: make([]Host, len(f.hosts)),
 	}
+
 	for i := range f.hosts {
 		r.Hosts[i] = f.describe(&f.hosts[i])
 		if v.Finish != nil {
@@ -103,46 +106,66 @@ func Summarize(v View, self *corev1.Node, own daemonset.Status) *Report {
 
 // amend returns the state of a host in the finished Job. The finish has the results that are in no status any more.
 func (f *Finish) amend(h Host) Host {
-	if h.State != Waiting && h.State != Missed && !(h.State.isInTurn() && h.Unreachable) {
+	isLostInTurn := h.State.isInTurn() && h.Unreachable
+	mayBeOutdated := h.State == Waiting || h.State == Missed || isLostInTurn
+	if !mayBeOutdated {
 		return h
 	}
-	if i := slices.IndexFunc(f.Hosts, func(listed Host) bool { return listed.Node == h.Node }); i >= 0 {
-		if listed := f.Hosts[i]; (listed.State.isFinal() && (!h.State.isInTurn() || listed.State != Missed)) || listed.State == NotPlaced {
-			listed.Unreachable = h.Unreachable
-			return listed
-		}
-	} else if f.Omitted == 0 {
-		return Host{Node: h.Node, State: Succeeded, Reason: HostNoDetails, Message: "the host has not reported the details", Wave: h.Wave, Unreachable: h.Unreachable}
-	}
-	if h.State == Rebooting && f.Reason != reasons.HostLost {
+
+	i := slices.IndexFunc(f.Hosts, func(listed Host) bool { return listed.Node == h.Node })
+	switch {
+	case i >= 0 && supersedes(f.Hosts[i].State, h.State):
+		listed := f.Hosts[i]
+		listed.Unreachable = h.Unreachable
+		return listed
+	case i < 0 && f.Omitted == 0: // the finish lists every host that has not succeeded
+		succeeded := Host{Node: h.Node, State: Succeeded, Wave: h.Wave, Unreachable: h.Unreachable}
+		return succeeded.because(HostNoDetails, "the host has not reported the details")
+	case h.State == Rebooting && f.Reason != reasons.HostLost:
 		return h // the Job has ended for another reason, and the host may be on time
 	}
 	return h.afterFinish()
 }
 
+// supersedes reports whether the state that the finish lists for a host replaces the state in the host's last status.
+func supersedes(listed, reported State) bool {
+	beganAfterAll := listed == Missed && reported.isInTurn()
+	return listed == NotPlaced || (listed.isFinal() && !beganAfterAll)
+}
+
+func (r *Report) set(state, reason, message string) {
+	r.State = state
+	r.Reason = reason
+	r.Message = message
+}
+
+// setState sets the state of the Job as a whole, its explanation, and the command that lets the Job continue.
 func (f *fleet) setState(r *Report) {
-	if finish := f.Finish; finish != nil {
-		r.State, r.Reason, r.Message, r.Finished = JobFailed, finish.Reason, finish.Message, finish.Time.DeepCopy()
-		if finish.IsComplete() {
+	if f.Finish != nil {
+		r.set(JobFailed, f.Finish.Reason, f.Finish.Message)
+		r.Finished = f.Finish.Time.DeepCopy()
+		if f.Finish.IsComplete() {
 			r.State = JobComplete
 		}
 		return
 	}
-	r.Reason, r.Message = f.hostFailure(!f.Continue)
-	if r.Reason != "" {
-		r.State = JobFailing
+	reason, message := f.hostFailure(!f.Continue)
+	if reason != "" {
+		r.set(JobFailing, reason, message)
 		return
 	}
+
+	r.set(JobRunning, "", fmt.Sprintf("succeeded on %d of %s", r.Counts.Succeeded, countHosts(int(r.Counts.Desired))))
 	target := fmt.Sprintf("job/%s -n %s", r.Name, r.Namespace)
-	r.State, r.Message = JobRunning, fmt.Sprintf("succeeded on %d of %s", r.Counts.Succeeded, countHosts(int(r.Counts.Desired)))
-	switch why := f.obstacle(); {
+	why := f.obstacle()
+	switch {
 	case f.Parallelism == 0:
-		r.State, r.Reason, r.Message = JobSuspended, reasons.JobSuspended, "no host starts, because parallelism is 0"
+		r.set(JobSuspended, reasons.JobSuspended, "no host starts, because parallelism is 0")
 	case f.Suspended:
-		r.State, r.Reason, r.Message = JobSuspended, reasons.JobSuspended, "no host starts, because spec.suspend is true"
+		r.set(JobSuspended, reasons.JobSuspended, "no host starts, because spec.suspend is true")
 		r.Command = "picket edit " + target
-	case f.Reboots() && f.Older != "":
-		r.State, r.Reason, r.Message = JobBlocked, reasons.OtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts"
+	case f.awaitsOlderJob():
+		r.set(JobBlocked, reasons.OtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts")
 	case f.isHeld():
 		wave := f.common.Stage.OpenWave()
 		title := fmt.Sprintf("wave %d of %d (%s)", wave, len(f.Waves), f.Waves[wave-1].Selector)
@@ -150,21 +173,24 @@ func (f *fleet) setState(r *Report) {
 			r.Message += fmt.Sprintf("; %s ends at %s", title, f.soakEnd().Format(time.RFC3339))
 			return
 		}
-		r.State, r.Reason, r.Message, r.Command = JobHeld, reasons.WaveHeld, title+" is finished and awaits promotion", "picket rollout promote "+target
+		r.set(JobHeld, reasons.WaveHeld, title+" is finished and awaits promotion")
+		r.Command = "picket rollout promote " + target
 		if !f.Waves[wave-1].Hold {
 			r.Message = "no host in " + title + " has run the Job"
 		}
 	case f.awaitsWindow():
-		r.State, r.Reason, r.Message, r.Command = JobHeld, reasons.WindowClosed, r.Message+"; "+f.Window.Message, IgnoreWindowCommand(target)
+		r.set(JobHeld, reasons.WindowClosed, r.Message+"; "+f.Window.Message)
+		r.Command = IgnoreWindowCommand(target)
 		if why.reason != "" {
 			r.Message += "; " + why.message
 		}
 	case why.reason != "":
-		r.State, r.Reason, r.Message, r.Command = JobBlocked, why.reason, why.message, f.commandWithout(why, target)
+		r.set(JobBlocked, why.reason, why.message)
+		r.Command = f.commandWithout(why, target)
 	}
 }
 
-// IgnoreWindowCommand returns the command that lets a Job run outside its maintenance window. target is the Job's arguments.
+// IgnoreWindowCommand returns the command that lets the Job given by target run outside its maintenance window.
 func IgnoreWindowCommand(target string) string {
 	return "picket annotate " + target + " " + window.Annotation + "-  # only if the Job cannot wait"
 }
@@ -182,24 +208,26 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 	stage := f.common.Stage
 	for i, w := range f.Waves {
 		wave := daemonset.WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: daemonset.WaveOpen}
-		switch n := uint(i + 1); {
+		n := uint(i + 1)
+		switch {
 		case stage.HasEnded(n), r.State == JobComplete:
 			wave.State = daemonset.WaveDone
-		case stage.OpenWave() != n:
-			wave.State = daemonset.WaveWaiting
-		case r.Reason == reasons.WindowClosed:
+		case stage.OpenWave() != n, r.Reason == reasons.WindowClosed:
 			wave.State = daemonset.WaveWaiting
 		case r.State == JobHeld && w.Hold:
 			wave.State = daemonset.WaveHeld
 		case r.State == JobHeld, r.State == JobFailed:
 			wave.State = daemonset.WaveStuck
 		case f.isHeld() && !f.soakEnd().IsZero():
-			wave.State, wave.Until = daemonset.WaveSoaking, &metav1.Time{Time: f.soakEnd()}
+			wave.State = daemonset.WaveSoaking
+			wave.Until = &metav1.Time{Time: f.soakEnd()}
 		}
 		waves = append(waves, wave)
 	}
+
 	for _, h := range r.Hosts {
-		if h.Wave == 0 || h.Wave > len(waves) || h.State == NotPlaced {
+		hasWave := h.Wave != 0 && h.Wave <= len(waves)
+		if !hasWave || h.State == NotPlaced {
 			continue
 		}
 		w := &waves[h.Wave-1]
@@ -214,8 +242,8 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 	return waves
 }
 
-// ApplyTo sets the status of the Job that the API serves, its completions, and the annotations that Desired and MissedHosts read. It replaces
-// the map of annotations. A condition that j already has keeps its time.
+// ApplyTo sets the status of the Job that the API serves, its completions, and the annotations that Desired and
+// MissedHosts read. It replaces the map of annotations. A condition that j already has keeps its time.
 func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 	j.Annotations = maps.Clone(j.Annotations)
 	metav1.SetMetaDataAnnotation(&j.ObjectMeta, AnnotationHosts, strconv.Itoa(int(r.Counts.Desired)))
@@ -223,23 +251,29 @@ func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 	if r.Counts.Missed > 0 {
 		j.Annotations[AnnotationMissed] = strconv.Itoa(int(r.Counts.Missed))
 	}
-	s := batchv1.JobStatus{StartTime: r.Started.DeepCopy(), Active: r.Counts.Running, Succeeded: r.Counts.Succeeded, Failed: r.Counts.Failed}
-	// Helm 3 reads no conditions: it waits until status.succeeded reaches spec.completions. Only a complete Job may look like that.
+
+	s := batchv1.JobStatus{Active: r.Counts.Running, Succeeded: r.Counts.Succeeded, Failed: r.Counts.Failed}
+	s.StartTime = r.Started.DeepCopy()
+	// Helm 3 ignores conditions: it considers a Job complete as soon as status.succeeded reaches spec.completions.
 	completions := max(r.Counts.Desired, s.Succeeded+1)
 	if r.State == JobComplete {
-		s.CompletionTime, completions = r.Finished.DeepCopy(), s.Succeeded
+		s.CompletionTime = r.Finished.DeepCopy()
+		completions = s.Succeeded
 	}
 	j.Spec.Completions = &completions
+
 	for _, kind := range conditionsByState[r.State] {
 		since := metav1.NewTime(now.Truncate(time.Second))
-		if i := slices.IndexFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == kind }); i >= 0 {
+		i := slices.IndexFunc(j.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == kind })
+		if i >= 0 {
 			since = j.Status.Conditions[i].LastTransitionTime
 		}
 		if r.Finished != nil {
 			since = *r.Finished
 		}
 		s.Conditions = append(s.Conditions, batchv1.JobCondition{
-			Type: kind, Status: corev1.ConditionTrue, Reason: r.Reason, Message: r.Message, LastProbeTime: since, LastTransitionTime: since,
+			Type: kind, Status: corev1.ConditionTrue, Reason: r.Reason, Message: r.Message,
+			LastProbeTime: since, LastTransitionTime: since,
 		})
 	}
 	j.Status = s
@@ -254,7 +288,7 @@ var conditionsByState = map[string][]batchv1.JobConditionType{
 	JobComplete:  {batchv1.JobSuccessCriteriaMet, batchv1.JobComplete},
 }
 
-// StateOf returns the Job constant for the state of a Job that the API has served, and the condition that explains the state.
+// StateOf returns the Job constant for the state of a Job that the API has served, and the condition that explains it.
 func StateOf(j *batchv1.Job) (string, batchv1.JobCondition) {
 	for _, c := range slices.Backward(j.Status.Conditions) { // see conditionsByState
 		switch c.Type {
