@@ -17,7 +17,7 @@ const (
 	// The delay before the next attempt doubles from firstBackoff to maxBackoff, as in Kubernetes.
 	firstBackoff = 10 * time.Second
 	maxBackoff   = 6 * time.Minute
-	// startPatience is how long after its creation a pod may have an error such as ErrImagePull. It allows for one more try.
+	// startPatience is how long a new pod may have an error such as ErrImagePull. It allows for one more try.
 	startPatience = 20 * time.Second
 )
 
@@ -25,9 +25,13 @@ const (
 func (p *planner) createPod() {
 	r := &p.Record
 	r.Attempts++
-	r.Next, r.Cause, r.Detail, r.ExitCode, p.Save = time.Time{}, causeNone, "", nil, true
+	r.Next = time.Time{}
+	r.ExitCode = nil
+	p.saveCause(causeNone, "")
+
 	message := fmt.Sprintf("attempt %d of %d on this host", r.Attempts, p.BackoffLimit+1)
-	p.Actions = append(p.Actions, daemonset.Action{Kind: daemonset.Create, Revision: p.Revision, Reason: daemonset.ReasonCreate, Message: message})
+	create := daemonset.Action{Kind: daemonset.Create, Revision: p.Revision, Reason: daemonset.ReasonCreate, Message: message}
+	p.Actions = append(p.Actions, create)
 }
 
 // observeAttempt records the end of the current attempt, and stops its pod if it must not continue.
@@ -41,8 +45,11 @@ func (p *planner) observeAttempt() {
 		p.failAttempt(causePodLost, "")
 		return
 	}
-	switch pod := p.observed.Pods[i]; {
-	case pod.Terminating: // its exit code is no result, because it was told to stop
+
+	pod := p.observed.Pods[i]
+	switch {
+	case pod.Terminating:
+		// The pod is being stopped, so its exit code is not a result.
 	case pod.Phase == corev1.PodSucceeded:
 		p.Record.ExitCode = pod.ExitCode
 		p.succeedAttempt()
@@ -119,16 +126,17 @@ func (p *planner) succeedAttempt() {
 	case !p.Reboots():
 		p.end(Succeeded, causeNone, "")
 	case p.Record.Adopted:
-		p.end(Interrupted, causeNewState, "") // a pod that was found without a record gets no further attempt
+		p.end(Interrupted, causeNewState, "") // the record was lost, so the host may have rebooted already
 	default:
-		p.Record.Next, p.Save = p.now, true
+		p.Record.Next = p.now // the reboot is the next step
+		p.Save = true
 	}
 }
 
 // failAttempt schedules the next attempt, or records the failure if there is none. The host keeps its turn meanwhile.
 func (p *planner) failAttempt(why Cause, detail string) {
 	r := &p.Record
-	r.Cause, r.Detail, p.Save = why, detail[:min(len(detail), maxDetail)], true
+	p.saveCause(why, detail)
 	if r.Attempts > p.BackoffLimit || r.Adopted {
 		p.giveUp()
 		return
@@ -138,13 +146,13 @@ func (p *planner) failAttempt(why Cause, detail string) {
 
 // giveUp ends a turn that cannot be completed.
 func (p *planner) giveUp() {
-	switch r := &p.Record; r.Cause {
+	switch p.Record.Cause {
 	case causeNone:
 		p.end(Failed, causeNotRebooted, "")
 	case causePodLost:
-		p.end(Interrupted, r.Cause, r.Detail)
+		p.end(Interrupted, causePodLost, p.Record.Detail)
 	default:
-		p.end(Failed, r.Cause, r.Detail)
+		p.end(Failed, p.Record.Cause, p.Record.Detail)
 	}
 }
 
@@ -156,19 +164,27 @@ func (p *planner) continueTurn() {
 		p.giveUp()
 		return
 	}
+
 	// The step has no deadline during the backoff, or while the Job is suspended.
 	p.wakeAt(r.Next)
 	if !p.hasPassed(r.Next) || p.Suspended {
 		return
 	}
+
 	p.awaitHalt()
 	rebootIsNext := r.Cause == causeNone
 	switch {
-	case !p.mayStart(), rebootIsNext && p.isOtherDoorDown():
+	case !p.mayStart():
+		p.explainDelayedStart()
+		p.giveUpIfOverdue()
+	case rebootIsNext && p.isOtherDoorDown():
+		p.waitFor(causeDoorDown, p.unreachableDoors()[0])
 		p.giveUpIfOverdue()
 	case rebootIsNext:
 		p.reboot()
-	case p.removePods():
+	case slices.ContainsFunc(p.observed.Pods, func(pod Pod) bool { return !pod.Ended }):
+		p.removePods()
+	default:
 		p.createPod()
 	}
 }
@@ -197,19 +213,18 @@ func (p *planner) stopPods(why string) {
 	}
 }
 
-// removePods deletes the finished pods, so that the next pod is the only one. It reports whether all pods have ended.
-func (p *planner) removePods() (gone bool) {
-	gone = true
+// removePods deletes the finished pods, so that the next pod is the only one.
+func (p *planner) removePods() {
 	for _, pod := range p.observed.Pods {
-		gone = gone && pod.Ended
-		if !pod.Ended && !pod.isActive() && !pod.Terminating {
+		hasExited := !pod.Ended && !pod.isActive()
+		if hasExited && !pod.Terminating {
 			p.deletePod(pod, "the next attempt replaces it")
 		}
 	}
-	return gone
 }
 
 func (p *planner) deletePod(pod Pod, why string) {
 	message := fmt.Sprintf("deleting pod %s: %s", pod.Name, why)
-	p.Actions = append(p.Actions, daemonset.Action{Kind: daemonset.Delete, UID: pod.UID, Reason: daemonset.ReasonDelete, Message: message})
+	action := daemonset.Action{Kind: daemonset.Delete, UID: pod.UID, Reason: daemonset.ReasonDelete, Message: message}
+	p.Actions = append(p.Actions, action)
 }

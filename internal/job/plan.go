@@ -12,8 +12,8 @@ import (
 // maxNext limits Decision.Next.
 const maxNext = 64
 
-// Plan decides what this host does for one Job. It is pure, and does not change its arguments. The caller executes the Decision, and calls
-// Plan again after a change or at WakeUp.
+// Plan decides what this host does for one Job. It is pure, and does not change its arguments. The caller executes the
+// Decision, and calls Plan again after a change or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	name := self.Node.Name
 	p := planner{host: self, observed: o, now: now, inScope: v.Scope.Has(name), isDoor: slices.Contains(v.Doors, name)}
@@ -23,28 +23,34 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	}
 	p.fleet = newFleet(&v, name)
 	p.wave = daemonset.WaveOf(v.Waves, self.Node.Labels)
-	acts, hadResult := p.inScope && !o.PodsUnknown, p.Record.State.isFinal()
+
+	canAct := p.inScope && !o.PodsUnknown
+	hadResult := p.Record.State.isFinal()
 	switch {
-	case acts:
+	case canAct:
 		p.place()
 		p.observe()
 	case p.Record.State == Rebooting:
 		p.observeReboot()
-	case p.inScope && !p.Record.State.isFinal():
+	case p.inScope && !hadResult:
 		p.cause = causeNoRuntime
 	}
+
 	if p.isDoor || !hadResult {
 		p.survey(p.buildStatus(), p.wave)
 		p.runTimers()
 	}
-	if acts {
+	if canAct {
 		p.act()
 	}
-	p.Status, p.Send = p.buildStatus(), p.isStatusNeeded()
+
+	p.Status = p.buildStatus()
+	p.Send = p.isStatusNeeded()
 	// The status changes at the end of the soak time.
 	if p.isSoaking() {
 		p.wakeAt(p.soakEnd())
 	}
+
 	if p.isDoor {
 		p.survey(p.Status, p.wave)
 		p.runTimers() // this host's turn may have ended
@@ -55,18 +61,29 @@ func Plan(v View, self Self, o Observed, now time.Time) Decision {
 	return p.Decision
 }
 
-// Unsaved returns what is left of a decision of Plan with Self.CannotSave. saved is the record on disk, and last this host's last status.
-// A result that is not saved may be lost, so the host repeats its last status. A host in its turn adds the cause, so that the deadline runs.
+// Unsaved returns what is left of a decision of Plan with Self.CannotSave. saved is the record on disk, and last this
+// host's last status. A result that is not saved may be lost, so the host repeats its last status.
 func (d Decision) Unsaved(saved Record, last daemonset.Status) Decision {
-	changed := d.Record.State != saved.State && d.Record.State != ""
-	if changed {
-		d.Status, d.Send = last, last.Job.ID == d.Status.Job.ID
-		d.Stage, d.Finish = 0, nil
+	stateChanged := d.Record.State != saved.State && d.Record.State != notBegun
+	if stateChanged {
+		d.Send = last.Job.ID == d.Status.Job.ID
+		d.Status = last
+		d.Stage = 0
+		d.Finish = nil
 	}
-	if s := &d.Status; (changed || !d.Record.Next.Equal(saved.Next)) && stateOf(s.Job).isInTurn() && Cause(s.Job.Cause) != causeHostLost {
-		s.Job.Cause, s.Detail, s.Reason = uint8(causeCannotSave), "", causeCannotSave.text("")
+
+	// A host in its turn reports that it cannot save, so that the progress deadline runs.
+	s := &d.Status
+	stepChanged := stateChanged || !d.Record.Next.Equal(saved.Next)
+	isStuckInTurn := stepChanged && stateOf(s.Job).isInTurn()
+	if isStuckInTurn && Cause(s.Job.Cause) != causeHostLost {
+		s.Job.Cause = uint8(causeCannotSave)
+		s.Detail = ""
+		s.Reason = causeCannotSave.text("")
 	}
-	d.Record, d.Save = saved, false
+
+	d.Record = saved
+	d.Save = false
 	return d
 }
 
@@ -86,28 +103,41 @@ type planner struct {
 	detail string
 }
 
+// waitFor sets what the host waits for. Only its status shows that; the record does not change.
+func (p *planner) waitFor(why Cause, detail string) {
+	p.cause = why
+	p.detail = detail
+}
+
 func (p *planner) place() {
 	p.placement = daemonset.PlaceAt(p.DaemonSet, p.host.Node, p.Record.Evictions, p.now)
 	p.Evicts = p.placement.Evicts
 	p.wakeAt(p.placement.WakeUp)
 	if !maps.Equal(p.Record.Evictions, p.placement.Evictions) {
-		p.Record.Evictions, p.Save = p.placement.Evictions, true
+		p.Record.Evictions = p.placement.Evictions
+		p.Save = true
 	}
 }
 
 // observe updates the record with what has happened on this host. It starts nothing.
 func (p *planner) observe() {
+	// A pod without a record means that the record is lost. The host reports this pod's result, and starts nothing.
 	r := &p.Record
-	if r.State == "" && len(p.observed.Pods) > 0 { // the record is lost: the host reports this pod's result, and starts nothing else
+	if r.State == notBegun && len(p.observed.Pods) > 0 {
 		p.enter(Running)
-		r.Attempts, r.Adopted = 1, true
+		r.Attempts = 1
+		r.Adopted = true
 	}
+
+	mustNotRepeat := p.host.NewState && p.isAtMostOnce()
+	isDueToReboot := p.Reboots() && p.placement.ShouldRun && p.View.Finish == nil
+	cannotReboot := isDueToReboot && p.whyUnable() != ""
 	switch {
-	case r.State == "" && p.host.NewState && p.isAtMostOnce():
+	case r.State == notBegun && mustNotRepeat:
 		p.end(Missed, causeNewState, "") // the host may have run the Job before it lost its records
-	case r.State == "" && p.View.Finish == nil && p.placement.ShouldRun && p.Reboots() && p.whyUnable() != "":
+	case r.State == notBegun && cannotReboot:
 		p.end(Failed, causeCannotReboot, p.whyUnable()) // in its first status, so that no other host starts
-	case r.State == Running && r.Next.IsZero():
+	case r.isInAttempt():
 		p.observeAttempt()
 	case r.State == Rebooting:
 		p.observeReboot()
@@ -118,13 +148,15 @@ func (p *planner) observe() {
 
 // act takes the next step of the host's turn, if it may.
 func (p *planner) act() {
-	switch r := &p.Record; {
-	case r.State == "":
+	r := &p.Record
+	switch {
+	case r.State == notBegun:
 		p.awaitTurn()
-	case r.State == Running && !r.Next.IsZero():
+	case r.isBetweenSteps():
 		p.continueTurn()
-	case r.State == Running && slices.ContainsFunc(p.observed.Pods, Pod.isHeld):
+	case r.isInAttempt() && slices.ContainsFunc(p.observed.Pods, Pod.isHeld):
 		p.awaitHalt()
+		p.explainImpediment()
 		p.Release = p.mayContinue()
 	case r.State.isFinal():
 		p.stopPods("the host has its result")
@@ -133,50 +165,73 @@ func (p *planner) act() {
 
 // enter changes the state in the record.
 func (p *planner) enter(s State) {
-	r := &p.Record
-	r.State, r.Since, r.Next, r.Cause, r.Detail, p.Save = s, p.now, time.Time{}, causeNone, "", true
+	p.Record.State = s
+	p.Record.Since = p.now
+	p.Record.Next = time.Time{}
+	p.saveCause(causeNone, "")
 }
 
 // maxDetail limits Record.Detail in bytes.
 const maxDetail = 1024
 
+// saveCause sets the cause in the record, and has the record saved.
+func (p *planner) saveCause(why Cause, detail string) {
+	p.Record.Cause = why
+	p.Record.Detail = detail[:min(len(detail), maxDetail)]
+	p.Save = true
+}
+
 // end records the host's result.
 func (p *planner) end(s State, why Cause, detail string) {
 	p.enter(s)
-	p.cause = causeNone // it no longer waits
-	p.Record.Cause, p.Record.Detail = why, detail[:min(len(detail), maxDetail)]
+	p.saveCause(why, detail)
+	p.cause = causeNone // the host no longer waits
 }
 
-// mayStart reports whether a pod or a reboot may start now, apart from the rule.
+// mayStart reports whether a pod or a reboot may start now, provided that it is this host's turn.
 func (p *planner) mayStart() bool {
-	if p.Suspended || !p.mayContinue() {
+	jobIsActive := !p.Suspended && p.mayContinue()
+	if !jobIsActive || p.hasOldPod() {
 		return false
 	}
-	if p.hasOldPod() {
+
+	knowsDaemonsAndUnits := p.host.Machine.Ready && !p.host.Machine.System.Unknown
+	return !p.Reboots() || knowsDaemonsAndUnits
+}
+
+// explainDelayedStart sets what the host waits for while mayStart is false.
+func (p *planner) explainDelayedStart() {
+	system := p.host.Machine.System
+	inspectionFailed := system.Unknown && system.Busy != ""
+	switch {
+	case p.Suspended:
+		// The Job's own state explains the delay.
+	case !p.mayContinue():
+		p.explainImpediment()
+	case p.hasOldPod():
 		p.cause = causeOldPod
-		return false
+	case p.Reboots() && inspectionFailed:
+		p.waitFor(causeBusy, system.Busy)
 	}
-	m := p.host.Machine
-	if p.Reboots() && m.System.Unknown && m.System.Busy != "" {
-		p.cause, p.detail = causeBusy, m.System.Busy
-	}
-	return !p.Reboots() || (m.Ready && !m.System.Unknown) // only then are the host's daemons and units known
 }
 
 func (p *planner) hasOldPod() bool { return slices.ContainsFunc(p.observed.OldPods, Pod.isActive) }
 
 // mayContinue reports whether this host knows that the Job has not ended.
 func (p *planner) mayContinue() bool {
-	if p.isEnding() {
-		return false
-	}
-	why := p.impediment()
-	if why != causeNone {
-		p.cause = why
+	if p.isEnding() || p.impediment() != causeNone {
 		return false
 	}
 	reason, _ := p.failure()
 	return reason == ""
+}
+
+// explainImpediment sets the host's impediment, if it has one, as what the host waits for.
+func (p *planner) explainImpediment() {
+	why := p.impediment()
+	if why != causeNone && !p.isEnding() {
+		p.cause = why
+	}
 }
 
 // isEnding reports whether the Job has finished, or this host shuts down.
@@ -193,72 +248,105 @@ func (p *planner) impediment() Cause {
 	return causeNone
 }
 
-// isStatusNeeded reports whether other hosts need this host's status. A finished Job keeps the last status that had its pod.
+// isStatusNeeded reports whether other hosts need this host's status.
 func (p *planner) isStatusNeeded() bool {
 	if !p.inScope {
 		return p.Reboots() // a door outside the scope sends a status, so that only one door reboots at a time
 	}
-	return !p.observed.PodsUnknown || p.View.Finish == nil || p.Record.InTurn() || p.Reboots()
+	// After the finish, a host that cannot list its pods does not replace the last status that had its pod.
+	keepsLastStatus := p.View.Finish != nil && p.observed.PodsUnknown && !p.Record.InTurn()
+	return p.Reboots() || !keepsLastStatus
 }
 
 // buildStatus returns this host's status.
 func (p *planner) buildStatus() daemonset.Status {
 	r := &p.Record
 	s := daemonset.StatusOf(p.placement.Placement, p.reportedPod())
-	s.Node, s.Tag, s.Generation, s.Since = p.self, p.Common.Version().Tag, p.DaemonSet.Generation, r.Since
-	state, why, detail := cmp.Or(r.State, Waiting), r.Cause, r.Detail
+	s.Node = p.self
+	s.Tag = p.Common.Version().Tag
+	s.Generation = p.DaemonSet.Generation
+	s.Since = r.Since
+
+	state := cmp.Or(r.State, Waiting)
+	why := r.Cause
+	detail := r.Detail
+	doesNotFit := !p.inScope || (!p.observed.PodsUnknown && !s.Placed)
 	switch {
-	case r.State == "" && (!p.inScope || (!p.observed.PodsUnknown && !s.Placed)):
+	case r.State == notBegun && doesNotFit:
 		state = NotPlaced
 	case r.Timers.Overdue != "" && !r.State.isFinal():
-		why, detail = causeHostLost, r.Timers.Overdue
+		why = causeHostLost
+		detail = r.Timers.Overdue
 	case p.cause == causeNoRuntime:
-		why, detail = p.cause, ""
-	case r.State == "" && !p.Common.Stage.Admits(p.wave):
-		s.Aside, why, s.Job.Wave = true, causeWave, uint8(p.awaitedWave())
-	case r.State == "" && p.yields():
+		why = causeNoRuntime
+		detail = ""
+	case r.State == notBegun && !p.Common.Stage.Admits(p.wave):
+		why = causeWave
+		s.Aside = true
+		s.Job.Wave = uint8(p.awaitedWave())
+	case r.State == notBegun && p.yields():
 		why = causeOtherJob
 	case p.isSoaking() && r.Cause != causeRelapsed:
-		why, detail = causeSoaking, p.soakEnd().UTC().Format(time.RFC3339)
+		why = causeSoaking
+		detail = p.soakEnd().UTC().Format(time.RFC3339)
 	case p.cause != causeNone:
-		why, detail = p.cause, p.detail
+		why = p.cause
+		detail = p.detail
 	}
-	if r.State != "" && !s.HasPod {
-		s.Code, s.Detail, s.Reason = daemonset.CodeNone, "", "" // the placement no longer matters
+
+	// Once the host has begun, its placement no longer explains why it has no pod.
+	if r.State != notBegun && !s.HasPod {
+		s.Code = daemonset.CodeNone
+		s.Detail = ""
+		s.Reason = ""
 	}
 	if why != causeNone {
-		s.Detail, s.Reason = why.shortDetail(detail), why.text(detail)
+		s.Detail = why.shortDetail(detail)
+		s.Reason = why.text(detail)
 	}
 	if p.acknowledges() {
 		s.View = p.digest
 	}
-	// The pod of a host that has failed may still be stopping.
-	s.Updating = r.InTurn() || slices.ContainsFunc(p.observed.Pods, Pod.isActive) || (p.observed.PodsUnknown && r.State == Failed) ||
-		(p.inScope && p.hasOldPod())
-	s.Job.ID, s.Job.State, s.Job.Cause, s.Job.Attempts = p.id, state.encode(), uint8(why), uint16(r.Attempts)
-	s.Job.Unavailable = p.Reboots() && (p.yields() || !p.host.Machine.Ready || p.host.ShuttingDown)
+
+	hasActivePod := slices.ContainsFunc(p.observed.Pods, Pod.isActive)
+	mayStillBeStopping := r.State == Failed && p.observed.PodsUnknown
+	runsEarlierJob := p.inScope && p.hasOldPod()
+	mayRunPod := hasActivePod || mayStillBeStopping || runsEarlierJob
+	s.Updating = r.InTurn() || mayRunPod
+
+	s.Job.ID = p.id
+	s.Job.State = state.encode()
+	s.Job.Cause = uint8(why)
+	s.Job.Attempts = uint16(r.Attempts)
+	isOutOfService := !p.host.Machine.Ready || p.host.ShuttingDown
+	s.Job.Unavailable = p.Reboots() && (isOutOfService || p.yields())
 	if r.ExitCode != nil {
-		s.Job.Exited, s.Job.ExitCode = true, uint8(*r.ExitCode)
+		s.Job.Exited = true
+		s.Job.ExitCode = uint8(*r.ExitCode)
 	}
 	return s
 }
 
 // acknowledges reports whether other hosts may rely on this host's status.
 func (p *planner) acknowledges() bool {
-	r, saved := &p.Record, &p.observed.Record
+	r := &p.Record
+	lacksPodList := p.inScope && p.observed.PodsUnknown
+	hasNewPromise := r.Away != p.observed.Record.Away || r.Stale != p.observed.Record.Stale
 	switch {
-	case p.View.Finish != nil, p.inScope && p.observed.PodsUnknown:
+	case p.View.Finish != nil, lacksPodList:
 		return false
-	case p.host.CannotSave && (r.Away != saved.Away || r.Stale != saved.Stale):
-		return false // it would forget that it has promised not to start
+	case p.host.CannotSave && hasNewPromise:
+		return false // after a restart, the host would forget that it has promised not to start
 	}
-	return r.State != "" || !p.common.Excluded(p.self)
+	return r.State != notBegun || !p.common.Excluded(p.self)
 }
 
 // reportedPod returns the newest pod that has not ended; nil if there is none.
 func (p *planner) reportedPod() (newest *daemonset.Pod) {
 	for i := range p.observed.Pods {
-		if pod := &p.observed.Pods[i].Pod; !pod.Ended && (newest == nil || pod.Created.After(newest.Created)) {
+		pod := &p.observed.Pods[i].Pod
+		isNewer := newest == nil || pod.Created.After(newest.Created)
+		if isNewer && !pod.Ended {
 			newest = pod
 		}
 	}
@@ -267,8 +355,8 @@ func (p *planner) reportedPod() (newest *daemonset.Pod) {
 
 // awaitedWave returns the wave in which this host runs. A host that has missed its wave runs in the last one.
 func (p *planner) awaitedWave() uint {
-	if stage := p.Common.Stage; stage.HasEnded(p.wave) {
-		return stage.Waves
+	if p.Common.Stage.HasEnded(p.wave) {
+		return p.Common.Stage.Waves
 	}
 	return p.wave
 }
@@ -287,8 +375,11 @@ func (p *planner) soakEnd() time.Time { return p.Record.Since.Add(p.Waves[p.wave
 
 // nextHosts returns the first other hosts that wait for their turn.
 func (p *planner) nextHosts() (next []string) {
-	for i := 0; i < len(p.hosts) && len(next) < min(2*p.Parallelism, maxNext); i++ {
-		if h := &p.hosts[i]; h.name != p.self && h.state == Waiting && !h.aside && !h.failed {
+	limit := min(2*p.Parallelism, maxNext)
+	for i := 0; i < len(p.hosts) && len(next) < limit; i++ {
+		h := &p.hosts[i]
+		couldStart := h.state == Waiting && !h.aside && !h.failed
+		if couldStart && h.name != p.self {
 			next = append(next, h.name)
 		}
 	}

@@ -10,30 +10,35 @@ import (
 // reboot requests the reboot, if the host needs one. The record is saved first, so the request is never repeated.
 func (p *planner) reboot() {
 	m := p.host.Machine
-	switch conditional := p.Options.Reboot == RebootIfRequired; {
+	onlyIfRequired := p.Options.Reboot == RebootIfRequired
+	check := Check{Command: p.Before}
+	switch {
 	case p.whyUnable() != "":
 		p.end(Failed, causeCannotReboot, p.whyUnable())
-	case conditional && m.Required == nil:
+	case onlyIfRequired && m.Required == nil:
 		p.CheckRequired = true
-	case conditional && !*m.Required:
+	case onlyIfRequired && !*m.Required:
 		p.skipReboot()
 	case p.areTooManyDown():
+		p.waitFor(causeHostsDown, daemonset.Named(p.downHosts()))
 		p.giveUpIfOverdue()
 	case m.System.Busy != "":
-		p.cause, p.detail = causeBusy, m.System.Busy
+		p.waitFor(causeBusy, m.System.Busy)
 		p.failIfOverdue(causeStayedBusy)
-	case !p.passes(Check{Command: p.Before}): // last, so that its result is fresh
-		p.cause = causeCheckingBefore
+	case !p.passes(check): // last, so that its result is fresh
+		p.Check = check
+		p.waitFor(causeCheckingBefore, p.lastFailure(check))
 		p.failIfOverdue(causeBeforeFailed)
 	default:
 		p.enter(Rebooting)
 		p.noteDaemons()
-		p.Record.BootID, p.Decision.Reboot = m.BootID, true
+		p.Record.BootID = m.BootID
+		p.Decision.Reboot = true
 		p.observeReboot()
 	}
 }
 
-// failIfOverdue lets a host wait for what detail describes until the step is overdue. why is the cause of the failure then.
+// failIfOverdue fails the host if the step is overdue. The result has the cause why, and the detail from waitFor.
 func (p *planner) failIfOverdue(why Cause) {
 	p.awaitStepDeadline()
 	if p.isStepOverdue() {
@@ -41,11 +46,12 @@ func (p *planner) failIfOverdue(why Cause) {
 	}
 }
 
-// whyUnable returns why the host fails instead of rebooting; "" if it does not. An obstacle counts only when the reboot is certain.
+// whyUnable returns why the host fails instead of rebooting; "" if it does not.
 func (p *planner) whyUnable() string {
 	m := p.host.Machine
-	if p.Options.Reboot == RebootIfRequired && (m.Required == nil || !*m.Required) {
-		return m.Unable
+	isRequired := m.Required != nil && *m.Required
+	if p.Options.Reboot == RebootIfRequired && !isRequired {
+		return m.Unable // an obstacle counts only when the reboot is certain
 	}
 	return cmp.Or(m.Unable, m.Obstacle)
 }
@@ -62,49 +68,55 @@ func (p *planner) noteDaemons() {
 	p.Record.Daemons = slices.Compact(names)
 }
 
-// noteUnits records the systemd units for which the turn is not to blame.
+// noteUnits records the systemd units that were failing before the turn, so that they do not fail the Job.
 func (p *planner) noteUnits() {
-	if s := p.host.Machine.System; p.Reboots() {
-		p.Record.Units = append([]string{}, slices.Concat(s.Failed, s.Restarting)...)
+	system := p.host.Machine.System
+	if p.Reboots() {
+		p.Record.Units = append([]string{}, slices.Concat(system.Failed, system.Restarting)...)
 	}
 }
 
-// passes reports whether a command of the user has succeeded. Otherwise it asks for the command, and sets detail to its last failure.
+// passes reports whether a command of the user has succeeded. An empty command always passes.
 func (p *planner) passes(c Check) bool {
 	last := p.host.Machine.Check
-	if c.Command == "" || (last.Check == c && last.Passed) {
-		return true
-	}
-	p.Check, p.detail = c, ""
-	if last.Check == c {
-		p.detail = last.Failure
-	}
-	return false
+	return c.Command == "" || (last.Check == c && last.Passed)
 }
 
-// skipReboot ends the turn of a host that requires no reboot, when the daemons that its pod may have disturbed are available.
+// lastFailure returns how a command of the user has last failed; "" if it has not exited yet.
+func (p *planner) lastFailure(c Check) string {
+	if p.host.Machine.Check.Check != c {
+		return ""
+	}
+	return p.host.Machine.Check.Failure
+}
+
+// skipReboot ends the turn of a host that needs no reboot, once its daemons are available. The pod may have broken one.
 func (p *planner) skipReboot() {
-	switch awaited := p.awaitedForService(); {
+	awaited := p.awaitedForService()
+	switch {
 	case awaited == "":
 		p.end(Succeeded, causeNotRequired, "")
 	case p.isStepOverdue():
 		p.end(Failed, causeDaemonsLost, awaited)
 	default:
-		p.cause, p.detail = causeAwaitingDaemons, awaited
+		p.waitFor(causeAwaitingDaemons, awaited)
 		p.awaitStepDeadline()
 	}
 }
 
-// areTooManyDown reports whether other hosts have used up the parallelism since this host's turn began. Of the hosts in their
-// turns, the first by name has priority. Hosts that yield to an older Job are not down, and that Job waits for the end of this turn.
-func (p *planner) areTooManyDown() bool {
-	down := p.names(func(h *host) bool {
-		unavailable := h.failed || !h.reported || (h.job.Unavailable && p.Older == "")
-		return h.name != p.self && h.state != NotPlaced && (unavailable || h.state == Rebooting || (h.state == Running && h.name < p.self))
+// areTooManyDown reports whether other hosts have used up the parallelism since this host's turn began.
+func (p *planner) areTooManyDown() bool { return len(p.downHosts()) >= p.Parallelism }
+
+// downHosts returns the other hosts that are down, or that reboot before this host. Of the hosts in their turns, the
+// first by name has priority.
+func (p *planner) downHosts() []string {
+	return p.names(func(h *host) bool {
+		counts := h.name != p.self && h.state != NotPlaced
+		// Hosts that yield to an older Job also report that they are unavailable. They do not count as down, because
+		// that Job waits for the end of this host's turn.
+		isUnavailable := h.job.Unavailable && p.Older == ""
+		isDown := h.failed || !h.reported || isUnavailable
+		rebootsFirst := h.state == Rebooting || (h.state == Running && h.name < p.self)
+		return counts && (isDown || rebootsFirst)
 	})
-	if len(down) < p.Parallelism {
-		return false
-	}
-	p.cause, p.detail = causeHostsDown, daemonset.Named(down)
-	return true
 }

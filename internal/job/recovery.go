@@ -10,10 +10,10 @@ import (
 
 // observeReboot ends the turn when the host is back in service, or the progress deadline has passed.
 func (p *planner) observeReboot() {
-	r, m := &p.Record, p.host.Machine
-	deadline := r.Since.Add(p.Deadline)
+	m := p.host.Machine
+	deadline := p.Record.Since.Add(p.Deadline)
 	switch {
-	case m.BootID != r.BootID:
+	case m.BootID != p.Record.BootID:
 		p.observeRecovery()
 	case m.Unable != "":
 		p.end(Failed, causeNoReboot, m.Unable)
@@ -32,15 +32,17 @@ func (p *planner) explainPendingReboot() {
 	system := p.host.Machine.System
 	becameBusy := system.Busy != "" && !system.Unknown // after the decision to reboot
 	if becameBusy && !p.host.ShuttingDown {
-		p.cause, p.detail = causeBusy, system.Busy
+		p.waitFor(causeBusy, system.Busy)
 		return
 	}
 	p.cause = causeGoingDown
 }
 
-// observeRecovery follows a host that has rebooted. It must become healthy within the progress deadline; the settle time comes on top.
+// observeRecovery follows a host that has rebooted. The host must become healthy within the progress deadline, and then
+// stay healthy for the settle time.
 func (p *planner) observeRecovery() {
-	r, system := &p.Record, p.host.Machine.System
+	r := &p.Record
+	system := p.host.Machine.System
 	deadline := r.Since.Add(p.Deadline)
 
 	// A unit that has only just failed may recover until the deadline. The host keeps its turn meanwhile.
@@ -66,10 +68,12 @@ func (p *planner) observeRecovery() {
 		}
 		p.wakeAt(deadline)
 	}
+
 	if awaited != "" {
-		p.cause, p.detail = causeRecovering, awaited
+		p.waitFor(causeRecovering, awaited)
 		if wasHealthy {
-			p.wakeAt(p.now.Add(time.Second)) // a daemon that has restarted may be available again, so no change would follow
+			// A daemon that has restarted may already be available again. No event would then cause the next plan.
+			p.wakeAt(p.now.Add(time.Second))
 		}
 		p.setHealthy(time.Time{})
 		return
@@ -80,30 +84,36 @@ func (p *planner) observeRecovery() {
 
 // settle ends the turn of a host that has been healthy for the settle time, when the user's check succeeds.
 func (p *planner) settle(deadline time.Time) {
-	switch end := p.Record.Healthy.Add(p.Settle); {
+	end := p.Record.Healthy.Add(p.Settle)
+	check := Check{Command: p.After, After: true}
+	switch {
 	case !p.hasPassed(end):
-		p.cause, p.detail = causeSettling, end.UTC().Format(time.RFC3339)
+		p.waitFor(causeSettling, end.UTC().Format(time.RFC3339))
 		p.wakeAt(end)
-	case p.passes(Check{Command: p.After, After: true}):
+	case p.passes(check):
 		p.end(Succeeded, causeNone, "")
 	case p.hasPassed(deadline):
-		p.end(Failed, causeAfterFailed, p.detail)
+		p.Check = check
+		p.end(Failed, causeAfterFailed, p.lastFailure(check))
 	default:
-		p.cause = causeCheckingAfter
+		p.Check = check
+		p.waitFor(causeCheckingAfter, p.lastFailure(check))
 		p.wakeAt(deadline)
 	}
 }
 
 // setHealthy starts the settle time, or cancels it for the zero time.
 func (p *planner) setHealthy(since time.Time) {
-	if r := &p.Record; !r.Healthy.Equal(since) {
-		r.Healthy, r.Restarts, p.Save = since, maps.Clone(p.host.Machine.Restarts), true
+	if !p.Record.Healthy.Equal(since) {
+		p.Record.Healthy = since
+		p.Record.Restarts = maps.Clone(p.host.Machine.Restarts)
+		p.Save = true
 	}
 }
 
 // awaitedForBoot returns what is awaited until systemd has finished the boot; "" afterwards.
 func (p *planner) awaitedForBoot() string {
-	if s := p.host.Machine.System; s.Unknown || s.Booting {
+	if p.host.Machine.System.Unknown || p.host.Machine.System.Booting {
 		return "its boot to finish"
 	}
 	return ""
@@ -115,9 +125,11 @@ func (p *planner) awaitedForService() string {
 	if !m.Ready || p.host.ShuttingDown {
 		return "its Node to be Ready"
 	}
+
 	var awaited []string
 	for _, name := range p.Record.Daemons {
-		if available, placed := m.Daemons[name]; placed && !available {
+		available, placed := m.Daemons[name]
+		if placed && !available {
 			awaited = append(awaited, name)
 		}
 	}
@@ -126,10 +138,10 @@ func (p *planner) awaitedForService() string {
 
 // awaitedForCalm returns the units that may still recover, and the daemons that have restarted during the settle time.
 func (p *planner) awaitedForCalm() string {
-	r, m := &p.Record, p.host.Machine
+	m := p.host.Machine
 	awaited := p.newUnits(slices.Concat(m.System.Restarting, m.System.Recent))
-	for _, name := range r.Daemons {
-		if !r.Healthy.IsZero() && m.Restarts[name] > r.Restarts[name] {
+	for _, name := range p.Record.Daemons {
+		if !p.Record.Healthy.IsZero() && m.Restarts[name] > p.Record.Restarts[name] {
 			awaited = append(awaited, name)
 		}
 	}
@@ -141,22 +153,27 @@ func (p *planner) newUnits(units []string) []string {
 	if p.Record.Units == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return slices.Contains(p.Record.Units, unit) })
+	hadFailed := func(unit string) bool { return slices.Contains(p.Record.Units, unit) }
+	return slices.DeleteFunc(slices.Clone(units), hadFailed)
 }
 
 // observeRelapse records that a host has broken soon after its turn, which fails the Job.
 func (p *planner) observeRelapse() {
-	r, m := &p.Record, p.host.Machine
+	r := &p.Record
+	m := p.host.Machine
 	if r.Cause == causeRelapsed || p.isEnding() {
 		return
 	}
+
 	// The Job is to blame only if it has changed the host recently.
 	untouched := r.Cause == causeNotRequired && !p.HasPod
 	isRecent := !p.hasPassed(r.Since.Add(p.Deadline)) || p.isSoaking()
 	if untouched || !isRecent {
 		return
 	}
-	broken := slices.DeleteFunc(p.newUnits(m.System.Failed), func(unit string) bool { // other hosts go down meanwhile
+
+	// Other hosts reboot meanwhile, so a failed unit gets no time to recover, unless it is a transient unit.
+	broken := slices.DeleteFunc(p.newUnits(m.System.Failed), func(unit string) bool {
 		return slices.Contains(m.System.Recent, unit) && slices.Contains(m.System.Transient, unit)
 	})
 	for _, name := range m.Unstable {
@@ -164,7 +181,8 @@ func (p *planner) observeRelapse() {
 			broken = append(broken, name)
 		}
 	}
-	if detail := strings.Join(broken, ", "); detail != "" {
-		r.Cause, r.Detail, p.Save = causeRelapsed, detail[:min(len(detail), maxDetail)], true
+	detail := strings.Join(broken, ", ")
+	if detail != "" {
+		p.saveCause(causeRelapsed, detail)
 	}
 }

@@ -2,9 +2,9 @@ package job
 
 import "time"
 
-// A question, such as hasPassed or mayStart, sets no timer. So a rule that waits for a time also requests the plan for that time, in a
-// statement of its own: with wakeAt, or with a function whose name begins with the verb "await". This file has those that several rules
-// share. TestJobQuestionsSetNoTimer checks the separation.
+// A question, such as hasPassed or mayStart, has no effect. So a rule that waits for a time requests the plan for that
+// time in a statement of its own: with wakeAt, or with a function whose name begins with the verb "await". This file
+// has the functions that several rules share. TestJobQuestionsSetNoTimer checks that no question sets a timer.
 
 // hasPassed reports whether t has come.
 func (p *planner) hasPassed(t time.Time) bool { return !p.now.Before(t) }
@@ -33,7 +33,7 @@ func (p *planner) awaitHalt() {
 	}
 }
 
-// awaitFailure requests a plan for when a deadline changes the result of failure. After a reason that applies, later reasons do not matter.
+// awaitFailure requests a plan for when a deadline changes the result of failure, which returns only the first reason.
 func (p *planner) awaitFailure() {
 	reason, _ := p.hostFailure(!p.Continue)
 	if reason != "" || p.isPastDeadline() {
