@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +77,8 @@ var ordinaryHosts = []ordinaryHost{
 		iptables -I FORWARD -i virbr0 -j REJECT; iptables -I FORWARD -o virbr0 -j REJECT`},
 	{name: "ufw", setup: enableUFW, story: (*site).closePortWithUFW},
 	{name: "ufw_after_picket", story: func(s *site) { s.shell(enableUFW); s.closePortWithUFW() }},
+	{name: "ufw_that_denies_routing", story: func(s *site) { s.shell(enableUFW); s.blockPodsWithUFW("route deny from any to any") }},
+	{name: "ufw_that_rejects_routing", setup: enableUFW, story: func(s *site) { s.blockPodsWithUFW("default reject routed") }},
 	{name: "default_policy_after_picket", story: func(s *site) { s.shell("iptables -A FORWARD -j REJECT") }},
 	{name: "systemd-resolved", setup: `mkdir /run/systemd/resolve
 		cp /etc/resolv.conf /run/systemd/resolve; echo nameserver 127.0.0.53 >/etc/resolv.conf`},
@@ -168,6 +171,24 @@ func (s *site) closePortWithUFW() {
 	}
 	s.Must(s.podFetches(router))
 	s.shell("ufw route delete " + rule)
+}
+
+// blockPodsWithUFW follows the remedy for a rule that takes the pods' network. It must leave ufw working, and open no port by itself.
+func (s *site) blockPodsWithUFW(rule string) {
+	s.shell("ufw " + rule)
+	status := s.awaitOutput("ufw blocks", "status")
+	commands := regexp.MustCompile(`ufw route [-\w ]+`).FindAllString(status, 2)
+	if len(commands) != 2 {
+		s.T.Fatalf("picket status lacks the commands for outgoing traffic and for a port:\n%s", status)
+	}
+
+	s.shell(commands[0] + "; ufw reload; ufw status | grep -x 'Status: active'")
+	s.Must(s.podFetches(router))
+	if s.answers(s.witness, s.address, 8080, "pod") == nil {
+		s.T.Error("the remedy for outgoing traffic has opened the port")
+	}
+	s.shell(strings.Replace(commands[1], "CONTAINER_PORT", "80", 1))
+	s.awaitOutput("Nothing is wrong", "status")
 }
 
 // replaceStatsd moves a sender that keeps its socket from a program to the pod, and back.

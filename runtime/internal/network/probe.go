@@ -224,6 +224,12 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 			"--change-interface=%s",
 			packets, v.chain, c.Bridge)}
 	}
+	// ufw cannot read a chain that nft has changed, and then reports that it is inactive.
+	if strings.HasPrefix(v.chain, "ufw") {
+		return refusal{fmt.Errorf("ufw blocks %s (chain %s): run ufw route prepend allow in on %s; to open a hostPort, also run "+
+			"ufw route prepend allow out on %[3]s to any port CONTAINER_PORT", packets, v.chain, c.Bridge)}
+	}
+
 	var rules []string
 	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
 		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
