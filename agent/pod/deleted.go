@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 )
@@ -37,20 +38,25 @@ func (c *Config) Directories(pod *corev1.Pod) Directories {
 
 // HasDeletedVolume reports whether a container's process has a volume, including one that its image declares, whose directory was deleted.
 func HasDeletedVolume(pod *corev1.Pod, container string, pid uint32) (bool, error) {
-	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
+	mounts, err := mountsOf(pid)
 	if err != nil {
 		return false, fmt.Errorf("cannot list the mounts of container %s: %w", container, err)
 	}
-	return hasDeletedVolume(pod, container, string(mounts)), nil
+	return hasDeletedVolume(pod, container, mounts), nil
 }
 
-func hasDeletedVolume(pod *corev1.Pod, container, mountinfo string) bool {
-	for line := range strings.Lines(mountinfo) {
-		fields := strings.Fields(line)
-		if len(fields) < 4 {
-			continue
-		}
-		source, deleted := strings.CutSuffix(fields[3], "//deleted")
+func mountsOf(pid uint32) ([]*mountinfo.Info, error) {
+	file, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return mountinfo.GetMountsFromReader(file, nil)
+}
+
+func hasDeletedVolume(pod *corev1.Pod, container string, mounts []*mountinfo.Info) bool {
+	for _, m := range mounts {
+		source, deleted := strings.CutSuffix(m.Root, "//deleted")
 		above, below, own := strings.Cut(source, "/"+string(pod.UID)+"/")
 		if !deleted || !own {
 			continue

@@ -1,7 +1,10 @@
 package pod
 
 import (
+	"strings"
 	"testing"
+
+	"github.com/moby/sys/mountinfo"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -27,7 +30,11 @@ func TestDeletedVolumes(t *testing.T) {
 		{"subpath", dir + "/containers/subpath/0//deleted", true},
 		{"subpath", dir + "/volumes/conf/..2026_01_02_15_04_05.1/key//deleted", false},
 	} {
-		got := hasDeletedVolume(pod, test.container, "700 650 254:1 "+test.source+" /inside rw - ext4 /dev/vda1 rw\n")
+		mounts, err := mountinfo.GetMountsFromReader(strings.NewReader("700 650 254:1 "+test.source+" /inside rw - ext4 /dev/vda1 rw\n"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := hasDeletedVolume(pod, test.container, mounts)
 		expect(t, test.container+" "+test.source, got, test.want)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -82,9 +83,6 @@ func kernelMountsRecursively() bool {
 	return !errors.Is(unix.MountSetattr(-1, "", unix.AT_EMPTY_PATH, &unix.MountAttr{}), unix.ENOSYS)
 }
 
-// mountEscapes undoes the kernel's octal escapes in a mount point.
-var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
 // mountsUnder lists the mount points at and below dir, the deepest and latest first.
 func mountsUnder(dir string) ([]string, error) {
 	resolved, err := filepath.EvalSymlinks(dir)
@@ -94,19 +92,13 @@ func mountsUnder(dir string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot resolve %s: %w", dir, err)
 	}
-	mountinfo, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(resolved))
 	if err != nil {
 		return nil, fmt.Errorf("cannot list mounts: %w", err)
 	}
 	var found []string
-	for line := range strings.Lines(string(mountinfo)) {
-		fields := strings.Fields(line)
-		if len(fields) < 5 {
-			continue
-		}
-		if point := mountEscapes.Replace(fields[4]); point == resolved || strings.HasPrefix(point, resolved+"/") {
-			found = append(found, point)
-		}
+	for _, m := range mounts {
+		found = append(found, m.Mountpoint)
 	}
 	slices.Reverse(found)
 	slices.SortStableFunc(found, func(a, b string) int { return strings.Count(b, "/") - strings.Count(a, "/") })

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	cgroupsv3 "github.com/containerd/cgroups/v3"
+	"github.com/moby/sys/mountinfo"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
@@ -69,8 +70,8 @@ func Detect() Host {
 		c.swap = file.Exists(cgroupRoot + "/memory/memory.memsw.limit_in_bytes")
 		return c
 	}
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // unreadable: no options
-	c.options = cgroupOptions(string(mounts))
+	mounts, _ := mountinfo.GetMounts(firstUnifiedRoot) // unreadable: no options
+	c.options = cgroupOptions(mounts)
 	// The root cgroup never has this file. picketd's own cgroup has it if the kernel accounts for swap.
 	if own, err := os.ReadFile("/proc/self/cgroup"); err == nil {
 		_, path, _ := strings.Cut(strings.TrimSpace(string(own)), "::")
@@ -108,14 +109,16 @@ func (c Host) supportedLimits(l Limits) Limits {
 	return l
 }
 
-// cgroupOptions finds the options of cgroups v2 in the kernel's list of mounts.
-func cgroupOptions(mountinfo string) (options []string) {
-	for line := range strings.Lines(mountinfo) {
-		_, v2, ok := strings.Cut(strings.TrimSpace(line), " - cgroup2 ")
-		if !ok || !strings.Contains(line, " "+cgroupRoot+" ") {
-			continue
-		}
-		for _, o := range strings.Split(v2[strings.LastIndexByte(v2, ' ')+1:], ",") {
+// firstUnifiedRoot selects the mount of cgroups v2. All such mounts have the same options.
+func firstUnifiedRoot(m *mountinfo.Info) (skip, stop bool) {
+	isRoot := m.FSType == "cgroup2" && m.Mountpoint == cgroupRoot
+	return !isRoot, isRoot
+}
+
+// cgroupOptions returns the options that a further mount of cgroups v2 must repeat.
+func cgroupOptions(mounts []*mountinfo.Info) (options []string) {
+	for _, m := range mounts {
+		for o := range strings.SplitSeq(m.VFSOptions, ",") {
 			switch o {
 			case "nsdelegate", "favordynmods", "memory_localevents", "memory_recursiveprot", "memory_hugetlb_accounting", "pids_localevents":
 				options = append(options, o)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/sys/mountinfo"
+
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 )
 
@@ -121,10 +123,14 @@ func specLimits(host Host, limits Limits) *specs.LinuxResources {
 
 // A container that sees the host's cgroups mounts them anew. On v2 the kernel takes the options of that mount for the host's, too.
 func TestCgroupMount(t *testing.T) {
-	const mountinfo = `24 30 0:22 / /sys rw,nosuid - sysfs sysfs rw
+	const listed = `24 30 0:22 / /sys rw,nosuid - sysfs sysfs rw
 29 24 0:26 / /sys/fs/cgroup rw,nosuid,nodev,noexec,relatime shared:4 - cgroup2 cgroup2 rw,seclabel,nsdelegate,memory_recursiveprot
 `
-	host := Host{Unified: true, options: cgroupOptions(mountinfo)}
+	mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(listed), firstUnifiedRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := Host{Unified: true, options: cgroupOptions(mounts)}
 	for name, test := range map[string]struct {
 		host       Host
 		privileged bool
@@ -132,7 +138,7 @@ func TestCgroupMount(t *testing.T) {
 	}{
 		"its own":        {host, false, "nosuid noexec nodev relatime ro"},
 		"the host's":     {host, true, "nosuid noexec nodev relatime rw nsdelegate memory_recursiveprot"},
-		"the host's, v1": {Host{options: cgroupOptions("")}, true, "nosuid noexec nodev relatime rw"},
+		"the host's, v1": {Host{options: cgroupOptions(nil)}, true, "nosuid noexec nodev relatime rw"},
 	} {
 		if got := strings.Join(test.host.Mount(test.privileged, false).Options, " "); got != test.want {
 			t.Errorf("%s: %s, want %s", name, got, test.want)
