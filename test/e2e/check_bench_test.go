@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -37,4 +38,31 @@ func BenchmarkManyDaemonSets(b *testing.B) {
 	for name, sum := range took {
 		b.ReportMetric(float64(sum.Milliseconds())/float64(b.N), name)
 	}
+}
+
+// BenchmarkCreateWithOneSecret prints the CPU time that a door needs to create 20 and 200 protected DaemonSets that use one Secret.
+func BenchmarkCreateWithOneSecret(b *testing.B) {
+	const daemon = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: d%d}, spec: {selector: {matchLabels: {app: d%[1]d}}, template: {
+  metadata: {labels: {app: d%[1]d}}, spec: {nodeSelector: {absent: x}, containers: [{name: c, image: busybox, envFrom: [{secretRef: {name: s}}]}]}}}}`
+	seconds := map[int]float64{}
+	for _, count := range []int{20, 200} {
+		b.Run(fmt.Sprint(count), func(b *testing.B) {
+			f := newRealFleet(b, 1, 0, lab.Options{})
+			f.Timeout = 5 * time.Minute
+			door := f.Hosts[0]
+			f.protect()
+			f.Run(door, "", "create", "secret", "generic", "s", "--from-literal=key="+strings.Repeat("x", 4096))
+			var all []string
+			for i := range count {
+				all = append(all, fmt.Sprintf(daemon, i))
+			}
+
+			before := runtimetest.CPUTime(b, door.PID())
+			f.Run(door, strings.Join(all, "\n---\n"), "apply", "-f", "-")
+			time.Sleep(10 * time.Second) // the door compares the revisions with the Secret afterwards
+			seconds[count] = (runtimetest.CPUTime(b, door.PID()) - before).Seconds()
+			b.ReportMetric(seconds[count], "cpu-s")
+		})
+	}
+	b.Logf("200 take %.1f times the CPU time of 20", seconds[200]/seconds[20])
 }

@@ -32,6 +32,8 @@ type Transaction struct {
 	Now     time.Time // by the clock of the store
 	Digests Digests
 	Written objects.Written
+
+	SecretTypes SecretTypes
 }
 
 // Get implements objects.Getter. An object of the writes has only its key, version and content.

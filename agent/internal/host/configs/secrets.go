@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"strings"
@@ -11,11 +12,39 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file has the rules by which the snapshots of Secrets differ from those of ConfigMaps. They may hold credentials.
+
+// SecretTypes caches the types of Secrets by key. Otherwise a door would decode a Secret for each DaemonSet that uses it. A nil
+// SecretTypes caches nothing.
+type SecretTypes map[string]typedSecret
+
+type typedSecret struct {
+	body       []byte
+	secretType corev1.SecretType
+}
+
+// of returns "" for an unreadable Secret, which is reported elsewhere.
+func (c SecretTypes) of(o cluster.Object) corev1.SecretType {
+	known, isCached := c[o.Key]
+	if isCached && bytes.Equal(known.body, o.Body) {
+		return known.secretType
+	}
+
+	object, _, _ := objects.Read(o)
+	secret, ok := object.(*corev1.Secret)
+	if !ok {
+		return ""
+	}
+	if c != nil {
+		c[o.Key] = typedSecret{o.Body, secret.Type}
+	}
+	return secret.Type
+}
 
 // followsSecret reports whether the revisions list a Secret: the DaemonSet is protected, and the Secret is Opaque or may be created so.
 func (b *Binding) followsSecret(entry string) bool {
@@ -30,9 +59,7 @@ func (b *Binding) followsSecret(entry string) bool {
 	case o.Withheld:
 		_, follows = Current(b.History)[entry]
 	default:
-		object, _, _ := objects.Read(o) // an unreadable Secret is reported elsewhere
-		secret, ok := object.(*corev1.Secret)
-		follows = ok && secret.Type == corev1.SecretTypeOpaque
+		follows = b.tx.SecretTypes.of(o) == corev1.SecretTypeOpaque
 	}
 	b.secrets[entry] = follows
 	return follows
