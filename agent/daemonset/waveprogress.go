@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -21,6 +22,7 @@ type WaveProgress struct {
 	Recent  bool   // this host has just started or received the version, so it may still lack statuses
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
+	Failure *failure.Failure // the failure that stands, if any; only NewWhyInWaves reads it
 }
 
 const wavesUnsupported = "does not support waves: upgrade it, or remove the annotation " + AnnotationWaves

@@ -150,6 +150,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 	why := &Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
 	why.Window = course.Window
 	why.Check = course.Check
+	why.Failure = course.Failure
 	why.Settings = protect.Settings(ds.Annotations)
 	why.Hosts = slices.Grow(why.Hosts, len(statuses))
 	for _, w := range statuses {

@@ -87,6 +87,8 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 		r.Command = fmt.Sprintf("%s --to-revision=%d  # tries the change again; or apply a corrected version", rolloutCommand(b.ds, "undo"), number)
 	case r.Command != "":
 		// The rollback itself needs a user, and its command comes first.
+	case r.Files != "" && b.course.Failure != nil && b.course.Failure.MayBeHostFault():
+		r.Message += ". " + failure.HostAdvice
 	case r.Files != "":
 		r.Message += ". " + revisionmeta.CorrectFiles(r.Files)
 	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):

@@ -36,7 +36,6 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/job"
-	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/prunedlog"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -239,11 +238,9 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 	if isRollbackOver && fleetlevel.Level8.EnabledAt(d.Common.Level) {
 		delete(d.Object.Annotations, daemonset.AnnotationRolledBack)
 	}
+	course.Failure = d.Failure()
 	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
-	why.Generation, why.Failure = d.ShownGeneration, d.Failure()
-	if why.Failure != nil && why.Failure.MayBeHostFault() {
-		why.Rollout.Message = strings.Replace(why.Rollout.Message, revisionmeta.CorrectFiles(why.Rollout.Files), failure.HostAdvice, 1)
-	}
+	why.Generation = d.ShownGeneration
 	tags.ImagesOfRevision(b.Loop.Tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
 }
