@@ -142,14 +142,12 @@ func (a *attempt) awaitLimit() {
 
 // crashesTooOftenAtStart reports whether max-restarts fails the pod before its deadline.
 func (a *attempt) crashesTooOftenAtStart() bool {
-	switch a.phase() {
-	case phaseReplacing, phaseStarting:
-		// If the old pod was down, the other hosts need the time of the deadline to show that the revision works.
-		return !a.m.Broken && a.exceedsMaxRestarts()
-	case phaseSoaking, phaseWatched, phaseResuming: // judgePod applies the limit
-	case phaseIdle, phaseRestoring, phaseRestored: // no pod is on trial
+	// Once the pod has been available, judgePod applies the limit.
+	if !a.phase().awaitsFirstStart() {
+		return false
 	}
-	return false
+	// If the old pod was down, the other hosts need the time of the deadline to show that the revision works.
+	return !a.m.Broken && a.exceedsMaxRestarts()
 }
 
 // fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.

@@ -92,7 +92,6 @@ func (a *attempt) followHealth() {
 		a.clearIfOutlasted(pod)
 	case phaseRestored:
 		a.observeRestoredPod(pod)
-	case phaseReplacing, phaseStarting, phaseSoaking, phaseWatched, phaseResuming, phaseRestoring: // the attempt is not over
 	}
 	if a.checksVerdict() {
 		a.followOldPod(pod)

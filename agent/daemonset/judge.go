@@ -47,7 +47,6 @@ func (a *attempt) judgePod(pod Pod) {
 		a.judgeStartedPod(pod)
 	case phaseResuming:
 		a.judgeResumingPod(pod)
-	case phaseIdle, phaseReplacing, phaseStarting, phaseRestoring, phaseRestored: // updateWatch does not judge them
 	}
 }
 

@@ -57,11 +57,9 @@ func (a *attempt) followOutage() {
 	if !o.Shared {
 		return
 	}
-	switch a.phase() {
-	case phaseReplacing, phaseStarting:
+	// Once the pod has been available, judgeUpdate forgives the disruptions if they halt the update.
+	if a.phase().awaitsFirstStart() {
 		a.m.Watch.forgive()
-	case phaseSoaking, phaseWatched, phaseResuming: // judgeUpdate forgives the disruptions if they halt the update
-	case phaseIdle, phaseRestoring, phaseRestored: // they have no record
 	}
 }
 

@@ -23,6 +23,14 @@ const (
 	phaseRestored               // a rollback has created the pod; it is observed, but fails no revision
 )
 
+// awaitsFirstStart reports whether the attempt has a new pod, or will have one, that has never been available.
+func (p phase) awaitsFirstStart() bool { return p == phaseReplacing || p == phaseStarting }
+
+// hasBeenAvailable reports whether the attempt has a new pod that is or has been available.
+func (p phase) hasBeenAvailable() bool {
+	return p == phaseSoaking || p == phaseWatched || p == phaseResuming
+}
+
 func (a *attempt) phase() phase {
 	w := &a.m.Watch
 	switch {

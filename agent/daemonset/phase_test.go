@@ -108,6 +108,23 @@ func contactReturnsAfter(d time.Duration) func(*canary) {
 	}
 }
 
+// staysInContactFor is isReadyFor for a canary that other hosts reach meanwhile.
+func staysInContactFor(d time.Duration) func(*canary) {
+	return func(c *canary) {
+		for range d / (10 * time.Second) {
+			c.view.Contact = c.now
+			c.readyFor(10 * time.Second)
+		}
+	}
+}
+
+// takesTurnAgain replaces the restored pod of a canary whose contact has returned.
+func takesTurnAgain(c *canary) {
+	c.plan()
+	c.o.Pods, c.o.Warm = nil, nil
+	getsNewPod(c)
+}
+
 func asRollback(u *updater) { u.view.RolledBackFrom = revA }
 
 // withProtection adds the defaults of a protected fleet, as a door does.
@@ -132,10 +149,14 @@ func TestPhases(t *testing.T) {
 		failedPod = then(soaking, crashes(1), isReadyFor(time.Minute), crashes(1))
 		resuming  = then(soaking, (*canary).reboot)
 		guarded   = startingCanary(nil, withProtection, withContact)
+		shortSoak = startingCanary(map[string]string{AnnotationWaveSoak: "2m"}, withProtection, withContact)
 		restoring = then(guarded, isReadyFor(11*time.Minute))
 		restored  = then(replacingHost(withProtection, asRollback), getsNewPod)
 		joined    = then(idleHost, func(c *canary) { c.o.Pods, c.o.Warm = []Pod{makePod(2, revB, ready)}, nil })
 		updated   = then(watched, updateEnds, timePasses(time.Second))
+
+		watchedWithContact = then(shortSoak, staysInContactFor(3*time.Minute))
+		secondTry          = then(restoring, contactReturnsAfter(3*time.Minute), takesTurnAgain, staysInContactFor(time.Minute))
 
 		crashesTwice = inOrder(crashes(1), isReadyFor(time.Minute), crashes(1))
 		deadline     = timePasses(11 * time.Minute)
@@ -195,12 +216,14 @@ func TestPhases(t *testing.T) {
 		{phaseSoaking, failedPod, "a failed pod is relabeled", relabel, phaseSoaking, true},
 		{phaseSoaking, soaking, "another revision arrives", getsNextRevision, phaseReplacing, false},
 		{phaseSoaking, then(guarded, isReadyFor(time.Minute)), "the canary has no contact", deadline, phaseRestoring, false},
+		{phaseSoaking, secondTry, "the canary loses its contact again", deadline, phaseRestoring, true},
 
 		{phaseWatched, watched, "the pod crashes once", inOrder(crashes(1), isReadyFor(time.Minute)), phaseWatched, false},
 		{phaseWatched, watched, "the pod crashes twice", crashesTwice, phaseWatched, true},
 		{phaseWatched, watched, "the host reboots", (*canary).reboot, phaseResuming, false},
 		{phaseWatched, watched, "the watch time passes during the update", isReadyFor(time.Hour), phaseWatched, false},
 		{phaseWatched, watched, "the update ends", updateEnds, phaseIdle, false},
+		{phaseWatched, watchedWithContact, "the canary has no contact", deadline, phaseRestoring, false},
 
 		{phaseResuming, resuming, "the pod crashes", crashes(9), phaseResuming, false},
 		{phaseResuming, resuming, "the pod has been ready for ten seconds", isReadyFor(12 * time.Second), phaseSoaking, false},

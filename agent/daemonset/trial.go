@@ -49,8 +49,6 @@ func (p phase) ofRecord() trial.Phase {
 		return trial.Running
 	case phaseResuming:
 		return trial.Resuming
-	case phaseReplacing, phaseStarting: // the pod has never been available
-	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 	return trial.Starting
 }

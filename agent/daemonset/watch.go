@@ -165,18 +165,13 @@ func (a *attempt) updateWatch() {
 		a.recordFirstStart(pod)
 	case phaseResuming:
 		a.recordResumption(pod)
-	case phaseSoaking, phaseWatched: // it has started
-	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 
-	// A pod that has just started is judged in the same plan.
-	switch a.phase() {
-	case phaseSoaking, phaseWatched, phaseResuming:
+	// A pod that has just started is judged in the same plan. Until then, only the progress deadline can fail it.
+	if a.phase().hasBeenAvailable() {
 		pod = a.withoutRoutine(pod)
 		a.judge(pod)
 		a.endWatchIfOver(pod)
-	case phaseReplacing, phaseStarting: // only the progress deadline can fail the pod
-	case phaseIdle, phaseRestoring, phaseRestored: // they have no watch
 	}
 }
 
