@@ -126,8 +126,7 @@ func Sum(level uint, hosts []Host) Status {
 	releases := map[string][]string{}
 	for i, h := range hosts {
 		s.Newest = max(s.Newest, h.Level)
-		s.Next = min(s.Next, h.Level)
-		if i == 0 {
+		if i == 0 || h.Level < s.Next {
 			s.Next = h.Level
 		}
 		releases[h.Release] = append(releases[h.Release], h.Name)

@@ -144,7 +144,7 @@ func (m *Manager) ReleaseWaitingPods(now time.Time) {
 		if h.ContentsDeadline.IsZero() || (now.Before(h.ContentsDeadline) && len(m.missingContents(h.Pod.Namespace, &h.Pod.Spec)) > 0) {
 			continue
 		}
-		h.ContentsDeadline = (time.Time{})
+		h.ContentsDeadline = time.Time{}
 		if h.PortWait.Taken == "" && h.Worker != nil {
 			h.Worker.Release()
 		}

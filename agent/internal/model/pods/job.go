@@ -23,7 +23,7 @@ func (h *Pod) HasFinished() bool {
 
 // AllowStarts lets a held pod start its containers.
 func (h *Pod) AllowStarts() {
-	h.Held = (time.Time{})
+	h.Held = time.Time{}
 	if h.Worker != nil {
 		h.Worker.AllowStarts()
 	}
