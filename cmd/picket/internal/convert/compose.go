@@ -96,6 +96,10 @@ func (r *Result) loadProject(ctx context.Context, paths []string) (*types.Projec
 
 // loadFiles is loader.LoadWithContext, with checkModel between its two steps.
 func (r *Result) loadFiles(ctx context.Context, details types.ConfigDetails) (*types.Project, error) {
+	if err := compileSchema(); err != nil {
+		return nil, err
+	}
+
 	var options *loader.Options
 	model, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
 		options = o

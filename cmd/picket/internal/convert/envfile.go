@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
@@ -108,6 +109,7 @@ func (b *budget) readDotEnv(path string, variables types.Mapping, outer dotenv.L
 		return variables.Resolve(name)
 	}
 	defer hideUnsetNames(path, text)()
+	text = append(slices.Clip(text), '\n') // the parser misreads a last line that has only a name
 	err = dotenv.ParseWithFormat(bytes.NewReader(text), "", variables, b.counting(lookUp), dotenv.DotEnv)
 	if b.exceeded != nil {
 		return fmt.Errorf("%s: %w", path, b.exceeded)

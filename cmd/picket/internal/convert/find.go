@@ -40,11 +40,12 @@ var (
 
 func isCompose(path string) bool {
 	if isDirectory(path) {
-		return firstIn(path, defaultNames) != ""
+		main := firstIn(path, defaultNames)
+		return main != "" && !isManifestFile(main)
 	}
 	data, err := readRegular(path, maxComposeBytes)
 	if err != nil {
-		return slices.Contains(defaultNames, filepath.Base(path))
+		return slices.Contains(defaultNames, filepath.Base(path)) && !isManifestFile(path)
 	}
 	text := manifest.PlainText(data)
 	if !bytes.Contains(text, []byte("services")) && !bytes.Contains(text, []byte("include")) {
@@ -52,6 +53,13 @@ func isCompose(path string) bool {
 	}
 	checked := manifest.Check(path, data)
 	return slices.ContainsFunc(checked.Errors, isComposeDocument) || (!hasManifests(checked) && composeKey.Match(text))
+}
+
+// isManifestFile reports whether a file has objects of Kubernetes, valid or not, and no compose document.
+func isManifestFile(path string) bool {
+	checked := manifest.CheckFile(path)
+	hasKind := slices.ContainsFunc(checked.Errors, func(e manifest.Error) bool { return e.Ref.Kind != "" })
+	return (hasManifests(checked) || hasKind) && !slices.ContainsFunc(checked.Errors, isComposeDocument)
 }
 
 // isComposeDocument recognizes how package manifest rejects a compose file.
