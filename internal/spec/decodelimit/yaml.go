@@ -15,26 +15,51 @@ import (
 var ErrBinary = errors.New("a !!binary value is not UTF-8 text and would be corrupted: put the base64 text, without the tag, into the data of a " +
 	"Secret or the binaryData of a ConfigMap")
 
+var (
+	// ErrSyntax matches the error for a document that may have aliases, but cannot be parsed to measure them.
+	ErrSyntax = errors.New("invalid YAML")
+	// ErrSeparators is wrapped by the error for a document that is too large to be parsed.
+	ErrSeparators = errors.New("commas, colons, brackets and list items, which exceeds the limit for YAML: use JSON")
+)
+
+type syntaxError string
+
+func (e syntaxError) Error() string      { return string(e) }
+func (syntaxError) Is(target error) bool { return target == ErrSyntax }
+
+// Size is that of a YAML document with its aliases expanded.
+type Size struct {
+	Nodes, Bytes int
+	LongestList  int
+	HasAliases   bool
+}
+
 // separatorsPerValue allows for separators inside strings. A ConfigMap with a JSON file has many.
 const separatorsPerValue = 2
 
 // YAML checks a YAML document before it is converted to JSON. Check the result with JSON, too: only there are merge keys and tags resolved.
 func (l Limits) YAML(text []byte) error {
+	_, err := l.MeasureYAML(text)
+	return err
+}
+
+// MeasureYAML is YAML for a caller that also limits several documents together.
+func (l Limits) MeasureYAML(text []byte) (Size, error) {
 	// The parser cannot be interrupted, and needs 200 bytes for a node. A separator adds at most a key and a value.
 	if limit := separatorsPerValue * l.Values; countSeparators(text) > limit {
-		return fmt.Errorf("the document has more than %d commas, colons, brackets and list items, which exceeds the limit for YAML: use JSON", limit)
+		return Size{}, fmt.Errorf("the document has more than %d %w", limit, ErrSeparators)
 	}
 	var root yaml.Node
 	if err := yaml.Unmarshal(text, &root); err != nil && bytes.ContainsRune(text, '*') { // the decoder's parser might accept it, and expand aliases
-		return errors.New(quotedAnchor.ReplaceAllString(err.Error(), ""))
+		return Size{}, syntaxError(quotedAnchor.ReplaceAllString(err.Error(), ""))
 	}
 	e := expansion{Limits: l, open: map[*yaml.Node]bool{}}
 	for _, document := range root.Content {
 		if err := e.addNode(document, 0); err != nil {
-			return err
+			return Size{}, err
 		}
 	}
-	return nil
+	return e.size, nil
 }
 
 // quotedAnchor may be a password that lacks its quotes.
@@ -57,26 +82,29 @@ func countSeparators(text []byte) (n int) {
 // expansion measures a document with its aliases expanded, until it reaches a limit.
 type expansion struct {
 	Limits
-	nodes, bytes int
-	aliased      bool
-	open         map[*yaml.Node]bool // anchors that are being expanded
+	size Size
+	open map[*yaml.Node]bool // anchors that are being expanded
 }
 
 func (e *expansion) addNode(node *yaml.Node, depth int) error {
 	if node.Kind == yaml.AliasNode {
-		node, e.aliased = node.Alias, true
+		node = node.Alias
+		e.size.HasAliases = true
 		if e.open[node] {
 			return errors.New("yaml: an anchor contains itself")
 		}
 	}
-	e.nodes++
-	e.bytes += len(node.Value) + len(`"",`)
+	if node.Kind == yaml.SequenceNode {
+		e.size.LongestList = max(e.size.LongestList, len(node.Content))
+	}
+	e.size.Nodes++
+	e.size.Bytes += len(node.Value) + len(`"",`)
 	switch {
 	case depth > MaxDepth:
 		return errDepth
-	case e.bytes > e.Bytes:
+	case e.size.Bytes > e.Bytes:
 		return e.limitError(fmt.Sprintf("is larger than %d MiB", e.Bytes>>20))
-	case e.nodes > 2*e.Values: // keys are nodes, too
+	case e.size.Nodes > 2*e.Values: // keys are nodes, too
 		return e.limitError(fmt.Sprintf("has more than %d values", e.Values))
 	case node.Tag == "!!binary":
 		if value, err := base64.StdEncoding.DecodeString(node.Value); err == nil && !utf8.Valid(value) {
@@ -96,7 +124,7 @@ func (e *expansion) addNode(node *yaml.Node, depth int) error {
 }
 
 func (e *expansion) limitError(limit string) error {
-	if e.aliased {
+	if e.size.HasAliases {
 		return errors.New("with its aliases expanded, the document " + limit)
 	}
 	return errors.New("the document " + limit)

@@ -4,7 +4,6 @@ package checkcmd
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -22,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // checkCommand is `picket check` with its flags.
@@ -162,14 +162,14 @@ func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 	for _, path := range c.files {
 		switch {
 		case path == "-":
-			data, err := io.ReadAll(c.streams.In)
+			data, err := input.Read(stdinName, c.streams.In, input.MaxFile)
 			if err != nil {
-				return nil, fmt.Errorf("cannot read stdin: %w", err)
+				return nil, err
 			}
 			files = append(files, manifest.Check("stdin", data))
 			continue
 		case isPipe(path): // <(helm template .)
-			data, err := os.ReadFile(path)
+			data, err := input.ReadFile(path)
 			if err != nil {
 				return nil, err
 			}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,19 +17,21 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/cmd/picket/internal/convert"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
-// RefuseLostText makes the commands from kubectl below parent fail if they would read only a part of a manifest.
+// RefuseLostText makes the commands from kubectl below parent fail if they would read only a part of a manifest, or input beyond
+// the limits.
 func RefuseLostText(parent *cobra.Command) {
 	for _, cmd := range parent.Commands() {
 		RefuseLostText(cmd)
-		readsManifests := cmd.Flags().Lookup("filename") != nil || cmd.Name() == "kustomize"
-		if !readsManifests || cmd.Name() == "check" { // check reads files as picketd does
+		readsFiles := cmd.Flags().Lookup("filename") != nil || cmd.Name() == "kustomize" || hasFileFlag(cmd)
+		if !readsFiles || cmd.Name() == "check" { // check reads files as picketd does
 			continue
 		}
-		next, input := cmd.PreRunE, &inputCheck{}
+		next, files := cmd.PreRunE, &inputCheck{}
 		cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-			err := input.check(cmd, args)
+			err := files.check(cmd, args)
 			if cmd.Name() == "diff" { // exit code 1 would mean a difference
 				cmdutil.CheckDiffErr(err)
 			}
@@ -51,6 +54,9 @@ type inputCheck struct {
 }
 
 func (c *inputCheck) check(cmd *cobra.Command, args []string) error {
+	if err := c.checkFileFlags(cmd); err != nil {
+		return err
+	}
 	if cmd.Name() == "kustomize" {
 		return checkKustomization(cmp.Or(append(args, ".")...), sets.New[string]())
 	}
@@ -67,10 +73,10 @@ func (c *inputCheck) check(cmd *cobra.Command, args []string) error {
 		var err error
 		switch {
 		case name == "-":
-			err = checkStream(stdinName, peekStdin())
+			err = checkStdin()
 		case isURL(name):
 			http.DefaultClient.Transport = checkedDownloads{} // kubectl has no other way to see a download
-		case isPipe(name):
+		case isStream(name):
 			names[i], err = c.checkPipe(name)
 		default:
 			err = checkFiles(name, recursive)
@@ -82,21 +88,49 @@ func (c *inputCheck) check(cmd *cobra.Command, args []string) error {
 	return cmd.Flags().Lookup("filename").Value.(pflag.SliceValue).Replace(names)
 }
 
+func checkStdin() error {
+	data, err := peekStdin()
+	if err != nil {
+		return err
+	}
+	return checkStream(stdinName, data)
+}
+
 // checkPipe returns the name of another pipe with the same content.
 func (c *inputCheck) checkPipe(name string) (string, error) {
-	if goruntime.GOOS == "windows" { // it has no /dev/fd
-		return name, nil
-	}
-	data, err := os.ReadFile(name)
+	data, readable, err := c.readAhead(name)
 	if err != nil {
 		return "", err
+	}
+	return readable, checkStream(name, data)
+}
+
+// isStream reports whether reading a path consumes its content, as with a pipe or a terminal.
+func isStream(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0
+}
+
+// readAhead returns the content of a file, and a path from which the command can read it again.
+func (c *inputCheck) readAhead(path string) (data []byte, readable string, err error) {
+	if !isStream(path) {
+		data, err = input.Peek(path)
+		return data, path, err
+	}
+	if goruntime.GOOS == "windows" { // it has no /dev/fd
+		return nil, path, nil
+	}
+
+	data, err = input.ReadFile(path)
+	if err != nil {
+		return nil, path, err
 	}
 	pipe, err := pipeWith(data)
 	if err != nil {
-		return "", err
+		return nil, path, err
 	}
 	c.pipes = append(c.pipes, pipe)
-	return fmt.Sprint("/dev/fd/", pipe.Fd()), checkStream(name, data)
+	return data, fmt.Sprint("/dev/fd/", pipe.Fd()), nil
 }
 
 // checkFiles checks a file, a directory, or the matches of a pattern.
@@ -108,7 +142,11 @@ func checkFiles(name string, recursive bool) error {
 	for _, match := range matches {
 		paths, _ := findManifests(match, recursive)
 		for _, path := range paths {
-			if err := checkStream(path, readRegular(path)); err != nil {
+			data, err := input.Peek(path)
+			if err != nil {
+				return err
+			}
+			if err := checkStream(path, data); err != nil {
 				return err
 			}
 		}
@@ -125,7 +163,7 @@ func (checkedDownloads) RoundTrip(request *http.Request) (*http.Response, error)
 		return response, err
 	}
 	defer response.Body.Close()
-	data, err := io.ReadAll(response.Body)
+	data, err := input.Read("the manifest", response.Body, input.MaxFile)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // ManifestInput holds the manifests passed with -f, as `picket check` reads them. kubectl's own commands silently drop duplicate fields and
@@ -42,7 +43,8 @@ func AddManifestCheck(root *cobra.Command, streams genericiooptions.IOStreams) *
 			g.readManifests(cmd)
 			serverSide, _ := cmd.Flags().GetBool("server-side")
 			cmdutil.BehaviorOnFatal(func(message string, code int) {
-				if !serverSide { // with server-side apply an object may have only some of its fields
+				// With server-side apply, an object may have only some of its fields.
+				if !serverSide || strings.Contains(message, wrongType) {
 					fmt.Fprint(streams.ErrOut, cli.EscapeControls(g.explainError(message)))
 				}
 				cli.ExitWithMessage(g.correctLines(message), code)
@@ -72,7 +74,7 @@ func (g *ManifestInput) readManifests(cmd *cobra.Command) {
 	for _, name := range names {
 		switch {
 		case name == "-":
-			g.stdin = peekStdin()
+			g.stdin, _ = peekStdin() // inputCheck has reported an error
 			g.files = append(g.files, manifest.Check(stdinName, g.stdin))
 		case !strings.Contains(name, "://") && !isPipe(name):
 			check := checkCommand{files: []string{name}, recursive: recursive}
@@ -101,12 +103,15 @@ func (g *ManifestInput) reportSilentChanges() error {
 }
 
 // peekStdin returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.
-func peekStdin() []byte {
-	data, _ := io.ReadAll(os.Stdin)
+func peekStdin() ([]byte, error) {
+	data, err := input.Read(stdinName, os.Stdin, input.MaxFile)
+	if errors.Is(err, input.ErrTooLarge) {
+		return nil, err
+	}
 	if pipe, err := pipeWith(data); err == nil {
 		os.Stdin = pipe
 	}
-	return data
+	return data, nil
 }
 
 func pipeWith(data []byte) (*os.File, error) {
@@ -172,9 +177,15 @@ func (g *ManifestInput) checkIn(namespace, path string) manifest.CheckedFile {
 	}
 }
 
-// explainError returns the errors of `picket check` if err is hard to read: a JSON patch followed by the reason, or an error of a parser.
+// wrongType is in the error of encoding/json for a value of the wrong type.
+const wrongType = "cannot unmarshal "
+
+// unreadableError matches a JSON patch followed by the reason, and the errors of parsers and decoders, which lack the line or the key.
+var unreadableError = regexp.MustCompile(`patch: Invalid value: |error parsing |` + wrongType)
+
+// explainError returns the errors of `picket check` if err is hard to read.
 func (g *ManifestInput) explainError(err string) (text string) {
-	if !strings.Contains(err, "patch: Invalid value: ") && !strings.Contains(err, "error parsing ") {
+	if !unreadableError.MatchString(err) {
 		return ""
 	}
 	for _, e := range g.allErrors() {

@@ -16,6 +16,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -59,6 +60,9 @@ func (e *fleetEntry) logsInToFleet() bool {
 
 func loadKubeconfig(path string, stdin io.Reader) (*clientcmdapi.Config, error) {
 	if path != "-" || stdin == nil {
+		if err := input.CheckSize(path); err != nil {
+			return nil, err
+		}
 		return clientcmd.LoadFromFile(path)
 	}
 	text, err := io.ReadAll(io.LimitReader(stdin, maxKubeconfig))

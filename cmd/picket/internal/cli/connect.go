@@ -23,6 +23,7 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/credentials"
 	"github.com/picketd/picket/cmd/picket/internal/failover"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // defaultSocket is the default of picketd's api.socket.
@@ -110,6 +111,9 @@ func (c *Connection) selectEndpoint() {
 // request.
 func (c *Connection) prepare(cmd *cobra.Command) error {
 	c.selectEndpoint()
+	if err := errors.Join(input.CheckSize(*c.Flags.KubeConfig), checkTemplateSize(cmd)); err != nil {
+		return err
+	}
 	if err := c.checkMachine(cmd); err != nil {
 		return err
 	}

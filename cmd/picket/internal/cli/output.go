@@ -15,6 +15,8 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/printers"
 	"k8s.io/client-go/rest"
+
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // AddOutput adds -o and the flags that belong to it.
@@ -28,6 +30,17 @@ func AddWideOutput(cmd *cobra.Command, output *genericclioptions.PrintFlags) {
 	AddOutput(cmd, output)
 	flag := cmd.Flags().Lookup("output")
 	flag.Usage = strings.Replace(flag.Usage, "(", "(wide, ", 1)
+}
+
+// checkTemplateSize applies the limit of input to the file of a format such as -o jsonpath-file=PATH.
+func checkTemplateSize(cmd *cobra.Command) error {
+	output, _ := cmd.Flags().GetString("output") // the command may have no such flag
+	template, _ := cmd.Flags().GetString("template")
+	format, path, _ := strings.Cut(output, "=")
+	if !strings.HasSuffix(format, "file") {
+		return nil
+	}
+	return input.CheckSize(cmp.Or(path, template))
 }
 
 // PrintAs prints a result in the format that -o selects.

@@ -3,7 +3,6 @@ package datacmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/protocol/losses"
 )
 
@@ -150,7 +150,7 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 		defer f.Close()
 		in = f
 	}
-	text, err := io.ReadAll(in)
+	text, err := input.Read(path, in, input.MaxBundle)
 	if err != nil {
 		return file, err
 	}

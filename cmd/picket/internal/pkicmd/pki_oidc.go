@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // oidcLogin is how a client gets its ID token.
@@ -114,7 +114,7 @@ func (l browserLogin) user() (*clientcmdapi.AuthInfo, error) {
 
 // readCertificates returns only the certificates of a file, which may also have a private key.
 func readCertificates(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/text/typo"
 )
 
@@ -194,7 +195,7 @@ func parseRevocation(args []string, serial, file string) (*pki.Revocation, error
 
 // readCertificate reads a certificate, or the one of a kubeconfig's current user.
 func readCertificate(file string) (*x509.Certificate, error) {
-	text, err := os.ReadFile(file)
+	text, err := input.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

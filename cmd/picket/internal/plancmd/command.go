@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -53,8 +54,12 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		Hidden: true,
 		Args:   cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			text, err := input.Read("stdin", streams.In, input.MaxBundle)
+			if err != nil {
+				return err
+			}
 			var r request
-			if err := json.NewDecoder(streams.In).Decode(&r); err != nil {
+			if err := json.Unmarshal(text, &r); err != nil {
 				return fmt.Errorf("stdin has no request of the Ansible collection: %w. To preview a manifest, run: picket diff -f FILE", err)
 			}
 			hosts, err := parseHosts(r.Hosts)

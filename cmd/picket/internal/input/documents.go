@@ -1,0 +1,110 @@
+package input
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/decodelimit"
+)
+
+// maxDocuments is the limit of a file in the manifests directory.
+const maxDocuments = 50_000
+
+// limits are those of a List in a manifest file, except for the size: the output of get can have a whole fleet. A door applies the
+// stricter limits of an object.
+var limits = decodelimit.Limits{Bytes: MaxFile, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
+
+// CheckDocuments returns an error if YAML or JSON text would take too much memory or time to decode. It does not report syntax errors.
+func CheckDocuments(source string, data []byte) error {
+	var aliased decodelimit.Size // of all documents with aliases
+	line, count := 1, 0
+	for document := range splitBefore(manifest.PlainText(data), "---") {
+		count++
+		if count > maxDocuments {
+			return fmt.Errorf("%s has more than %d documents: split it into several files", source, maxDocuments)
+		}
+		if err := checkDocument(document, &aliased); err != nil {
+			return manifest.Error{Source: source, Line: line, Text: err.Error()}
+		}
+		line += bytes.Count(document, []byte("\n"))
+	}
+	return nil
+}
+
+func checkDocument(text []byte, aliased *decodelimit.Size) error {
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+		if isJSON, err := checkJSON(text); isJSON {
+			return err
+		}
+	}
+	err := checkYAML(text, aliased)
+	if errors.Is(err, decodelimit.ErrSeparators) && bytes.Contains(text, []byte("\nitems:\n- ")) {
+		return checkItems(text, aliased)
+	}
+	return err
+}
+
+// checkJSON allows twice the values of YAML, because JSON is cheaper to decode. Text that only begins like JSON is YAML.
+func checkJSON(text []byte) (isJSON bool, err error) {
+	forJSON := limits
+	forJSON.Values *= 2
+	if err := forJSON.JSON(text); err != nil {
+		return true, err
+	}
+	return !bytes.ContainsRune(text, '*') || json.Valid(text), nil
+}
+
+// checkItems checks each item of a List as get prints it. The strings in its ConfigMaps can have millions of commas.
+func checkItems(list []byte, aliased *decodelimit.Size) error {
+	if bytes.Count(list, []byte("\n- ")) > limits.Items {
+		return fmt.Errorf("the List has more than %d items: split it into several files", limits.Items)
+	}
+	for item := range splitBefore(list, "- ") {
+		if err := checkYAML(item, aliased); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkYAML(text []byte, aliased *decodelimit.Size) error {
+	size, err := limits.MeasureYAML(text)
+	isReportedLater := errors.Is(err, decodelimit.ErrSyntax) || errors.Is(err, decodelimit.ErrBinary)
+	switch {
+	case isReportedLater:
+		return nil
+	case err != nil:
+		return err
+	case size.LongestList > limits.Items:
+		return fmt.Errorf("a list has more than %d items: split it into several objects", limits.Items)
+	case !size.HasAliases:
+		return nil
+	}
+
+	aliased.Nodes += size.Nodes
+	aliased.Bytes += size.Bytes
+	if aliased.Nodes > 2*limits.Values || aliased.Bytes > limits.Bytes {
+		return errors.New("with their aliases expanded, the documents up to here are too large: split them into several files")
+	}
+	return nil
+}
+
+// splitBefore returns the parts of a text. Each but the first begins with a line that has the prefix.
+func splitBefore(text []byte, prefix string) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for len(text) > 0 {
+			end := bytes.Index(text, []byte("\n"+prefix)) + 1
+			if end == 0 {
+				end = len(text)
+			}
+			if !yield(text[:end]) {
+				return
+			}
+			text = text[end:]
+		}
+	}
+}
