@@ -62,6 +62,8 @@ a compose file. Then run 'picket status'.`
 	_ = root.PersistentFlags().MarkHidden("kuberc") // fails only for an unknown flag
 	renameInHelp(root)
 	cli.PrepareConnection(root, conn)
+	acceptHostsAsNodes(root)
+	suggestDaemonSets(root)
 	return root
 }
 
@@ -103,6 +105,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.AddProjectDelete(root, f, streams)
 	kubectlcmd.AddWaitFailures(root, f, streams)
 	cli.ExplainVersion(root)
+	rewriteCompletionHelp(root)
 }
 
 func removeSubcommands(parent *cobra.Command, names []string) {

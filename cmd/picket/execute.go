@@ -28,7 +28,7 @@ func execute(root *cobra.Command) error {
 		klog.EnableContextualLogging(false)
 		return prepare(cmd, args)
 	}
-	return root.Execute()
+	return explainUnknownCommand(root.Execute())
 }
 
 // withoutPlugins calls build while PATH is empty: kubectl would search every directory in PATH for plugins to list in its help.

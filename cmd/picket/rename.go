@@ -5,6 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 )
 
 // kubectlName matches kubectl as the name of the command, not as a part of an annotation, a field manager or an address.
@@ -49,3 +51,23 @@ func isOwnCommand(cmd *cobra.Command) bool {
 }
 
 func replaceKubectl(text string) string { return kubectlName.ReplaceAllString(text, "${1}picket${2}") }
+
+// rewriteCompletionHelp replaces kubectl's instructions, which would overwrite the completion files of kubectl.
+func rewriteCompletionHelp(root *cobra.Command) {
+	cmd := cli.MustFind(root, "completion")
+	cmd.Long = "Print the completion code for bash, zsh, fish or powershell. The deb and rpm packages already install it for the first three."
+	cmd.Example = `  # Load the completions into the current bash, which needs the package bash-completion
+  source <(picket completion bash)
+
+  # Install them for bash
+  picket completion bash > /etc/bash_completion.d/picket
+
+  # Install them for zsh
+  picket completion zsh > "${fpath[1]}/_picket"
+
+  # Install them for fish
+  picket completion fish > ~/.config/fish/completions/picket.fish
+
+  # Install them for PowerShell
+  picket completion powershell >> $PROFILE`
+}

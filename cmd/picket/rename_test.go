@@ -26,7 +26,16 @@ func TestRenamed(t *testing.T) {
 }
 
 func TestHelpNamesNoKindThatPicketLacks(t *testing.T) {
-	lacking := regexp.MustCompile(`(?i).{0,40}(deployment|deploy/|stateful ?set|replica ?set|replication ?controller|cronjob|\b(rc|rs)\b).{0,40}`)
+	expectNotInHelp(t, `deployment|deploy/|stateful ?set|replica ?set|replication ?controller|cronjob|\b(rc|rs)\b`)
+}
+
+func TestHelpLeavesTheFilesOfKubectlAlone(t *testing.T) {
+	expectNotInHelp(t, ` > .*(kubectl|\.kube\b)|install-kubectl`)
+}
+
+func expectNotInHelp(t *testing.T, pattern string) {
+	t.Helper()
+	lacking := regexp.MustCompile(`(?i).{0,40}(` + pattern + `).{0,40}`)
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		renameInCommand(cmd)

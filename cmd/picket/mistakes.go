@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+
+	"github.com/picketd/picket/cmd/picket/internal/cli"
+)
+
+// This file handles what users type who know Docker and systemd, but not kubectl.
+
+// adviceForWords replaces cobra's suggestions, which only compare spellings.
+var adviceForWords = map[string]string{
+	"restart":   "To restart a daemon on all hosts, run: picket rollout restart ds/NAME",
+	"rollback":  "To return to the previous revision, run: picket rollout undo ds/NAME",
+	"undo":      "To return to the previous revision, run: picket rollout undo ds/NAME",
+	"start":     "To start a daemon, run: picket apply -f FILE",
+	"stop":      `To remove a daemon, run: picket delete ds/NAME. To stop it for a while, see "Common tasks" in the manual`,
+	"rm":        "To remove a daemon, run: picket delete ds/NAME",
+	"ps":        "To list the pods of all hosts, run: picket get pods -o wide",
+	"uninstall": "To remove a daemon, run: picket delete ds/NAME. To remove picket from a host, see: picketd uninstall --help",
+}
+
+// unknownCommand matches cobra's error, which has no type.
+var unknownCommand = regexp.MustCompile(`^unknown command "(\w+)" for "picket"`)
+
+func explainUnknownCommand(err error) error {
+	if err == nil {
+		return nil
+	}
+	match := unknownCommand.FindStringSubmatch(err.Error())
+	if match == nil || adviceForWords[match[1]] == "" {
+		return err
+	}
+	return fmt.Errorf("%s\n%s", match[0], adviceForWords[match[1]])
+}
+
+// suggestDaemonSets adds advice to kubectl's error for a subcommand of rollout whose only argument is a name without a type.
+func suggestDaemonSets(root *cobra.Command) {
+	beforeEachCommand(root, func(cmd *cobra.Command, args []string) {
+		isRollout := cmd.HasParent() && cmd.Parent().Name() == "rollout"
+		if !isRollout || len(args) != 1 {
+			return
+		}
+		cmdutil.BehaviorOnFatal(func(message string, code int) {
+			if strings.Contains(message, fmt.Sprintf("doesn't have a resource type %q", args[0])) {
+				message = fmt.Sprintf("%s\nFor a DaemonSet, run: %s ds/%s", strings.TrimSpace(message), cmd.CommandPath(), args[0])
+			}
+			cli.ExitWithMessage(message, code)
+		})
+	})
+}
+
+// commandsWithTypes take TYPE, or one or more TYPE/NAME, as their first arguments.
+var commandsWithTypes = strings.Fields("annotate delete describe edit explain get label patch taint wait")
+
+var (
+	hostType   = regexp.MustCompile(`(^|,)hosts?(,|$)`)
+	hostByName = regexp.MustCompile(`^hosts?(/[-.\w]*\w)$`) // not host/rack=a or host/rack-, which change a label
+)
+
+// acceptHostsAsNodes lets users write the manual's word for a Node.
+func acceptHostsAsNodes(root *cobra.Command) {
+	topNode := cli.MustFind(root, "top", "node")
+	topNode.Aliases = append(topNode.Aliases, "host", "hosts")
+	beforeEachCommand(root, func(cmd *cobra.Command, args []string) {
+		if len(args) == 0 || cmd.Parent() != root {
+			return
+		}
+		hasTypes := slices.Contains(commandsWithTypes, cmd.Name())
+		if !hasTypes && cmd.Name() != "logs" {
+			return
+		}
+		for i := range args {
+			args[i] = hostByName.ReplaceAllString(args[i], "node$1")
+		}
+		if hasTypes {
+			args[0] = hostType.ReplaceAllString(args[0], "${1}nodes$2")
+		}
+	})
+}
+
+// beforeEachCommand calls prepare before a command runs. The command gets the same slice of arguments.
+func beforeEachCommand(root *cobra.Command, prepare func(cmd *cobra.Command, args []string)) {
+	next := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		prepare(cmd, args)
+		return next(cmd, args)
+	}
+}
