@@ -48,6 +48,7 @@ var quickStartRecipes = []recipe{
 	{[]place{{recovery, "Replace a failed disk"}, {recovery, "Recover missing data"}, {recovery, "Restore a snapshot"}}, rebuiltDoor},
 	{[]place{{recovery, "The only door is lost"}, {usersDoc, "Renew a kubeconfig"}}, lostDoor},
 	{[]place{{recovery, "The CA key is lost"}, {hostsDoc, "Reset a host"}}, lostDoorAndAuthority},
+	{taskSections, commonTasks},
 }
 
 // setupSections show how to set up a fleet, to maintain it or to diagnose it. They are not about theft or loss, so they need no recipe.
@@ -71,7 +72,7 @@ var setupSections = []place{
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.
 func TestEverySectionHasATest(t *testing.T) {
-	for _, page := range []string{security, theft, recovery, certificatesDoc} {
+	for _, page := range []string{security, theft, recovery, certificatesDoc, tasksPage} {
 		sections, err := ReadPage(page)
 		if err != nil {
 			t.Fatal(err)

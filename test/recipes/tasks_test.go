@@ -1,0 +1,116 @@
+//go:build realhost
+
+package recipes
+
+import (
+	"regexp"
+	"strings"
+)
+
+const tasksPage = "../../docs/tasks.md"
+
+const (
+	someHosts      = "Run a daemon on some hosts only"
+	changePassword = "Change a password"
+	passwordStore  = "Use passwords from Vault or a similar store"
+	stopDaemon     = "Stop a daemon for an hour"
+	besideDocker   = "Run picket on a host that has Docker"
+	withoutTLS     = "Pull from a registry without TLS"
+	privateImage   = "Use a private image in a compose file"
+	newAddresses   = "Give a whole site new addresses"
+)
+
+var taskSections = []place{
+	{tasksPage, someHosts}, {tasksPage, changePassword}, {tasksPage, passwordStore}, {tasksPage, stopDaemon},
+	{tasksPage, besideDocker}, {tasksPage, withoutTLS}, {tasksPage, privateImage}, {tasksPage, newAddresses},
+}
+
+// commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses.
+func commonTasks(r *reader) {
+	r.run(r.task(someHosts, "label node") + " && " + r.task(someHosts, "--node-selector"))
+	r.runsOn("db-agent", "host-07")
+	r.contains(r.run(r.task(besideDocker, "get pods")), "db-agent")
+	r.run("picket delete ds/db-agent")
+	r.useRegistry()
+
+	original := r.run("picket get secret login -o yaml | grep -v 'resourceVersion\\|uid\\|creationTimestamp'")
+	r.run(`picket patch ds/web --type=json -p '[{"op":"remove","path":"/spec/template/spec/nodeSelector"}]'`)
+	r.runsOn("web", "host-01 host-02 host-07")
+	r.run(strings.Replace(r.task(changePassword, "create secret"), "PASSWORD", "first", 1))
+	r.until("picket exec ds/web -- cat /login/password", "first")
+	r.run(r.task(changePassword, "rollout restart") + " && picket rollout status ds/web")
+	r.run(r.task(stopDaemon, `"stopped"`))
+	r.runsOn("web", "")
+	r.run(r.task(stopDaemon, "rollout undo"))
+	r.runsOn("web", "host-01 host-02 host-07")
+
+	r.run("picket annotate ds/web picket.io/wave-soak=2s && " + r.task(changePassword, "picket protect"))
+	r.write("bin/vault", "#!/bin/sh\nprintf second\n")
+	r.run(r.task(passwordStore, "vault kv"))
+	r.contains(r.run("picket exec ds/web -- cat /login/password && picket history ds/web"), "second", "login")
+	r.stopProtectedDaemon()
+
+	r.write("login.yaml", original)
+	r.run("picket apply -f login.yaml --wait")
+	r.keepsContainer(func() {
+		token := regexp.MustCompile(`picket1_\S+`).FindString(r.run(r.task(newAddresses, "token create")))
+		r.on(r.plain).run(strings.Replace(r.task(newAddresses, "picket join"), "TOKEN", token, 1))
+	})
+}
+
+func (r *reader) task(heading, text string) string {
+	r.t.Helper()
+	return r.printedIn(tasksPage, heading, text)
+}
+
+// runsOn waits until exactly these hosts have a pod of a DaemonSet, and its update has ended.
+func (r *reader) runsOn(daemon, hosts string) {
+	r.t.Helper()
+	list := `picket get pods -o custom-columns=:.spec.nodeName,:.metadata.name | awk '$2 ~ /^` + daemon + `-/ { print $1 }' | sort | xargs`
+	r.until(`echo "[$(`+list+`)]"`, "["+hosts+"]")
+	r.run("picket rollout status ds/" + daemon)
+}
+
+func (r *reader) stopProtectedDaemon() {
+	const all = "host-01 host-02 host-07"
+	undo := r.task(stopDaemon, "rollout undo")
+	r.run(r.task(stopDaemon, `"stopped"`) + "\n" + r.task(stopDaemon, "promote"))
+	r.runsOn("web", "")
+	r.run(undo)
+	r.runsOn("web", all)
+
+	var excludeHost []string
+	for _, line := range []string{"--patch-file", "nodeAffinity", "NotIn"} {
+		excludeHost = append(excludeHost, r.task(stopDaemon, line))
+	}
+	r.used[usage(tasksPage, stopDaemon, "END")] = true
+	r.run(strings.Join(excludeHost, "\n") + "\nEND")
+	r.runsOn("web", "host-01 host-02")
+	r.run(undo)
+	r.runsOn("web", all)
+
+	r.run(r.task(stopDaemon, "NoExecute"))
+	r.runsOn("web", "host-01 host-02")
+	r.run(r.task(stopDaemon, "maintenance-"))
+	r.runsOn("web", all)
+}
+
+// useRegistry pulls from the lab's registry under its own address. It has no TLS.
+func (r *reader) useRegistry() {
+	registry := r.lab.Registry
+	image := registry.Host + "/library/busybox"
+	filled := strings.NewReplacer("REGISTRY", registry.Host, "USER", "ci", "PASSWORD", "s3cret", "/etc/containerd", r.lab.Dir)
+	r.contains(r.exits(1, "picket image pull "+image), "TLS handshake")
+	r.run(filled.Replace(r.task(withoutTLS, "mkdir") + " && " + r.task(withoutTLS, "hosts.toml")))
+	r.run("picket image pull " + image)
+
+	registry.RequireLogin("ci", "s3cret")
+	defer registry.RequireLogin("", "")
+	r.write("compose.yaml", "services: {private: {image: '"+image+"', pull_policy: always, command: sleep 86400, stop_grace_period: 1s}}")
+	r.exits(1, "picket image pull "+image)
+	for _, step := range []string{"docker-registry", "ServiceAccount", "compose.yaml"} {
+		r.run(filled.Replace(r.task(privateImage, step)))
+	}
+	r.runsOn("private", "host-01 host-02 host-07")
+	r.run("picket delete -f compose.yaml")
+}
