@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/sys/chans"
+	"github.com/picketd/picket/internal/text/oneline"
 )
 
 const (
@@ -104,7 +105,7 @@ func (f *Consumer) reportOutdated() {
 			break
 		}
 	}
-	message := strings.Join(entries, "; ")
+	message := oneline.Of(strings.Join(entries, "; "))
 	if message != "" {
 		message += ". To restore the content of a file, run picket apply -f " + first + " on a door. " +
 			"To keep the change, remove or update the file on every host that has it"

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/text/oneline"
 )
 
 // RevisionNamed finds a revision by the hash that its pods carry.
@@ -52,7 +53,7 @@ func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision
 		shown := *r
 		shown.Annotations = maps.Clone(r.Annotations)
 		if text := strings.Join(slices.DeleteFunc(causes, func(c string) bool { return c == "" }), "; "); text != "" {
-			metav1.SetMetaDataAnnotation(&shown.ObjectMeta, cause, text)
+			metav1.SetMetaDataAnnotation(&shown.ObjectMeta, cause, oneline.Of(text))
 		}
 		m.Cache.Set(objects.ResourceRevisions, &shown)
 	}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/internal/text/oneline"
 )
 
 const (
@@ -62,6 +63,10 @@ func NewRecorder(cache *api.Cache, node string, now func() time.Time) *Recorder 
 // Record stores an event about an object, or increments the count of an equal event. The event's name ends in the time of its first
 // occurrence, as in Kubernetes: events are listed by name, and kubectl shows events of the same second in the order of the list.
 func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, message string) {
+	if about.Kind == "Node" { // the message may have the name of a file
+		message = oneline.Of(message)
+	}
+
 	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault)
 	sum := sha256.Sum256([]byte(strings.Join([]string{about.Kind, about.Namespace, about.Name, string(about.UID), eventType, reason, message}, "\x00")))
 	now, key := metav1.NewTime(r.Now()), string(sum[:])

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/text/oneline"
 )
 
 // NewHistoryCommand returns `picket history`.
@@ -90,14 +91,14 @@ func printHistory(list history.List, out io.Writer) error {
 			revision = strconv.FormatInt(c.Number, 10)
 		}
 		rows = append(rows, strings.Join([]string{
-			c.Time.UTC().Format(time.RFC3339), c.Namespace + "/" + c.DaemonSet, cli.OrNone(revision), cmp.Or(c.File, c.User), describeOutcome(c.Outcome),
-			strings.Join(c.Changed, "; "),
+			c.Time.UTC().Format(time.RFC3339), c.Namespace + "/" + c.DaemonSet, cli.OrNone(revision), oneline.Of(cmp.Or(c.File, c.User)),
+			describeOutcome(c.Outcome), oneline.Of(strings.Join(c.Changed, "; ")),
 		}, "\t"))
 		if c.Claim.User != "" {
-			rows = append(rows, "\t\t\t\t\t"+describeClaim(c.Claim))
+			rows = append(rows, "\t\t\t\t\t"+oneline.Of(describeClaim(c.Claim)))
 		}
 		if c.Cause != "" {
-			rows = append(rows, "\t\t\t\t\tCause: "+c.Cause)
+			rows = append(rows, "\t\t\t\t\tCause: "+oneline.Of(c.Cause))
 		}
 	}
 	return cli.PrintTable(out, rows...)
