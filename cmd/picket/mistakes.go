@@ -56,10 +56,11 @@ func suggestDaemonSets(root *cobra.Command) {
 	})
 }
 
-// commandsWithTypes take TYPE, or one or more TYPE/NAME, as their first arguments.
-var commandsWithTypes = strings.Fields("annotate delete describe edit explain get label patch taint wait")
-
 var (
+	// commandsWithTypes take TYPE or TYPE/NAME as their first argument, and commandsWithNames take NAME or TYPE/NAME.
+	commandsWithTypes = strings.Fields("annotate delete describe edit explain get label patch taint wait")
+	commandsWithNames = strings.Fields("cordon drain logs uncordon")
+
 	hostType   = regexp.MustCompile(`(^|,)hosts?(,|$)`)
 	hostByName = regexp.MustCompile(`^hosts?(/[-.\w]*\w)$`) // not host/rack=a or host/rack-, which change a label
 )
@@ -73,7 +74,7 @@ func acceptHostsAsNodes(root *cobra.Command) {
 			return
 		}
 		hasTypes := slices.Contains(commandsWithTypes, cmd.Name())
-		if !hasTypes && cmd.Name() != "logs" {
+		if !hasTypes && !slices.Contains(commandsWithNames, cmd.Name()) {
 			return
 		}
 		for i := range args {

@@ -56,18 +56,8 @@ func replaceKubectl(text string) string { return kubectlName.ReplaceAllString(te
 func rewriteCompletionHelp(root *cobra.Command) {
 	cmd := cli.MustFind(root, "completion")
 	cmd.Long = "Print the completion code for bash, zsh, fish or powershell. The deb and rpm packages already install it for the first three."
-	cmd.Example = `  # Load the completions into the current bash, which needs the package bash-completion
-  source <(picket completion bash)
-
-  # Install them for bash
-  picket completion bash > /etc/bash_completion.d/picket
-
-  # Install them for zsh
+	cmd.Example = `  picket completion bash > /etc/bash_completion.d/picket
   picket completion zsh > "${fpath[1]}/_picket"
-
-  # Install them for fish
   picket completion fish > ~/.config/fish/completions/picket.fish
-
-  # Install them for PowerShell
   picket completion powershell >> $PROFILE`
 }
