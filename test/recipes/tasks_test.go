@@ -100,7 +100,7 @@ func (r *reader) useRegistry() {
 	registry := r.lab.Registry
 	image := registry.Host + "/library/busybox"
 	filled := strings.NewReplacer("REGISTRY", registry.Host, "USER", "ci", "PASSWORD", "s3cret", "/etc/containerd", r.lab.Dir)
-	r.contains(r.exits(1, "picket image pull "+image), "TLS handshake")
+	r.contains(r.exits(1, "picket image pull "+image), "server gave HTTP response to HTTPS client")
 	r.run(filled.Replace(r.task(withoutTLS, "mkdir") + " && " + r.task(withoutTLS, "hosts.toml")))
 	r.run("picket image pull " + image)
 

@@ -4,7 +4,9 @@ package shippers
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,15 +69,25 @@ func (s *scene) discardAndClose() (stop func()) {
 	s.must(err)
 	listener, err := tls.Listen("tcp", labtest.ControllerAddress+":6514", &tls.Config{Certificates: []tls.Certificate{certificate}})
 	s.must(err)
+	var discarded atomic.Int64
 	go func() {
 		for {
 			connection, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			_, _ = io.CopyN(io.Discard, connection, 1) // any result ends the connection
+			count, _ := io.CopyN(io.Discard, connection, 1) // any result ends the connection
+			discarded.Add(count)
 			connection.Close()
 		}
 	}()
-	return func() { s.must(listener.Close()) }
+	return func() {
+		s.eventually("the shipper sends to the proxy", func() error {
+			if discarded.Load() == 0 {
+				return errors.New("nothing has arrived")
+			}
+			return nil
+		})
+		s.must(listener.Close())
+	}
 }
