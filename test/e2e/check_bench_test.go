@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,29 +41,38 @@ func BenchmarkManyDaemonSets(b *testing.B) {
 	}
 }
 
-// BenchmarkCreateWithOneSecret prints the CPU time that a door needs to create 20 and 200 protected DaemonSets that use one Secret.
+// BenchmarkCreateWithOneSecret prints the CPU time that a door needs to create 20 and 200 protected DaemonSets that use one Secret. With a
+// command for each, the door checks the earlier DaemonSets several times meanwhile.
 func BenchmarkCreateWithOneSecret(b *testing.B) {
+	for name, perCommand := range map[string]int{"together": 200, "each": 1} {
+		seconds := map[int]float64{}
+		for _, count := range []int{20, 200} {
+			b.Run(fmt.Sprint(name, "/", count), func(b *testing.B) {
+				seconds[count] = costOfCreation(b, count, perCommand).Seconds()
+				b.ReportMetric(seconds[count], "cpu-s")
+			})
+		}
+		b.Logf("%s: 200 take %.1f times the CPU time of 20", name, seconds[200]/seconds[20])
+	}
+}
+
+func costOfCreation(b *testing.B, count, perCommand int) time.Duration {
 	const daemon = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: d%d}, spec: {selector: {matchLabels: {app: d%[1]d}}, template: {
   metadata: {labels: {app: d%[1]d}}, spec: {nodeSelector: {absent: x}, containers: [{name: c, image: busybox, envFrom: [{secretRef: {name: s}}]}]}}}}`
-	seconds := map[int]float64{}
-	for _, count := range []int{20, 200} {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			f := newRealFleet(b, 1, 0, lab.Options{})
-			f.Timeout = 5 * time.Minute
-			door := f.Hosts[0]
-			f.protect()
-			f.Run(door, "", "create", "secret", "generic", "s", "--from-literal=key="+strings.Repeat("x", 4096))
-			var all []string
-			for i := range count {
-				all = append(all, fmt.Sprintf(daemon, i))
-			}
-
-			before := runtimetest.CPUTime(b, door.PID())
-			f.Run(door, strings.Join(all, "\n---\n"), "apply", "-f", "-")
-			time.Sleep(10 * time.Second) // the door compares the revisions with the Secret afterwards
-			seconds[count] = (runtimetest.CPUTime(b, door.PID()) - before).Seconds()
-			b.ReportMetric(seconds[count], "cpu-s")
-		})
+	f := newRealFleet(b, 1, 0, lab.Options{})
+	f.Timeout = 5 * time.Minute
+	door := f.Hosts[0]
+	f.protect()
+	f.Run(door, "", "create", "secret", "generic", "s", "--from-literal=key="+strings.Repeat("x", 64<<10))
+	var all []string
+	for i := range count {
+		all = append(all, fmt.Sprintf(daemon, i))
 	}
-	b.Logf("200 take %.1f times the CPU time of 20", seconds[200]/seconds[20])
+
+	before := runtimetest.CPUTime(b, door.PID())
+	for some := range slices.Chunk(all, perCommand) {
+		f.Run(door, strings.Join(some, "\n---\n"), "apply", "-f", "-")
+	}
+	time.Sleep(10 * time.Second) // the door compares the revisions with the Secret afterwards
+	return runtimetest.CPUTime(b, door.PID()) - before
 }
