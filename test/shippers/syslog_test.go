@@ -101,6 +101,7 @@ func (f *fleet) checkSyslogData(s shipper) {
 		f.expectReceived(s, `(?m)^`+m.Name+` shop a long line 0+$`)
 		f.expectReceived(s, `(?m)^`+m.Name+` shop the next line$`)
 		f.expectReceived(s, `(?m)^`+m.Name+` picketd `)
+		f.expectReceived(s, `(?m)^`+m.Name+` syslog-ng syslog-ng starting up`)
 	}
 	for _, own := range regexp.MustCompile(`(?m)^\S+ syslog-ng .*`).FindAllString(s.received(), -1) {
 		if !strings.Contains(own, "syslog-ng starting up") {

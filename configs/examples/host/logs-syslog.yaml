@@ -23,7 +23,8 @@ data:
     destination connection_errors { pipe("/dev/stderr"); };
     log {
       source { internal(); };
-      if (message("^syslog-ng starting up")) { destination(server); }; # proves the delivery if a filter passes no line
+      # This line proves the delivery with any filter.
+      if (message("^syslog-ng starting up")) { rewrite { set("`NODE`" value("HOST")); }; destination(server); };
       if (message("connection (broken|closed|failed)")) { destination(connection_errors); }
       else { destination { pipe("/dev/stdout"); }; };
     };
@@ -76,6 +77,7 @@ spec:
         - name: syslog-ng
           image: balabit/syslog-ng:4.12.0 # versions up to 4.8 lose a line whenever the server closes the connection
           command: [syslog-ng, --foreground, --no-caps, --cfgfile=/config/syslog-ng.conf, --pidfile=/var/lib/syslog-ng/syslog-ng.pid]
+          env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
           readinessProbe: {exec: {command: [sh, /config/probe.sh]}, timeoutSeconds: 5}
           resources: {limits: {memory: 128Mi}}
           # root owns the journal, and needs no capability to read it. The number of the group systemd-journal differs between hosts.
