@@ -63,7 +63,7 @@ data:
     #!/usr/bin/sh
     # journalctl misses a journal that has moved, until it restarts.
     journal=$(ls -t /var/log/journal/*/system.journal /run/log/journal/*/system.journal 2>/dev/null | grep -vm 1 '\..*/')
-    [ -z "$journal" ] || find -L /dev/shm/reader/fd -maxdepth 1 -samefile "$journal" | grep -q . && exit
+    [ -z "$journal" ] || find -L /dev/shm/reader/fd -maxdepth 1 -samefile "$journal" 2>/dev/null | grep -q . && exit
     pid=$(readlink /dev/shm/reader) && rm /dev/shm/reader && kill "${pid#/proc/}"
     echo "$journal is not being read"; exit 1
   start: |
