@@ -61,7 +61,6 @@ var (
 	commandsWithTypes = strings.Fields("annotate delete describe edit explain get label patch taint wait")
 	commandsWithNames = strings.Fields("cordon drain logs uncordon")
 
-	hostType   = regexp.MustCompile(`(^|,)hosts?(,|$)`)
 	hostByName = regexp.MustCompile(`^hosts?(/[-.\w]*\w)$`) // not host/rack=a or host/rack-, which change a label
 )
 
@@ -70,20 +69,33 @@ func acceptHostsAsNodes(root *cobra.Command) {
 	topNode := cli.MustFind(root, "top", "node")
 	topNode.Aliases = append(topNode.Aliases, "host", "hosts")
 	beforeEachCommand(root, func(cmd *cobra.Command, args []string) {
-		if len(args) == 0 || cmd.Parent() != root {
-			return
-		}
 		hasTypes := slices.Contains(commandsWithTypes, cmd.Name())
-		if !hasTypes && !slices.Contains(commandsWithNames, cmd.Name()) {
+		hasNames := slices.Contains(commandsWithNames, cmd.Name())
+		if cmd.Parent() != root || (!hasTypes && !hasNames) {
 			return
 		}
+
 		for i := range args {
 			args[i] = hostByName.ReplaceAllString(args[i], "node$1")
 		}
-		if hasTypes {
-			args[0] = hostType.ReplaceAllString(args[0], "${1}nodes$2")
+		if hasTypes && len(args) > 0 {
+			args[0] = withNodes(args[0])
 		}
 	})
+}
+
+// withNodes replaces host in a list of types. With -f, the first argument is KEY=VALUE instead, which stays as it is.
+func withNodes(argument string) string {
+	if strings.Contains(argument, "=") {
+		return argument
+	}
+	types := strings.Split(argument, ",")
+	for i, name := range types {
+		if name == "host" || name == "hosts" {
+			types[i] = "nodes"
+		}
+	}
+	return strings.Join(types, ",")
 }
 
 // beforeEachCommand calls prepare before a command runs. The command gets the same slice of arguments.
