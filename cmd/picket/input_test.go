@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -71,13 +72,33 @@ func TestEveryReaderRefusesInputBeyondTheLimits(t *testing.T) {
 // The limits of a file in the manifests directory do not apply to the output of get, which kubectl applies object by object.
 func TestApplyAcceptsALargeList(t *testing.T) {
 	const count = 12
-	list := "apiVersion: v1\nitems:\n"
+	var items string
 	for i := range count {
-		list += fmt.Sprintf("- apiVersion: v1\n  kind: ConfigMap\n  metadata: {name: c%d}\n  data: {a: '%s'}\n", i, strings.Repeat("abcdefg,", 100_000))
+		items += fmt.Sprintf("- apiVersion: v1\n  kind: ConfigMap\n  metadata: {name: c%d}\n  data: {a: '%s'}\n", i, strings.Repeat("abcdefg,", 100_000))
 	}
-	out, code := runWithManifest(t, "create --dry-run=client -f -", list+"kind: List\n")
-	if code != 0 || strings.Count(out, "created") != count {
-		t.Errorf("exit code %d:\n%.500s", code, out)
+	const list = "apiVersion: v1\nkind: List\nitems:\n"
+	reformatted := strings.ReplaceAll(list+"  "+strings.ReplaceAll(items, "\n", "\n  "), "\n", "\r\n")
+	for _, text := range []string{list + items, reformatted} {
+		out, code := runWithManifest(t, "create --dry-run=client -f -", text)
+		if code != 0 || strings.Count(out, "created") != count {
+			t.Errorf("exit code %d:\n%.500s", code, out)
+		}
+	}
+}
+
+func TestAFileThatNoCommandReadsMayBeLarge(t *testing.T) {
+	dir := t.TempDir()
+	const script = `truncate --size=100M agent && mkdir d && ln -s ../agent d && touch d/a &&
+		echo 'configMapGenerator: [{name: agent, literals: [BIN=agent]}]' >Kustomization`
+	if out, err := exec.Command("sh", "-c", "cd "+dir+" && "+script).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, command := range []string{"kustomize", "create configmap a --from-file=d"} {
+		cmd := process(t, startHost(t), strings.Fields(command)...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", command, err, out)
+		}
 	}
 }
 

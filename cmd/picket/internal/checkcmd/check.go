@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // checkCommand is `picket check` with its flags.
@@ -162,14 +161,14 @@ func (c *checkCommand) readFiles() ([]manifest.CheckedFile, error) {
 	for _, path := range c.files {
 		switch {
 		case path == "-":
-			data, err := input.Read(stdinName, c.streams.In, input.MaxFile)
+			data, err := cli.ReadInput(stdinName, c.streams.In, cli.MaxInput)
 			if err != nil {
 				return nil, err
 			}
 			files = append(files, manifest.Check("stdin", data))
 			continue
 		case isPipe(path): // <(helm template .)
-			data, err := input.ReadFile(path)
+			data, err := cli.ReadInputFile(path)
 			if err != nil {
 				return nil, err
 			}

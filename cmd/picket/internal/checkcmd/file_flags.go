@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/picketd/picket/cmd/picket/internal/input"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 )
 
 // fileFlags are kubectl's flags, other than -f and -k, that name files. The value is true if such a file is YAML or JSON.
@@ -64,7 +64,7 @@ func (c *inputCheck) checkFileValue(cmd *cobra.Command, flag, value string) (str
 	}
 	data, readable, err := c.readAhead(value)
 	if err == nil && fileFlags[flag] {
-		err = input.CheckDocuments(value, data)
+		err = cli.CheckDocuments(value, data)
 	}
 	return readable, err
 }
@@ -84,15 +84,18 @@ func (c *inputCheck) checkFileSource(cmd *cobra.Command, source string) (string,
 	return key + "=" + readable, err
 }
 
-// checkSizes checks the size of a file, or of each file in a directory.
+// checkSizes checks the size of a file, or of each regular file in a directory.
 func checkSizes(path string) error {
 	entries, _ := os.ReadDir(path) // fails for a file
 	for _, entry := range entries {
-		if err := input.CheckSize(filepath.Join(path, entry.Name())); err != nil {
+		if !entry.Type().IsRegular() { // kubectl skips it
+			continue
+		}
+		if err := cli.CheckFileSize(filepath.Join(path, entry.Name())); err != nil {
 			return err
 		}
 	}
-	return input.CheckSize(path)
+	return cli.CheckFileSize(path)
 }
 
 // splitFileSource splits KEY=PATH. Without a key, the file's name is the key.

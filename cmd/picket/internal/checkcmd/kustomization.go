@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cmd/picket/internal/input"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 )
 
 // kustomizationNames are the names that kustomize accepts for the file of a directory.
@@ -56,28 +56,29 @@ func checkListed(dir, field, value string, seen sets.Set[string]) error {
 		}
 		return checkKustomization(path, seen)
 	case "patches", "patchesstrategicmerge", "patchesjson6902", "replacements", "generators", "transformers", "validators", "configurations", "crds":
-		if err := input.CheckDocuments(field+" in "+dir, []byte(value)); err != nil {
+		if err := cli.CheckDocuments(field+" in "+dir, []byte(value)); err != nil {
 			return err
 		}
 		_, err := peekDocuments(path)
 		return err
 	case "configmapgenerator", "secretgenerator":
 		_, file := splitFileSource(value)
-		_, err := input.Peek(filepath.Join(dir, file))
+		_, err := cli.PeekFile(filepath.Join(dir, file))
 		return err
 	}
 	return nil
 }
 
-// peekDocuments is input.Peek for a file of YAML or JSON.
+// peekDocuments is cli.PeekFile for a file of YAML or JSON.
 func peekDocuments(path string) ([]byte, error) {
-	data, err := input.Peek(path)
+	data, err := cli.PeekFile(path)
 	if err != nil {
 		return nil, err
 	}
-	return data, input.CheckDocuments(path, data)
+	return data, cli.CheckDocuments(path, data)
 }
 
+// stringsIn returns the strings of a field that can be paths or inline documents.
 func stringsIn(value any) (texts []string) {
 	switch value := value.(type) {
 	case string:
@@ -87,7 +88,7 @@ func stringsIn(value any) (texts []string) {
 			texts = append(texts, stringsIn(item)...)
 		}
 	case map[string]any:
-		for _, key := range slices.Sorted(maps.Keys(value)) {
+		for _, key := range []string{"path", "patch", "files", "envs", "env"} {
 			texts = append(texts, stringsIn(value[key])...)
 		}
 	}

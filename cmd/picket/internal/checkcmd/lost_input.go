@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // RefuseLostText makes the commands from kubectl below parent fail if they would read only a part of a manifest, or input beyond
@@ -114,14 +114,14 @@ func isStream(path string) bool {
 // readAhead returns the content of a file, and a path from which the command can read it again.
 func (c *inputCheck) readAhead(path string) (data []byte, readable string, err error) {
 	if !isStream(path) {
-		data, err = input.Peek(path)
+		data, err = cli.PeekFile(path)
 		return data, path, err
 	}
 	if goruntime.GOOS == "windows" { // it has no /dev/fd
 		return nil, path, nil
 	}
 
-	data, err = input.ReadFile(path)
+	data, err = cli.ReadInputFile(path)
 	if err != nil {
 		return nil, path, err
 	}
@@ -142,7 +142,7 @@ func checkFiles(name string, recursive bool) error {
 	for _, match := range matches {
 		paths, _ := findManifests(match, recursive)
 		for _, path := range paths {
-			data, err := input.Peek(path)
+			data, err := cli.PeekFile(path)
 			if err != nil {
 				return err
 			}
@@ -163,7 +163,7 @@ func (checkedDownloads) RoundTrip(request *http.Request) (*http.Response, error)
 		return response, err
 	}
 	defer response.Body.Close()
-	data, err := input.Read("the manifest", response.Body, input.MaxFile)
+	data, err := cli.ReadInput("the manifest", response.Body, cli.MaxInput)
 	if err != nil {
 		return nil, err
 	}

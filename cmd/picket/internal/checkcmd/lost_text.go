@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cmd/picket/internal/input"
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/spec/yamltext"
 )
 
@@ -28,7 +28,7 @@ func checkParts(source, text string, line int) error {
 
 // checkStream checks a manifest of -f. Unlike kustomize, kubectl reads all JSON objects at the beginning.
 func checkStream(source string, data []byte) error {
-	if err := input.CheckDocuments(source, data); err != nil {
+	if err := cli.CheckDocuments(source, data); err != nil {
 		return err
 	}
 

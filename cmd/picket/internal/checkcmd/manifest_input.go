@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // ManifestInput holds the manifests passed with -f, as `picket check` reads them. kubectl's own commands silently drop duplicate fields and
@@ -104,8 +103,8 @@ func (g *ManifestInput) reportSilentChanges() error {
 
 // peekStdin returns the content of stdin, and replaces os.Stdin by a pipe with the same content for the command.
 func peekStdin() ([]byte, error) {
-	data, err := input.Read(stdinName, os.Stdin, input.MaxFile)
-	if errors.Is(err, input.ErrTooLarge) {
+	data, err := cli.ReadInput(stdinName, os.Stdin, cli.MaxInput)
+	if errors.Is(err, cli.ErrTooLarge) {
 		return nil, err
 	}
 	if pipe, err := pipeWith(data); err == nil {

@@ -16,7 +16,6 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/picketd/picket/cluster/pki"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/sys/file"
 )
 
@@ -60,7 +59,7 @@ func (e *fleetEntry) logsInToFleet() bool {
 
 func loadKubeconfig(path string, stdin io.Reader) (*clientcmdapi.Config, error) {
 	if path != "-" || stdin == nil {
-		if err := input.CheckSize(path); err != nil {
+		if err := CheckFileSize(path); err != nil {
 			return nil, err
 		}
 		return clientcmd.LoadFromFile(path)

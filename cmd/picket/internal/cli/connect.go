@@ -23,7 +23,6 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/credentials"
 	"github.com/picketd/picket/cmd/picket/internal/failover"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // defaultSocket is the default of picketd's api.socket.
@@ -111,7 +110,7 @@ func (c *Connection) selectEndpoint() {
 // request.
 func (c *Connection) prepare(cmd *cobra.Command) error {
 	c.selectEndpoint()
-	if err := errors.Join(input.CheckSize(*c.Flags.KubeConfig), checkTemplateSize(cmd)); err != nil {
+	if err := errors.Join(CheckFileSize(*c.Flags.KubeConfig), checkTemplateSize(cmd)); err != nil {
 		return err
 	}
 	if err := c.checkMachine(cmd); err != nil {

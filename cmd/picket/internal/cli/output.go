@@ -15,8 +15,6 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/printers"
 	"k8s.io/client-go/rest"
-
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // AddOutput adds -o and the flags that belong to it.
@@ -40,7 +38,7 @@ func checkTemplateSize(cmd *cobra.Command) error {
 	if !strings.HasSuffix(format, "file") {
 		return nil
 	}
-	return input.CheckSize(cmp.Or(path, template))
+	return CheckFileSize(cmp.Or(path, template))
 }
 
 // PrintAs prints a result in the format that -o selects.

@@ -92,6 +92,8 @@ func (b *budget) addEnvFiles(environment types.Mapping, paths []string) (types.M
 	return variables, nil
 }
 
+var nameAtEnd = regexp.MustCompile(`(^|\n)[^\n=:]+$`)
+
 // readDotEnv adds the variables of a file with quotes and references to those of the earlier files. A reference gets its value from
 // outer, or else from the last line before it that sets the variable, in any of the files.
 func (b *budget) readDotEnv(path string, variables types.Mapping, outer dotenv.LookupFn) error {
@@ -109,7 +111,9 @@ func (b *budget) readDotEnv(path string, variables types.Mapping, outer dotenv.L
 		return variables.Resolve(name)
 	}
 	defer hideUnsetNames(path, text)()
-	text = append(slices.Clip(text), '\n') // the parser misreads a last line that has only a name
+	if nameAtEnd.Match(text) { // the parser takes it for a value without a name
+		text = append(slices.Clip(text), '\n')
+	}
 	err = dotenv.ParseWithFormat(bytes.NewReader(text), "", variables, b.counting(lookUp), dotenv.DotEnv)
 	if b.exceeded != nil {
 		return fmt.Errorf("%s: %w", path, b.exceeded)

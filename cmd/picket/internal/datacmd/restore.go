@@ -20,7 +20,6 @@ import (
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/protocol/losses"
 )
 
@@ -150,7 +149,7 @@ func (c *restoreCommand) readBackup(path string) (file backup.File, err error) {
 		defer f.Close()
 		in = f
 	}
-	text, err := input.Read(path, in, input.MaxBundle)
+	text, err := cli.ReadInput(path, in, cli.MaxBundle)
 	if err != nil {
 		return file, err
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 )
 
 // oidcLogin is how a client gets its ID token.
@@ -114,7 +113,7 @@ func (l browserLogin) user() (*clientcmdapi.AuthInfo, error) {
 
 // readCertificates returns only the certificates of a file, which may also have a private key.
 func readCertificates(path string) ([]byte, error) {
-	text, err := input.ReadFile(path)
+	text, err := cli.ReadInputFile(path)
 	if err != nil {
 		return nil, err
 	}

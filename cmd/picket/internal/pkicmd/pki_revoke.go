@@ -23,7 +23,6 @@ import (
 
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/text/typo"
 )
 
@@ -195,7 +194,7 @@ func parseRevocation(args []string, serial, file string) (*pki.Revocation, error
 
 // readCertificate reads a certificate, or the one of a kubeconfig's current user.
 func readCertificate(file string) (*x509.Certificate, error) {
-	text, err := input.ReadFile(file)
+	text, err := cli.ReadInputFile(file)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/cmd/picket/internal/input"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -54,7 +53,7 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 		Hidden: true,
 		Args:   cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			text, err := input.Read("stdin", streams.In, input.MaxBundle)
+			text, err := cli.ReadInput("stdin", streams.In, cli.MaxBundle)
 			if err != nil {
 				return err
 			}

@@ -1,5 +1,4 @@
-// Package input applies the same limits to everything that a command reads, before kubectl or kustomize parses it.
-package input
+package cli
 
 import (
 	"errors"
@@ -11,11 +10,13 @@ import (
 	"golang.org/x/term"
 )
 
+// This file applies the same limits to everything that a command reads, before kubectl or kustomize parses it.
+
 const (
-	// MaxFile is the size of all objects of a full fleet.
-	MaxFile = 64 << 20
+	// MaxInput is the size of all objects of a full fleet.
+	MaxInput = 64 << 20
 	// MaxBundle is for a backup and for Ansible's plan, which have the objects of a fleet in a longer encoding.
-	MaxBundle = 4 * MaxFile
+	MaxBundle = 4 * MaxInput
 )
 
 // ErrTooLarge is wrapped by the error for input that exceeds its size.
@@ -25,8 +26,8 @@ func tooLarge(name string, limit int) error {
 	return fmt.Errorf("%s %w of %d MiB: check that it is the right file, or split it", name, ErrTooLarge, limit>>20)
 }
 
-// Read reads a stream of at most limit bytes. name is for the error.
-func Read(name string, from io.Reader, limit int) ([]byte, error) {
+// ReadInput reads a stream of at most limit bytes. name is for the error.
+func ReadInput(name string, from io.Reader, limit int) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(from, int64(limit)+1))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", name, err)
@@ -37,40 +38,40 @@ func Read(name string, from io.Reader, limit int) ([]byte, error) {
 	return data, nil
 }
 
-// ReadFile reads a file, a pipe or a device of at most MaxFile bytes.
-func ReadFile(path string) ([]byte, error) {
+// ReadInputFile reads a file, a pipe or a device of at most MaxInput bytes.
+func ReadInputFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	return Read(path, file, MaxFile)
+	return ReadInput(path, file, MaxInput)
 }
 
-// Peek reads a file that a command reads again later. It returns no data for a pipe, which can be read only once, nor for a file that
+// PeekFile reads a file that a command reads again later. It returns no data for a pipe, which can be read only once, nor for a file that
 // cannot be read, which the command reports.
-func Peek(path string) ([]byte, error) {
+func PeekFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode()&fs.ModeNamedPipe != 0 {
 		return nil, nil
 	}
-	data, err := ReadFile(path)
+	data, err := ReadInputFile(path)
 	if errors.Is(err, ErrTooLarge) {
 		return nil, err
 	}
 	return data, nil
 }
 
-// CheckSize returns an error for a file or a device beyond MaxFile. It consumes nothing from a pipe or a terminal.
-func CheckSize(path string) error {
+// CheckFileSize returns an error for a file or a device beyond MaxInput. It consumes nothing from a pipe or a terminal.
+func CheckFileSize(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
 		return nil // the command reports it
-	case info.Mode().IsRegular() && info.Size() > MaxFile:
-		return tooLarge(path, MaxFile)
+	case info.Mode().IsRegular() && info.Size() > MaxInput:
+		return tooLarge(path, MaxInput)
 	case info.Mode()&fs.ModeDevice != 0 && !isTerminal(path):
-		_, err = Peek(path)
+		_, err = PeekFile(path)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package input
+package cli
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"regexp"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
@@ -14,9 +15,9 @@ import (
 // maxDocuments is the limit of a file in the manifests directory.
 const maxDocuments = 50_000
 
-// limits are those of a List in a manifest file, except for the size: the output of get can have a whole fleet. A door applies the
+// documentLimits are those of a List in a manifest file, except for the size: the output of get can have a whole fleet. A door applies the
 // stricter limits of an object.
-var limits = decodelimit.Limits{Bytes: MaxFile, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
+var documentLimits = decodelimit.Limits{Bytes: MaxInput, Values: decodelimit.Collection.Values, Items: decodelimit.Collection.Items}
 
 // CheckDocuments returns an error if YAML or JSON text would take too much memory or time to decode. It does not report syntax errors.
 func CheckDocuments(source string, data []byte) error {
@@ -42,15 +43,21 @@ func checkDocument(text []byte, aliased *decodelimit.Size) error {
 		}
 	}
 	err := checkYAML(text, aliased)
-	if errors.Is(err, decodelimit.ErrSeparators) && bytes.Contains(text, []byte("\nitems:\n- ")) {
-		return checkItems(text, aliased)
+	if !errors.Is(err, decodelimit.ErrSeparators) {
+		return err
+	}
+	if match := firstItem.FindSubmatch(text); match != nil {
+		return checkItems(text, string(match[1]), aliased)
 	}
 	return err
 }
 
+// firstItem matches the beginning of the items of a List in block style. Its group is the prefix of each item.
+var firstItem = regexp.MustCompile(`items:[ \r]*\n( *- )`)
+
 // checkJSON allows twice the values of YAML, because JSON is cheaper to decode. Text that only begins like JSON is YAML.
 func checkJSON(text []byte) (isJSON bool, err error) {
-	forJSON := limits
+	forJSON := documentLimits
 	forJSON.Values *= 2
 	if err := forJSON.JSON(text); err != nil {
 		return true, err
@@ -58,12 +65,12 @@ func checkJSON(text []byte) (isJSON bool, err error) {
 	return !bytes.ContainsRune(text, '*') || json.Valid(text), nil
 }
 
-// checkItems checks each item of a List as get prints it. The strings in its ConfigMaps can have millions of commas.
-func checkItems(list []byte, aliased *decodelimit.Size) error {
-	if bytes.Count(list, []byte("\n- ")) > limits.Items {
-		return fmt.Errorf("the List has more than %d items: split it into several files", limits.Items)
+// checkItems checks each item of a List, as get prints one. The strings in its ConfigMaps can have millions of commas.
+func checkItems(list []byte, prefix string, aliased *decodelimit.Size) error {
+	if bytes.Count(list, []byte("\n"+prefix)) > documentLimits.Items {
+		return fmt.Errorf("the List has more than %d items: split it into several files", documentLimits.Items)
 	}
-	for item := range splitBefore(list, "- ") {
+	for item := range splitBefore(list, prefix) {
 		if err := checkYAML(item, aliased); err != nil {
 			return err
 		}
@@ -72,22 +79,22 @@ func checkItems(list []byte, aliased *decodelimit.Size) error {
 }
 
 func checkYAML(text []byte, aliased *decodelimit.Size) error {
-	size, err := limits.MeasureYAML(text)
+	size, err := documentLimits.MeasureYAML(text)
 	isReportedLater := errors.Is(err, decodelimit.ErrSyntax) || errors.Is(err, decodelimit.ErrBinary)
 	switch {
 	case isReportedLater:
 		return nil
 	case err != nil:
 		return err
-	case size.LongestList > limits.Items:
-		return fmt.Errorf("a list has more than %d items: split it into several objects", limits.Items)
+	case size.LongestList > documentLimits.Items:
+		return fmt.Errorf("a list has more than %d items: split it into several objects", documentLimits.Items)
 	case !size.HasAliases:
 		return nil
 	}
 
 	aliased.Nodes += size.Nodes
 	aliased.Bytes += size.Bytes
-	if aliased.Nodes > 2*limits.Values || aliased.Bytes > limits.Bytes {
+	if aliased.Nodes > 2*documentLimits.Values || aliased.Bytes > documentLimits.Bytes {
 		return errors.New("with their aliases expanded, the documents up to here are too large: split them into several files")
 	}
 	return nil
