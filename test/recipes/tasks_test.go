@@ -21,8 +21,14 @@ const (
 )
 
 var taskSections = []place{
-	{tasksPage, someHosts}, {tasksPage, changePassword}, {tasksPage, passwordStore}, {tasksPage, stopDaemon},
-	{tasksPage, besideDocker}, {tasksPage, withoutTLS}, {tasksPage, privateImage}, {tasksPage, newAddresses},
+	{tasksPage, someHosts},
+	{tasksPage, changePassword},
+	{tasksPage, passwordStore},
+	{tasksPage, stopDaemon},
+	{tasksPage, besideDocker},
+	{tasksPage, withoutTLS},
+	{tasksPage, privateImage},
+	{tasksPage, newAddresses},
 }
 
 // commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses.
@@ -45,8 +51,12 @@ func commonTasks(r *reader) {
 	r.runsOn("web", "host-01 host-02 host-07")
 
 	r.run("picket annotate ds/web picket.io/wave-soak=2s && " + r.task(changePassword, "picket protect"))
+	fromStore := r.task(passwordStore, "vault kv") + r.task(passwordStore, "create secret")
+	r.write("bin/vault", "#!/bin/sh\nexit 1\n")
+	r.exits(1, fromStore)
+	r.run("picket get secret login -o jsonpath={.data.password} | base64 -d | grep -x first")
 	r.write("bin/vault", "#!/bin/sh\nprintf second\n")
-	r.run(r.task(passwordStore, "vault kv"))
+	r.run(fromStore)
 	r.contains(r.run("picket exec ds/web -- cat /login/password && picket history ds/web"), "second", "login")
 	r.stopProtectedDaemon()
 
