@@ -60,6 +60,9 @@ func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 	promtest.ReadYAML(t, rulesDir+"/picket-rules_test.yml", &alerts)
 	for _, test := range alerts.Tests {
 		for _, s := range test.InputSeries {
+			if shipperSeries.MatchString(s.Series) {
+				continue
+			}
 			for label := range labelsOf(s.Series) {
 				if !known[label] {
 					t.Errorf("the test of %s uses %s, but no agent exposes %s", test.Name, s.Series, label)
@@ -68,6 +71,9 @@ func TestQueriesFindWhatAgentsExpose(t *testing.T) {
 		}
 	}
 }
+
+// shipperSeries matches what the job for daemons scrapes. test/shippers compares these names with the real shippers.
+var shipperSeries = regexp.MustCompile(`^(otelcol_|syslogng_|up\{job="daemons")`)
 
 var label = regexp.MustCompile(`(\w+)="([^"]*)"`)
 

@@ -108,7 +108,9 @@ func TestOTLPShipperAlerts(t *testing.T) {
 			}},
 			{"a restart with a full queue", restartWithFullQueue},
 			{"the queue's file is damaged", damageQueue},
+			{"the queue outgrows a full disk", outgrowDisk},
 		})
+		s.expectMetricsOfRules("otelcol_")
 	})
 }
 
@@ -126,6 +128,21 @@ func restartWithFullQueue(s *scene) {
 	lines := s.logged
 	s.acceptLoss()
 	s.expectLines(s.shipper, lines, 2*perReceiver)
+}
+
+// outgrowDisk logs few records, which together exceed the queue's reserve.
+func outgrowDisk(s *scene) {
+	s.expectSamples(`absent(ALERTS{alertname="PicketLogQueueFull"})`)
+	began := time.Now()
+	s.stopBackend()
+	free := s.fillDisk()
+	s.host.Run("head --bytes=20000000 /dev/urandom | base64 --wrap=10000 >>" + logFile)
+	s.log(100)
+	s.expectAlert("PicketLogQueueFull", began)
+
+	free()
+	s.stopBackend = s.startBackend()
+	s.acceptLoss()
 }
 
 // damageQueue overwrites all pages of the file but its two headers, as a power failure can.

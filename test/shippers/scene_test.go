@@ -194,6 +194,21 @@ func (s *scene) expectSamples(query string) {
 	})
 }
 
+// expectMetricsOfRules checks that the shipper has exposed each metric with a prefix that the alerts use.
+func (s *scene) expectMetricsOfRules(prefix string) {
+	s.t.Helper()
+	for _, name := range regexp.MustCompile(prefix+`\w+`).FindAllString(s.read("picket-rules.yml"), -1) {
+		s.expectSamples(`last_over_time(` + name + `{daemonset="` + s.name + `"}[1h])`)
+	}
+}
+
+// fillDisk leaves no space on the disk of the state.
+func (s *scene) fillDisk() (free func()) {
+	s.t.Helper()
+	s.host.Run("cd " + s.stateDir() + " && fallocate --length $(df --block-size=1 --output=avail . | tail -n 1) filler")
+	return func() { s.host.Run("rm " + s.stateDir() + "/filler") }
+}
+
 // expectAlert waits until an alert fires for the host.
 func (s *scene) expectAlert(name string, since time.Time) {
 	s.t.Helper()

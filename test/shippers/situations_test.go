@@ -13,9 +13,9 @@ const restartJournald = "systemctl restart systemd-journald && journalctl --flus
 // lossless are the situations in which every line must arrive.
 var lossless = []situation{
 	{"the disk of the state is full", func(s *scene) {
-		s.host.Run("cd " + s.stateDir() + " && fallocate --length $(df --block-size=1 --output=avail . | tail -n 1) filler")
+		free := s.fillDisk()
 		s.logFor(15*time.Second, 150)
-		s.host.Run("rm " + s.stateDir() + "/filler")
+		free()
 	}},
 	{"a line is in Latin-1", func(s *scene) {
 		const latin1 = `printf 'caf\351\n'`

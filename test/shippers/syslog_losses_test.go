@@ -59,6 +59,7 @@ func TestSyslogShipperAlerts(t *testing.T) {
 				s.stopBackend = s.startBackend()
 			}},
 		})
+		s.expectMetricsOfRules("syslogng_")
 	})
 }
 
