@@ -44,7 +44,7 @@ func Addresses() ([]Address, error) {
 			continue // the interface was just deleted
 		}
 		ip, _ := netip.AddrFromSlice(a.IP)
-		bits, _ := a.Mask.Size()
+		bits, _ := maskOf(a).Size()
 		addresses = append(addresses, Address{netip.PrefixFrom(ip.Unmap(), bits), request.Name()})
 	}
 	return addresses, nil
@@ -55,9 +55,17 @@ func InterfaceAddrs() ([]net.Addr, error) {
 	all, err := list()
 	addresses := make([]net.Addr, len(all))
 	for i, a := range all {
-		addresses[i] = a.IPNet
+		addresses[i] = &net.IPNet{IP: a.IP, Mask: maskOf(a)}
 	}
 	return addresses, err
+}
+
+// maskOf returns the mask of an address's network. For a point-to-point link, package netlink keeps it with the peer.
+func maskOf(a netlink.Addr) net.IPMask {
+	if a.Peer != nil {
+		return a.Peer.Mask
+	}
+	return a.Mask
 }
 
 func list() (all []netlink.Addr, err error) {
