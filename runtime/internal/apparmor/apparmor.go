@@ -27,6 +27,9 @@ const stackedPeers = `
   ptrace (trace,tracedby,read,readby) peer=*//&` + Default + `,
 `
 
+// vsockDenial is a rule of containerd that is left out. It would cut off the agents of hypervisors and enclaves, even while they run.
+const vsockDenial = "deny network vsock,"
+
 // Loader loads the default profile. The zero value is ready, and safe for concurrent use.
 type Loader struct {
 	mu    sync.Mutex
@@ -94,7 +97,7 @@ func IsLoaded(name string) (bool, error) {
 	return strings.Contains("\n"+string(loaded), "\n"+name+" ("), err
 }
 
-// defaultProfile returns containerd's default profile with stackedPeers.
+// defaultProfile returns containerd's default profile with stackedPeers, and without vsockDenial.
 func defaultProfile() (string, error) {
 	profile, err := contrib.DumpDefaultProfile(Default)
 	if err != nil {
@@ -104,5 +107,6 @@ func defaultProfile() (string, error) {
 	if !ok {
 		return "", errors.New("containerd's template does not end with a brace")
 	}
+	rules = strings.Replace(rules, vsockDenial, "", 1)
 	return rules + stackedPeers + "}\n", nil
 }

@@ -2,6 +2,8 @@ package apparmor
 
 import (
 	"log/slog"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -18,6 +20,19 @@ func TestDefaultProfileHasRulesForStackedLabels(t *testing.T) {
 				t.Errorf("the profile lacks %s for %s", rule, peer)
 			}
 		}
+	}
+}
+
+// An upgrade replaces the profile of running containers without a canary, so a new rule of containerd needs a decision. AF_ALG is denied
+// because it lets a container write to the page cache of an unpatched host.
+func TestDefaultProfileDeniesNoFurtherSockets(t *testing.T) {
+	profile, err := defaultProfile()
+	if err != nil {
+		t.Fatal(err)
+	}
+	denied := regexp.MustCompile(`deny network.*`).FindAllString(profile, -1)
+	if !slices.Equal(denied, []string{"deny network alg,"}) {
+		t.Errorf("the profile has the rules %q", denied)
 	}
 }
 
