@@ -175,6 +175,7 @@ linters:
             - github.com/picketd/picket/cmd/picket/internal/cli$
             - &convert github.com/picketd/picket/cmd/picket/internal/convert$
             - &deploy github.com/picketd/picket/cmd/picket/internal/deploy$
+            - github.com/picketd/picket/cmd/picket/internal/redact$
         joincmd: # picket init issues certificates
           list-mode: lax
           files: ["**/cmd/picket/internal/joincmd/*.go", "!$test"]

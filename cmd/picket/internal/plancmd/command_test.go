@@ -220,3 +220,43 @@ func TestAPlanShowsTheDaemonSetsOfAFileThatAllowsIt(t *testing.T) {
 		t.Errorf("the password is in:\n%s", got)
 	}
 }
+
+// Teams have allowed the diffs of templates for their ConfigMaps, and put vaulted passwords into the DaemonSets of the same templates.
+func TestAPlanShowsNoCredentialOfADaemonSet(t *testing.T) {
+	const template = `
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}, annotations: {checksum/login: PASSWORD}}
+    spec:
+      containers:
+      - name: web
+        image: web:1
+        command: [sh, -c, "exec web --url=https://app:PASSWORD@backend"]
+        args: [--level=LEVEL, --api-key=PASSWORD, --password, PASSWORD]
+        env: [{name: LICENSE, value: PASSWORD}]
+        readinessProbe: {httpGet: {port: 80, httpHeaders: [{name: X-Login, value: PASSWORD}]}}
+`
+	before := strings.NewReplacer("PASSWORD", "hunter1", "LEVEL", "info").Replace(template)
+	after := strings.NewReplacer("PASSWORD", "hunter2", "LEVEL", "debug").Replace(template)
+	files := func(text string) []sent {
+		return []sent{{"name": "web.yaml", "content": []byte(text), "confidential": true, "showDaemonSets": true}}
+	}
+	p, err := runPlan(t, startDoor(t, before), "picket:admins", sent{"before": files(before), "after": files(after)})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got := fmt.Sprint(p)
+	for _, want := range []string{"--level=info", "--level=debug", "name: LICENSE", "value: '*** (after)'"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in:\n%s", want, got)
+		}
+	}
+	if strings.Contains(got, "hunter") {
+		t.Errorf("the password is in:\n%s", got)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/cmd/picket/internal/redact"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -25,7 +26,7 @@ type secrecy int
 
 const (
 	showAll  secrecy = iota
-	showData         // of a ConfigMap, or the spec of a DaemonSet. The metadata stays hidden, because an annotation can have a copy or a checksum of other values
+	showData         // see publicPart
 	showNothing
 )
 
@@ -42,15 +43,22 @@ func (f file) secrecyOf(kind string) secrecy {
 }
 
 // hide masks the values of an object's fields that the secrecy does not allow. See mask for the other arguments.
-func (s secrecy) hide(fields, other map[string]any, differs string) map[string]any {
-	shown := maps.Clone(fields)
-	for name, value := range fields {
-		isData := name == "data" || name == "binaryData" || name == "spec"
-		if s == showNothing || (s == showData && !isData) {
-			shown[name] = mask(value, other[name], differs)
-		}
+func (s secrecy) hide(fields, other map[string]any, differs string) any {
+	switch s {
+	case showAll:
+		return fields
+	case showData:
+		return mask(fields, other, publicPart(fields), differs)
 	}
-	return shown
+	return mask(fields, other, nil, differs)
+}
+
+// publicPart returns the data of a ConfigMap, or the spec of a DaemonSet without its credentials. It omits the metadata, because an
+// annotation can have a copy or a checksum of other values.
+func publicPart(fields map[string]any) map[string]any {
+	spec, _ := runtime.DeepCopyJSONValue(fields["spec"]).(map[string]any)
+	redact.New().Object(spec)
+	return map[string]any{"data": fields["data"], "binaryData": fields["binaryData"], "spec": spec}
 }
 
 // render returns two versions of an object as YAML. current is nil for a new object.
@@ -60,9 +68,8 @@ func render(current, merged manifest.Object, s secrecy) (before, after string, e
 	if err := errors.Join(wasErr, isErr); err != nil {
 		return "", "", err
 	}
-	was, is = s.hide(was, is, "*** (before)"), s.hide(is, was, "*** (after)")
-	wasText, wasErr := yaml.Marshal(was)
-	isText, isErr := yaml.Marshal(is)
+	wasText, wasErr := yaml.Marshal(s.hide(was, is, "*** (before)"))
+	isText, isErr := yaml.Marshal(s.hide(is, was, "*** (after)"))
 	if current == nil {
 		wasText = nil
 	}
@@ -98,27 +105,42 @@ func deleteKeys(m map[string]any, keys ...string) {
 	}
 }
 
-// mask returns a copy of a tree without its values. A value that the other tree does not have in the same place becomes differs.
-func mask(tree, other any, differs string) any {
+// mask returns a copy of a tree with only the values that public has in the same place. Of the rest, a value that the other tree does not
+// have in the same place becomes differs.
+func mask(tree, other, public any, differs string) any {
 	switch tree := tree.(type) {
 	case map[string]any:
-		others, _ := other.(map[string]any)
 		masked := maps.Clone(tree)
 		for key, value := range tree {
-			masked[key] = mask(value, others[key], differs)
+			masked[key] = mask(value, fieldOf(other, key), fieldOf(public, key), differs)
 		}
 		return masked
 	case []any:
-		list, _ := other.([]any)
-		masked, others := make([]any, len(tree)), make([]any, len(tree))
-		copy(others, list)
+		masked := make([]any, len(tree))
 		for i, value := range tree {
-			masked[i] = mask(value, others[i], differs)
+			masked[i] = mask(value, itemOf(other, i), itemOf(public, i), differs)
 		}
 		return masked
 	}
-	if reflect.DeepEqual(tree, other) {
+
+	switch {
+	case public != nil && reflect.DeepEqual(tree, public):
+		return tree
+	case reflect.DeepEqual(tree, other):
 		return "***"
 	}
 	return differs
+}
+
+func fieldOf(tree any, key string) any {
+	fields, _ := tree.(map[string]any)
+	return fields[key]
+}
+
+func itemOf(tree any, i int) any {
+	list, _ := tree.([]any)
+	if i >= len(list) {
+		return nil
+	}
+	return list[i]
 }

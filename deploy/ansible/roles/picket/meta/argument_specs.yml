@@ -129,7 +129,8 @@ argument_specs:
         default: false
         description:
           - Whether to print the warnings of templates, and with C(--diff) the values of their ConfigMaps and DaemonSets.
-          - Secrets and vaulted files stay hidden. Leave it off if a template puts a password into a ConfigMap or a DaemonSet.
+          - Secrets and vaulted files stay hidden, and so do a DaemonSet's environment values and what looks like a credential in it.
+          - Leave it off if a template puts a password into a ConfigMap.
       picket_prune:
         type: bool
         default: false
