@@ -354,6 +354,7 @@ func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 			k.Loop.Hosts.UpdatePressure(r)
 			k.Loop.Hosts.SetProblem(condition.PodNetworkRefused, reasons.ForwardingRefused, refused)
 			k.Loop.Hosts.SetProblem(condition.PodRangeUnusable, reasons.SetupFailed, nodes.MessageOf(podRange.Err))
+			k.Loop.Hosts.SetProblem(condition.PodRouteDiverted, reasons.PodRouteDiverted, nodes.Shorten(podRange.Diversion))
 			k.Loop.LocalPods.ReportCutOffPrograms()
 			k.Loop.Hosts.SetPodRangeOverlap(nodes.Shorten(podRange.Overlap))
 			if k.Loop.Node.Report.Problems[condition.PodRangeProblem.Type].Reason == reasons.PodRangeChanged {

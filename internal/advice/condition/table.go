@@ -98,6 +98,7 @@ var (
 	PodRangeProblem    = define(Row{Type: "PodRangeProblem", Title: "Pod range problem"})
 	PodRangeUnusable   = define(Row{Type: "PodRangeUnusable", Title: "Pod range unusable"})
 	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", List: true, DuringReboot: true})
+	PodRouteDiverted   = define(Row{Type: reasons.PodRouteDiverted, Title: "Pod route diverted"})
 	PodsUnstable       = define(Row{Type: daemonset.NodePodsUnstable, Title: "Pods unstable", DuringReboot: true})
 	RestartNeeded      = define(Row{
 		Type: "RestartNeeded", Title: "Restart needed",

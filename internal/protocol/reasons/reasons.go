@@ -105,6 +105,7 @@ const (
 	PodRangeOutsideClusterCIDR   = "PodRangeOutsideClusterCIDR"
 	PodRangeOverlap              = "PodRangeOverlap"
 	PodRangesExhausted           = "PodRangesExhausted"
+	PodRouteDiverted             = "PodRouteDiverted"
 	ProgramCutOff                = "ProgramCutOff"
 	RefusedRepeatedly            = "RefusedRepeatedly"
 	RuncUsed                     = "RuncUsed"

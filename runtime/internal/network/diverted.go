@@ -11,12 +11,12 @@ import (
 // mainRulePriority is that of the kernel's own rule for the table main.
 const mainRulePriority = 32766
 
-// checkRoutesToPods returns an error if the kernel does not send the packets for pods to the bridge. A VPN causes that with a broad route
-// in a table that is asked before main. Unlike a conflict, it refuses no pod, because a daemon may need no network.
-func (n *Network) checkRoutesToPods() error {
+// describeDiversion returns "" if the kernel sends the packets for pods to the bridge. A VPN prevents that with a broad route in a table
+// that is asked before main. Unlike a conflict, it refuses no pod, because a daemon may need no network.
+func (n *Network) describeDiversion() string {
 	bridge, err := netlink.LinkByName(n.cfg.Bridge)
 	if err != nil || !hasCarrier(bridge) {
-		return nil //nolint:nilerr // there is no pod
+		return "" // there is no pod
 	}
 	for _, subnet := range bridgeSubnets(n.cfg.Bridge) {
 		firstPod := subnet.Addr().Next().Next()
@@ -29,9 +29,9 @@ func (n *Network) checkRoutesToPods() error {
 		if r.table != unix.RT_TABLE_UNSPEC {
 			cause = fmt.Sprintf("the route %s takes their packets", r)
 		}
-		return fmt.Errorf("pods in %s get no answers, because %s. Run this now and at each boot: %s", subnet, cause, ruleForPods(subnet))
+		return fmt.Sprintf("pods in %s get no answers, because %s. Run this now and at each boot: %s", subnet, cause, ruleForPods(subnet))
 	}
-	return nil
+	return ""
 }
 
 // ruleForPods returns the command that makes the kernel look up a subnet in the table main, before all other rules.

@@ -36,6 +36,8 @@ type RangeStatus struct {
 	Outdated []string
 	// Overlap describes an overlap with another network that is not an Err: no pod is on the bridge, or no address is known to be hidden.
 	Overlap string
+	// Diversion describes a route of another table that takes the packets for pods.
+	Diversion string
 }
 
 // errNoRange keeps a pod off Config.PodCIDR, where its address would also be that of pods on other hosts.
@@ -140,8 +142,11 @@ func (n *Network) RangeStatus() RangeStatus {
 	if worst.conflict && n.cfg.hasPodsIn(worst.subnet) {
 		status.Err = cmp.Or(status.Err, worst.err())
 	}
-	status.Err = cmp.Or(status.Err, n.checkRoutesToPods())
-	if status.Err == nil {
+	if status.Err != nil {
+		return status
+	}
+	status.Diversion = n.describeDiversion()
+	if status.Diversion == "" {
 		status.Overlap = worst.text
 	}
 	return status

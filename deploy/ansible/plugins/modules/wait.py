@@ -7,7 +7,7 @@ description:
   - Waits until C(picket status) finds no problem, and prints a line whenever a rollout changes. Run it on one door.
   - It fails as soon as picket reports a problem as final. It then prints the daemon's last lines, the files, the host and the cause.
   - A rollout that is paused, or that waits for a promotion or its window, is no problem. Problems of Jobs are ignored,
-    and so is C(ImportsFillDisk).
+    and so is C(ImportsFillDisk). C(HostPortConflict) and C(PodRouteDiverted) of a host are warnings.
 author: The picket authors
 options:
   state:
@@ -97,6 +97,8 @@ CONFIRM_SECONDS = 3
 MAX_PROBLEMS = 5
 # These problems affect no daemon.
 HARMLESS_REASONS = ["ImportsFillDisk"]
+# With these conditions of a host, every daemon may do its job: the pod has replaced the host's program, or needs no network.
+WARNING_REASONS = ["HostPortConflict", "PodRouteDiverted"]
 NOT_JOINED = "NotJoined"
 ADDRESS_ADVICE = "If the hosts cannot resolve or reach the names in the inventory, set picket_address for each host"
 
@@ -121,9 +123,13 @@ def failure(problems: List[Json], prefix: str = "") -> PicketError:
     return PicketError(prefix + headline(causes[0]), lines)
 
 
+def is_warning(problem: Json) -> bool:
+    return "daemonSet" not in problem and problem["reason"] in WARNING_REASONS
+
+
 def counts(problem: Json, options: Json) -> bool:
     """Problems of Jobs remain until the Job is deleted, and a host or daemon that a Job has broken has its own problem."""
-    if "job" in problem or problem["reason"] in options["ignore_reasons"] + HARMLESS_REASONS:
+    if "job" in problem or problem["reason"] in options["ignore_reasons"] + HARMLESS_REASONS or is_warning(problem):
         return False
     is_on_own_host = not set(problem.get("hosts", [])).isdisjoint(options["hosts"])
     if "daemonSet" in problem:
@@ -262,6 +268,10 @@ def left_behind(status: Json) -> List[str]:
     return warnings
 
 
+def host_warnings(status: Json) -> List[str]:
+    return ["\n".join(with_command(headline(problem), problem)) for problem in status["problems"] if is_warning(problem)]
+
+
 def wait(options: Json, check_mode: bool) -> Json:
     for name in ("timeout", "settle"):
         if options[name] < 0:
@@ -280,7 +290,9 @@ def wait(options: Json, check_mode: bool) -> Json:
         if state.is_over(problems, options):
             if options["state"] == "healthy":
                 lines.append("picket status finds no problem" + ("" if status["ok"] else " that concerns this run"))
-            cautions = left_behind(status) + (unpruned(status) if options["warn_unpruned"] else [])
+            cautions = left_behind(status) + host_warnings(status)
+            if options["warn_unpruned"]:
+                cautions += unpruned(status)
             return {"lines": lines, "cautions": cautions, "daemon_sets": status["daemonSets"]}
         time.sleep(max(POLL_SECONDS, time.monotonic() - began))  # the status of a large fleet is expensive
         if lines or time.monotonic() >= round_end:
