@@ -37,6 +37,12 @@ const (
 	stampLayout = "..2006_01_02_15_04_05."
 )
 
+// hasPayload reports whether writePayload has filled dir.
+func hasPayload(dir string) bool {
+	_, err := os.Readlink(filepath.Join(dir, dataLink))
+	return err == nil
+}
+
 // writePayload atomically updates dir to want and reports whether it changed. own is applied to the new content before it is visible.
 func writePayload(dir string, want payload, own func(dir string) error) (changed bool, err error) {
 	old, err := os.Readlink(filepath.Join(dir, dataLink))

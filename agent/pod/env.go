@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,7 +26,12 @@ type resolver struct {
 	api     API // nil if the host serves none
 
 	seccompDir string
+	// hasFiles is set for a volume that has been written before.
+	hasFiles bool
 }
+
+// errKeepFiles means that a volume keeps its files, because the Secret that they are from was withdrawn.
+var errKeepFiles = errors.New("the Secret was created again")
 
 // configError returns an error that is reported as CreateContainerConfigError. The action is retried when an object changes.
 func configError(format string, args ...any) error {
@@ -199,7 +205,20 @@ func (r resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
 	if isTrue(optional) {
 		return &corev1.Secret{}, nil
 	}
-	return nil, configError("secret %q not found", name)
+	return r.successorOf(name)
+}
+
+// successorOf returns the present Secret for a pod whose revision lacks it, because it was deleted and created again. The new contents are
+// on trial, so they replace no files. But without them, a pod that restarts before its wave would stay down.
+func (r resolver) successorOf(name string) (*corev1.Secret, error) {
+	present, exists := r.objects.Secret(r.pod.Namespace, name)
+	switch {
+	case !exists:
+		return nil, configError("secret %q not found", name)
+	case r.hasFiles:
+		return nil, errKeepFiles
+	}
+	return present, nil
 }
 
 // fieldRef resolves a fieldRef.

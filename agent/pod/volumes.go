@@ -123,7 +123,11 @@ func (v volumes) mountOne(volume *corev1.Volume) error {
 	case volume.EmptyDir != nil || volume.VolumeSource == (corev1.VolumeSource{}):
 		return v.mountEmptyDir(volume)
 	}
+	v.hasFiles = hasPayload(v.path(volume))
 	content, ok, err := v.payloadOf(volume)
+	if errors.Is(err, errKeepFiles) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

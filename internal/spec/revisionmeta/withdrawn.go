@@ -7,7 +7,7 @@ import (
 )
 
 // WithdrawnSecrets returns the entries of the Secrets that were deleted while a revision used them, and then created again. The revision
-// lists them as both Absent and unknown. Its pods keep what they have, but no new pod can start.
+// lists them as both Absent and unknown. Its pods keep what they have, and get the present Secret only if they have nothing.
 func WithdrawnSecrets(r *appsv1.ControllerRevision) (entries []string) {
 	for entry := range strings.SplitSeq(r.Annotations[AnnotationUnknown], ",") {
 		if IsSecret(entry) && ContentsOf(r)[entry] == Absent {

@@ -1,7 +1,6 @@
 package configs
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -29,9 +28,16 @@ func (b *Binding) completeHistory(undo bool) {
 			b.proven = r.Name
 		}
 		contents, unknown := revisionmeta.ContentsOf(r), []string(nil)
-		maps.DeleteFunc(contents, func(entry, _ string) bool {
-			return revisionmeta.IsSecret(entry) && (!b.followsSecret(entry) || b.isWithdrawn(entry, undo))
-		})
+		for entry, id := range contents {
+			switch {
+			case !revisionmeta.IsSecret(entry):
+			case !b.followsSecret(entry):
+				delete(contents, entry)
+			case b.isWithdrawn(entry, undo):
+				b.noteWithdrawal(r, entry, id)
+				delete(contents, entry)
+			}
+		}
 		for _, name := range b.entries(b.templates[i]) {
 			if _, listed := contents[name]; listed {
 				continue

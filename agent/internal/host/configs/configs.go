@@ -34,6 +34,7 @@ type Transaction struct {
 	Written objects.Written
 
 	SecretTypes SecretTypes
+	Withdrawals Withdrawals
 }
 
 // Get implements objects.Getter. An object of the writes has only its key, version and content.

@@ -65,27 +65,6 @@ func (b *Binding) followsSecret(entry string) bool {
 	return follows
 }
 
-// isWithdrawn reports whether a user has deleted a Secret that both the stored and the written template name. A Secret that was already
-// deleted when a rollback returned to its template was only renamed.
-func (b *Binding) isWithdrawn(entry string, undo bool) bool {
-	if !revisionmeta.IsSecret(entry) || undo {
-		return false
-	}
-	if id, skipped := skippedContents(b.DaemonSet)[entry]; skipped && id == revisionmeta.Absent {
-		return false
-	}
-	o, _ := b.tx.Get(objects.Key(b.refOf(entry)))
-	return o.Deleted && slices.Contains(b.entries(b.templates[len(b.templates)-1]), entry) && slices.Contains(b.entries(&b.DaemonSet.Spec.Template), entry)
-}
-
-// isCreatedAgain reports whether the write creates a Secret that was deleted after a revision had begun. The new contents then need a
-// revision of their own, and so a canary.
-func (b *Binding) isCreatedAgain(entry string, r *appsv1.ControllerRevision) bool {
-	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
-	wasWithdrawn := revisionmeta.IsSecret(entry) && before.Deleted && before.Time.After(r.CreationTimestamp.Time)
-	return wasWithdrawn && b.versionID(entry) != revisionmeta.Absent
-}
-
 // DropMissingSecrets lets the restored revisions of a DaemonSet read the Secrets themselves whose snapshots the backup has omitted.
 func (t Transaction) DropMissingSecrets(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) {
 	isMissing := func(entry, id string) bool {

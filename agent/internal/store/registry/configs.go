@@ -39,7 +39,7 @@ func (m *Manager) hasSnapshots(ds *appsv1.DaemonSet) bool {
 func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
 	return configs.Transaction{
 		Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(),
-		Digests: m.digests, Written: m.Written, SecretTypes: m.secretTypes,
+		Digests: m.digests, Written: m.Written, SecretTypes: m.secretTypes, Withdrawals: m.withdrawals,
 	}
 }
 
@@ -159,6 +159,7 @@ func (m *Manager) ConfigsTask() core.Task {
 func (m *Manager) checkConfigs() {
 	m.nextConfigCheck = time.Time{}
 	defer clear(m.secretTypes) // it must not keep the contents of a deleted Secret
+	m.withdrawals.Prune(m.Now())
 	maps.DeleteFunc(m.corrected, func(_ string, at time.Time) bool { return m.Now().Sub(at) > repeatCorrectionAfter })
 	if len(m.digests) > 0 { // only a door that writes or compares snapshots has digests
 		m.hosts.ForgetObsolete() // unused snapshots count against the quota

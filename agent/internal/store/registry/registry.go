@@ -33,6 +33,7 @@ type Manager struct {
 	corrected         map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
 	digests           configs.Digests
 	secretTypes       configs.SecretTypes
+	withdrawals       configs.Withdrawals
 	replaced          map[manifest.Ref]time.Time         // see noteDeletion
 	updateEnds        map[types.NamespacedName]updateEnd // see isWatchOver
 	moved             MovedTags                          // see WithMovedTags
@@ -46,6 +47,7 @@ func New(
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
 	m.secretTypes = configs.SecretTypes{}
+	m.withdrawals = configs.Withdrawals{}
 	m.digests, m.replaced = configs.Digests{}, map[manifest.Ref]time.Time{}
 	m.updateEnds = map[types.NamespacedName]updateEnd{}
 	return m

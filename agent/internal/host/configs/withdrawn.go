@@ -1,0 +1,66 @@
+package configs
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+)
+
+// withdrawalsLast is how long a door remembers the digest of a deleted Secret.
+const withdrawalsLast = time.Hour
+
+// Withdrawals has the digests of the contents that revisions have lost with a deleted Secret. Helm's hooks and many pipelines delete and
+// create their Secrets in each run, which must not begin an update. They are only in memory.
+type Withdrawals map[revisionEntry]withdrawal
+
+type revisionEntry struct{ namespace, revision, entry string }
+
+type withdrawal struct {
+	digest digest
+	at     time.Time
+}
+
+// Prune removes the digests that have expired.
+func (w Withdrawals) Prune(now time.Time) {
+	maps.DeleteFunc(w, func(_ revisionEntry, known withdrawal) bool { return now.Sub(known.at) > withdrawalsLast })
+}
+
+// isWithdrawn reports whether a user has deleted a Secret that both the stored and the written template name. A Secret that was already
+// deleted when a rollback returned to its template was only renamed.
+func (b *Binding) isWithdrawn(entry string, undo bool) bool {
+	if !revisionmeta.IsSecret(entry) || undo {
+		return false
+	}
+	if id, skipped := skippedContents(b.DaemonSet)[entry]; skipped && id == revisionmeta.Absent {
+		return false
+	}
+	o, _ := b.tx.Get(objects.Key(b.refOf(entry)))
+	return o.Deleted && slices.Contains(b.entries(b.templates[len(b.templates)-1]), entry) && slices.Contains(b.entries(&b.DaemonSet.Spec.Template), entry)
+}
+
+func (b *Binding) noteWithdrawal(r *appsv1.ControllerRevision, entry, id string) {
+	if id == revisionmeta.Absent {
+		return
+	}
+	if d, ok := b.tx.digestOf(snapshotOf(b.DaemonSet, entry, id)); ok {
+		b.tx.Withdrawals[revisionEntry{b.DaemonSet.Namespace, r.Name, entry}] = withdrawal{d, b.tx.Now}
+	}
+}
+
+// isCreatedAgain reports whether the write creates a Secret that was deleted after a revision had begun, with data that the revision may
+// not have had. The new contents then need a revision of their own, and so a canary.
+func (b *Binding) isCreatedAgain(entry string, r *appsv1.ControllerRevision) bool {
+	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
+	wasWithdrawn := revisionmeta.IsSecret(entry) && before.Deleted && before.Time.After(r.CreationTimestamp.Time)
+	if !wasWithdrawn || b.versionID(entry) == revisionmeta.Absent {
+		return false
+	}
+	former, isKnown := b.tx.Withdrawals[revisionEntry{b.DaemonSet.Namespace, r.Name, entry}]
+	present, isReadable := b.tx.digestOf(snapshotOf(b.DaemonSet, entry, b.versionID(entry)))
+	return !isKnown || !isReadable || !maps.Equal(former.digest, present)
+}

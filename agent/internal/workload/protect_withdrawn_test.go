@@ -1,0 +1,87 @@
+package workload
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/protocol/history"
+)
+
+// Helm's hooks and many pipelines delete and create their Secret in each deployment.
+func TestASecretThatIsCreatedAgainUnchanged(t *testing.T) {
+	withShape(t, "ss", func(f *shapedFleet) {
+		before := f.containers()
+		f.change(protectionStory{recreatesSecret: true})
+		f.Must(f.awaitVerdict())
+		f.tickFor(30)
+		if after := f.containers(); !slices.Equal(after, before) {
+			f.T.Errorf("the containers were %q, and are %q", before, after)
+		}
+
+		f.expect(protectionStory{image: "crash-0s", recreatesSecret: true, outcome: history.RolledBack})
+	})
+}
+
+func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
+	withShape(t, "ss", func(f *shapedFleet) {
+		before := f.containers()
+		f.change(protectionStory{password: "crash-40s", recreatesSecret: true})
+		f.tickFor(10)
+		waiting := f.selected[0]
+		if f.containers()[0] != before[0] {
+			waiting = f.selected[1]
+		}
+
+		waiting.Kill()
+		waiting.Boot()
+		f.tickFor(10)
+		if password := f.passwordOn(waiting); password != "" {
+			f.T.Errorf("after a restart of picketd, the running pod has the password %q, which is on trial", password)
+		}
+
+		waiting.PowerCut()
+		f.Must(forgetMountedSecrets(waiting))
+		waiting.Boot()
+		f.tickFor(15)
+		if password := f.passwordOn(waiting); password != "crash-40s" {
+			f.T.Errorf("after a reboot, the pod has the password %q", password)
+		}
+	})
+}
+
+func (f *shapedFleet) tickFor(seconds int) {
+	for range seconds {
+		f.tick()
+	}
+}
+
+// passwordOn returns the mounted password of the host's running container.
+func (f *shapedFleet) passwordOn(h *agenttest.FleetHost) string {
+	for _, c := range h.Running() {
+		for _, m := range h.Fake.Config(c.ID).Mounts {
+			if m.Destination == "/login" {
+				password, err := os.ReadFile(filepath.Join(m.Source, "password"))
+				f.Must(err)
+				return string(password)
+			}
+		}
+	}
+	f.T.Fatalf("no container runs on %s", h.Config.Node.Name)
+	return ""
+}
+
+// forgetMountedSecrets empties the volumes that a real host keeps in memory.
+func forgetMountedSecrets(h *agenttest.FleetHost) error {
+	files, err := filepath.Glob(filepath.Join(h.Dir, "pods/*/volumes/login/*"))
+	if len(files) == 0 {
+		return errors.Join(err, errors.New("the host has no mounted Secret"))
+	}
+	for _, file := range files {
+		err = errors.Join(err, os.RemoveAll(file))
+	}
+	return err
+}
