@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"regexp"
 	"slices"
@@ -11,8 +12,8 @@ import (
 )
 
 // picket's rules in the chain FORWARD accept, so a rule behind them has no effect on pods. But a firewall that starts after the first pod
-// appends its rules. So picket's rules move behind each rule that refuses particular traffic. They never pass a rule that refuses all other
-// traffic: that is a default policy, and they exist to exempt pods from it.
+// appends its rules. So picket's rules move behind each rule that refuses particular traffic. They never pass a rule that may refuse all
+// traffic of pods without naming them: that is a default policy, and they exist to exempt pods from it.
 
 // yieldToHostRules moves picket's rules behind the restrictions that were appended to FORWARD.
 func (n *Network) yieldToHostRules(ctx context.Context) error {
@@ -32,7 +33,8 @@ func (n *Network) yieldToHostRules(ctx context.Context) error {
 			isFilterRule := slices.ContainsFunc(n.cfg.filterRules(iptables), func(r filterRule) bool { return r.spec == rule })
 			return isFilterRule || strings.HasSuffix(rule, n.rangeRules.ending())
 		}
-		if moves := parseChains(string(listing), n.cfg.Bridge).movesOf(isOwn); len(moves) > 0 {
+		chains := parseChains(string(listing), n.cfg.Bridge, bridgeSubnets(n.cfg.Bridge))
+		if moves := chains.movesOf(isOwn); len(moves) > 0 {
 			n.log.Info("the host has new firewall rules; moving the rules for pods behind them", "program", iptables)
 			errs = append(errs, n.exec.applyRules(ctx, iptables, "filter", moves...))
 		}
@@ -44,10 +46,11 @@ func (n *Network) yieldToHostRules(ctx context.Context) error {
 type filterChains struct {
 	rules  map[string][]string // by chain; each begins with its chain, and lacks the text of comments
 	bridge string
+	pods   []netip.Prefix
 }
 
-func parseChains(listing, bridge string) filterChains {
-	c := filterChains{rules: map[string][]string{}, bridge: bridge}
+func parseChains(listing, bridge string, pods []netip.Prefix) filterChains {
+	c := filterChains{rules: map[string][]string{}, bridge: bridge, pods: pods}
 	for line := range strings.SplitSeq(listing, "\n") {
 		if rule, ok := strings.CutPrefix(line, "-A "); ok {
 			chain, _, _ := strings.Cut(rule, " ")
@@ -105,8 +108,7 @@ var (
 	quotedText = regexp.MustCompile(`"(\\.|[^"\\])*"`)
 	ruleTarget = regexp.MustCompile(` -[jg] (\S+)`)
 	// ufwChain matches the chains that have the rules of ufw's user. Its log and its default policy follow them.
-	ufwChain        = regexp.MustCompile(`^ufw6?-(before|after)-forward$`)
-	particularMatch = regexp.MustCompile(` (-[sd]|--[sd]?ports?|--ctorig\w+|--match-set|--(src|dst)-range|--(ct)?state INVALID) `)
+	ufwChain = regexp.MustCompile(`^ufw6?-(before|after)-forward$`)
 )
 
 // effectOf follows jumps to other chains. The kernel accepts no loop.
@@ -125,8 +127,37 @@ func (c filterChains) effectOf(rule string) (effect ruleEffect) {
 	for _, inner := range c.rules[target] {
 		effect = max(effect, c.effectOf(inner))
 	}
-	if particularMatch.MatchString(rule) || strings.Contains(rule, " "+c.bridge+" ") {
+	if c.isParticular(rule) {
 		return min(effect, refusesSome)
 	}
 	return effect
+}
+
+// isParticular reports whether a rule names the bridge, or leaves most traffic of pods alone. A negated match selects all other traffic,
+// and a set of addresses may have the private networks.
+func (c filterChains) isParticular(rule string) bool {
+	words := strings.Fields(rule)
+	for i := 1; i < len(words)-1; i++ {
+		isNegated := words[i-1] == "!"
+		if !isNegated && c.isParticularMatch(words[i], words[i+1]) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c filterChains) isParticularMatch(option, value string) bool {
+	switch option {
+	case "--sport", "--dport", "--sports", "--dports", "--ports", "--ctorigsrcport", "--ctorigdstport":
+		return true
+	case "--state", "--ctstate":
+		return value == "INVALID"
+	case "-i", "-o":
+		return value == c.bridge
+	case "-s", "-d":
+		network, err := netip.ParsePrefix(value)
+		covers := func(pods netip.Prefix) bool { return network.Bits() <= pods.Bits() && network.Overlaps(pods) }
+		return err == nil && !slices.ContainsFunc(c.pods, covers)
+	}
+	return false
 }
