@@ -56,9 +56,10 @@ func (t *Tracker) Check(n Network, now time.Time) (m Move, isDue bool) {
 }
 
 func (t *Tracker) propose(n Network) Move {
+	former, isBack := t.formerAddress(n)
 	switch {
-	case t.isFormerBack(n):
-		return Move{Memory{Address: t.Former}, Recheck}
+	case isBack:
+		return Move{Memory{Address: former}, Recheck}
 	case !n.has(t.IP):
 		return t.replaceMissing(n)
 	case t.Guessed && t.isLinkToFleet(n.firstSeed()):
@@ -69,10 +70,18 @@ func (t *Tracker) propose(n Network) Move {
 	return Move{}
 }
 
-// isFormerBack ignores a second address on the same interface that the host does not send from, such as a floating address.
-func (t *Tracker) isFormerBack(n Network) bool {
-	isOtherLink := t.Former.Interface != t.Interface
-	return n.has(t.Former.IP) && (isOtherLink || n.ToPeers.StartAt(t.Former.IP))
+// formerAddress returns the address that the host has given up, or the new address of its link, if that is back.
+func (t *Tracker) formerAddress(n Network) (_ Address, isBack bool) {
+	if t.Former.Interface == t.Interface { // an address that the host does not send from may be a floating address
+		sendsFromIt := n.ToPeers.StartAt(t.Former.IP) || n.bestRoute().Source == t.Former
+		return t.Former, n.has(t.Former.IP) && sendsFromIt
+	}
+	if n.has(t.Former.IP) {
+		return t.Former, true
+	}
+	successor, exists := n.successorOf(t.Former)
+	leadsToFleet := n.ToSeeds.StartAt(successor.IP) || n.ToPeers.StartAt(successor.IP)
+	return successor, exists && leadsToFleet
 }
 
 func (t *Tracker) replaceMissing(n Network) Move {

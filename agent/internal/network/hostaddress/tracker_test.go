@@ -38,6 +38,8 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		subnetRoute = Network{Assigned: []Address{newVPN, tunnel}, ToSeeds: direct(tunnel), ToPeers: direct(tunnel), Reached: true}
 		failedOver  = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(backup), ToPeers: byDefault(backup)}
 		floating    = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), ToPeers: direct(uplink)}
+		fromPool    = Network{Assigned: []Address{uplink, newVPN}, ToSeeds: direct(newVPN), ToPeers: direct(uplink), Reached: true}
+		alone       = Network{Assigned: []Address{leased, uplink}, ToSeeds: direct(uplink)}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
 	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
@@ -58,6 +60,9 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"one of two networks is late": {had(vpn), phases{{50, onlyLAN}, {hour, complete}}, vpn, 0},
 		"the VPN never comes":         {had(vpn), phases{{65, onlyUplink}}, uplink, 1},
 		"the VPN comes after an hour": {had(vpn), phases{{hour, onlyUplink}, {5, noRoute}}, vpn, 2},
+		"the VPN has another address": {had(vpn), phases{{85, onlyUplink}, {hour, fromPool}}, newVPN, 2},
+		"the link gets another use":   {had(vpn), phases{{85, onlyUplink}, {hour, renumbered}}, uplink, 1},
+		"a lone host's lease returns": {had(uplink), phases{{25, newLease}, {hour, alone}}, uplink, 2},
 		"the VPN restarts twice":      {had(vpn), phases{{50, onlyUplink}, {1, complete}, {50, onlyUplink}}, vpn, 0},
 		"there is no network":         {had(vpn), phases{{hour, nothing}}, vpn, 0},
 		"the first door is retired":   {had(vpn), phases{{hour, retired}}, vpn, 0},
