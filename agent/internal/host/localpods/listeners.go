@@ -119,7 +119,7 @@ func (m *Manager) ReportCutOffPrograms() {
 		if h := m.Pods.ByUID[p.UID]; len(ports) == 0 || h == nil || !h.HasPorts() {
 			continue
 		}
-		c, found := m.findConflict(p, ports, inFamiliesOf(p, listeners()))
+		c, found := m.findConflict(p, ports, inFamiliesOf(p, ports, listeners()))
 		if !found {
 			continue
 		}
@@ -135,14 +135,16 @@ func (m *Manager) ReportCutOffPrograms() {
 	m.hosts.SetProblem(condition.HostPortConflict, reasons.ProgramCutOff, nodes.Shorten(strings.Join(messages, "; ")))
 }
 
-// inFamiliesOf returns the listeners in the IP families of a pod's addresses. Its ports are published only in these families.
-func inFamiliesOf(p *corev1.Pod, listeners []hostport.Listener) (selected []hostport.Listener) {
+// inFamiliesOf returns the listeners on a pod's ports in the IP families of its addresses. The ports are published only in these families.
+func inFamiliesOf(p *corev1.Pod, ports []corev1.ContainerPort, listeners []hostport.Listener) (selected []hostport.Listener) {
 	for _, l := range listeners {
 		own := l.Address.Addr()
+		isOnPort := func(port corev1.ContainerPort) bool { return port.HostPort == int32(l.Address.Port()) }
 		accepts := func(a corev1.PodIP) bool {
-			return own == netip.IPv6Unspecified() || own.Is6() == strings.Contains(a.IP, ":")
+			isSameFamily := own.Is6() == strings.Contains(a.IP, ":")
+			return isSameFamily || (own == netip.IPv6Unspecified() && !l.IsIPv6Only())
 		}
-		if slices.ContainsFunc(p.Status.PodIPs, accepts) {
+		if slices.ContainsFunc(ports, isOnPort) && slices.ContainsFunc(p.Status.PodIPs, accepts) {
 			selected = append(selected, l)
 		}
 	}
