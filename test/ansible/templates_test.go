@@ -103,6 +103,31 @@ func TestVariablesOfTemplates(t *testing.T) {
 		})
 	}
 
+	t.Run("the vault of another team", func(t *testing.T) {
+		t.Parallel()
+		f := newPlanner(t, programs, groupedInventory, levelDaemon)
+		f.shell("mkdir group_vars && echo 'key: 1' >group_vars/db.yml && echo x >password")
+		f.shell("ansible-vault encrypt --vault-password-file=password group_vars/db.yml")
+		f.matchOutput(f.shell("ansible-playbook -i inventory.yml --check plan.yml"), "Warning: .*not compared with those of db1, db2")
+	})
+
+	t.Run("a store of passwords and the inventory of a cloud", func(t *testing.T) {
+		t.Parallel()
+		inventory := groupedInventory + "\nall:\n  hosts:"
+		for _, host := range []string{"d", "a", "db1", "db2"} {
+			inventory += "\n    " + host + ":"
+			for _, name := range strings.Fields("instance_id private_ip subnet_id image_id launch_time placement") {
+				inventory += "\n      " + name + ": of-" + host
+			}
+		}
+		f := newPlanner(t, programs, inventory, using("{{ lookup('template', 'login.j2') }}"))
+		f.write("login.j2", "{{ lookup('pipe', 'echo >>calls; echo secret') }}")
+		f.shell("ansible-playbook -i inventory.yml --check plan.yml")
+		if calls := strings.Count(f.shell("cat calls"), "\n"); calls > 3 {
+			t.Errorf("one template has asked the store %d times", calls)
+		}
+	})
+
 	t.Run("the name of the only host", func(t *testing.T) {
 		t.Parallel()
 		const oneHost = "picket: {hosts: {d: {ansible_connection: local, ansible_python_interpreter: /usr/bin/python3}}}"

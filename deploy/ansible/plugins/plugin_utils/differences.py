@@ -3,7 +3,7 @@
 import json
 import re
 from functools import cached_property
-from typing import Dict, Iterator, List, Set
+from typing import Dict, Iterator, List, Set, Tuple
 
 from ansible.errors import AnsibleError
 
@@ -19,6 +19,8 @@ MAX_PROBES = 5
 # These are the same for all hosts, or no template may depend on them.
 NOT_COMPARED = {"groups", "omit", *agreement.HOST_VARIABLES}
 ABSENT = object()
+
+HostValue = Tuple[str, str]  # the names of a variable and of the host whose value is meant
 
 
 def is_same(a: object, b: object) -> bool:
@@ -51,12 +53,22 @@ class Comparison:
         self.reader, self.manifests = reader, manifests
         self.variables = reader.variables
         self.door = self.variables["inventory_hostname"]
-        self.hosts = agreement.fleet_hosts(self.variables)
+        self.unreadable: List[str] = []
 
     @cached_property
     def inventory(self) -> Dict[str, Json]:
         """The variables of each host. They are not rendered, because that would run their lookups."""
-        return {host: self.variables["hostvars"].raw_get(host) for host in {self.door, *self.hosts}}
+        inventory = {}
+        for host in sorted({self.door, *agreement.fleet_hosts(self.variables)}):
+            try:
+                inventory[host] = self.variables["hostvars"].raw_get(host)
+            except AnsibleError:  # a file of another team is vaulted
+                self.unreadable.append(host)
+        return inventory
+
+    @cached_property
+    def hosts(self) -> List[str]:
+        return [host for host in agreement.fleet_hosts(self.variables) if host in self.inventory]
 
     @cached_property
     def placement(self) -> Placement:
@@ -70,14 +82,32 @@ class Comparison:
         for source in self.manifests:
             for name in sorted(self.variables_of(source)) if source.is_rendered else []:
                 yield from self.compare(source, name)
+        if self.unreadable:
+            yield f"The variables of the templates are not compared with those of {shortlist(self.unreadable)}, which this run cannot read"
 
     def variables_of(self, source: Source) -> Set[str]:
         """A template that includes other text may use any variable of the user."""
         words = mentioned([self.reader.read(source.path).content.decode(errors="replace")], self.variables)
-        defined = {name for variables in self.inventory.values() for name in variables}
+        defined = {name for variables in self.inventory.values() for name in variables} - NOT_COMPARED
         if words.isdisjoint(INDIRECTIONS):
-            return (defined & words) - NOT_COMPARED
-        return {name for name in defined if name in words or not name.startswith(("ansible_", "picket_"))} - NOT_COMPARED
+            return defined & words
+        others = [name for name in sorted(defined - words) if not name.startswith(("ansible_", "picket_"))]
+        differing = {name: self.differing_hosts(name) for name in others}
+        return (defined & words).union(self.used_among(source, [(name, hosts[0]) for name, hosts in differing.items() if hosts]))
+
+    def used_among(self, source: Source, values: List[HostValue]) -> List[str]:
+        """Tries many variables at once, because each rendering runs the template's lookups, and a cloud's inventory has dozens."""
+        if not values:
+            return []
+        try:
+            if not self.changed_objects(source, values):
+                return []
+        except (AnsibleError, PicketError):
+            pass  # one of the values is used
+        if len(values) == 1:
+            return [values[0][0]]
+        half = len(values) // 2
+        return self.used_among(source, values[:half]) + self.used_among(source, values[half:])
 
     def differing_hosts(self, name: str) -> List[str]:
         ours = self.inventory[self.door].get(name, ABSENT)
@@ -109,21 +139,23 @@ class Comparison:
             if len(probed) == MAX_PROBES or any(is_same(value, other) for other in probed):
                 continue
             probed.append(value)
-            yield from self.changed_objects(source, name, host)
+            try:
+                yield from self.changed_objects(source, [(name, host)])
+            except (AnsibleError, PicketError):  # only the doors have a value
+                continue
 
-    def with_value_of(self, host: str, name: str) -> Json:
-        """Returns the door's variables with another host's value of one variable, and with what that value needs and the door lacks."""
-        theirs = self.inventory[host]
-        variables = {key: value for key, value in self.variables.items() if key != name}
-        for key in {name, *mentioned(texts_in(theirs.get(name)), theirs)}.intersection(theirs):
-            variables.setdefault(key, theirs[key])
+    def with_values(self, values: List[HostValue]) -> Json:
+        """Returns the door's variables with the values of other hosts, and with what these values need and the door lacks."""
+        replaced = {name for name, _ in values}
+        variables = {key: value for key, value in self.variables.items() if key not in replaced}
+        for name, host in values:
+            theirs = self.inventory[host]
+            for key in {name, *mentioned(texts_in(theirs.get(name)), theirs)}.intersection(theirs):
+                variables.setdefault(key, theirs[key])
         return {**variables, "vars": variables}
 
-    def changed_objects(self, source: Source, name: str, host: str) -> List[str]:
-        try:
-            theirs = agreement.object_digests(self.reader.render_with(source, self.with_value_of(host, name)))
-        except (AnsibleError, PicketError):  # only the doors have a value
-            return []
+    def changed_objects(self, source: Source, values: List[HostValue]) -> List[str]:
+        theirs = agreement.object_digests(self.reader.render_with(source, self.with_values(values)))
         ours = agreement.object_digests(source.content)
         changed = [item for item in sorted({*ours, *theirs}) if ours.get(item) != theirs.get(item)]
         if not changed:
