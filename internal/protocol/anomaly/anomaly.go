@@ -162,6 +162,9 @@ func Compare(in Input, now time.Time) Result {
 	}
 	r.RepeatsWarnings = r.Errors.WarnsOnly || warnsSlowly(in.Old.Log, in.New.Log, in.Started.Add(logGrace))
 	r.Sent = compareTraffic(in.Old.Traffic, recent, r.minSentShare())
+	if r.RepeatsWarnings && r.Sent.Verdict == Anomaly {
+		r.Sent.Message += ", and repeats warnings"
+	}
 	r.Neighbors, r.FailingNeighbors = judgeNeighbors(in.Neighbors, in.Began, now)
 	if in.NoBaseline != "" {
 		r.Sent, r.Errors = r.Sent.with(NotCompared, in.NoBaseline), r.Errors.with(NotCompared, in.NoBaseline)

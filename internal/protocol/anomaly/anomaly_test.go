@@ -294,8 +294,13 @@ func TestTwoWeakSignsHold(t *testing.T) {
 				in.New.Log.Add(at(second), line)
 			}
 		}
-		if r := Compare(in, at(120)); r.State() != tt.want {
+		r := Compare(in, at(120))
+		if r.State() != tt.want {
 			t.Errorf("%s: state %d, want %d: %q", name, r.State(), tt.want, r.Findings())
+		}
+		holdsForWarnings := tt.lines == refused && tt.want == Anomalous && !tt.isReturn
+		if holdsForWarnings && !strings.Contains(r.Sent.Message, "warnings") {
+			t.Errorf("%s: the hold names only one of its causes: %s", name, r.Sent.Message)
 		}
 	}
 }
