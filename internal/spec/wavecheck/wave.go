@@ -54,6 +54,8 @@ type Wave struct {
 	First bool
 	Soak  time.Duration
 	Hold  bool
+	// Alone is set if no other host runs or awaits the daemon.
+	Alone bool
 	// MaxRestarts is how many disruptions a host may have. With Hold, the limit applies only if MaxRestartsSet is true.
 	MaxRestarts    int
 	MaxRestartsSet bool
@@ -120,7 +122,9 @@ func (w Wave) failSilent(now time.Time, answers []Answer, results []Result, ask 
 	}
 	var silent []int
 	for i := range w.Replaced { // they are the first of Pods
-		if results[i].Outcome == Unknown && !results[i].Error && !answers[i].Fresh {
+		lacksSamples := results[i].Outcome == Unknown && !results[i].Error && !answers[i].Fresh
+		wasNeverScraped := w.Alone && !answers[i].Earlier // its own old pod is the only evidence
+		if lacksSamples && !wasNeverScraped {
 			silent = append(silent, i)
 		}
 	}

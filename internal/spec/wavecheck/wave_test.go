@@ -180,3 +180,18 @@ func TestASilentCanaryFailsOnlyWhilePrometheusScrapesOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestTheOnlyHostFailsForSilenceOnlyIfItHadSamples(t *testing.T) {
+	for _, hadSamples := range []bool{true, false} {
+		w := Wave{
+			First: true, Alone: true, Soak: time.Minute, MaxSilence: time.Minute, SilentSince: began,
+			Replaced: []Pod{{Target: Target{Host: "only"}, Began: began, Started: began}},
+		}
+		round := w.Judge(began.Add(time.Hour), func([]Question) ([]Answer, error) {
+			return []Answer{{Result: ResultOf("only", nil), Earlier: hadSamples}}, nil
+		})
+		if round.FailsRevision != hadSamples || round.Outcome == Passed {
+			t.Errorf("with earlier samples (%t), the round is %+v", hadSamples, round)
+		}
+	}
+}

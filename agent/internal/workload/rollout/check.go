@@ -173,6 +173,7 @@ func (m *Manager) startRound(ctx context.Context, d *specs.Entry, w wavecheck.Wa
 // checkedWave selects the pods for a round. Unreachable hosts are checked only if the update has replaced no other pod of the wave.
 func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
 	w := wavecheck.Wave{First: wave == 1, Soak: d.Waves[wave-1].Soak, Hold: d.Waves[wave-1].Hold}
+	w.Alone = d.Object.Status.UpdatedNumberScheduled == d.Object.Status.DesiredNumberScheduled
 	w.MaxRestarts, w.MaxRestartsSet = daemonset.MaxRestarts(d.Object)
 	if protect.IsOn(d.Object.Annotations) && fleetlevel.Level9.EnabledAt(d.Common.Level) {
 		w.MaxSilence, w.SilentSince = protect.ProgressDeadline(d.Object.Annotations), d.Check.Round.SilentSince
