@@ -60,7 +60,8 @@ func (c Config) startAddress() Address {
 // address, so the agent must restart. That stops no container.
 func (a *Agent) AddressTask() periodicTask {
 	w := addressWatcher{agent: a, was: a.Config.address, hostIP: a.Loop.LocalPods.Pods.Config.Host().IPs[0]}
-	w.tracker = hostaddress.Tracker{Memory: w.was.memory, Guessed: w.was.From != fromLastRun}
+	w.tracker.Memory = w.was.memory
+	w.tracker.Guessed = w.was.memory.Guessed || w.was.From != fromLastRun
 	w.tracker.IP, _ = netip.ParseAddr(w.was.IP)
 	return periodicTask{interval: addressCheckInterval, atStart: true, run: w.check}
 }

@@ -49,6 +49,10 @@ func (routes Routes) StartAt(ip netip.Addr) bool {
 	return slices.ContainsFunc(routes, func(r Route) bool { return r.Source.IP == ip })
 }
 
+func (routes Routes) allStartAt(ip netip.Addr) bool {
+	return len(routes) > 0 && !slices.ContainsFunc(routes, func(r Route) bool { return r.Source.IP != ip })
+}
+
 // Network is the state of the host's network at one moment.
 type Network struct {
 	Assigned []Address // without link-local addresses

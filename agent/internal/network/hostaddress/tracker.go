@@ -18,8 +18,11 @@ const (
 // Memory is what a host remembers for its next start.
 type Memory struct {
 	Address
-	// Former is the address that the host has given up because no interface had it. Its link may still come.
-	Former Address `json:"former,omitzero"`
+	// Guessed is set if the routes have chosen the address when the link to the fleet may have been missing.
+	Guessed bool `json:"onlyDefault,omitempty"`
+	// Former is the address that the host has given up, because no interface had it or FormerUnreached. Its link may come back.
+	Former          Address `json:"former,omitzero"`
+	FormerUnreached bool    `json:"formerUnreached,omitempty"`
 }
 
 // Move is a change of the address.
@@ -31,8 +34,6 @@ type Move struct {
 // Tracker follows the address of one run of the agent.
 type Tracker struct {
 	Memory // its Interface is empty until it is known
-	// Guessed is set if the routes have chosen the address at this start, when the link to the fleet may have been missing.
-	Guessed bool
 
 	pending      Move // zero while there is no reason to move
 	pendingSince time.Time
@@ -65,18 +66,20 @@ func (t *Tracker) propose(n Network) Move {
 	case t.Guessed && t.isLinkToFleet(n.firstSeed()):
 		return Move{Memory{Address: n.firstSeed().Source}, Recheck}
 	case t.isUnreached(n):
-		return Move{Memory{Address: n.ToPeers[0].Source}, unreachedTimeout}
+		return Move{Memory{Address: n.ToPeers[0].Source, Former: t.Address, FormerUnreached: true}, unreachedTimeout}
 	}
 	return Move{}
 }
 
 // formerAddress returns the address that the host has given up, or the new address of its link, if that is back.
 func (t *Tracker) formerAddress(n Network) (_ Address, isBack bool) {
-	if t.Former.Interface == t.Interface { // an address that the host does not send from may be a floating address
-		sendsFromIt := n.ToPeers.StartAt(t.Former.IP) || n.bestRoute().Source == t.Former
+	switch {
+	case t.FormerUnreached:
+		return t.Former, n.ToPeers.allStartAt(t.Former.IP)
+	case t.Former.Interface == t.Interface: // an address that the host does not send from may be a floating address
+		sendsFromIt := n.ToPeers.StartAt(t.Former.IP) || n.Default == t.Former
 		return t.Former, n.has(t.Former.IP) && sendsFromIt
-	}
-	if n.has(t.Former.IP) {
+	case n.has(t.Former.IP):
 		return t.Former, true
 	}
 	successor, exists := n.successorOf(t.Former)
@@ -88,12 +91,12 @@ func (t *Tracker) replaceMissing(n Network) Move {
 	routed := n.bestRoute()
 	successor, isRenumbered := n.successorOf(t.Address)
 	if !isRenumbered {
-		return Move{Memory{routed.Source, t.Address}, missingTimeout}
+		return Move{Memory{Address: routed.Source, Former: t.Address}, missingTimeout}
 	}
 	if routed.Specific || routed.Source.Interface == t.Interface {
 		successor = routed.Source
 	}
-	return Move{Memory{successor, t.Address}, Recheck}
+	return Move{Memory{Address: successor, Former: t.Address}, Recheck}
 }
 
 // isLinkToFleet reports whether a route begins nearer to its seed than the host's address is. A VPN that only carries the traffic to the

@@ -39,11 +39,13 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		failedOver  = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(backup), ToPeers: byDefault(backup)}
 		floating    = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), ToPeers: direct(uplink)}
 		fromPool    = Network{Assigned: []Address{uplink, newVPN}, ToSeeds: direct(newVPN), ToPeers: direct(uplink), Reached: true}
-		alone       = Network{Assigned: []Address{leased, uplink}, ToSeeds: direct(uplink)}
+		alone       = Network{Assigned: []Address{leased, uplink}, ToSeeds: direct(uplink), Default: uplink}
+		seedIsHere  = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), Default: uplink}
+		repaired    = Network{Assigned: []Address{uplink, backup}, ToPeers: byDefault(uplink), Reached: true}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
 	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
-	guessed := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}, Guessed: true} }
+	guessed := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a, Guessed: true}} }
 	type phases []struct {
 		seconds int
 		network Network
@@ -76,6 +78,8 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"a floating address returns":  {had(leased), phases{{5, onlyLAN}, {hour, floating}}, uplink, 1},
 		"the uplink fails for 12 s":   {had(uplink), phases{{12, failedOver}}, uplink, 0},
 		"the uplink fails for good":   {had(uplink), phases{{30, failedOver}}, backup, 1},
+		"the uplink is repaired":      {had(uplink), phases{{60, failedOver}, {hour, repaired}}, uplink, 2},
+		"a floating seed returns":     {had(leased), phases{{5, onlyLAN}, {hour, seedIsHere}}, uplink, 1},
 		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
 		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
 		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
@@ -103,7 +107,7 @@ func TestTheFileOfRelease13IsRead(t *testing.T) {
 	if err := os.WriteFile(string(f), []byte(`{"ip":"10.0.0.5","interface":"wg0","onlyDefault":true,"join":["door:9745"]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, sameSeeds, err := f.Load([]string{"door:9745"}); !sameSeeds || got != (Memory{Address: on("wg0", "10.0.0.5")}) {
+	if got, sameSeeds, err := f.Load([]string{"door:9745"}); !sameSeeds || got != (Memory{Address: on("wg0", "10.0.0.5"), Guessed: true}) {
 		t.Errorf("got %v, %t, %v", got, sameSeeds, err)
 	}
 }
