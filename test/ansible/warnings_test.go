@@ -33,7 +33,11 @@ func TestHostsThatOnlyNeedAWarning(t *testing.T) {
 	f.write("inventory.yml", `
 picket:
   hosts: {host-01: {ansible_host: 10.0.0.1}, host-02: {ansible_host: 10.0.0.2}}
-  vars: {picket_package: ~/prod/picket_*.deb, picket_pki_dir: ~/prod/pki, picket_manifests: ~/prod/manifests}`)
+  vars:
+    picket_package: ~/prod/picket_*.deb
+    picket_pki_dir: ~/prod/pki
+    picket_manifests: ~/prod/manifests
+    picket_labels: {system: "{{ ansible_facts.system | default('unknown') }}"}`)
 	f.write("prod/manifests/exporter.yaml", publishedPort)
 	f.play("site", noSettling)
 
@@ -44,7 +48,10 @@ picket:
 	f.machines[0].Eventually("picket status | grep 9100 && picket status | grep 'table 52'")
 
 	warnings := []string{`Warning: host-02 \(HostPortConflict\): .*9100`, `Warning: host-02 \(PodRouteDiverted\): .*ip rule add`}
-	f.matchOutput(f.push("--extra-vars=picket_patience=10"), warnings...)
+	f.shell("rm -r facts")
+	out := f.push("--extra-vars=picket_patience=10")
+	f.matchOutput(out, warnings...)
+	f.refuseOutput(out, "lack labels") // a push does not know the facts of a plain host
 	f.next()
 	f.matchOutput(f.play("upgrade", "--extra-vars", "picket_patience=30 picket_programs=~/next"), warnings...)
 }

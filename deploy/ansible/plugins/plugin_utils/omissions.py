@@ -24,7 +24,7 @@ def missing_labels(survey: Survey, variables: Json) -> Iterator[str]:
     hosts = []
     for host in survey.batch:
         present = survey.inventory.node_labels.get(survey.inventory.node_of(host))
-        if present is None:
+        if present is None or settings.labels_need_facts(host.name):
             continue
         wanted = [f"{key}={value}" for key, value in settings.labels(host.name).items() if value is not None and key not in STANDARD_LABELS]
         missing = [label for label in wanted if label not in present.split(",")]

@@ -9,6 +9,7 @@ from ansible.errors import AnsibleError
 
 from ..module_utils.picket import Json
 from .inventory import is_rendered
+from .mentions import may_use_facts, mentioned, texts_in
 
 Labels = Dict[str, Optional[str]]  # a value is None if it needs facts that the run has not gathered
 HOSTNAME = "kubernetes.io/hostname"
@@ -49,6 +50,12 @@ class Settings:
             return {str(key): label_value(value) for part in parts for key, value in part.items() if is_rendered(key)}
         except (AnsibleError, yaml.YAMLError):  # they need facts, or the host's own task reports the error
             return {}
+
+    def labels_need_facts(self, name: str) -> bool:
+        """Without the host's facts, such a label may have the value of a default filter."""
+        host = self.variables["hostvars"].raw_get(name)
+        texts = texts_in([host.get(setting) for setting in ("picket_labels", "picket_group_labels", "picket_config")])
+        return may_use_facts(mentioned(texts, host), host)
 
     def taints(self, name: str) -> List[str]:
         try:
