@@ -24,22 +24,30 @@ func (n *Network) yieldToHostRules(ctx context.Context) error {
 
 	var errs []error
 	for _, iptables := range n.cfg.iptablesCommands() {
-		listing, err := n.exec.run(ctx, nil, os.Environ(), iptables, "--wait", "--list-rules")
-		if err != nil {
-			n.log.Debug("cannot list the firewall rules", "error", err) // the host does not manage them with iptables
-			continue
-		}
 		isOwn := func(rule string) bool {
 			isFilterRule := slices.ContainsFunc(n.cfg.filterRules(iptables), func(r filterRule) bool { return r.spec == rule })
 			return isFilterRule || strings.HasSuffix(rule, n.rangeRules.ending())
 		}
-		chains := parseChains(string(listing), n.cfg.Bridge, bridgeSubnets(n.cfg.Bridge))
-		if moves := chains.movesOf(isOwn); len(moves) > 0 {
+		// The whole table can have a block list that changes all the time.
+		if !n.listChains(ctx, iptables, "FORWARD").hasAppendedRules(isOwn) {
+			continue
+		}
+		if moves := n.listChains(ctx, iptables).movesOf(isOwn); len(moves) > 0 {
 			n.log.Info("the host has new firewall rules; moving the rules for pods behind them", "program", iptables)
 			errs = append(errs, n.exec.applyRules(ctx, iptables, "filter", moves...))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// listChains reads one chain, or all.
+func (n *Network) listChains(ctx context.Context, iptables string, chain ...string) filterChains {
+	listing, err := n.exec.run(ctx, nil, os.Environ(), iptables, append([]string{"--wait", "--list-rules"}, chain...)...)
+	if err != nil {
+		n.log.Debug("cannot list the firewall rules", "error", err) // the host does not manage them with iptables
+		return filterChains{}
+	}
+	return parseChains(string(listing), n.cfg.Bridge, bridgeSubnets(n.cfg.Bridge))
 }
 
 // filterChains has the rules of the table filter.
@@ -58,6 +66,13 @@ func parseChains(listing, bridge string, pods []netip.Prefix) filterChains {
 		}
 	}
 	return c
+}
+
+// hasAppendedRules reports whether another rule follows one of the selected rules of FORWARD.
+func (c filterChains) hasAppendedRules(isOwn func(rule string) bool) bool {
+	forward := c.rules["FORWARD"]
+	first := slices.IndexFunc(forward, isOwn)
+	return first >= 0 && slices.ContainsFunc(forward[first:], func(rule string) bool { return !isOwn(rule) })
 }
 
 // movesOf returns the commands that move the selected rules of FORWARD.

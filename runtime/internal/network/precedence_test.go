@@ -33,7 +33,12 @@ func TestPicketsRulesFollowTheRestrictionsOfTheHost(t *testing.T) {
 		}, "4"},
 	} {
 		listing := "-A " + strings.Join(append([]string{own}, c.later...), "\n-A ")
-		got := strings.Join(parseChains(listing, "picket0", pods).movesOf(func(rule string) bool { return rule == own }), "; ")
+		chains := parseChains(listing, "picket0", pods)
+		isOwn := func(rule string) bool { return rule == own }
+		if got := chains.hasAppendedRules(isOwn); got != (len(c.later) > 0) {
+			t.Errorf("%s: rules are appended: %t", name, got)
+		}
+		got := strings.Join(chains.movesOf(isOwn), "; ")
 		want := ""
 		if c.position != "" {
 			want = "-D " + own + "; -I FORWARD " + c.position + " -i picket0 -j ACCEPT"
