@@ -2,6 +2,7 @@ package hostaddress
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -65,8 +66,10 @@ func (t *Tracker) propose(n Network) Move {
 		return t.replaceMissing(n)
 	case t.Guessed && t.isLinkToFleet(n.firstSeed()):
 		return Move{Memory{Address: n.firstSeed().Source}, Recheck}
-	case t.isUnreached(n):
+	case t.isUnreached(n) && t.hasLostItsRoute(n):
 		return Move{Memory{Address: n.ToPeers[0].Source, Former: t.Address, FormerUnreached: true}, unreachedTimeout}
+	case t.isUnreached(n) && t.Guessed && len(n.ToSeeds) > 0:
+		return Move{Memory{Address: n.ToPeers[0].Source}, unreachedTimeout}
 	}
 	return Move{}
 }
@@ -75,7 +78,7 @@ func (t *Tracker) propose(n Network) Move {
 func (t *Tracker) formerAddress(n Network) (_ Address, isBack bool) {
 	switch {
 	case t.FormerUnreached:
-		return t.Former, n.ToPeers.allStartAt(t.Former.IP)
+		return t.Former, slices.Concat(n.ToPeers, n.ToSeeds).allStartAt(t.Former.IP)
 	case t.Former.Interface == t.Interface: // an address that the host does not send from may be a floating address
 		sendsFromIt := n.ToPeers.StartAt(t.Former.IP) || n.Default == t.Former
 		return t.Former, n.has(t.Former.IP) && sendsFromIt
@@ -102,10 +105,20 @@ func (t *Tracker) replaceMissing(n Network) Move {
 // isLinkToFleet reports whether a route begins nearer to its seed than the host's address is. A VPN that only carries the traffic to the
 // fleet's network does not, and other hosts may be unable to reach its address.
 func (t *Tracker) isLinkToFleet(r Route) bool {
-	return r.Specific && commonBits(r.Source.IP, r.To) > commonBits(t.IP, r.To)
+	isFloatingSeed := r.Source.IP == r.To
+	return r.Specific && !isFloatingSeed && commonBits(r.Source.IP, r.To) > commonBits(t.IP, r.To)
 }
 
-// isUnreached reports whether other hosts answer at another address, but not at this one. If none answers at all, a move would not help.
+// hasLostItsRoute reports whether the route that has chosen the address now has another source. Without that, the silent hosts may be
+// the ones with a fault.
+func (t *Tracker) hasLostItsRoute(n Network) bool {
+	if len(n.ToSeeds) == 0 {
+		return n.Default != t.Address
+	}
+	return !n.ToSeeds.StartAt(t.IP)
+}
+
+// isUnreached reports whether the routes to other hosts have another source, and these hosts do not answer at the address.
 func (t *Tracker) isUnreached(n Network) bool {
 	usesOtherAddress := len(n.ToPeers) > 0 && !n.ToPeers.StartAt(t.IP)
 	return usesOtherAddress && !n.Reached

@@ -42,6 +42,10 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		alone       = Network{Assigned: []Address{leased, uplink}, ToSeeds: direct(uplink), Default: uplink}
 		seedIsHere  = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), Default: uplink}
 		repaired    = Network{Assigned: []Address{uplink, backup}, ToPeers: byDefault(uplink), Reached: true}
+		rebooted    = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(uplink)}
+		bastion     = Network{Assigned: both, ToSeeds: direct(uplink), ToPeers: direct(vpn), Default: uplink}
+		firstHost   = Network{Assigned: both, ToPeers: direct(vpn), Default: uplink}
+		holdsSeed   = Network{Assigned: []Address{uplink, on("eth0", seed.String())}, ToSeeds: direct(on("eth0", seed.String()))}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
 	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
@@ -71,7 +75,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"the name server is down":     {had(vpn), phases{{hour, noNames}}, vpn, 0},
 		"a guess yields to a link":    {guessed(uplink), phases{{5, onlyUplink}, {5, complete}}, vpn, 1},
 		"a public seed":               {guessed(uplink), phases{{5, onlyUplink}, {5, publicSeed}}, vpn, 1},
-		"a guess that nobody reaches": {guessed(uplink), phases{{30, retired}}, vpn, 1},
+		"a guess that nobody reaches": {guessed(uplink), phases{{30, retired}, {hour, noRoute}}, vpn, 1},
 		"a VPN becomes the way out":   {guessed(uplink), phases{{5, onlyUplink}, {hour, fullTunnel}}, uplink, 0},
 		"a VPN routes to the fleet":   {guessed(newVPN), phases{{hour, subnetRoute}}, newVPN, 0},
 		"a floating seed comes here":  {guessed(uplink), phases{{5, onlyLAN}, {hour, complete}}, uplink, 0},
@@ -80,6 +84,10 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"the uplink fails for good":   {had(uplink), phases{{30, failedOver}}, backup, 1},
 		"the uplink is repaired":      {had(uplink), phases{{60, failedOver}, {hour, repaired}}, uplink, 2},
 		"a floating seed returns":     {had(leased), phases{{5, onlyLAN}, {hour, seedIsHere}}, uplink, 1},
+		"it is repaired while off":    {had(uplink), phases{{60, failedOver}, {5, rebooted}}, uplink, 2},
+		"a private host is silent":    {had(uplink), phases{{hour, bastion}}, uplink, 0},
+		"the same without seeds":      {guessed(uplink), phases{{hour, firstHost}}, uplink, 0},
+		"the host holds the seed":     {guessed(uplink), phases{{hour, holdsSeed}}, uplink, 0},
 		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
 		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
 		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
