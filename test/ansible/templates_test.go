@@ -83,6 +83,9 @@ func TestVariablesOfTemplates(t *testing.T) {
 
 		"a hidden warning": {template: using("x") + "      priority: 1\n", want: "to see the warnings, set picket_diff_templates=true"},
 		"a shown warning":  {template: using("x") + "      priority: 1\n", flags: "-e show=true", want: `as rendered:10: daemonset/default/web: .*priority`},
+		"a warning about a password": {
+			template: using("--password {{ word }}"), flags: "-e show=true -e word=hunter2", want: `args\[0\]: .* is a single argument`,
+		},
 		"an error in a Secret": {
 			template: secretManifest("login", "x") + "data: {hunter2: 1}\n", flags: "-e show=true", fails: true, want: "has errors in line",
 		},

@@ -236,9 +236,11 @@ spec:
       - name: web
         image: web:1
         command: [sh, -c, "exec web --url=https://app:PASSWORD@backend"]
-        args: [--level=LEVEL, --api-key=PASSWORD, --password, PASSWORD]
+        args: [--level=LEVEL, --api-key=PASSWORD, --password, PASSWORD, --snmp.community=PASSWORD, "--hook=https://chat/T0/PASSWORD"]
+        livenessProbe: {exec: {command: [redis-cli, -a, PASSWORD, ping]}}
+        startupProbe: {exec: {command: [mysqladmin, -pPASSWORD, ping]}}
         env: [{name: LICENSE, value: PASSWORD}]
-        readinessProbe: {httpGet: {port: 80, httpHeaders: [{name: X-Login, value: PASSWORD}]}}
+        readinessProbe: {httpGet: {port: 80, path: "/ready?k=PASSWORD", httpHeaders: [{name: X-Login, value: PASSWORD}]}}
 `
 	before := strings.NewReplacer("PASSWORD", "hunter1", "LEVEL", "info").Replace(template)
 	after := strings.NewReplacer("PASSWORD", "hunter2", "LEVEL", "debug").Replace(template)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"reflect"
+	"regexp"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -58,7 +59,30 @@ func (s secrecy) hide(fields, other map[string]any, differs string) any {
 func publicPart(fields map[string]any) map[string]any {
 	spec, _ := runtime.DeepCopyJSONValue(fields["spec"]).(map[string]any)
 	redact.New().Object(spec)
+	dropFreeText(spec, false)
 	return map[string]any{"data": fields["data"], "binaryData": fields["binaryData"], "spec": spec}
+}
+
+// plainWord matches a flag, a short word or a number, and a flag with such a value.
+var plainWord = regexp.MustCompile(`^(-[a-zA-Z]|--[a-z][a-z.-]*|(--[a-z][a-z.-]*=|/)?([a-z]{1,7}|\d{1,5}[a-z]{0,2}))$`)
+
+// dropFreeText removes all but plain words from commands and HTTP requests, in which a credential can have any form.
+func dropFreeText(tree any, isFreeText bool) any {
+	switch tree := tree.(type) {
+	case map[string]any:
+		for key, value := range tree {
+			tree[key] = dropFreeText(value, isFreeText || key == "command" || key == "args" || key == "httpGet")
+		}
+	case []any:
+		for i, value := range tree {
+			tree[i] = dropFreeText(value, isFreeText)
+		}
+	case string:
+		if isFreeText && !plainWord.MatchString(tree) {
+			return nil
+		}
+	}
+	return tree
 }
 
 // render returns two versions of an object as YAML. current is nil for a new object.

@@ -51,7 +51,7 @@ options:
     default: false
     description:
       - Whether to print the warnings of templates that are not vaulted, and with C(--diff) the values of their ConfigMaps and DaemonSets.
-      - Vaulted variables in them are shown too. A DaemonSet's environment values, and what looks like a credential in it, stay hidden.
+      - Vaulted variables in them are shown too. A DaemonSet's environment values, and all but its short arguments, stay hidden.
   prune_follows:
     type: bool
     default: false

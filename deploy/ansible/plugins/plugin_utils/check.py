@@ -1,5 +1,6 @@
 """Checks manifests on the controller with `picket check`."""
 
+import re
 from pathlib import Path
 from typing import Iterator, List, NamedTuple, Sequence, Tuple
 
@@ -10,6 +11,7 @@ from .controller import run_on_controller
 
 # Keeps a command line below the limit of the operating system.
 FILES_PER_COMMAND = 500
+QUOTATION = re.compile(r'"(\\.|[^"\\])*"')
 
 
 class Source(NamedTuple):
@@ -49,12 +51,17 @@ def may_quote_secret(finding: Json) -> bool:
     return bool(finding["object"].startswith("secret/"))
 
 
+def without_quotations(finding: Json) -> Json:
+    """A quoted argument can have a vaulted password."""
+    return {**finding, "message": QUOTATION.sub('"***"', finding["message"])}
+
+
 def confidential_findings(command: str, source: Source, show_templates: bool) -> Iterator[Tuple[str, str]]:
     """Gives only line numbers unless the user has allowed more, because a message or the name of a field can quote the file."""
     hidden = []
     for finding in run_check(command, ["-"], source.content):
         if show_templates and source.from_open_template and not may_quote_secret(finding):
-            yield finding["severity"], describe(f"{source.path}, as rendered", finding)
+            yield finding["severity"], describe(f"{source.path}, as rendered", without_quotations(finding))
         else:
             hidden.append(finding)
 

@@ -129,7 +129,7 @@ argument_specs:
         default: false
         description:
           - Whether to print the warnings of templates, and with C(--diff) the values of their ConfigMaps and DaemonSets.
-          - Secrets and vaulted files stay hidden, and so do a DaemonSet's environment values and what looks like a credential in it.
+          - Secrets and vaulted files stay hidden, and so do a DaemonSet's environment values and all but its short arguments.
           - Leave it off if a template puts a password into a ConfigMap.
       picket_prune:
         type: bool
