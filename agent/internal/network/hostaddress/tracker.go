@@ -67,7 +67,7 @@ func (t *Tracker) propose(n Network) Move {
 	case t.Guessed && t.isLinkToFleet(n.firstSeed()):
 		return Move{Memory{Address: n.firstSeed().Source}, Recheck}
 	case t.isUnreached(n) && t.hasLostItsRoute(n):
-		return Move{Memory{Address: n.ToPeers[0].Source, Former: t.Address, FormerUnreached: true}, unreachedTimeout}
+		return Move{Memory{Address: n.ToPeers[0].Source, Former: t.Address, FormerUnreached: true}, t.routeTimeout()}
 	case t.isUnreached(n) && t.Guessed && len(n.ToSeeds) > 0:
 		return Move{Memory{Address: n.ToPeers[0].Source}, unreachedTimeout}
 	}
@@ -107,6 +107,14 @@ func (t *Tracker) replaceMissing(n Network) Move {
 func (t *Tracker) isLinkToFleet(r Route) bool {
 	isFloatingSeed := r.Source.IP == r.To
 	return r.Specific && !isFloatingSeed && commonBits(r.Source.IP, r.To) > commonBits(t.IP, r.To)
+}
+
+// routeTimeout is longer for a link to the fleet, because other hosts may be unable to reach the address of any other link.
+func (t *Tracker) routeTimeout() time.Duration {
+	if t.Guessed {
+		return unreachedTimeout
+	}
+	return missingTimeout
 }
 
 // hasLostItsRoute reports whether the route that has chosen the address now has another source. Without that, the silent hosts may be
