@@ -18,7 +18,7 @@ import (
 )
 
 // Known is the highest level that this release supports. The first release has level 0.
-const Known = 11
+const Known = 12
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
@@ -36,6 +36,8 @@ const (
 	Level10 Features = 10
 	// Level11 has the additions of 1.3.0, such as the note about a pod range in a host's report.
 	Level11 Features = 11
+	// Level12 has the additions after 1.3.0, such as the canary for a Secret that is created again.
+	Level12 Features = 12
 )
 
 // EnabledAt reports whether a fleet at the given level may use the features.

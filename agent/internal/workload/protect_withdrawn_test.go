@@ -6,9 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Helm's hooks and many pipelines delete and create their Secret in each deployment.
@@ -49,6 +54,25 @@ func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
 		f.tickFor(15)
 		if password := f.passwordOn(waiting); password != "crash-40s" {
 			f.T.Errorf("after a reboot, the pod has the password %q", password)
+		}
+	})
+}
+
+// A host of release 1.3.0 starts no pod of a revision that lists a Secret as absent.
+func TestNoSecretIsWithdrawnBeforeTheUpgradeIsFinished(t *testing.T) {
+	agenttest.WithNewFleet(t, uint(fleetlevel.Level11), func(t *testing.T, fleet *agenttest.Fleet) {
+		f := &protectedFleet{Fleet: fleet, door: fleet.Add("host-01", true)}
+		f.Within(time.Minute, "the host is ready", f.AllReady)
+		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
+		f.door.After(time.Minute)
+		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.door.After(5 * time.Second)
+		f.door.Apply(agenttest.SecretOf("used", "two"))
+
+		for _, r := range f.door.Entries()[agenttest.Web].Revisions {
+			if id, isListed := revisionmeta.ContentsOf(r)["secret:used"]; !isListed || id == revisionmeta.Absent {
+				t.Errorf("revision %d lacks the Secret", r.Revision)
+			}
 		}
 	})
 }

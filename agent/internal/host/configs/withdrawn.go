@@ -7,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -55,6 +56,9 @@ func (b *Binding) noteWithdrawal(r *appsv1.ControllerRevision, entry, id string)
 // isCreatedAgain reports whether the write creates a Secret that was deleted after a revision had begun, with data that the revision may
 // not have had. The new contents then need a revision of their own, and so a canary.
 func (b *Binding) isCreatedAgain(entry string, r *appsv1.ControllerRevision) bool {
+	if !fleetlevel.Level12.EnabledAt(b.tx.Level) {
+		return false
+	}
 	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
 	wasWithdrawn := revisionmeta.IsSecret(entry) && before.Deleted && before.Time.After(r.CreationTimestamp.Time)
 	if !wasWithdrawn || b.versionID(entry) == revisionmeta.Absent {
