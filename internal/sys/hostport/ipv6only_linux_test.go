@@ -4,14 +4,14 @@ package hostport
 
 import (
 	"net"
-	"runtime"
+	goruntime "runtime"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
 func TestAListenerThatRefusesIPv4(t *testing.T) {
-	runtime.LockOSThread() // the thread ends with the test
+	goruntime.LockOSThread() // the thread ends with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)
 	}

@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"runtime"
+	goruntime "runtime"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
 func TestAddressesAreThoseOfPackageNet(t *testing.T) {
-	runtime.LockOSThread() // the thread ends with the test
+	goruntime.LockOSThread() // the thread ends with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)
 	}
