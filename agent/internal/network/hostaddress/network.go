@@ -133,11 +133,11 @@ func (n Network) has(ip netip.Addr) bool {
 	return assigned
 }
 
-// successorOf returns the address that an interface has in the place of a missing address.
-func (n Network) successorOf(missing Address) (Address, bool) {
+// siblingOf returns another address of the same family on an address's interface.
+func (n Network) siblingOf(own Address) (Address, bool) {
 	for _, a := range n.Assigned {
-		isAlike := a.IP.Is4() == missing.IP.Is4() && !a.IP.IsLoopback()
-		if a.Interface == missing.Interface && isAlike {
+		isAlike := a.IP.Is4() == own.IP.Is4() && !a.IP.IsLoopback()
+		if a.Interface == own.Interface && a != own && isAlike {
 			return a, true
 		}
 	}

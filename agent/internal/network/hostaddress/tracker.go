@@ -21,6 +21,8 @@ type Memory struct {
 	Address
 	// Guessed is set if the routes have chosen the address when the link to the fleet may have been missing.
 	Guessed bool `json:"onlyDefault,omitempty"`
+	// HasSiblings is set if the interface has had further addresses of that family. They do not show that it was renumbered.
+	HasSiblings bool `json:"hasSiblings,omitempty"`
 	// Former is the address that the host has given up, because no interface had it or FormerUnreached. Its link may come back.
 	Former          Address `json:"former,omitzero"`
 	FormerUnreached bool    `json:"formerUnreached,omitempty"`
@@ -44,6 +46,7 @@ type Tracker struct {
 func (t *Tracker) Check(n Network, now time.Time) (m Move, isDue bool) {
 	if own, isAssigned := n.find(t.IP); isAssigned {
 		t.Address = own
+		_, t.HasSiblings = n.siblingOf(own)
 	}
 	if seed := n.firstSeed(); seed.Specific && seed.Source == t.Address {
 		t.Guessed = false
@@ -85,21 +88,22 @@ func (t *Tracker) formerAddress(n Network) (_ Address, isBack bool) {
 	case n.has(t.Former.IP):
 		return t.Former, true
 	}
-	successor, exists := n.successorOf(t.Former)
+	successor, exists := n.siblingOf(t.Former)
 	leadsToFleet := n.ToSeeds.StartAt(successor.IP) || n.ToPeers.StartAt(successor.IP)
 	return successor, exists && leadsToFleet
 }
 
 func (t *Tracker) replaceMissing(n Network) Move {
 	routed := n.bestRoute()
-	successor, isRenumbered := n.successorOf(t.Address)
-	if !isRenumbered {
-		return Move{Memory{Address: routed.Source, Former: t.Address}, missingTimeout}
+	isRouteClear := routed.Specific || routed.Source.Interface == t.Interface
+	other, hasOther := n.siblingOf(t.Address)
+	switch {
+	case hasOther && isRouteClear:
+		return Move{Memory{Address: routed.Source, Former: t.Address}, Recheck}
+	case hasOther && !t.HasSiblings:
+		return Move{Memory{Address: other, Former: t.Address}, Recheck}
 	}
-	if routed.Specific || routed.Source.Interface == t.Interface {
-		successor = routed.Source
-	}
-	return Move{Memory{Address: successor, Former: t.Address}, Recheck}
+	return Move{Memory{Address: routed.Source, Former: t.Address}, missingTimeout}
 }
 
 // isLinkToFleet reports whether a route begins nearer to its seed than the host's address is. A VPN that only carries the traffic to the

@@ -46,6 +46,10 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		bastion     = Network{Assigned: both, ToSeeds: direct(uplink), ToPeers: direct(vpn), Default: uplink}
 		firstHost   = Network{Assigned: both, ToPeers: direct(vpn), Default: uplink}
 		holdsSeed   = Network{Assigned: []Address{uplink, on("eth0", seed.String())}, ToSeeds: direct(on("eth0", seed.String()))}
+		anchor      = on("eth0", "10.10.0.2")
+		withAnchor  = Network{Assigned: []Address{uplink, anchor}, ToSeeds: direct(uplink)}
+		onlyAnchor  = Network{Assigned: []Address{anchor}}
+		nextLease   = Network{Assigned: []Address{anchor, leased}, ToSeeds: direct(leased)}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
 	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
@@ -89,6 +93,8 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"a private host is silent":    {had(uplink), phases{{hour, bastion}}, uplink, 0},
 		"the same without seeds":      {guessed(uplink), phases{{hour, firstHost}}, uplink, 0},
 		"the host holds the seed":     {guessed(uplink), phases{{hour, holdsSeed}}, uplink, 0},
+		"a second address stays":      {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {hour, withAnchor}}, uplink, 0},
+		"the same with a new lease":   {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {5, nextLease}}, leased, 1},
 		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
 		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
 		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
