@@ -9,9 +9,12 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -55,6 +58,22 @@ func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
 		if password := f.passwordOn(waiting); password != "crash-40s" {
 			f.T.Errorf("after a reboot, the pod has the password %q", password)
 		}
+	})
+}
+
+func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
+		f.door.After(time.Minute)
+		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.door.Apply(agenttest.SecretOf("used", "two") + "\n---\n" + agenttest.WebWithSecret("busybox:2"))
+		f.awaitImage("busybox:2")
+		f.door.After(15 * time.Second)
+
+		first, sets := f.door.Entries()[agenttest.Web].Revisions[0], f.Client(f.door, pki.Admin).AppsV1().DaemonSets("default")
+		_, err := sets.Patch(t.Context(), "web", types.StrategicMergePatchType, first.Data.Raw, metav1.PatchOptions{})
+		f.Must(err)
+		f.Within(time.Minute, "all hosts run the first image", func() bool { return allRunImage(f.Fleet, "busybox:1") })
 	})
 }
 

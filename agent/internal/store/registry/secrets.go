@@ -32,8 +32,10 @@ func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool,
 		return nil, false, nil
 	}
 	needed, good := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed]), current
-	if r := revisionmeta.UndoTarget(ds, d.Revisions); r != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds) {
-		needed, good = append(needed, daemonset.RevisionHash(r)), revisionmeta.ContentsOf(r)
+	target := revisionmeta.UndoTarget(ds, d.Revisions)
+	mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds)
+	if mayReturn && !needsPresentSecrets(ds, target, needed) {
+		needed, good = append(needed, daemonset.RevisionHash(target)), revisionmeta.ContentsOf(target)
 	}
 	due := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
 		return slices.Contains(needed, daemonset.RevisionHash(r)) || len(configs.OldSecrets(m.Store, ds, r, current, good)) == 0
@@ -53,6 +55,16 @@ func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool,
 		return nil, true, err
 	}
 	return []cluster.Write{w}, true, nil
+}
+
+// needsPresentSecrets reports whether an undo to another template could only use the present Secrets, which all pods already have.
+// Without them, that undo would be a new revision, and wait for waves and windows. inUse are the hashes of the pods' revisions.
+func needsPresentSecrets(ds *appsv1.DaemonSet, target *appsv1.ControllerRevision, inUse []string) bool {
+	if len(revisionmeta.WithdrawnSecrets(target)) == 0 || slices.Contains(inUse, daemonset.RevisionHash(target)) {
+		return false
+	}
+	template, err := daemonset.Template(target)
+	return err == nil && !revisionmeta.SameTemplate(template, &ds.Spec.Template)
 }
 
 // isWatchOver reports whether the update has ended so long ago that no pod can fail it any more.
