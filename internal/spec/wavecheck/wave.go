@@ -123,7 +123,8 @@ func (w Wave) failSilent(now time.Time, answers []Answer, results []Result, ask 
 	var silent []int
 	for i := range w.Replaced { // they are the first of Pods
 		lacksSamples := results[i].Outcome == Unknown && !results[i].Error && !answers[i].Fresh
-		wasNeverScraped := w.Alone && !answers[i].Earlier // its own old pod is the only evidence
+		hadSamples := answers[i].Earlier || answers[i].hasOnlyOldSamples()
+		wasNeverScraped := w.Alone && !hadSamples // its own old pod is the only evidence
 		if lacksSamples && !wasNeverScraped {
 			silent = append(silent, i)
 		}

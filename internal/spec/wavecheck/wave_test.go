@@ -182,16 +182,22 @@ func TestASilentCanaryFailsOnlyWhilePrometheusScrapesOthers(t *testing.T) {
 }
 
 func TestTheOnlyHostFailsForSilenceOnlyIfItHadSamples(t *testing.T) {
-	for _, hadSamples := range []bool{true, false} {
+	for name, c := range map[string]struct {
+		answer Answer
+		fails  bool
+	}{
+		"earlier samples":               {Answer{Earlier: true}, true},
+		"recent samples of the old pod": {Answer{Stale: "up"}, true},
+		"no samples at all":             {Answer{}, false},
+	} {
 		w := Wave{
 			First: true, Alone: true, Soak: time.Minute, MaxSilence: time.Minute, SilentSince: began,
 			Replaced: []Pod{{Target: Target{Host: "only"}, Began: began, Started: began}},
 		}
-		round := w.Judge(began.Add(time.Hour), func([]Question) ([]Answer, error) {
-			return []Answer{{Result: ResultOf("only", nil), Earlier: hadSamples}}, nil
-		})
-		if round.FailsRevision != hadSamples || round.Outcome == Passed {
-			t.Errorf("with earlier samples (%t), the round is %+v", hadSamples, round)
+		c.answer.Result = ResultOf("only", nil)
+		round := w.Judge(began.Add(time.Hour), func([]Question) ([]Answer, error) { return []Answer{c.answer}, nil })
+		if round.FailsRevision != c.fails || round.Outcome == Passed {
+			t.Errorf("%s: the round is %+v", name, round)
 		}
 	}
 }
