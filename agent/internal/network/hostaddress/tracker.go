@@ -102,6 +102,8 @@ func (t *Tracker) replaceMissing(n Network) Move {
 		return Move{Memory{Address: routed.Source, Former: t.Address}, Recheck}
 	case hasOther && !t.HasSiblings:
 		return Move{Memory{Address: other, Former: t.Address}, Recheck}
+	case hasOther && !routed.Source.IP.IsValid():
+		return Move{Memory{Address: other, Former: t.Address}, missingTimeout}
 	}
 	return Move{Memory{Address: routed.Source, Former: t.Address}, missingTimeout}
 }

@@ -95,6 +95,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"the host holds the seed":     {guessed(uplink), phases{{hour, holdsSeed}}, uplink, 0},
 		"a second address stays":      {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {hour, withAnchor}}, uplink, 0},
 		"the same with a new lease":   {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {5, nextLease}}, leased, 1},
+		"the same without a gateway":  {had(uplink), phases{{5, withAnchor}, {hour, Network{Assigned: []Address{leased, anchor}}}}, leased, 1},
 		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
 		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
 		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
