@@ -77,6 +77,40 @@ func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 	})
 }
 
+func TestARotationKeepsTheEarlierContentsOfOtherSecrets(t *testing.T) {
+	release := func(version string) string {
+		return agenttest.SecretOf("used", "v"+version) + "\n---\n" + agenttest.SecretOf("config", "v"+version) + `
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      hostNetwork: true
+      containers: [{name: web, image: "busybox:` + version + `", envFrom: [{secretRef: {name: used}}, {secretRef: {name: config}}]}]
+`
+	}
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		configOfFirstRevision := func() string {
+			return revisionmeta.ContentsOf(f.door.Entries()[agenttest.Web].Revisions[0])["secret:config"]
+		}
+		f.install(release("1"))
+		f.door.After(time.Minute)
+		good := configOfFirstRevision()
+
+		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.door.Apply(release("2"))
+		f.awaitImage("busybox:2")
+		f.door.After(30 * time.Second)
+		if now := configOfFirstRevision(); good == "" || now != good {
+			t.Errorf("while the pods are watched, a rollback would restore %q instead of %q", now, good)
+		}
+	})
+}
+
 // A host of release 1.3.0 starts no pod of a revision that lists a Secret as absent.
 func TestNoSecretIsWithdrawnBeforeTheUpgradeIsFinished(t *testing.T) {
 	agenttest.WithNewFleet(t, uint(fleetlevel.Level11), func(t *testing.T, fleet *agenttest.Fleet) {

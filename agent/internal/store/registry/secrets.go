@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -33,8 +34,13 @@ func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool,
 	}
 	needed, good := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed]), current
 	target := revisionmeta.UndoTarget(ds, d.Revisions)
-	mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds)
-	if mayReturn && !needsPresentSecrets(ds, target, needed) {
+	switch mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds); {
+	case mayReturn && needsPresentSecrets(ds, target, needed):
+		good = revisionmeta.ContentsOf(target)
+		for _, entry := range revisionmeta.WithdrawnSecrets(target) {
+			good[entry] = cmp.Or(current[entry], revisionmeta.Absent)
+		}
+	case mayReturn:
 		needed, good = append(needed, daemonset.RevisionHash(target)), revisionmeta.ContentsOf(target)
 	}
 	due := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
