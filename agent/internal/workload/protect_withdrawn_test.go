@@ -17,10 +17,12 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
 // Helm's hooks and many pipelines delete and create their Secret in each deployment.
 func TestASecretThatIsCreatedAgainUnchanged(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withShape(t, "ss", func(f *shapedFleet) {
 		before := f.containers()
 		f.change(protectionStory{recreatesSecret: true})
@@ -35,6 +37,7 @@ func TestASecretThatIsCreatedAgainUnchanged(t *testing.T) {
 }
 
 func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
 	withShape(t, "ss", func(f *shapedFleet) {
 		before := f.containers()
 		f.change(protectionStory{password: "crash-40s", recreatesSecret: true})
