@@ -54,7 +54,7 @@ type Wave struct {
 	First bool
 	Soak  time.Duration
 	Hold  bool
-	// Alone is set if no other host runs or awaits the daemon.
+	// Alone is set if no selected host lacks the update, so the wave's pods are all that there are.
 	Alone bool
 	// MaxRestarts is how many disruptions a host may have. With Hold, the limit applies only if MaxRestartsSet is true.
 	MaxRestarts    int

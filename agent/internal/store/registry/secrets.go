@@ -34,7 +34,8 @@ func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool,
 	}
 	needed, good := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed]), current
 	target := revisionmeta.UndoTarget(ds, d.Revisions)
-	switch mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds); {
+	mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds)
+	switch {
 	case mayReturn && needsPresentSecrets(ds, target, needed):
 		good = revisionmeta.ContentsOf(target)
 		for _, entry := range revisionmeta.WithdrawnSecrets(target) {

@@ -66,12 +66,15 @@ func publicPart(fields map[string]any) map[string]any {
 // plainWord matches a flag, a short word or a number, and a flag with such a value.
 var plainWord = regexp.MustCompile(`^(-[a-zA-Z]|--[a-z][a-z.-]*|(--[a-z][a-z.-]*=|/)?([a-z]{1,7}|\d{1,5}[a-z]{0,2}))$`)
 
-// dropFreeText removes all but plain words from commands and HTTP requests, in which a credential can have any form.
+// freeTextFields are the fields in which a credential can have any form.
+var freeTextFields = map[string]bool{"command": true, "args": true, "httpGet": true}
+
+// dropFreeText removes all but plain words from freeTextFields.
 func dropFreeText(tree any, isFreeText bool) any {
 	switch tree := tree.(type) {
 	case map[string]any:
 		for key, value := range tree {
-			tree[key] = dropFreeText(value, isFreeText || key == "command" || key == "args" || key == "httpGet")
+			tree[key] = dropFreeText(value, isFreeText || freeTextFields[key])
 		}
 	case []any:
 		for i, value := range tree {

@@ -129,7 +129,8 @@ def is_warning(problem: Json) -> bool:
 
 def counts(problem: Json, options: Json) -> bool:
     """Problems of Jobs remain until the Job is deleted, and a host or daemon that a Job has broken has its own problem."""
-    if "job" in problem or problem["reason"] in options["ignore_reasons"] + HARMLESS_REASONS or is_warning(problem):
+    is_ignored = problem["reason"] in options["ignore_reasons"] + HARMLESS_REASONS
+    if "job" in problem or is_ignored or is_warning(problem):
         return False
     is_on_own_host = not set(problem.get("hosts", [])).isdisjoint(options["hosts"])
     if "daemonSet" in problem:
