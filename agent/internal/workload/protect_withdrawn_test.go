@@ -2,6 +2,7 @@ package workload
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -65,19 +67,56 @@ func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
 }
 
 func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
-	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
-		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
-		f.door.After(time.Minute)
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
-		f.door.Apply(agenttest.SecretOf("used", "two") + "\n---\n" + agenttest.WebWithSecret("busybox:2"))
-		f.awaitImage("busybox:2")
-		f.door.After(15 * time.Second)
+	longtest.SkipUnlessEnabled(t)
+	for _, shape := range []string{"s", "sss", "sssS"} {
+		for _, seconds := range []int{0, 15} {
+			t.Run(fmt.Sprintf("%s after %d s", shape, seconds), func(t *testing.T) {
+				withShape(t, shape, func(f *shapedFleet) {
+					f.change(protectionStory{image: "2", password: "2", recreatesSecret: true})
+					f.Must(f.awaitVerdict())
+					f.tickFor(seconds)
 
-		first, sets := f.door.Entries()[agenttest.Web].Revisions[0], f.Client(f.door, pki.Admin).AppsV1().DaemonSets("default")
-		_, err := sets.Patch(t.Context(), "web", types.StrategicMergePatchType, first.Data.Raw, metav1.PatchOptions{})
-		f.Must(err)
-		f.Within(time.Minute, "all hosts run the first image", func() bool { return allRunImage(f.Fleet, "busybox:1") })
+					f.undoToFirstRevision()
+					f.tickFor(40) // a canary soaks for longer
+					if !report.IsDoneWhereReachable(f.door.DaemonSet("web"), false) && !f.door.RolledOut() {
+						f.T.Errorf("the undo waits: %s", f.door.Why().Rollout.Message)
+					}
+					for _, h := range f.selected {
+						if password := f.passwordOn(h); password != "2" {
+							f.T.Errorf("%s has the password %q", h.Config.Node.Name, password)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "sss", func(f *shapedFleet) {
+		f.change(protectionStory{image: "2", password: "crash-40s", recreatesSecret: true})
+		f.tickFor(15)
+
+		f.undoToFirstRevision()
+		f.tickFor(25)
+		exposed := 0
+		for _, h := range f.selected {
+			if f.passwordOn(h) != "" {
+				exposed++
+			}
+		}
+		if exposed != 1 {
+			f.T.Errorf("%d hosts have the password that is on trial", exposed)
+		}
 	})
+}
+
+func (f *shapedFleet) undoToFirstRevision() {
+	first := f.door.Entries()[agenttest.Web].Revisions[0]
+	sets := f.Client(f.door, pki.Admin).AppsV1().DaemonSets("default")
+	_, err := sets.Patch(f.T.Context(), "web", types.StrategicMergePatchType, first.Data.Raw, metav1.PatchOptions{})
+	f.Must(err)
 }
 
 func TestARotationKeepsTheEarlierContentsOfOtherSecrets(t *testing.T) {

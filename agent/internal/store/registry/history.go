@@ -43,6 +43,9 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	if err := m.protectSuccession(ds, binding.History, b.Revisions, c); err != nil {
 		return nil, err
 	}
+	if c.undo && former == nil && m.mayReturnAtOnce(binding) {
+		revisionmeta.MarkAvailable(b.Revisions[len(b.Revisions)-1])
+	}
 	binding.Record(b.Revisions)
 	m.recordOrigin(ds, binding.History, b.Revisions, c)
 	for _, r := range b.Revisions {

@@ -1,14 +1,38 @@
 package registry
 
 import (
+	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
+
+// mayReturnAtOnce reports whether an undo skips waves and windows although it makes a new revision. That revision differs from a good one
+// only in the Secrets that have replaced withdrawn ones, and the pods of all reachable hosts already have them.
+func (m *Manager) mayReturnAtOnce(b configs.Binding) bool {
+	d := m.entryOf(b.DaemonSet)
+	if d == nil || b.Requested == nil || !revisionmeta.WasAvailable(b.Requested) {
+		return false
+	}
+	withdrawn := revisionmeta.WithdrawnSecrets(b.Requested)
+	lacksPresentSecret := func(s daemonset.Status) bool {
+		if s.Silent != "" || !s.HasPod {
+			return false
+		}
+		r, err := specs.RevisionNamed(b.History, s.Revision)
+		if err != nil {
+			return true
+		}
+		return slices.ContainsFunc(withdrawn, func(entry string) bool { return revisionmeta.ContentsOf(r)[entry] != b.Contents[entry] })
+	}
+	return len(withdrawn) > 0 && !slices.ContainsFunc(m.progress.StatusesOf(d), lacksPresentSecret)
+}
 
 // checkUndoRestores refuses a user's undo to a revision that differed from the current revision only in contents that are gone. Clients
 // report every accepted undo as "rolled back".

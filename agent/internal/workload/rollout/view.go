@@ -126,5 +126,8 @@ func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Ob
 	if here.ShouldContinue && !here.ShouldRun {
 		return false
 	}
-	return slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool { return p.Config != v.Config })
+	return slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool {
+		isReplaced := p.Ended && len(o.Pods) > 1 // it only waits for its cleanup
+		return !isReplaced && p.Config != v.Config
+	})
 }
