@@ -65,7 +65,8 @@ export const countdown = (time) => element("countdown", time);
 const quoteOrTimestamp = /("(?:[^"\\]|\\.)*"|(?:\b(?:at|on) )?\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/;
 
 /**
- * withTimes shows the timestamps in a message like all other times. Quoted text, such as a log line, is not changed.
+ * withTimes shows the timestamps in a message like all other times. Kubernetes' events and conditions have no fields for them, nor have the
+ * messages of earlier releases. Quoted text, such as a log line, is not changed.
  * @param {string} [message]
  */
 export function withTimes(message) {
