@@ -39,7 +39,7 @@ type monitoredHost struct {
 // The recipes for node-exporter and CrowdSec run as printed, from the package.
 func TestHostMetricsAndFailedLogins(t *testing.T) {
 	besideOthers(t)
-	crowdsec := strings.TrimSpace(labtest.Output(t, ".", "../../scripts/crowdsec")) // the controller cannot download
+	crowdsec := labtest.UnpackCrowdSec(t)
 	if !labtest.OnController(t) {
 		return
 	}
@@ -48,7 +48,7 @@ func TestHostMetricsAndFailedLogins(t *testing.T) {
 	h.startPrometheus()
 	h.checkNodeExporter()
 
-	h.prepareCrowdSec(crowdsec)
+	h.InstallCrowdSec(crowdsec)
 	h.startStockSSH()
 	h.checkVolatileJournal()
 	h.checkPersistentJournal()
@@ -160,13 +160,6 @@ func (h *monitoredHost) checkNodeExporter() {
 	}
 	h.checkUnprivileged("prometheus-node-exporter")
 	h.Run("picket diff -f /usr/share/doc/picket/configs/examples/monitoring/node-exporter.yaml") // the path of earlier releases
-}
-
-// prepareCrowdSec runs the page's first step, with the unpacked package in place of its installation.
-func (h *monitoredHost) prepareCrowdSec(unpacked string) {
-	labtest.Exec(h.t, "cp", "-a", unpacked, filepath.Join(h.Dir, "root/root/crowdsec"))
-	const unpack = "cp -a --update crowdsec/etc crowdsec/usr /"
-	h.Run("set -e\n" + strings.Replace(h.printed("mkdir -p /etc/crowdsec"), "apt install crowdsec procps", unpack, 1))
 }
 
 func (h *monitoredHost) startStockSSH() {

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // listFiles leaves out the directories of picket and containerd, and the links that picketd makes to the logs of pods.
@@ -14,16 +16,21 @@ const listFiles = `find / /usr -xdev -regextype egrep -regex '/root|/var/lib/(pi
 
 // After the recipes are deleted, a host has their state directories, and no other new path.
 func TestRecipesLeaveOnlyTheirState(t *testing.T) {
+	crowdsec := labtest.UnpackCrowdSec(t)
 	onHost(t, func(f *fleet) {
-		exporter, err := os.ReadFile(filepath.Join(recipesDir, "node-exporter.yaml"))
-		f.must(err)
-		all := f.manifest(otlp(f)) + "---\n" + f.manifest(syslog(f)) + "---\n" + string(exporter)
+		all := f.manifest(otlp(f)) + "---\n" + f.manifest(syslog(f))
+		for _, name := range []string{"node-exporter.yaml", "crowdsec.yaml"} {
+			recipe, err := os.ReadFile(filepath.Join(recipesDir, name))
+			f.must(err)
+			all += "---\n" + string(recipe)
+		}
 		host := f.door()
+		host.InstallCrowdSec(crowdsec)
 		host.Run(listFiles + " >before")
 
 		f.withFile(all, "picket apply -f FILE --wait && picket delete -f FILE")
 		host.Eventually(`test -z "$(ctr --namespace picket containers list --quiet)"`)
-		changes := host.Run(listFiles + ` | comm -3 before - | sed -E '\,^\s/var/lib/(logs-otlp|logs-syslog|node_exporter)[/ ],d'`)
+		changes := host.Run(listFiles + ` | comm -3 before - | sed -E '\,^\s/var/lib/(logs-otlp|logs-syslog|node_exporter|crowdsec-ssh)[/ ],d'`)
 		if changes != "" {
 			t.Errorf("these paths have changed:\n%s", changes)
 		}
