@@ -99,7 +99,12 @@ func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
 		f.tickFor(15)
 
 		f.undoToFirstRevision()
-		f.tickFor(25)
+		if revisions := f.door.Entries()[agenttest.Web].Revisions; revisionmeta.WasAvailable(revisions[len(revisions)-1]) {
+			f.T.Error("the password on trial counts as good, so a later rollback would return to it")
+		}
+		if f.awaitVerdict() == nil {
+			f.T.Error("the update with the bad password has succeeded")
+		}
 		exposed := 0
 		for _, h := range f.selected {
 			if f.passwordOn(h) != "" {
