@@ -19,7 +19,7 @@ const (
 // Memory is what a host remembers for its next start.
 type Memory struct {
 	Address
-	// Guessed is set if the routes have chosen the address when the link to the fleet may have been missing.
+	// Guessed is set if the address was chosen when the link to the fleet may have been missing.
 	Guessed bool `json:"onlyDefault,omitempty"`
 	// HasSiblings is set if the interface has had further addresses of that family. They do not show that it was renumbered.
 	HasSiblings bool `json:"hasSiblings,omitempty"`
@@ -84,7 +84,8 @@ func (t *Tracker) formerAddress(n Network) (_ Address, isBack bool) {
 		return t.Former, slices.Concat(n.ToPeers, n.ToSeeds).allStartAt(t.Former.IP)
 	case t.Former.Interface == t.Interface: // an address that the host does not send from may be a floating address
 		sendsFromIt := n.ToPeers.StartAt(t.Former.IP) || n.Default == t.Former
-		return t.Former, n.has(t.Former.IP) && sendsFromIt
+		isBetter := sendsFromIt || t.Guessed
+		return t.Former, n.has(t.Former.IP) && isBetter
 	case n.has(t.Former.IP):
 		return t.Former, true
 	}
@@ -103,7 +104,7 @@ func (t *Tracker) replaceMissing(n Network) Move {
 	case hasOther && !t.HasSiblings:
 		return Move{Memory{Address: other, Former: t.Address}, Recheck}
 	case hasOther && !routed.Source.IP.IsValid():
-		return Move{Memory{Address: other, Former: t.Address}, missingTimeout}
+		return Move{Memory{Address: other, Guessed: true, Former: t.Address}, missingTimeout}
 	}
 	return Move{Memory{Address: routed.Source, Former: t.Address}, missingTimeout}
 }

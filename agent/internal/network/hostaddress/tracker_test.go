@@ -49,6 +49,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		anchor      = on("eth0", "10.10.0.2")
 		withAnchor  = Network{Assigned: []Address{uplink, anchor}, ToSeeds: direct(uplink)}
 		onlyAnchor  = Network{Assigned: []Address{anchor}}
+		noGateway   = Network{Assigned: []Address{anchor, uplink}}
 		nextLease   = Network{Assigned: []Address{anchor, leased}, ToSeeds: direct(leased)}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
@@ -96,6 +97,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"a second address stays":      {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {hour, withAnchor}}, uplink, 0},
 		"the same with a new lease":   {had(uplink), phases{{5, withAnchor}, {25, onlyAnchor}, {5, nextLease}}, leased, 1},
 		"the same without a gateway":  {had(uplink), phases{{5, withAnchor}, {hour, Network{Assigned: []Address{leased, anchor}}}}, leased, 1},
+		"the lease is back very late": {had(uplink), phases{{5, noGateway}, {85, onlyAnchor}, {hour, noGateway}}, uplink, 2},
 		"DHCP gives another address":  {had(uplink), phases{{5, newLease}}, leased, 1},
 		"one sample is wrong":         {had(uplink), phases{{1, newLease}}, uplink, 0},
 		"the site is renumbered":      {had(vpn), phases{{5, renumbered}}, newVPN, 1},
