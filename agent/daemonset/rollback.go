@@ -42,7 +42,8 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 			kept++
 		case behind || lacksProof:
 			everywhere = false
-			if !s.Aside || s.hasSteppedAside() {
+			failedWithOtherContents := behind && s.OnlyConfig // as while a Secret was deleted
+			if !s.Aside || s.hasSteppedAside() || failedWithOtherContents {
 				able = true
 			}
 			if s.Aside && !s.isHeldByWave() {

@@ -25,8 +25,6 @@ type Binding struct {
 	History []*appsv1.ControllerRevision
 	// Contents are those of the DaemonSet's template; nil if pods read the ConfigMaps themselves.
 	Contents revisionmeta.Contents
-	// Requested is the revision in History that the write asks for, or nil. The write may still get other contents.
-	Requested *appsv1.ControllerRevision
 
 	tx        Transaction
 	templates []*corev1.PodTemplateSpec // of History; empty if a revision is unreadable
@@ -41,7 +39,6 @@ func (t Transaction) Bind(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevi
 	b.completeHistory(undo)
 	template := &b.DaemonSet.Spec.Template
 	live := b.liveContents(template)
-	b.Requested = b.requestedRevision()
 	b.Contents = b.chooseContents(live, undo)
 	revisionmeta.SetFingerprint(template, b.fingerprint())
 	delete(b.DaemonSet.Annotations, revisionmeta.AnnotationSkipped)
@@ -104,23 +101,16 @@ func defaultedTemplate(r *appsv1.ControllerRevision) corev1.PodTemplateSpec {
 	return *template
 }
 
-// requestedRevision returns the revision that has the DaemonSet's template and fingerprint, or nil.
-func (b *Binding) requestedRevision() *appsv1.ControllerRevision {
-	fingerprint := revisionmeta.Fingerprint(&b.DaemonSet.Spec.Template)
-	i := b.findRevision(func(i int) bool { return revisionmeta.Fingerprint(b.templates[i]) == fingerprint })
-	if i < 0 {
-		return nil
-	}
-	return b.History[i]
-}
-
 // chooseContents returns the live content of each ConfigMap, unless an undo or a rollback has skipped it.
 func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revisionmeta.Contents {
 	template, skipped := &b.DaemonSet.Spec.Template, skippedContents(b.DaemonSet)
-	inUse, isStored := Current(b.History), b.Requested != nil
-	if isStored {
-		inUse = revisionmeta.ContentsOf(b.Requested)
-		for _, entry := range revisionmeta.WithdrawnSecrets(b.Requested) {
+	stored := b.findRevision(func(i int) bool {
+		return revisionmeta.Fingerprint(b.templates[i]) == revisionmeta.Fingerprint(template)
+	})
+	inUse := Current(b.History)
+	if stored >= 0 {
+		inUse = revisionmeta.ContentsOf(b.History[stored])
+		for _, entry := range revisionmeta.WithdrawnSecrets(b.History[stored]) {
 			delete(inUse, entry) // an undo cannot restore it
 		}
 	}
@@ -129,11 +119,8 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 		used, isUsed := inUse[name]
 		seen, isSeen := skipped[name]
 		// No pod starts without a required ConfigMap, so its absence is not a content. A stored revision keeps the last content.
-		missing := id == revisionmeta.Absent && b.isRequired(template, name)
-		keepsStored := isStored && (undo || missing)
-		isSkipped := isSeen && seen == id
-		switch {
-		case isUsed && (keepsStored || isSkipped):
+		switch missing := id == revisionmeta.Absent && b.isRequired(template, name); {
+		case isUsed && ((stored >= 0 && (undo || missing)) || (isSeen && seen == id)):
 			contents[name] = used
 		case !missing:
 			contents[name] = id
