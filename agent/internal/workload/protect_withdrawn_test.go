@@ -2,7 +2,6 @@ package workload
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -68,27 +67,43 @@ func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
 
 func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	for _, shape := range []string{"s", "sss", "sssS"} {
-		for _, seconds := range []int{0, 15} {
-			t.Run(fmt.Sprintf("%s after %d s", shape, seconds), func(t *testing.T) {
-				withShape(t, shape, func(f *shapedFleet) {
-					f.change(protectionStory{image: "2", password: "2", recreatesSecret: true})
-					f.Must(f.awaitVerdict())
-					f.tickFor(seconds)
+	for name, c := range map[string]struct {
+		shape       string
+		secretFirst bool // a pipeline creates the Secret in a step of its own, so it has a revision
+		pause       int  // seconds before the undo
+		revision    int64
+	}{
+		"one host":                     {shape: "s", revision: 1},
+		"at once":                      {shape: "sss", revision: 1},
+		"later":                        {shape: "sss", pause: 15, revision: 1},
+		"a host is off":                {shape: "sssS", pause: 15, revision: 1},
+		"two steps":                    {shape: "sss", secretFirst: true, revision: 2},
+		"two steps, later":             {shape: "sss", secretFirst: true, pause: 30, revision: 2},
+		"two steps, to the first":      {shape: "sss", secretFirst: true, revision: 1},
+		"two steps, and a host is off": {shape: "sssS", secretFirst: true, revision: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withShape(t, c.shape, func(f *shapedFleet) {
+				if c.secretFirst {
+					f.change(protectionStory{password: "2", recreatesSecret: true})
+					f.tickFor(10)
+				}
+				f.change(protectionStory{image: "2", password: "2", recreatesSecret: !c.secretFirst})
+				f.Must(f.awaitVerdict())
+				f.tickFor(c.pause)
 
-					f.undoToFirstRevision()
-					f.tickFor(40) // a canary soaks for longer
-					if !report.IsDoneWhereReachable(f.door.DaemonSet("web"), false) && !f.door.RolledOut() {
-						f.T.Errorf("the undo waits: %s", f.door.Why().Rollout.Message)
+				f.undoTo(c.revision)
+				f.tickFor(40) // a canary soaks for longer
+				if !report.IsDoneWhereReachable(f.door.DaemonSet("web"), false) && !f.door.RolledOut() {
+					f.T.Errorf("the undo waits: %s", f.door.Why().Rollout.Message)
+				}
+				for _, h := range f.selected {
+					if password := f.passwordOn(h); password != "2" {
+						f.T.Errorf("%s has the password %q", h.Config.Node.Name, password)
 					}
-					for _, h := range f.selected {
-						if password := f.passwordOn(h); password != "2" {
-							f.T.Errorf("%s has the password %q", h.Config.Node.Name, password)
-						}
-					}
-				})
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -98,7 +113,7 @@ func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
 		f.change(protectionStory{image: "2", password: "crash-40s", recreatesSecret: true})
 		f.tickFor(15)
 
-		f.undoToFirstRevision()
+		f.undoTo(1)
 		if revisions := f.door.Entries()[agenttest.Web].Revisions; revisionmeta.WasAvailable(revisions[len(revisions)-1]) {
 			f.T.Error("the password on trial counts as good, so a later rollback would return to it")
 		}
@@ -117,10 +132,10 @@ func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
 	})
 }
 
-func (f *shapedFleet) undoToFirstRevision() {
-	first := f.door.Entries()[agenttest.Web].Revisions[0]
+func (f *shapedFleet) undoTo(revision int64) {
+	target := f.door.Entries()[agenttest.Web].Revisions[revision-1]
 	sets := f.Client(f.door, pki.Admin).AppsV1().DaemonSets("default")
-	_, err := sets.Patch(f.T.Context(), "web", types.StrategicMergePatchType, first.Data.Raw, metav1.PatchOptions{})
+	_, err := sets.Patch(f.T.Context(), "web", types.StrategicMergePatchType, target.Data.Raw, metav1.PatchOptions{})
 	f.Must(err)
 }
 

@@ -44,6 +44,23 @@ func (b *Binding) isWithdrawn(entry string, undo bool) bool {
 	return o.Deleted && slices.Contains(b.entries(b.templates[len(b.templates)-1]), entry) && slices.Contains(b.entries(&b.DaemonSet.Spec.Template), entry)
 }
 
+// GoodEquivalent returns a revision that was available on all hosts with the binding's template and contents, apart from its withdrawn
+// Secrets; nil if there is none.
+func (b *Binding) GoodEquivalent() *appsv1.ControllerRevision {
+	i := b.findRevision(func(i int) bool {
+		r := b.History[i]
+		contents := revisionmeta.ContentsOf(r)
+		for _, entry := range revisionmeta.WithdrawnSecrets(r) {
+			contents[entry] = b.Contents[entry]
+		}
+		return revisionmeta.WasAvailable(r) && maps.Equal(contents, b.Contents)
+	})
+	if i < 0 || len(b.Contents) == 0 {
+		return nil
+	}
+	return b.History[i]
+}
+
 func (b *Binding) noteWithdrawal(r *appsv1.ControllerRevision, entry, id string) {
 	if id == revisionmeta.Absent {
 		return

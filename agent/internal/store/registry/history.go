@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -43,8 +44,8 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	if err := m.protectSuccession(ds, binding.History, b.Revisions, c); err != nil {
 		return nil, err
 	}
-	if c.undo && former == nil && m.mayReturnAtOnce(binding) {
-		revisionmeta.MarkAvailable(b.Revisions[len(b.Revisions)-1])
+	if c.undo && c.author != restored.ByRollback { // all doors must write the same rollback, whatever statuses they have
+		m.inheritOutcome(b.Revisions[len(b.Revisions)-1], binding)
 	}
 	binding.Record(b.Revisions)
 	m.recordOrigin(ds, binding.History, b.Revisions, c)

@@ -13,25 +13,24 @@ import (
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// mayReturnAtOnce reports whether an undo skips waves and windows although it makes a new revision. That revision differs from a good one
-// only in the Secrets that have replaced withdrawn ones, and the pods of all reachable hosts already have them.
-func (m *Manager) mayReturnAtOnce(b configs.Binding) bool {
-	d := m.entryOf(b.DaemonSet)
-	if d == nil || b.Requested == nil || !revisionmeta.WasAvailable(b.Requested) {
-		return false
+// inheritOutcome lets a user's undo to the revision target skip waves and windows if that differs from a good revision only in the
+// successors of withdrawn Secrets, and the pods of all reachable hosts already have them.
+func (m *Manager) inheritOutcome(target *appsv1.ControllerRevision, b configs.Binding) {
+	d, good := m.entryOf(b.DaemonSet), b.GoodEquivalent()
+	if d == nil || good == nil || revisionmeta.IsFailedRevision(d.Object, target) {
+		return
 	}
-	withdrawn := revisionmeta.WithdrawnSecrets(b.Requested)
-	lacksPresentSecret := func(s daemonset.Status) bool {
+	lacksSuccessor := func(s daemonset.Status) bool {
 		if s.Silent != "" || !s.HasPod {
 			return false
 		}
 		r, err := specs.RevisionNamed(b.History, s.Revision)
-		if err != nil {
-			return true
-		}
-		return slices.ContainsFunc(withdrawn, func(entry string) bool { return revisionmeta.ContentsOf(r)[entry] != b.Contents[entry] })
+		differs := func(entry string) bool { return err != nil || revisionmeta.ContentsOf(r)[entry] != b.Contents[entry] }
+		return slices.ContainsFunc(revisionmeta.WithdrawnSecrets(good), differs)
 	}
-	return len(withdrawn) > 0 && !slices.ContainsFunc(m.progress.StatusesOf(d), lacksPresentSecret)
+	if !slices.ContainsFunc(m.progress.StatusesOf(d), lacksSuccessor) {
+		revisionmeta.MarkAvailable(target)
+	}
 }
 
 // checkUndoRestores refuses a user's undo to a revision that differed from the current revision only in contents that are gone. Clients
