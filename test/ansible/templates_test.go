@@ -106,6 +106,14 @@ func TestVariablesOfTemplates(t *testing.T) {
 		})
 	}
 
+	t.Run("rendered outside the fleet", func(t *testing.T) {
+		t.Parallel()
+		const controller = "all: {hosts: {ci: {ansible_connection: local, ansible_python_interpreter: /usr/bin/python3, level: warn}}}"
+		f := newPlanner(t, programs, groupedInventory+"\n"+controller, levelDaemon)
+		f.shell("sed -i 's/hosts: d,/hosts: ci,/' plan.yml")
+		f.matchOutput(f.shell("ansible-playbook -i inventory.yml --check plan.yml"), "level differs between ci and the group ")
+	})
+
 	t.Run("the vault of another team", func(t *testing.T) {
 		t.Parallel()
 		f := newPlanner(t, programs, groupedInventory, levelDaemon)

@@ -27,8 +27,8 @@ OPTIONS = {
     "known": {"type": "dict", "default": {}},
 }
 WHOLE_FLEET = (
-    "--limit, serial and when do not limit a change of the manifests: it reaches all hosts of the fleet. To try a change on one host first, "
-    "give it a canary, with picket_protect: true or the annotation picket.io/waves"
+    "--limit, serial and when do not limit a change of the manifests: it reaches all hosts of the fleet. Only a canary tries it on one host "
+    "first. If the plan shows none, set picket_protect: true or the annotation picket.io/waves"
 )
 
 

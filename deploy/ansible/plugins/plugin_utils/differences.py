@@ -125,7 +125,7 @@ class Comparison:
             if not reached:
                 continue
             groups = self.variables["groups"]
-            ours = describe(sorted(set(self.hosts) - set(differing)), self.hosts, groups)
+            ours = describe(sorted(set(self.hosts) - set(differing)), self.hosts, groups) or self.door
             theirs = describe(reached, self.hosts, groups)
             effect = f"{changed} has the value of {self.door} on all hosts"
             yield f"{source.path}: {name} differs between {ours} and {theirs}, but {effect}. {agreement.HOW_TO}"
