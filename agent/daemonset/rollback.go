@@ -253,8 +253,8 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 		return nil, from, fmt.Sprintf("a return to revision %d would also undo revision %d on hosts whose pods are available and unchanged",
 			to.Revision, history[last-1].Revision)
 	}
-	if secrets := revisionmeta.WithdrawnSecrets(to); len(secrets) > 0 {
-		return nil, from, fmt.Sprintf("revision %d needs the deleted contents of %s", to.Revision, revisionmeta.Describe(secrets))
+	if restoresNothing(to, current) {
+		return nil, from, fmt.Sprintf("revision %d needs the deleted contents of %s", to.Revision, revisionmeta.Describe(revisionmeta.WithdrawnSecrets(to)))
 	}
 	template, err := Template(to)
 	if err != nil {
@@ -264,6 +264,19 @@ func Rollback(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, status
 	back.Spec.Template = *template
 	setAnnotation(&back.Annotations, AnnotationRolledBack, from+">"+RevisionHash(to))
 	return back, from, ""
+}
+
+// restoresNothing reports whether an earlier revision has withdrawn Secrets, and differs from the current revision in nothing else.
+func restoresNothing(earlier, current *appsv1.ControllerRevision) bool {
+	withdrawn := revisionmeta.WithdrawnSecrets(earlier)
+	isRestorable := func(entry string) bool { return !slices.Contains(withdrawn, entry) }
+	changed := revisionmeta.ContentsOf(earlier).Differing(revisionmeta.ContentsOf(current))
+	if len(withdrawn) == 0 || slices.ContainsFunc(changed, isRestorable) {
+		return false
+	}
+	before, errBefore := Template(earlier)
+	now, errNow := Template(current)
+	return errBefore == nil && errNow == nil && revisionmeta.SameTemplate(before, now)
 }
 
 // isTemplateProven reports whether the statuses show that the current template has been available on all hosts. With protection that is

@@ -281,7 +281,7 @@ func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string)
 	switch to := revisionmeta.UndoTarget(b.ds, withLateOutcomes(b.history, b.statuses)); {
 	case to == nil:
 		return "", ""
-	case len(revisionmeta.WithdrawnSecrets(to)) > 0:
+	case restoresNothing(to, b.history[len(b.history)-1]):
 		return "; apply a corrected Secret", ""
 	case to.Name != b.history[len(b.history)-2].Name:
 		return "", fmt.Sprintf("%s --to-revision=%d", rolloutCommand(b.ds, "undo"), to.Revision)

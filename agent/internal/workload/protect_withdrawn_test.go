@@ -120,16 +120,72 @@ func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
 		if f.awaitVerdict() == nil {
 			f.T.Error("the update with the bad password has succeeded")
 		}
-		exposed := 0
-		for _, h := range f.selected {
-			if f.passwordOn(h) != "" {
-				exposed++
-			}
-		}
-		if exposed != 1 {
-			f.T.Errorf("%d hosts have the password that is on trial", exposed)
+		if n := f.countHostsWith(""); n != 2 {
+			f.T.Errorf("%d hosts have kept their password", n)
 		}
 	})
+}
+
+// A hook of Helm may create a Secret with new data in each release.
+func TestABadTemplateBesideARotationIsRolledBack(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	for _, shape := range []string{"s", "sss", "sssS"} {
+		for _, image := range []string{"crash-0s", "none", "unhealthy"} {
+			t.Run(shape+" "+image, func(t *testing.T) {
+				withShape(t, shape, func(f *shapedFleet) {
+					f.expect(protectionStory{image: image, password: "2", recreatesSecret: true, outcome: history.RolledBack})
+
+					f.change(protectionStory{image: "2", password: "2"})
+					f.Must(f.awaitVerdict())
+					if n := f.countHostsWith("2"); n != len(f.selected) {
+						f.T.Errorf("after the correction, %d hosts have the new password", n)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	for _, story := range []protectionStory{
+		{image: "1", password: "crash-0s"},
+		{image: "1", password: "unhealthy"},
+		{image: "2", password: "crash-0s"},
+		{image: "2", password: "crash-40s"},
+		{image: "2", password: "unhealthy"},
+	} {
+		t.Run(story.password+" with image "+story.image, func(t *testing.T) {
+			withShape(t, "sss", func(f *shapedFleet) {
+				before := f.containers()
+				story.recreatesSecret = true
+				f.change(story)
+				f.tickFor(900)
+				untouched := slices.DeleteFunc(f.containers(), func(id string) bool { return !slices.Contains(before, id) })
+				if len(untouched) != 2 || f.countHostsWith("") != 2 {
+					f.T.Errorf("%d hosts have kept their pod, and %d their password", len(untouched), f.countHostsWith(""))
+				}
+				if f.awaitVerdict() == nil {
+					f.T.Error("the update has succeeded")
+				}
+
+				f.change(protectionStory{image: "2", password: "3", recreatesSecret: true})
+				f.Must(f.awaitVerdict())
+				if n := f.countHostsWith("3"); n != 3 {
+					f.T.Errorf("after the correction, %d hosts have the new password", n)
+				}
+			})
+		})
+	}
+}
+
+func (f *shapedFleet) countHostsWith(password string) (n int) {
+	for _, h := range f.selected {
+		if len(h.Running()) > 0 && f.passwordOn(h) == password {
+			n++
+		}
+	}
+	return n
 }
 
 func (f *shapedFleet) undoTo(revision int64) {

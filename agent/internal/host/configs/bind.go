@@ -107,13 +107,7 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 	stored := b.findRevision(func(i int) bool {
 		return revisionmeta.Fingerprint(b.templates[i]) == revisionmeta.Fingerprint(template)
 	})
-	inUse := Current(b.History)
-	if stored >= 0 {
-		inUse = revisionmeta.ContentsOf(b.History[stored])
-		for _, entry := range revisionmeta.WithdrawnSecrets(b.History[stored]) {
-			delete(inUse, entry) // an undo cannot restore it
-		}
-	}
+	inUse := b.contentsInUse(stored)
 	contents := revisionmeta.Contents{}
 	for name, id := range live {
 		used, isUsed := inUse[name]
@@ -125,6 +119,26 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 		case !missing:
 			contents[name] = id
 		}
+	}
+	return contents
+}
+
+// contentsInUse returns the contents of the revision History[stored], or of the current revision if stored is -1. It omits withdrawn
+// Secrets, which no write can restore. Only a rollback keeps them until the failure ends, so that the hosts keep their pods.
+func (b *Binding) contentsInUse(stored int) revisionmeta.Contents {
+	if len(b.History) == 0 {
+		return nil
+	}
+	r := b.History[len(b.History)-1]
+	if stored >= 0 {
+		r = b.History[stored]
+	}
+	contents := revisionmeta.ContentsOf(r)
+	if stored >= 0 && revisionmeta.HasFailed(b.DaemonSet) {
+		return contents
+	}
+	for _, entry := range revisionmeta.WithdrawnSecrets(r) {
+		delete(contents, entry)
 	}
 	return contents
 }
