@@ -179,6 +179,21 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 	}
 }
 
+// A host applies a Secret before the revisions of the same transaction, and pods may read it in between.
+func TestNoPodReadsANewSecretBeforeItsRevisionArrives(t *testing.T) {
+	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
+		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
+		f.door.After(time.Minute)
+		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.door.After(10 * time.Second)
+
+		revisions := f.door.Entries()[agenttest.Web].Revisions
+		if _, isListed := revisionmeta.ContentsOf(revisions[0])["secret:used"]; !isListed || len(revisions) != 1 {
+			t.Errorf("the first of %d revisions has the contents %v", len(revisions), revisionmeta.ContentsOf(revisions[0]))
+		}
+	})
+}
+
 func (f *shapedFleet) countHostsWith(password string) (n int) {
 	for _, h := range f.selected {
 		if len(h.Running()) > 0 && f.passwordOn(h) == password {

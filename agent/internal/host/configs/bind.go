@@ -107,7 +107,7 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 	stored := b.findRevision(func(i int) bool {
 		return revisionmeta.Fingerprint(b.templates[i]) == revisionmeta.Fingerprint(template)
 	})
-	inUse := b.contentsInUse(stored)
+	inUse := b.contentsInUse(stored, live)
 	contents := revisionmeta.Contents{}
 	for name, id := range live {
 		used, isUsed := inUse[name]
@@ -124,8 +124,8 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 }
 
 // contentsInUse returns the contents of the revision History[stored], or of the current revision if stored is -1. It omits withdrawn
-// Secrets, which no write can restore. Only a rollback keeps them until the failure ends, so that the hosts keep their pods.
-func (b *Binding) contentsInUse(stored int) revisionmeta.Contents {
+// Secrets that have a successor, because no write can restore them. A rollback keeps them until the failure ends, so that hosts keep their pods.
+func (b *Binding) contentsInUse(stored int, live revisionmeta.Contents) revisionmeta.Contents {
 	if len(b.History) == 0 {
 		return nil
 	}
@@ -134,11 +134,11 @@ func (b *Binding) contentsInUse(stored int) revisionmeta.Contents {
 		r = b.History[stored]
 	}
 	contents := revisionmeta.ContentsOf(r)
-	if stored >= 0 && revisionmeta.HasFailed(b.DaemonSet) {
-		return contents
-	}
 	for _, entry := range revisionmeta.WithdrawnSecrets(r) {
-		delete(contents, entry)
+		staysWithdrawn := live[entry] == revisionmeta.Absent || revisionmeta.HasFailed(b.DaemonSet)
+		if stored < 0 || !staysWithdrawn {
+			delete(contents, entry)
+		}
 	}
 	return contents
 }

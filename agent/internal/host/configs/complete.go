@@ -36,6 +36,9 @@ func (b *Binding) completeHistory(undo bool) {
 			case b.isWithdrawn(entry, undo):
 				b.noteWithdrawal(r, entry, id)
 				delete(contents, entry)
+			case b.isCreatedUnchanged(entry, r):
+				contents[entry] = b.versionID(entry)
+				unmarkUnknown(r, entry)
 			}
 		}
 		for _, name := range b.entries(b.templates[i]) {
@@ -47,7 +50,7 @@ func (b *Binding) completeHistory(undo bool) {
 				id, isKnown = revisionmeta.Absent, true
 			}
 			isMissing := id == revisionmeta.Absent && b.isRequired(b.templates[i], name)
-			if isMissing && b.isCreatedAgain(name, r) {
+			if isMissing && b.hasLostSecret(name, r) {
 				isKnown = false // see revisionmeta.WithdrawnSecrets
 			} else if isMissing {
 				id, isKnown = b.versionID(name), true // no pod has run without it

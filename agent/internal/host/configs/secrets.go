@@ -124,3 +124,10 @@ func markUnknown(r *appsv1.ControllerRevision, entries []string) {
 	slices.Sort(all)
 	metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationUnknown, strings.Join(slices.Compact(all), ","))
 }
+
+// unmarkUnknown removes an entry from the revision's AnnotationUnknown.
+func unmarkUnknown(r *appsv1.ControllerRevision, entry string) {
+	all := strings.Split(r.Annotations[revisionmeta.AnnotationUnknown], ",")
+	delete(r.Annotations, revisionmeta.AnnotationUnknown)
+	markUnknown(r, slices.DeleteFunc(all, func(other string) bool { return other == entry }))
+}

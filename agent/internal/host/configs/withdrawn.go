@@ -70,18 +70,28 @@ func (b *Binding) noteWithdrawal(r *appsv1.ControllerRevision, entry, id string)
 	}
 }
 
-// isCreatedAgain reports whether the write creates a Secret that was deleted after a revision had begun, with data that the revision may
-// not have had. The new contents then need a revision of their own, and so a canary.
-func (b *Binding) isCreatedAgain(entry string, r *appsv1.ControllerRevision) bool {
-	if !fleetlevel.Level12.EnabledAt(b.tx.Level) {
+// hasLostSecret reports whether a Secret was deleted after a revision had begun. The revision then lists it as withdrawn, so that no pod
+// reads its successor before that has passed the canary.
+func (b *Binding) hasLostSecret(entry string, r *appsv1.ControllerRevision) bool {
+	if !revisionmeta.IsSecret(entry) || !fleetlevel.Level12.EnabledAt(b.tx.Level) {
 		return false
 	}
-	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
-	wasWithdrawn := revisionmeta.IsSecret(entry) && before.Deleted && before.Time.After(r.CreationTimestamp.Time)
-	if !wasWithdrawn || b.versionID(entry) == revisionmeta.Absent {
-		return false
+	before, wasStored := b.tx.Store.Get(objects.Key(b.refOf(entry)))
+	if before.Deleted {
+		return before.Time.After(r.CreationTimestamp.Time)
 	}
+	isDeletedNow := b.versionID(entry) == revisionmeta.Absent
+	return wasStored && isDeletedNow
+}
+
+// isCreatedUnchanged reports whether the write creates a withdrawn Secret with the data that a revision had.
+func (b *Binding) isCreatedUnchanged(entry string, r *appsv1.ControllerRevision) bool {
 	former, isKnown := b.tx.Withdrawals[revisionEntry{b.DaemonSet.Namespace, r.Name, entry}]
+	before, _ := b.tx.Store.Get(objects.Key(b.refOf(entry)))
+	isCreated := before.Deleted && b.versionID(entry) != revisionmeta.Absent
+	if !isKnown || !isCreated || !slices.Contains(revisionmeta.WithdrawnSecrets(r), entry) {
+		return false
+	}
 	present, isReadable := b.tx.digestOf(snapshotOf(b.DaemonSet, entry, b.versionID(entry)))
-	return !isKnown || !isReadable || !maps.Equal(former.digest, present)
+	return isReadable && maps.Equal(former.digest, present)
 }
