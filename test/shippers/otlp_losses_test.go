@@ -88,6 +88,7 @@ func TestOTLPShipperLosesNothing(t *testing.T) {
 	onHost(t, func(f *fleet) {
 		s, _ := otlpScene(f)
 		s.playWithin(300, "otelcol-contrib|journalctl", slices.Concat(lossless, ofFiles))
+		s.play([]situation{replacements})
 	})
 }
 

@@ -10,6 +10,14 @@ import (
 
 const restartJournald = "systemctl restart systemd-journald && journalctl --flush"
 
+// replacements ends pods while they have a backlog, as an update does on a busy host.
+var replacements = situation{"the pod is replaced while it reads", func(s *scene) {
+	for range 5 {
+		s.host.Run("(" + s.logging(1500) + ") && picket delete pods --all")
+		s.host.Eventually("picket wait --for=condition=Ready pods --all")
+	}
+}}
+
 // lossless are the situations in which every line must arrive.
 var lossless = []situation{
 	{"the disk of the state is full", func(s *scene) {

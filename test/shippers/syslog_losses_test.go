@@ -26,7 +26,7 @@ func TestSyslogShipperLosesNothing(t *testing.T) {
 	onHost(t, func(f *fleet) {
 		s := syslogScene(f)
 		s.playWithin(128, "syslog-ng", lossless)
-		s.play([]situation{{"the file of the position is damaged", func(s *scene) {
+		s.play([]situation{replacements, {"the file of the position is damaged", func(s *scene) {
 			s.host.Run("pkill -STOP syslog-ng && shred --iterations=1 " + s.stateDir() + "/syslog-ng.persist && pkill -KILL syslog-ng")
 		}}})
 	})

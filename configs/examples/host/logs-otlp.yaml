@@ -130,8 +130,9 @@ spec:
             - {name: GOMEMLIMIT, value: 200MiB}
           ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
           readinessProbe: {exec: {command: [/conf/probe]}, timeoutSeconds: 5}
-          resources:
-            limits: {memory: 300Mi}
+          # The collector drops the entries that it reads while it stops.
+          lifecycle: {preStop: {exec: {command: [/usr/bin/sh, -c, 'kill -STOP $(basename $(readlink /dev/shm/reader)); sleep 1']}}}
+          resources: {limits: {memory: 300Mi}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
