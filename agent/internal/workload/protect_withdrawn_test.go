@@ -146,6 +146,24 @@ func TestABadTemplateBesideARotationIsRolledBack(t *testing.T) {
 	}
 }
 
+func TestARevertAfterSuchARollbackRestartsNothing(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "sss", func(f *shapedFleet) {
+		f.expect(protectionStory{image: "crash-0s", password: "2", recreatesSecret: true, outcome: history.RolledBack})
+		f.tickFor(400)
+		if n := f.countHostsWith("2"); n != 3 {
+			f.T.Fatalf("after the rollback, %d hosts have the new password: %s", n, f.door.Why().Rollout.Message)
+		}
+
+		before := f.containers()
+		f.change(protectionStory{password: "2"})
+		f.Must(f.awaitVerdict())
+		if after := f.containers(); !slices.Equal(after, before) {
+			f.T.Errorf("the containers were %q, and are %q", before, after)
+		}
+	})
+}
+
 func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	for _, story := range []protectionStory{
@@ -169,7 +187,8 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 					f.T.Error("the update has succeeded")
 				}
 
-				f.change(protectionStory{image: "2", password: "3", recreatesSecret: true})
+				f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
+				f.change(protectionStory{image: "2", password: "3"})
 				f.Must(f.awaitVerdict())
 				if n := f.countHostsWith("3"); n != 3 {
 					f.T.Errorf("after the correction, %d hosts have the new password", n)

@@ -168,12 +168,11 @@ func (f *shapedFleet) addHost(i int, kind rune) {
 
 func (f *shapedFleet) change(s protectionStory) {
 	if s.recreatesSecret {
-		wasRunning := !slices.Contains(f.containers(), "")
 		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
 		for range 10 {
 			f.tick()
 		}
-		if wasRunning && slices.Contains(f.containers(), "") {
+		if slices.Contains(f.containers(), "") {
 			f.T.Error("the deletion of the Secret has stopped a pod")
 		}
 	}

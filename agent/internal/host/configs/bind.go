@@ -124,7 +124,7 @@ func (b *Binding) chooseContents(live revisionmeta.Contents, undo bool) revision
 }
 
 // contentsInUse returns the contents of the revision History[stored], or of the current revision if stored is -1. It omits withdrawn
-// Secrets that have a successor, because no write can restore them. A rollback keeps them until the failure ends, so that hosts keep their pods.
+// Secrets that have a successor, because no write can restore them.
 func (b *Binding) contentsInUse(stored int, live revisionmeta.Contents) revisionmeta.Contents {
 	if len(b.History) == 0 {
 		return nil
@@ -135,8 +135,7 @@ func (b *Binding) contentsInUse(stored int, live revisionmeta.Contents) revision
 	}
 	contents := revisionmeta.ContentsOf(r)
 	for _, entry := range revisionmeta.WithdrawnSecrets(r) {
-		staysWithdrawn := live[entry] == revisionmeta.Absent || revisionmeta.HasFailed(b.DaemonSet)
-		if stored < 0 || !staysWithdrawn {
+		if stored < 0 || live[entry] != revisionmeta.Absent {
 			delete(contents, entry)
 		}
 	}

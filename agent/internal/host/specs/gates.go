@@ -102,17 +102,19 @@ func (d *Entry) CheckedWave() uint {
 	return wave
 }
 
-// isRollingBack reports whether the update is an automatic rollback, and not a later change of a Secret, which keeps the revision.
+// isRollingBack reports whether the update is an automatic rollback, and not a later change of a Secret, which keeps the revision. Nor
+// does a rollback count that brings the successor of a withdrawn Secret to further pods.
 func (d *Entry) isRollingBack() bool {
 	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
 	if failed == "" {
 		return false
 	}
-	remains, newSecret := false, false
+	remains, newSecret, spreads := false, false, false
 	note := func(s daemonset.Status) {
 		if s.Placed {
 			remains = remains || (s.HasPod && s.Revision == failed)
 			newSecret = newSecret || (s.OnlyConfig && !s.Updated)
+			spreads = spreads || (s.HasPod && d.hasWithdrawnSecrets(s.Revision))
 		}
 	}
 	note(d.OwnStatus)
@@ -121,7 +123,12 @@ func (d *Entry) isRollingBack() bool {
 			note(peer.Status)
 		}
 	}
-	return remains || !newSecret
+	return !spreads && (remains || !newSecret)
+}
+
+func (d *Entry) hasWithdrawnSecrets(revision string) bool {
+	r, err := RevisionNamed(d.Revisions, revision)
+	return err == nil && len(revisionmeta.WithdrawnSecrets(r)) > 0
 }
 
 // LastCheck returns this host's last round for the open wave; nil if the wave has no check.

@@ -44,7 +44,10 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	if err := m.protectSuccession(ds, binding.History, b.Revisions, c); err != nil {
 		return nil, err
 	}
-	if c.undo && c.author != restored.ByRollback { // all doors must write the same rollback, whatever statuses they have
+	switch {
+	case c.isRollback(): // its target may have withdrawn Secrets, and then gets their successors in another revision
+		metav1.SetMetaDataAnnotation(&ds.ObjectMeta, daemonset.AnnotationRolledBack, specs.CurrentRevision(binding.History)+">"+specs.CurrentRevision(b.Revisions))
+	case c.undo && c.author != restored.ByRollback:
 		m.inheritOutcome(b.Revisions[len(b.Revisions)-1], binding)
 	}
 	binding.Record(b.Revisions)
