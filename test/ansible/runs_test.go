@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -139,11 +140,14 @@ func TestGeneratedRuns(t *testing.T) {
 	}
 }
 
+// silentHost matches the error for the last host if Ansible's timeout ends before that of SSH.
+var silentHost = regexp.MustCompile(`4\]: FAILED! .*waiting for privilege escalation prompt`)
+
 func (f *fleet) checkRun(r run, version string) {
 	f.write("prod/manifests/web.yaml", strings.Replace(crashing, "exit 1", "echo "+version+"; trap exit TERM; sleep 1d & wait", 1))
 	began := time.Now()
 	output, err := f.command(ansiblePlaybook(), f.prepare(r)...).CombinedOutput()
-	out := string(output)
+	out := silentHost.ReplaceAllString(string(output), "UNREACHABLE")
 	f.t.Logf("%+v: %v after %s", r, err, time.Since(began).Round(time.Second))
 
 	hasOnlyMissedAHost := r.mayMissAHost() && strings.Contains(out, "UNREACHABLE") && !strings.Contains(out, "FAILED")
