@@ -114,7 +114,7 @@ func (d *Entry) isRollingBack() bool {
 		if s.Placed {
 			remains = remains || (s.HasPod && s.Revision == failed)
 			newSecret = newSecret || (s.OnlyConfig && !s.Updated)
-			spreads = spreads || (s.HasPod && d.hasWithdrawnSecrets(s.Revision))
+			spreads = spreads || (s.HasPod && d.awaitsSuccessor(s.Revision))
 		}
 	}
 	note(d.OwnStatus)
@@ -126,8 +126,9 @@ func (d *Entry) isRollingBack() bool {
 	return !spreads && (remains || !newSecret)
 }
 
-func (d *Entry) hasWithdrawnSecrets(revision string) bool {
-	r, err := RevisionNamed(d.Revisions, revision)
+// awaitsSuccessor reports whether a revision is an earlier one with withdrawn Secrets.
+func (d *Entry) awaitsSuccessor(revision string) bool {
+	r, err := RevisionNamed(d.Revisions[:len(d.Revisions)-1], revision)
 	return err == nil && len(revisionmeta.WithdrawnSecrets(r)) > 0
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -46,8 +45,9 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	}
 	switch {
 	case c.isRollback(): // its target may have withdrawn Secrets, and then gets their successors in another revision
-		metav1.SetMetaDataAnnotation(&ds.ObjectMeta, daemonset.AnnotationRolledBack, specs.CurrentRevision(binding.History)+">"+specs.CurrentRevision(b.Revisions))
-	case c.undo && c.author != restored.ByRollback:
+		from, to := specs.CurrentRevision(binding.History), specs.CurrentRevision(b.Revisions)
+		metav1.SetMetaDataAnnotation(&ds.ObjectMeta, daemonset.AnnotationRolledBack, from+">"+to)
+	case c.undo && !c.returns:
 		m.inheritOutcome(b.Revisions[len(b.Revisions)-1], binding)
 	}
 	binding.Record(b.Revisions)
