@@ -48,7 +48,7 @@ func TestHostMetricsAndFailedLogins(t *testing.T) {
 	h.startPrometheus()
 	h.checkNodeExporter()
 
-	h.InstallCrowdSec(crowdsec)
+	h.InstallCrowdSec(h.printed("mkdir -p /etc/crowdsec"), crowdsec)
 	h.startStockSSH()
 	h.checkVolatileJournal()
 	h.checkPersistentJournal()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
+	"github.com/picketd/picket/test/recipes"
 )
 
 // listFiles leaves out the directories of picket and containerd, and the links that picketd makes to the logs of pods.
@@ -25,7 +26,9 @@ func TestRecipesLeaveOnlyTheirState(t *testing.T) {
 			all += "---\n" + string(recipe)
 		}
 		host := f.door()
-		host.InstallCrowdSec(crowdsec)
+		commands, err := recipes.Block("../../docs/logs-and-metrics.md", "mkdir -p /etc/crowdsec")
+		f.must(err)
+		host.InstallCrowdSec(commands, crowdsec)
 		host.Run(listFiles + " >before")
 
 		f.withFile(all, "picket apply -f FILE --wait && picket delete -f FILE")
