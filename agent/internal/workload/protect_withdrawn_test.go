@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,11 +98,13 @@ func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 				if !report.IsDoneWhereReachable(f.door.DaemonSet("web"), false) && !f.door.RolledOut() {
 					f.T.Errorf("the undo waits: %s", f.door.Why().Rollout.Message)
 				}
-				for _, h := range f.selected {
-					if password := f.passwordOn(h); password != "2" {
-						f.T.Errorf("%s has the password %q", h.Config.Node.Name, password)
-					}
+				if n := f.countHostsWith("2"); n != len(f.selected) {
+					f.T.Errorf("%d hosts have the new password", n)
 				}
+				if problem := report.ConditionOf(f.door.DaemonSet("web"), revisionmeta.ConditionOutdated).Message; problem != "" {
+					f.T.Errorf("the user has replaced the Secret, but reads: %s", problem)
+				}
+				f.expectRestoredInHistory()
 			})
 		})
 	}
@@ -150,6 +153,7 @@ func TestARevertAfterSuchARollbackRestartsNothing(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "sss", func(f *shapedFleet) {
 		f.expect(protectionStory{image: "crash-0s", password: "2", recreatesSecret: true, outcome: history.RolledBack})
+		f.expectRestoredInHistory()
 		f.tickFor(400)
 		if n := f.countHostsWith("2"); n != 3 {
 			f.T.Fatalf("after the rollback, %d hosts have the new password: %s", n, f.door.Why().Rollout.Message)
@@ -211,6 +215,15 @@ func TestNoPodReadsANewSecretBeforeItsRevisionArrives(t *testing.T) {
 			t.Errorf("the first of %d revisions has the contents %v", len(revisions), revisionmeta.ContentsOf(revisions[0]))
 		}
 	})
+}
+
+func (f *shapedFleet) expectRestoredInHistory() {
+	list, err := f.door.Loop.Changelog.List(f.T.Context())
+	f.Must(err)
+	isRestore := func(c history.Change) bool { return strings.HasPrefix(strings.Join(c.Changed, ""), "restored revision ") }
+	if !slices.ContainsFunc(list.Changes, isRestore) {
+		f.T.Error("the history names no restored revision")
+	}
 }
 
 func (f *shapedFleet) countHostsWith(password string) (n int) {

@@ -102,7 +102,7 @@ func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.Controller
 // restore them. An undo has no canary, so it must not get contents that are on trial.
 func (b *Binding) DropOldSecrets(r *appsv1.ControllerRevision, good revisionmeta.Contents) {
 	contents := revisionmeta.ContentsOf(r)
-	old := OldSecrets(b.tx, b.DaemonSet, r, b.Contents, good)
+	old, withdrawn := OldSecrets(b.tx, b.DaemonSet, r, b.Contents, good), revisionmeta.WithdrawnSecrets(r)
 	for _, entry := range old {
 		contents[entry] = b.versionID(entry)
 		if id, ok := good[entry]; ok {
@@ -113,6 +113,11 @@ func (b *Binding) DropOldSecrets(r *appsv1.ControllerRevision, good revisionmeta
 	maps.DeleteFunc(contents, func(entry, id string) bool { return id == revisionmeta.Absent && b.isRequired(template, entry) })
 	metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationContents, contents.String())
 	markUnknown(r, old)
+	for _, entry := range withdrawn {
+		if contents[entry] != revisionmeta.Absent {
+			unmarkUnknown(r, entry) // the user has deleted its contents, and so does not expect them back
+		}
+	}
 }
 
 // markUnknown adds entries to the revision's AnnotationUnknown.

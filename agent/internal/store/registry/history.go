@@ -50,6 +50,9 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	case c.undo && !c.returns:
 		m.inheritOutcome(b.Revisions[len(b.Revisions)-1], binding)
 	}
+	if c.undo && former == nil {
+		inheritNumber(b.Revisions[len(b.Revisions)-1], binding.GoodEquivalent())
+	}
 	binding.Record(b.Revisions)
 	m.recordOrigin(ds, binding.History, b.Revisions, c)
 	for _, r := range b.Revisions {

@@ -41,3 +41,12 @@ func (m *Manager) recordOrigin(ds *appsv1.DaemonSet, before, after []*appsv1.Con
 	}
 	metav1.SetMetaDataAnnotation(&current.ObjectMeta, revisionmeta.AnnotationFiles, files)
 }
+
+// inheritNumber lets a new revision appear as the return of its equivalent, which may be nil.
+func inheritNumber(r, equivalent *appsv1.ControllerRevision) {
+	if equivalent == nil {
+		return
+	}
+	first, _ := revisionmeta.FirstNumber(equivalent)
+	metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationFirstNumber, strconv.FormatInt(cmp.Or(first, equivalent.Revision), 10))
+}
