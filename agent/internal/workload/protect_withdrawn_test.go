@@ -220,7 +220,9 @@ func TestNoPodReadsANewSecretBeforeItsRevisionArrives(t *testing.T) {
 func (f *shapedFleet) expectRestoredInHistory() {
 	list, err := f.door.Loop.Changelog.List(f.T.Context())
 	f.Must(err)
-	isRestore := func(c history.Change) bool { return strings.HasPrefix(strings.Join(c.Changed, ""), "restored revision ") }
+	isRestore := func(c history.Change) bool {
+		return strings.HasPrefix(strings.Join(c.Changed, ""), "restored revision ")
+	}
 	if !slices.ContainsFunc(list.Changes, isRestore) {
 		f.T.Error("the history names no restored revision")
 	}
