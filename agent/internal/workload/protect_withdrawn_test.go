@@ -149,7 +149,7 @@ func TestABadTemplateBesideARotationIsRolledBack(t *testing.T) {
 	}
 }
 
-func TestARevertAfterSuchARollbackRestartsNothing(t *testing.T) {
+func TestARevertAfterARollbackAcrossARotationRestartsNothing(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "sss", func(f *shapedFleet) {
 		f.expect(protectionStory{image: "crash-0s", password: "2", recreatesSecret: true, outcome: history.RolledBack})
@@ -203,7 +203,7 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 }
 
 // A host applies a Secret before the revisions of the same transaction, and pods may read it in between.
-func TestNoPodReadsANewSecretBeforeItsRevisionArrives(t *testing.T) {
+func TestARevisionListsADeletedSecretAtOnce(t *testing.T) {
 	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
 		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
 		f.door.After(time.Minute)

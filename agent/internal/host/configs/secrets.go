@@ -99,7 +99,7 @@ func OldSecrets(store objects.Getter, ds *appsv1.DaemonSet, r *appsv1.Controller
 }
 
 // DropOldSecrets replaces a revision's OldSecrets with the good contents, or else with the live ones, and records that an undo does not
-// restore them. An undo has no canary, so it must not get contents that are on trial.
+// restore them, unless they were withdrawn. An undo has no canary, so it must not get contents that are on trial.
 func (b *Binding) DropOldSecrets(r *appsv1.ControllerRevision, good revisionmeta.Contents) {
 	contents := revisionmeta.ContentsOf(r)
 	old, withdrawn := OldSecrets(b.tx, b.DaemonSet, r, b.Contents, good), revisionmeta.WithdrawnSecrets(r)

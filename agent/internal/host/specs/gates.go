@@ -90,7 +90,7 @@ func (d *Entry) HasProtectedCanary() bool {
 	return d.Object != nil && d.Common.Stage.OpenWave() == 1 && protect.IsOn(d.Object.Annotations)
 }
 
-// CheckedWave returns the open wave if it must pass the check, or 0. A rollback is never checked.
+// CheckedWave returns the open wave if it must pass the check, or 0. A rollback is checked only if it brings pods a new Secret.
 func (d *Entry) CheckedWave() uint {
 	wave := d.Common.Stage.OpenWave()
 	if d.CheckQuery() == "" || wave == 0 || int(wave) > len(d.Waves) || d.isRollingBack() {
