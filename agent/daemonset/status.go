@@ -172,3 +172,11 @@ func (s Status) hasSteppedAside() bool { return s.Aside && s.WaitsForTurn() }
 
 // formatTime formats a time for reasons.
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// waitEnd returns the time that is the Detail of some codes; zero for the other codes.
+func (s *Status) waitEnd() (end time.Time) {
+	if s.Code == CodeFinished || s.Code == CodeMinReady || s.Code == CodeSoaking {
+		end, _ = time.Parse(time.RFC3339, s.Detail) // zero if it is invalid
+	}
+	return end
+}

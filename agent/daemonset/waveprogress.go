@@ -113,7 +113,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 		if awaited {
 			p.WaitsFor = append(p.WaitsFor, s.Node)
 		} else if s.Code == CodeSoaking && s.Verdict < verdictFailing {
-			end, _ := time.Parse(time.RFC3339, s.Detail)
+			end := s.waitEnd()
 			if end.After(p.Until) {
 				p.Until = end
 			}

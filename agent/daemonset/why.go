@@ -3,6 +3,7 @@ package daemonset
 import (
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -104,6 +105,9 @@ type WhyHost struct {
 	State        string `json:"state"` // one of the Host constants
 	// Since is when that state began, as far as is known.
 	Since *metav1.Time `json:"since,omitempty"`
+	// Until is when the host's soak time, minReadySeconds or back-off ends. FailsAt is when its new pod fails unless it becomes available.
+	Until   *metav1.Time `json:"until,omitempty"`
+	FailsAt *metav1.Time `json:"failsAt,omitempty"`
 	// Message is why the host is not available or not up to date. Reason is the host's code for that, such as CrashLoopBackOff.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
@@ -208,9 +212,9 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	if w.Silent != "" {
 		since = w.SilentSince
 	}
-	if !since.IsZero() {
-		h.Since = &metav1.Time{Time: since}
-	}
+	h.Since = timeOrNil(since)
+	h.Until = timeOrNil(w.waitEnd())
+	h.FailsAt = timeOrNil(w.Trial.FailsAt)
 	h.Reason, h.Message = b.hostReason(w)
 	h.Disruptions = int(w.Trial.Disruptions)
 	h.Compared = w.Trial.Health.Has(trial.Compared)
@@ -224,6 +228,13 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 		h.Since = &metav1.Time{Time: w.Trial.Since} // a restart does not begin the problem again
 	}
 	return h
+}
+
+func timeOrNil(t time.Time) *metav1.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return &metav1.Time{Time: t}
 }
 
 func (b whyBuilder) addOverride(h *WhyHost, w Status, node *corev1.Node) {

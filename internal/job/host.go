@@ -28,6 +28,8 @@ type Host struct {
 	Unreachable bool `json:"unreachable,omitempty"`
 	// Since is when the state began, if that is known.
 	Since metav1.Time `json:"since,omitzero"`
+	// Until is when the host's soak time ends, or its time to settle after a reboot.
+	Until metav1.Time `json:"until,omitzero"`
 }
 
 // These are some of the values of Host.Reason.
@@ -62,6 +64,7 @@ func (f *fleet) describe(h *host) Host {
 	}
 
 	why := h.cause()
+	d.Until = metav1.NewTime(why.end(s.Detail))
 	switch {
 	case h.state.isFinal() && why == causeNone:
 		// A result without a cause needs no explanation.

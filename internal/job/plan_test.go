@@ -224,6 +224,17 @@ func TestReports(t *testing.T) {
 	}
 }
 
+func TestASoakingHostHasTheEndOfItsSoakTime(t *testing.T) {
+	s := newStage(intact, 3, 1)
+	s.a.relabel(true, 1)
+	j := s.create(s.a, simSpec{parallelism: 1, soak: simSoak.String()})
+	s.complete(s.a, j)
+	hosts := s.report(s.b, j).Hosts
+	if want := t0.Add(simSoak); !hosts[0].Until.Time.Equal(want) || !hosts[1].Until.IsZero() {
+		t.Errorf("the hosts are %+v, want only the first with the end %s", hosts, want)
+	}
+}
+
 func TestAPodThatCannotBeCreatedFailsTheHost(t *testing.T) {
 	s := newStage(intact, 3, 1)
 	j := s.createFor(s.a, oneByOne, s.a)

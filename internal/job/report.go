@@ -198,8 +198,7 @@ func IgnoreWindowCommand(target string) string {
 // soakEnd returns when the open wave has soaked; zero if no host is soaking.
 func (f *fleet) soakEnd() (end time.Time) {
 	for _, node := range f.names(func(h *host) bool { return h.cause() == causeSoaking }) {
-		at, _ := time.Parse(time.RFC3339, f.statusOf(node).Status.Detail)
-		end = instant.Max(end, at)
+		end = instant.Max(end, causeSoaking.end(f.statusOf(node).Status.Detail))
 	}
 	return end
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -133,10 +134,20 @@ func (c Cause) word() string {
 	return reasons.Unknown
 }
 
+// hasEnd reports whether the detail of the cause is the time at which it ends.
+func (c Cause) hasEnd() bool { return c == causeSoaking || c == causeSettling }
+
+// end returns when the cause ends; zero if it has no end.
+func (c Cause) end(detail string) (at time.Time) {
+	if c.hasEnd() {
+		at, _ = time.Parse(time.RFC3339, detail) // zero if it is invalid
+	}
+	return at
+}
+
 // text returns the sentence that users see for a cause and its detail.
 func (c Cause) text(detail string) string {
-	endsWithTime := c == causeSoaking || c == causeSettling
-	endsWithDetail := endsWithTime || c.listsActivity() || c.listsDaemons()
+	endsWithDetail := c.hasEnd() || c.listsActivity() || c.listsDaemons()
 	switch {
 	case int(c) >= len(causes):
 		return joinReason(fmt.Sprintf("unknown reason %d, reported by a newer picketd", c), detail)

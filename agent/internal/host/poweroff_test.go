@@ -9,9 +9,26 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
+
+func TestLastHeartbeatOfAHostIsItsShutdown(t *testing.T) {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+		f.RunWeb(2)
+		time.Sleep(time.Minute)
+		began := time.Now().Truncate(time.Second)
+		f.Hosts[1].PowerOff()
+		time.Sleep(time.Minute)
+		node, _ := f.Hosts[0].Loop.Cache.Get(nodes.Resource, "", "host-02")
+		ready := statusof.Node(node.(*corev1.Node), corev1.NodeReady)
+		if !ready.LastHeartbeatTime.Time.Equal(began) || !strings.Contains(ready.Message, "shut down at "+began.UTC().Format(time.RFC3339)) {
+			t.Errorf("the shutdown began at %s, and the condition is %+v", began, ready)
+		}
+	})
+}
 
 func TestStatusOfAHostThatIsDown(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)

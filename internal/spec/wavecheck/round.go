@@ -46,6 +46,9 @@ type Result struct {
 	FailedRuns  int `json:"failedRuns,omitempty"`
 	// Failing is set if the host has failed steadily or too often, and so counts against the revision.
 	Failing bool `json:"failing,omitempty"`
+	// FailedAt is when the query began to fail steadily, or when it last failed for a host that recovers. That host must pass until Until.
+	FailedAt time.Time `json:"failedAt,omitzero"`
+	Until    time.Time `json:"until,omitzero"`
 }
 
 // DescribeDisruptions returns a text such as "3 disruptions, 2 from failed checks".

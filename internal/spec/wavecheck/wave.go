@@ -204,11 +204,13 @@ func (w Wave) judgePod(now time.Time, p Pod, a Answer, old oldPods) Result {
 	var verdict string
 	switch until := t.lastFailure.Add(w.half()); {
 	case mayFail && !t.steadySince.IsZero():
-		verdict = fmt.Sprintf("the query returned 0 for %s or longer, from %s", steadyFailure, formatTime(t.steadySince))
+		r.FailedAt = t.steadySince
+		verdict = fmt.Sprintf("the query returned 0 for %s or longer, from %s", steadyFailure, formatTime(r.FailedAt))
 	case mayFail && limited && r.Disruptions > w.MaxRestarts:
 		verdict = fmt.Sprintf("the query returned 0 again and again: %s, and picket.io/max-restarts is %d", r.DescribeDisruptions(), w.MaxRestarts)
 	case r.Outcome == Passed && now.Before(until):
-		r.Outcome, r.Message = Recovering, fmt.Sprintf("the query returned 0 at %s, and must pass until %s", formatTime(t.lastFailure), formatTime(until))
+		r.Outcome, r.FailedAt, r.Until = Recovering, t.lastFailure, until
+		r.Message = fmt.Sprintf("the query returned 0 at %s, and must pass until %s", formatTime(r.FailedAt), formatTime(r.Until))
 	}
 	if verdict != "" {
 		r.Outcome, r.Value, r.Message, r.Failing = Failed, "0", verdict, true

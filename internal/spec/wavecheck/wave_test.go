@@ -99,6 +99,14 @@ func TestVerdictOfACanary(t *testing.T) {
 	}
 }
 
+func TestRecoveringHostHasItsTimes(t *testing.T) {
+	r := judge(nil, []string{"xxxxxxxxxx xx..."}, nil).Hosts[0]
+	want := "returned 0 at " + r.FailedAt.UTC().Format(time.RFC3339) + ", and must pass until " + r.Until.UTC().Format(time.RFC3339)
+	if !r.Until.After(r.FailedAt) || !strings.HasSuffix(r.Message, want) {
+		t.Errorf("got %q, want the suffix %q", r.Message, want)
+	}
+}
+
 func TestATenthFailsALaterWave(t *testing.T) {
 	for _, tt := range []struct {
 		first   bool

@@ -118,7 +118,7 @@ func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {
 			m.Events.Record(n.Reference(), corev1.EventTypeNormal, reasons.Rebooting, fmt.Sprintf("%s has gone down for its reboot, as seen from %s", n.Name, m.Node.Name))
 		case was.Alive && !is.Alive:
 			m.Log.Warn("host is unreachable", "host", n.Name)
-			_, why := whyUnreachable(m.Fleet.Statuses, n.Name, is)
+			_, why := whyUnreachable(is, shutdownOf(m.Fleet.Statuses, n.Name))
 			m.Events.Record(n.Reference(), corev1.EventTypeWarning, reasons.NodeNotReady, fmt.Sprintf("%s cannot reach %s: %s", m.Node.Name, n.Name, why))
 		case !was.Alive && is.Alive:
 			m.Log.Info("host is reachable again", "host", n.Name)

@@ -94,7 +94,8 @@ func (m *Manager) healthOf(n *nodes.Node) nodes.Health {
 	member := m.Members[name]
 	unknown := nodes.Unknown{Since: member.Since, Tainted: fleetlevel.Level6.EnabledAt(m.Fleet.Level())}
 	if !member.Alive {
-		reason, message := whyUnreachable(m.Fleet.Statuses, name, member)
+		unknown.ShutDownAt = shutdownOf(m.Fleet.Statuses, name)
+		reason, message := whyUnreachable(member, unknown.ShutDownAt)
 		unknown.Reason, unknown.Message = reason, condition.WithHost(name, message)
 		return unknown
 	}
@@ -116,13 +117,21 @@ func UnreachableSince(m Member) string {
 	return "unreachable since " + m.Since.UTC().Format(time.RFC3339)
 }
 
-// whyUnreachable returns the reason and the message of the Ready condition of a host that is not alive. Only a host that has announced its
-// shutdown is known to have stopped its pods.
-func whyUnreachable(statuses *cluster.Statuses, host string, m Member) (reason, message string) {
+// shutdownOf returns when a host announced its shutdown; zero if its last status has no such announcement.
+func shutdownOf(statuses *cluster.Statuses, host string) time.Time {
 	if st, ok := statuses.Get(host, nodes.StatusUnit); ok {
 		if last, err := nodes.DecodeStatus(st.Body); err == nil && last.GoingDown {
-			return reasons.NodeDown, "the host shut down at " + last.Since.UTC().Format(time.RFC3339) + " and stopped its pods"
+			return last.Since
 		}
+	}
+	return time.Time{}
+}
+
+// whyUnreachable returns the reason and the message of the Ready condition of a host that is not alive. Only a host that has announced its
+// shutdown is known to have stopped its pods.
+func whyUnreachable(m Member, shutDownAt time.Time) (reason, message string) {
+	if !shutDownAt.IsZero() {
+		return reasons.NodeDown, "the host shut down at " + shutDownAt.UTC().Format(time.RFC3339) + " and stopped its pods"
 	}
 	return reasons.NodeStatusUnknown, UnreachableSince(m) + ": the host, its picketd or the network is down; its pods may still be running"
 }

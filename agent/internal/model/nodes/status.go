@@ -167,6 +167,8 @@ func (w Status) Ready() corev1.NodeCondition {
 type Unknown struct {
 	Reason, Message string
 	Since           time.Time
+	// ShutDownAt is when the host announced its shutdown; zero if it did not. It is the last heartbeat of the conditions.
+	ShutDownAt time.Time
 	// Tainted adds the taint unreachable. A door of the first release would store that as a user's taint, for example on kubectl taint, so
 	// it depends on the fleet level.
 	Tainted bool
@@ -185,7 +187,11 @@ func (u Unknown) Conditions() []corev1.NodeCondition {
 func (u Unknown) Ready() corev1.NodeCondition { return u.conditionOf(corev1.NodeReady) }
 
 func (u Unknown) conditionOf(kind corev1.NodeConditionType) corev1.NodeCondition {
-	return newCondition(kind, corev1.ConditionUnknown, reasonText{u.Reason, u.Message}, u.Since)
+	c := newCondition(kind, corev1.ConditionUnknown, reasonText{u.Reason, u.Message}, u.Since)
+	if !u.ShutDownAt.IsZero() {
+		c.LastHeartbeatTime = metav1.NewTime(u.ShutDownAt)
+	}
+	return c
 }
 
 func newCondition(kind corev1.NodeConditionType, status corev1.ConditionStatus, text reasonText, since time.Time) corev1.NodeCondition {
