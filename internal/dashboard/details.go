@@ -77,6 +77,7 @@ type hostPage struct {
 	Node      *corev1.Node                                        `json:"node"`
 	Daemons   map[corev1.NodeConditionType]report.DaemonCondition `json:"daemons,omitempty"`
 	Rebooting bool                                                `json:"rebooting,omitempty"`
+	Times     times                                               `json:"times,omitempty"`
 	Pods      json.RawMessage                                     `json:"pods"`
 	Events    json.RawMessage                                     `json:"events"`
 }
@@ -91,6 +92,7 @@ func (u user) getHost(r *http.Request) (any, error) {
 		return nil, err
 	}
 	page.Daemons, page.Rebooting = report.DaemonConditions(page.Node), report.IsRebooting(page.Node)
+	page.Times = timesOfHost(page.Node)
 	page.Pods = u.getTable(ctx, "/api/v1/pods", "spec.nodeName="+name)
 	page.Events = u.getTable(ctx, "/api/v1/events", "involvedObject.kind=Node,involvedObject.name="+name)
 	return page, nil
@@ -119,6 +121,7 @@ func (u user) getPod(r *http.Request) (any, error) {
 type daemonSetPage struct {
 	Why    *daemonset.Why `json:"why"` // Hosts is omitted in a large fleet
 	Groups []group        `json:"groups"`
+	Times  times          `json:"times,omitempty"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
 	Overrides map[string]string `json:"overrides,omitempty"`
 	// Outlook is what happens next while a new pod is in trouble.
@@ -177,6 +180,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	report.DiagnoseHosts(podReader(u), page.Why)
 	page.Comparisons, page.MoreComparisons = u.api.describeComparisons(ctx, page.Why)
 	page.HeldByAnomaly = isHeldByAnomaly(ds, page.Why)
+	page.Times = timesOfUpdate(page.Why)
 	page.describeHosts()
 	page.Paused, page.Outlook = daemonset.Paused(ds), report.ConditionOf(ds, failure.ConditionAtRisk).Message
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {

@@ -23,38 +23,43 @@ const maxRangeNotes = 5
 type note struct {
 	Message string `json:"message"`
 	Command string `json:"command,omitempty"`
+	Times   times  `json:"times,omitempty"`
 }
 
 // notesOf returns the notes of a report, except those about rollouts, which the rows of the DaemonSets show.
 func notesOf(status *report.Status) []note {
 	notes := []note{}
 	if rebooting := status.RebootNote(); rebooting != "" {
-		notes = append(notes, note{Message: rebooting})
+		var deadlines times
+		for _, r := range status.Rebooting {
+			deadlines.add(r.Deadline.Time)
+		}
+		notes = append(notes, note{Message: rebooting, Times: deadlines})
 	}
 	for _, d := range status.DaemonSets {
 		if d.Message != "" && !report.IsNote(d.Rollout) {
-			notes = append(notes, note{d.Namespace + "/" + d.Name + ": " + d.Message, d.Command})
+			notes = append(notes, note{Message: d.Namespace + "/" + d.Name + ": " + d.Message, Command: d.Command})
 		}
 	}
 	for _, j := range status.Jobs {
 		if j.Command != "" {
-			notes = append(notes, note{"Job " + j.Namespace + "/" + j.Name + ": " + j.Message, j.Command})
+			notes = append(notes, note{Message: "Job " + j.Namespace + "/" + j.Name + ": " + j.Message, Command: j.Command})
 		}
 	}
 	for _, c := range status.LabelsChanged {
-		notes = append(notes, note{c.DaemonSet + ": " + c.Message, c.Command})
+		notes = append(notes, note{Message: c.DaemonSet + ": " + c.Message, Command: c.Command})
 	}
 	for _, m := range status.Misscheduled {
-		notes = append(notes, note{m.DaemonSet + ": " + m.Message, m.Command})
+		notes = append(notes, note{Message: m.DaemonSet + ": " + m.Message, Command: m.Command})
 	}
 	for _, o := range status.RangeOverlaps[:min(len(status.RangeOverlaps), maxRangeNotes)] {
 		notes = append(notes, note{Message: o.String()})
 	}
 	if status.Doors != nil && status.Doors.Advice != "" && !status.HasNotJoined() {
-		notes = append(notes, note{"Doors: " + status.Doors.Advice, status.Doors.Command})
+		notes = append(notes, note{Message: "Doors: " + status.Doors.Advice, Command: status.Doors.Command})
 	}
 	for _, i := range status.Images {
-		notes = append(notes, note{fmt.Sprintf("%s needs the image %s on more hosts: %s", i.DaemonSet, i.Image, i.Message), i.Command})
+		notes = append(notes, note{Message: fmt.Sprintf("%s needs the image %s on more hosts: %s", i.DaemonSet, i.Image, i.Message), Command: i.Command})
 	}
 	if status.Prune != nil {
 		var names []string
@@ -64,7 +69,7 @@ func notesOf(status *report.Status) []note {
 		for _, k := range status.Prune.Kept {
 			names = append(names, k.String())
 		}
-		notes = append(notes, note{"Removed from the manifests directory, but still in the fleet: " + daemonset.Named(names), "picket prune --dry-run"})
+		notes = append(notes, note{Message: "Removed from the manifests directory, but still in the fleet: " + daemonset.Named(names), Command: "picket prune --dry-run"})
 	}
 	return notes
 }

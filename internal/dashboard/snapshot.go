@@ -65,6 +65,7 @@ type daemonSetRow struct {
 	Cells   string               `json:"cells"`
 	Rollout daemonset.WhyRollout `json:"rollout"`
 	Waves   []daemonset.WhyWave  `json:"waves,omitempty"`
+	Times   times                `json:"times,omitempty"`
 	// Next lists the first hosts that wait for their update.
 	Next []string `json:"next,omitempty"`
 	// Canaries are the hosts of the first wave, until it has ended. Anomalies are the hosts whose new pod has an anomaly.
@@ -134,7 +135,7 @@ func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetR
 		unnamed = cellAvailable
 	}
 	cells := slices.Repeat([]byte{unnamed}, len(index))
-	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: why.Waves}
+	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: why.Waves, Times: timesOfUpdate(why)}
 	open := 1 + slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
 	for _, h := range why.Hosts {
 		i, known := index[h.Host]

@@ -35,6 +35,7 @@ type problem struct {
 	Pod     string   `json:"pod,omitempty"`
 	Details []string `json:"details,omitempty"`
 	LogLine string   `json:"logLine,omitempty"` // of the pod that has stopped an update
+	Times   times    `json:"times,omitempty"`   // of the first host; the row of the DaemonSet has those of its update
 }
 
 // details caches the full diagnoses from the pods' own hosts. Hosts send each other only a truncated reason.
@@ -108,7 +109,8 @@ func (w *watcher) appendProblems(ctx context.Context, list []problem, problems [
 		if len(p.Hosts) > 0 {
 			node = w.nodes[p.Hosts[0]]
 		}
-		q := problem{Problem: p, Title: titleOf(p, &node), Count: len(p.Hosts), Pod: p.Pod, Details: p.Details}
+		q := problem{Problem: p, Title: titleOf(p, &node), Count: len(p.Hosts), Pod: p.Pod, Details: p.Details, Times: timesOfHost(&node)}
+		q.Times.addOptional(p.Since)
 		if d := cache.byPod[p.Pod]; d.belongsTo(p) {
 			q.ApplyDiagnosis(d.Diagnosis)
 		}

@@ -143,21 +143,3 @@ func TestDashboardAfterARollback(t *testing.T) {
 		t.Errorf("the failure of revision %s was not accepted", failed)
 	}
 }
-
-func TestTimesInMessages(t *testing.T) {
-	b := open(t, simulate(t, 1, 1, nil).Config(t, "ann", "picket:viewers"))
-	b.setClock(time.Date(2027, 1, 15, 8, 0, 0, 0, time.UTC))
-	for message, want := range map[string]string{
-		"it fails at 2027-01-15T08:05:03Z, or earlier":                "it fails in 5m3s, or earlier",
-		"it lasts until 2027-01-15T11:05:00Z":                         "it lasts until 3h5m from now",
-		"unreachable since 2027-01-15T07:35:00Z":                      "unreachable since 25m ago",
-		"it expired on 2027-01-13T05:00:00Z":                          "it expired 2d3h ago",
-		`Last log line: "\"x\" at 2027-01-15T07:00:00Z" and no other`: `Last log line: "\"x\" at 2027-01-15T07:00:00Z" and no other`,
-		"not a date at 2027-13-45T07:00:00Z":                          "not a date at 2027-13-45T07:00:00Z",
-	} {
-		got := b.script(`import("./time.js").then((m) => m.withTimes(` + quote(message) + `).map((part) => part.textContent ?? part).join(""))`)
-		if got != want {
-			t.Errorf("%s: got %q, want %q", message, got, want)
-		}
-	}
-}

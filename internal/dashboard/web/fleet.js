@@ -110,7 +110,7 @@ function rollout(s) {
   const next = s.next?.length > 0 && h("div", { class: "quiet" }, `Next: ${s.next.slice(0, 3).join(", ")}`);
   if (r.state === "Progressing" && r.updated === r.desired) return "updated, but not available on all hosts";
   if (r.state === "Progressing") return [waveSummary(s), `in progress: ${counted}`, next];
-  return [waveSummary(s), withTimes(r.message), next, r.command && command(r.command)];
+  return [waveSummary(s), withTimes(r.message, s.times), next, r.command && command(r.command)];
 }
 
 const isSmall = (hosts, sets) => hosts.length <= maxHosts && hosts.length * sets.length <= maxCells;

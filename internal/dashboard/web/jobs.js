@@ -21,6 +21,7 @@ import { badge, bar, hostLinks, nameOf } from "./workload.js";
  * @property {number} [attempts]
  * @property {string} [pod]
  * @property {string} [since]
+ * @property {string} [until]
  */
 /** @typedef {{first: JobHost, names: string[], count: number}} JobGroup */
 /**
@@ -94,7 +95,7 @@ export function jobList(jobs) {
 export function jobView(main, namespace, name) {
   /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
   const build = ({ report: r, groups, events: happened }) => [
-    top(name, badge(toneOf(r.state, r.counts), r.state, r.message), [], [namespace]),
+    top(name, badge(toneOf(r.state, r.counts), r.state, r.message, r.waves?.map((w) => w.until)), [], [namespace]),
     r.command && command(r.command),
     h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
     facts([["Started", ago(r.started)], ["Finished", r.finished && ago(r.finished)], ["Reboot", r.reboot]]),
@@ -111,7 +112,7 @@ export function jobView(main, namespace, name) {
 }
 
 /** @param {JobHost} host */
-const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), withTimes(host.message)];
+const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), withTimes(host.message, [host.until])];
 const resultColumns = ["Exit code", "Attempts", "Since", "Message"];
 
 /**

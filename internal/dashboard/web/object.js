@@ -82,14 +82,14 @@ function apiTable(title, list, empty, columns, cell) {
 }
 
 export const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
-  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : withTimes(text)));
+  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
 
 /** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
 function conditions(all, good, daemons) {
   return h("section", {}, h("h2", {}, "Conditions"), table(["Type", "Status", "Age", "Message"], (all ?? []).map((c) => ({
     cells: [
       c.type, h("span", { class: good(c) ? "" : "bad" }, c.status), c.lastTransitionTime && age(c.lastTransitionTime),
-      [withTimes(c.message || c.reason), daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
+      [withTimes(c.message || c.reason, [c.lastTransitionTime, c.lastHeartbeatTime]), daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
     ],
   }))));
 }
@@ -113,14 +113,14 @@ export function hostView(main, name) {
     const i = fleet.hosts?.indexOf(name) ?? -1;
     return i < 0 ? "" : fleet.nodes[i] + fleet.sets.map((s) => s.cells[i]).join("");
   };
-  return page(main, "host", { name }, ({ node, daemons, rebooting, pods, events: happened }, usage) => {
+  return page(main, "host", { name }, ({ node, daemons, rebooting, times, pods, events: happened }, usage) => {
     const ready = node.status.conditions?.find((c) => c.type === "Ready") ?? { status: "Unknown" };
     const state = hostStates[rebooting ? "b" : { True: "r", False: "n" }[ready.status] ?? "s"];
     const tone = { ready: "good", rebooting: "busy" }[state] ?? "bad";
     const info = node.status.nodeInfo ?? {};
     const address = node.status.addresses?.filter((a) => a.type === "InternalIP").map((a) => a.address).join(", ");
     return [
-      top(name, badge(tone, node.spec.unschedulable ? `${state}, cordoned` : state, tone === "bad" && ready.message),
+      top(name, badge(tone, node.spec.unschedulable ? `${state}, cordoned` : state, tone === "bad" && ready.message, times),
         node.spec.unschedulable ? button("uncordon", "Uncordon", "", name) : button("cordon", "Cordon", "", name)),
       facts([
         ["IP address", address], ["CPU", used(usage?.usage?.cpu, node.status.capacity?.cpu, cores)], ["Memory", used(usage?.usage?.memory, node.status.capacity?.memory, bytes)],
@@ -140,7 +140,7 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, paused, revisions, events: happened }) => {
+  return page(main, "daemonset", { namespace, name }, ({ why, groups, times, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
@@ -149,20 +149,20 @@ export function daemonSetView(main, namespace, name) {
     const update = { rollout: r, waves: why.waves, heldByAnomaly };
     const canUndo = revisions.length > 1 && !revisions[1].failed;
     return [
-      top(name, badge(toneOf(r, cells), rolloutLabel(update), r.message), [
+      top(name, badge(toneOf(r, cells), rolloutLabel(update), r.message, times), [
         r.state === "RolledBack" && act("accept", "Accept"),
         paused ? act("resume", "Resume") : act("pause", "Pause"), why.waves?.slice(0, -1).some((w) => ["Open", "Soaking", "Held", "Stuck"].includes(w.state)) && act("promote", "Promote"),
         act("restart", "Restart"), canUndo && act("undo", "Undo"),
       ], [namespace]),
       r.command && command(r.command),
-      outlook && h("p", {}, h("strong", {}, "At risk: "), withTimes(outlook)),
+      outlook && h("p", {}, h("strong", {}, "At risk: "), withTimes(outlook, times)),
       failure && failureSection(failure),
       h("div", { class: "progress" }, bar(n), h("ul", { class: "legend" }, states.filter(({ letter }) => n[letter]).map((s) => h("li", {}, mark(s.letter), ` ${many(n[s.letter])} ${s.name}`)))),
-      why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, "Window: ", withTimes(why.window.message)),
+      why.window && r.state !== "WaitingForWindow" && h("p", { class: "quiet" }, "Window: ", why.window.message),
       waveSection(update),
-      why.check && checkResults(why.check),
+      why.check && checkResults(why.check, times),
       comparisons && comparisonSection(comparisons, moreComparisons),
-      h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, overrides, namespace, key) : groupTable(groups)),
+      h("section", {}, h("h2", {}, why.hosts ? "Hosts in update order" : "Hosts by state"), why.hosts ? hostTable(why.hosts, overrides, namespace, key, times) : groupTable(groups, times)),
       why.settings && settingsSection(why.settings),
       revisionList(revisions),
       events(happened),
@@ -174,10 +174,11 @@ export function daemonSetView(main, namespace, name) {
 /**
  * checkResults shows the last values of a wave's check.
  * @param {{message: string, hosts?: {host: string, outcome: string, value?: string, message?: string}[]}} check
+ * @param {string[]} [times]
  */
-function checkResults({ message, hosts }) {
-  return h("section", {}, h("h2", {}, "Check"), h("p", {}, withTimes(message)),
-    hosts && table(["Host", "Result", "Value", "Message"], hosts.map((r) => ({ cells: [r.host, r.outcome, r.value, r.message] }))));
+function checkResults({ message, hosts }, times) {
+  return h("section", {}, h("h2", {}, "Check"), h("p", {}, withTimes(message, times)),
+    hosts && table(["Host", "Result", "Value", "Message"], hosts.map((r) => ({ cells: [r.host, r.outcome, r.value, withTimes(r.message, times)] }))));
 }
 
 // letterAt returns the state of a daemon set on a host.
@@ -187,26 +188,26 @@ export const mark = (letter) => h("span", { class: `mark cell-${letter === " " ?
 
 const stateName = ({ state }) => (state === "Silent" ? "Unreachable" : state);
 
-function hostTable(hosts, overrides, namespace, key) {
+function hostTable(hosts, overrides, namespace, key, times) {
   return table(["Host", "Pod", "Revision", ...(overrides ? ["Override"] : []), "State", "Since", "Message"], hosts.map((w) => ({
     key: w.host,
     class: w.placed || w.pod ? "" : "quiet",
     cells: [
       [mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)], w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod),
       w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, ...(overrides ? [overrides[w.host]] : []),
-      stateName(w), w.since && age(w.since), withTimes(w.message) || (!w.placed && w.by),
+      stateName(w), w.since && age(w.since), withTimes(w.message, times) || (!w.placed && w.by),
     ],
   })));
 }
 
-function groupTable(groups) {
+function groupTable(groups, times) {
   const head = ["State", "Hosts", ...(groups[0]?.override ? ["Override"] : []), "Since", "Names", "Message"];
   return table(head, groups.slice(0, 50).map(({ first, names, count, troubled, override }) => ({
     class: troubled ? "bad" : "",
     cells: [
       [stateName(first), first.pod && !first.current && ", old revision"], many(count), ...(override ? [override] : []), first.since && age(first.since),
       hostLinks(names, count, 5),
-      withTimes(first.message) || (!first.placed && first.by),
+      withTimes(first.message, times) || (!first.placed && first.by),
     ],
   })));
 }

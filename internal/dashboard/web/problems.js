@@ -1,6 +1,7 @@
 // The problems and notes of the fleet. The style sheet limits the height of the list, so that the hosts stay on the first screen.
 
 import { h } from "./dom.js";
+import { fleet } from "./live.js";
 import { age, withTimes } from "./time.js";
 import { count, jobLink, many, podLink, setLink } from "./words.js";
 import { hostLinks } from "./workload.js";
@@ -19,8 +20,9 @@ import { hostLinks } from "./workload.js";
  * @property {string} [pod]
  * @property {string} [since]
  * @property {string} [command]
+ * @property {string[]} [times]
  */
-/** @typedef {{message: string, command?: string}} Note */
+/** @typedef {{message: string, command?: string, times?: string[]}} Note */
 
 const maxProblems = 100;
 const maxHosts = 5;
@@ -37,12 +39,14 @@ export function problemList({ problems, notes, warning }, expanded) {
       warning && h("li", { class: "warning" }, h("strong", {}, "Warning: "), warning),
       problems.slice(0, maxProblems).map(problem),
       problems.length > maxProblems && h("li", {}, `${many(problems.length - maxProblems)} more problems are not shown.`, command("picket status -o yaml")),
-      notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), withTimes(n.message)), n.command && command(n.command)))),
+      notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), withTimes(n.message, n.times)), n.command && command(n.command)))),
     h("button", { type: "button", id: "expand", "aria-expanded": String(expanded) }, expanded ? "Show less" : `Show all${all && ` (${all})`}`));
 }
 
 /** @param {Problem} p */
 function problem(p) {
+  const sets = /** @type {{key: string, times?: string[]}[]} */ (fleet.sets);
+  const times = [p.times, sets.find((s) => s.key === p.daemonSet)?.times].flat();
   return h("li", { "data-key": `${p.daemonSet} ${p.job} ${p.reason} ${p.hosts?.[0]}` },
     h("p", { class: "where" },
       h("strong", { class: "title" }, p.title), " ",
@@ -51,9 +55,9 @@ function problem(p) {
       hostLinks(p.hosts ?? [], p.count, maxHosts),
       p.since && h("span", { class: "quiet" }, " for ", age(p.since)),
       addsToTitle(p) && h("span", { class: "quiet" }, " · ", p.reason)),
-    h("p", {}, withTimes(p.message), p.pod && p.daemonSet && [" ", h("a", { href: podLink(p.daemonSet.split("/")[0], p.pod) }, "View pod")]),
+    h("p", {}, withTimes(p.message, times), p.pod && p.daemonSet && [" ", h("a", { href: podLink(p.daemonSet.split("/")[0], p.pod) }, "View pod")]),
     p.logLine && h("p", {}, "Last log line: ", h("samp", {}, p.logLine)),
-    p.details?.map((text) => h("p", {}, withTimes(text))),
+    p.details?.map((text) => h("p", {}, withTimes(text, times))),
     p.command && command(p.command));
 }
 

@@ -62,19 +62,18 @@ export const ago = (time) => element("ago", time);
 /** @param {string} time */
 export const countdown = (time) => element("countdown", time);
 
-const quoteOrTimestamp = /("(?:[^"\\]|\\.)*"|(?:\b(?:at|on) )?\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/;
-
 /**
- * withTimes shows the timestamps in a message like all other times. Kubernetes' events and conditions have no fields for them, nor have the
- * messages of earlier releases. Quoted text, such as a log line, is not changed.
- * @param {string} [message]
+ * withTimes shows the given times like all other times wherever a message names them. The rest of the message is not changed.
+ * @param {string | undefined} message
+ * @param {(string | undefined)[]} [times] the values of fields, such as 2027-01-15T08:05:03Z
  */
-export function withTimes(message) {
+export function withTimes(message, times = []) {
   if (!message) return null;
-  return message.split(quoteOrTimestamp).map((part, i) => {
-    const isTimestamp = i % 2 === 1 && !part.startsWith('"');
-    const time = part.replace(/^(at|on) /, "");
-    if (!isTimestamp || Number.isNaN(Date.parse(time))) return part;
+  const named = times.filter((time) => time && message.includes(time));
+  if (named.length === 0) return [message];
+  return message.split(new RegExp(`((?:\\bat )?(?:${named.join("|")}))`)).map((part, i) => {
+    if (i % 2 === 0) return part;
+    const time = part.replace(/^at /, "");
     return element(time === part ? "distance" : "at", time);
   });
 }

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { table } from "./table.js";
-import { ago, countdown, withTimes } from "./time.js";
+import { ago, countdown } from "./time.js";
 import { count, hostLink, many } from "./words.js";
 import { hostLinks } from "./workload.js";
 
@@ -118,7 +118,7 @@ function logExcerpt(title, text) {
 
 /** @param {{cause: string, host?: string, log?: string, logError?: string}} failure */
 export function failureSection({ cause, host, log, logError }) {
-  return h("section", { class: "failure" }, h("h2", {}, "Cause of the failure"), h("p", {}, withTimes(cause)),
+  return h("section", { class: "failure" }, h("h2", {}, "Cause of the failure"), h("p", {}, cause),
     log && logExcerpt(`Last lines of the log on ${host}`, log),
     logError && h("p", { class: "quiet" }, `Cannot read the log of the failed pod: ${logError}`));
 }

@@ -25,8 +25,9 @@ export function hostLinks(names, total, limit) {
  * @param {string} tone the class for its color
  * @param {string} state
  * @param {string} [message]
+ * @param {(string | undefined)[]} [times] see withTimes
  */
-export const badge = (tone, state, message) => [h("p", { class: `badge ${tone}` }, state), message && h("p", {}, withTimes(message))];
+export const badge = (tone, state, message, times) => [h("p", { class: `badge ${tone}` }, state), message && h("p", {}, withTimes(message, times))];
 
 /**
  * toneOf returns the class for the color of a DaemonSet.
