@@ -3,13 +3,16 @@ package api_test
 import (
 	"bufio"
 	"io"
+	"strconv"
 	"strings"
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -174,5 +177,25 @@ func TestKubectlWarnsOfWavesWithoutHosts(t *testing.T) {
 	}
 	if r := k.Try("", "annotate", "ds", "web", "picket.io/waves=disktype=sdd", "--overwrite", "--dry-run=server"); !strings.Contains(r.Err, "no host matches") {
 		t.Errorf("annotate: %s", r.Err)
+	}
+}
+
+// picketd derives the fingerprint of a restored template again, and it differs if earlier contents are gone. The user has not written it.
+func TestAnUndoDoesNotWarnAboutTheFingerprint(t *testing.T) {
+	longtest.SkipIfShort(t)
+	h := apitest.Start(t)
+	populate(t, h)
+	writes := 0
+	h.Backend.OnWrite = func(w api.Write) error {
+		writes++
+		revisionmeta.SetFingerprint(&w.Object.(*appsv1.DaemonSet).Spec.Template, strconv.Itoa(writes))
+		return nil
+	}
+	k := h.Kubectl(t, "alice", apitest.Admins)
+	k.Try(webAs("busybox:1", "first"), "apply", "-f", "-")
+	k.Try(webAs("busybox:2", "second"), "apply", "-f", "-")
+	r := k.Try("", "rollout", "undo", "ds/web")
+	if !strings.Contains(r.Out, "rolled back") || strings.Contains(r.Err, "not stored") {
+		t.Errorf("the undo prints:\n%s%s", r.Out, r.Err)
 	}
 }

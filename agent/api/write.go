@@ -29,6 +29,7 @@ import (
 	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/droppedfields"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // writeAttempts bounds the retries of an update without a resourceVersion when the object changes meanwhile.
@@ -66,7 +67,10 @@ func (ch objectChange) droppedWarnings(c *call, before, stored Object) (warnings
 		fields = append(fields, droppedfields.FindMerged(before, requested)...)
 	}
 	for _, f := range fields {
-		warnings = append(warnings, f.Path+": "+f.Text)
+		isDerivedAgain := ch.undo && strings.Contains(f.Path, revisionmeta.AnnotationSnapshots)
+		if !isDerivedAgain {
+			warnings = append(warnings, f.Path+": "+f.Text)
+		}
 	}
 	return warnings
 }
