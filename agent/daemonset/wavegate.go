@@ -231,7 +231,7 @@ func (p *planner) advanceStage() {
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.hasNewPod(), self.failing)
 	p.rule.onlyCanaries = p.isProtected() && !s.HasEnded(1) && !p.ruling.Pending
-	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
+	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves() || p.replacesDeletedDaemonSet())
 	if p.mayHaveSkippedWaves() && p.rule.isFinished(self) && p.rule.othersFinished() {
 		p.Stage = stageOpening(s.Waves) // without old pods, no host acknowledges the present stage
 	}

@@ -17,12 +17,14 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // fleetShapes have a letter for each host: s is selected, and - is not. S and _ are the same for a host that is off before the change.
@@ -330,5 +332,23 @@ func TestADoorInTheMinorityReportsNoSuccess(t *testing.T) {
 		if f.awaitVerdict() == nil {
 			f.T.Error("the change has succeeded on one of three hosts")
 		}
+	})
+}
+
+// A DaemonSet that is created again at once has no canary, so clients must not wait for one. Its old pods are still terminating.
+func TestAReplacedDaemonSetHasNoSoakInEveryShape(t *testing.T) {
+	inEveryShape(t, func(f *shapedFleet) {
+		for _, h := range f.selected {
+			h.Fake.SetDeaf(runtimetest.ShortID(h.Running()[0].ID))
+		}
+		f.Must(f.door.Delete(objects.ResourceDaemonSets, "default", "web"))
+		f.tick()
+		began := time.Now()
+		f.change(protectionStories["a good change"])
+		f.Must(f.awaitVerdict())
+		if took := time.Since(began); took > time.Minute {
+			f.T.Errorf("the wait ends after %s, although the old pods have stopped after 30 s: %s", took, f.messages[len(f.messages)-2:])
+		}
+		f.expect(protectionStories["a crash later"])
 	})
 }
