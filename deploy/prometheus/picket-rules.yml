@@ -297,8 +297,8 @@ groups:
               or (up{daemonset=~"logs-(otlp|syslog).*"} == 0 and on (instance) up{job=~"picket.*"} == 1)
               or syslogng_journal_open == 0
               or (otelcol_process_uptime{daemonset=~"logs-otlp.*"}
-                unless on (instance, pod) otelcol_receiver_accepted_log_records{receiver="journald"} > 0))
-          unless on (instance) job_instance:picket_host_rebooting:max
+                unless on (instance, pod) otelcol_receiver_accepted_log_records{receiver="journald"} > 0)
+          ) unless on (instance) job_instance:picket_host_rebooting:max
         for: 2m
         labels: {severity: warning}
         annotations:

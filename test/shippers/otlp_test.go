@@ -4,7 +4,9 @@ package shippers
 
 import (
 	"encoding/base64"
+	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -125,6 +127,28 @@ func TestOTLPShipperDelivers(t *testing.T) {
 		f.shell(backendCertificate)
 		s.secret += "data: {ca.crt: " + base64.StdEncoding.EncodeToString([]byte(f.read("backend.crt"))) + "}\n"
 		f.testDelivery(s)
+	})
+}
+
+// The page says how to leave out the journal or the files.
+func TestOTLPShipperWithOneSource(t *testing.T) {
+	onFleet(t, func(f *fleet) {
+		s := otlp(f)
+		s.startBackend()
+		f.shell(site + " -e picket_manifests=")
+		f.startPrometheus("2s")
+		for _, source := range []struct{ receiver, unusedMetric, write string }{
+			{"file_log", "otelcol_receiver_accepted_log_records", "cat >>/var/log/shop.log"},
+			{"journald", "otelcol_fileconsumer_open_files", "logger"},
+		} {
+			manifest := f.replace(f.manifest(s), "[journald, file_log]", "["+source.receiver+"]")
+			manifest = regexp.MustCompile(`.*`+source.unusedMetric+`.*\n`).ReplaceAllString(manifest, "")
+			for _, m := range f.machines {
+				m.Run(fmt.Sprintf("systemd-run sh -c 'while echo a line for %s | %s; do sleep 1; done'", source.receiver, source.write))
+			}
+			f.withFile(manifest, "picket apply -f FILE --wait --timeout=3m")
+			f.expectReceived(s, "a line for "+source.receiver)
+		}
 	})
 }
 

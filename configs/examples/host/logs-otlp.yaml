@@ -53,7 +53,7 @@ data:
     set -- "$@" --lines=100 ${cursor:+--no-tail}
     # After a failure, as at the memory limit below, read one entry without its large fields.
     if rm /dev/shm/reader 2>/dev/null; then timeout 5 journalctl "$@" | head -n 1; exit; fi
-    ln -s /proc/$$ /dev/shm/reader
+    ln -s /proc/$$ /dev/shm/reader; touch /dev/shm/journald
     # This record proves the delivery with any filter.
     journalctl -qmn 1 | grep -q . && printf '{"MESSAGE":"logs-otlp reads the journal","__CURSOR":"%s","__REALTIME_TIMESTAMP":"%s"}\n' \
       "$cursor" "$(date +%s)000000"
@@ -61,6 +61,7 @@ data:
     exec journalctl "$@" --all
   probe: |
     #!/usr/bin/sh
+    [ -e /dev/shm/journald ] || exit 0 # the pipeline has only files
     # journalctl misses a journal that has moved, until it restarts.
     journal=$(ls -t /var/log/journal/*/system.journal /run/log/journal/*/system.journal 2>/dev/null | grep -vm 1 '\..*/')
     [ -z "$journal" ] || find -L /dev/shm/reader/fd -maxdepth 1 -samefile "$journal" 2>/dev/null | grep -q . && exit
@@ -102,8 +103,7 @@ metadata:
           <= bool (sum(otelcol_exporter_send_failed_log_records{pod="$(POD)"} offset 5m) or vector(0)),
         "picket_cause", "otelcol_exporter_send_failed_log_records has grown (the backend refuses records)", "", "")
 spec:
-  selector:
-    matchLabels: {app: logs-otlp}
+  selector: {matchLabels: {app: logs-otlp}}
   template:
     metadata:
       labels: {app: logs-otlp}
@@ -129,7 +129,7 @@ spec:
             - {name: SSL_CERT_DIR, value: /secret} # besides the image's public CAs
             - {name: GOMEMLIMIT, value: 200MiB}
           ports: [{name: metrics, containerPort: 8888, hostPort: 8888}]
-          readinessProbe: {exec: {command: [/conf/probe]}, timeoutSeconds: 5}
+          readinessProbe: {exec: {command: [/conf/probe]}, initialDelaySeconds: 2, timeoutSeconds: 5}
           # The collector drops the entries that it reads while it stops.
           lifecycle: {preStop: {exec: {command: [/usr/bin/sh, -c, 'kill -STOP $(basename $(readlink /dev/shm/reader)); sleep 1']}}}
           resources: {limits: {memory: 300Mi}}
