@@ -25,24 +25,6 @@ func (p *planner) placesInWaves() bool {
 	return !p.isRollback() || protect.PlacementOf(v.DaemonSet.Annotations).New
 }
 
-// replacesDeletedDaemonSet reports whether a protected DaemonSet was created right after its deletion, and no reachable host keeps a pod
-// from before. All hosts then get its first revision at once, so no canary could protect them.
-func (p *planner) replacesDeletedDaemonSet() bool {
-	history := p.view.History
-	hasFirstRevision := len(history) == 1 && history[0].Revision == 1
-	isNew := protect.PlacementOf(p.view.DaemonSet.Annotations).New
-	if !p.isProtected() || !hasFirstRevision || isNew {
-		return false
-	}
-	keepsOldPod := func(s *Status) bool { return s.isOld() && !s.Terminating }
-	for _, w := range p.others {
-		if !w.Failed && keepsOldPod(&w.Status) {
-			return false
-		}
-	}
-	return !keepsOldPod(&p.Status)
-}
-
 // goodRevision returns the last good revision; "" if the DaemonSet has none yet.
 func (p *planner) goodRevision() string {
 	if protect.PlacementOf(p.view.DaemonSet.Annotations).New {

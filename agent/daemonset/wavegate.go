@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // This file decides what a host does before its wave opens, and when a door writes the next stage. See stage.go.
@@ -231,9 +232,12 @@ func (p *planner) advanceStage() {
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
 	p.rule.fewFail = s.Number > 1 && !p.summarizePeers().isFailingShare(p.Status.hasNewPod(), self.failing)
 	p.rule.onlyCanaries = p.isProtected() && !s.HasEnded(1) && !p.ruling.Pending
-	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves() || p.replacesDeletedDaemonSet())
+	p.Stage, _ = p.rule.nextStage(self, p.view.Waves, p.needsNoWaves())
 	if p.mayHaveSkippedWaves() && p.rule.isFinished(self) && p.rule.othersFinished() {
 		p.Stage = stageOpening(s.Waves) // without old pods, no host acknowledges the present stage
+	}
+	if p.hasFinishedReplacement(self) {
+		p.Stage = stageOpening(s.Waves)
 	}
 	// A door without contact must not end its own trial.
 	if !p.Memory.Cutoff.Since.IsZero() {
@@ -243,6 +247,23 @@ func (p *planner) advanceStage() {
 		p.Stage = 0
 	}
 	p.Untried = p.rule.isStuck(self, p.view.Waves)
+}
+
+// hasFinishedReplacement reports whether all reachable hosts run a DaemonSet that has replaced a deleted one. The terminating pods of that
+// have opened the waves, which hold no host back.
+func (p *planner) hasFinishedReplacement(self Peer) bool {
+	s := p.view.Common.Stage
+	isUnderWay := s.Number > 0 && !s.IsLast() && !s.Failed
+	if !isUnderWay || !protect.IsReplacement(p.view.DaemonSet, p.view.History, p.now) {
+		return false
+	}
+	for node, peer := range p.rule.Peers {
+		isAwaited := p.rule.isMember(node) && !peer.Failed
+		if isAwaited && !p.rule.isFinished(peer) {
+			return false
+		}
+	}
+	return p.rule.isFinished(self)
 }
 
 // mayHaveSkippedWaves reports whether all hosts may be updated before their waves have begun: see skipsWave.

@@ -335,20 +335,38 @@ func TestADoorInTheMinorityReportsNoSuccess(t *testing.T) {
 	})
 }
 
-// A DaemonSet that is created again at once has no canary, so clients must not wait for one. Its old pods are still terminating.
+// A DaemonSet that is created again at once has no canary, so clients must not wait for one.
 func TestAReplacedDaemonSetHasNoSoakInEveryShape(t *testing.T) {
 	inEveryShape(t, func(f *shapedFleet) {
-		for _, h := range f.selected {
-			h.Fake.SetDeaf(runtimetest.ShortID(h.Running()[0].ID))
-		}
-		f.Must(f.door.Delete(objects.ResourceDaemonSets, "default", "web"))
-		f.tick()
 		began := time.Now()
-		f.change(protectionStories["a good change"])
+		f.replace(protectionStories["a good change"])
 		f.Must(f.awaitVerdict())
 		if took := time.Since(began); took > time.Minute {
 			f.T.Errorf("the wait ends after %s, although the old pods have stopped after 30 s: %s", took, f.messages[len(f.messages)-2:])
 		}
 		f.expect(protectionStories["a crash later"])
 	})
+}
+
+// Its first wave still judges the new pod while the other hosts are not finished.
+func TestAReplacedDaemonSetThatCrashesFailsEarly(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "ss", func(f *shapedFleet) {
+		began := time.Now()
+		f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn)) // with the default progress deadline
+		f.replace(protectionStory{image: "crash-0s"})
+		if err := f.awaitVerdict(); err == nil || time.Since(began) > time.Minute {
+			f.T.Errorf("the wait ends after %s with %v", time.Since(began), err)
+		}
+	})
+}
+
+// replace deletes the DaemonSet, and creates it again while the old pods are terminating.
+func (f *shapedFleet) replace(s protectionStory) {
+	for _, h := range f.selected {
+		h.Fake.SetDeaf(runtimetest.ShortID(h.Running()[0].ID))
+	}
+	f.Must(f.door.Delete(objects.ResourceDaemonSets, "default", "web"))
+	f.tick()
+	f.change(s)
 }
