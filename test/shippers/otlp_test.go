@@ -130,24 +130,29 @@ func TestOTLPShipperDelivers(t *testing.T) {
 	})
 }
 
-// The page says how to leave out the journal or the files.
+// Users keep one source as the page says, and delete the receiver that they do not need.
 func TestOTLPShipperWithOneSource(t *testing.T) {
+	const (
+		withoutJournal = `(?s:      journald:.*?body.MESSAGE)[^\n]*\n|journald, |.*otelcol_receiver_accepted_log_records.*\n`
+		withoutFiles   = `(?s:      file_log:.*?type: container)[^\n]*\n|, file_log|.*otelcol_fileconsumer_open_files.*\n`
+	)
 	onFleet(t, func(f *fleet) {
 		s := otlp(f)
 		s.startBackend()
 		f.shell(site + " -e picket_manifests=")
 		f.startPrometheus("2s")
-		for _, source := range []struct{ receiver, unusedMetric, write string }{
-			{"file_log", "otelcol_receiver_accepted_log_records", "cat >>/var/log/shop.log"},
-			{"journald", "otelcol_fileconsumer_open_files", "logger"},
+		for _, source := range []struct{ name, deleted, journalSetting, unitSetting string }{
+			{name: "file", deleted: withoutJournal, unitSetting: "StandardOutput=append:/var/log/shop.log"},
+			{name: "journal", deleted: withoutFiles, unitSetting: "StandardOutput=journal"},
+			{name: "namespace", deleted: withoutFiles, journalSetting: "namespace: shop", unitSetting: "LogNamespace=shop"},
 		} {
-			manifest := f.replace(f.manifest(s), "[journald, file_log]", "["+source.receiver+"]")
-			manifest = regexp.MustCompile(`.*`+source.unusedMetric+`.*\n`).ReplaceAllString(manifest, "")
+			manifest := f.replace(f.manifest(s), "priority: debug", "priority: debug\n        "+source.journalSetting)
+			manifest = regexp.MustCompile(source.deleted).ReplaceAllString(manifest, "")
 			for _, m := range f.machines {
-				m.Run(fmt.Sprintf("systemd-run sh -c 'while echo a line for %s | %s; do sleep 1; done'", source.receiver, source.write))
+				m.Run(fmt.Sprintf("systemd-run --property=%s sh -c 'while sleep 1; do echo a line for the %s | tr a-z A-Z; done'", source.unitSetting, source.name))
 			}
 			f.withFile(manifest, "picket apply -f FILE --wait --timeout=3m")
-			f.expectReceived(s, "a line for "+source.receiver)
+			f.expectReceived(s, "A LINE FOR THE "+strings.ToUpper(source.name)) // the journal has the command in lower case
 		}
 	})
 }

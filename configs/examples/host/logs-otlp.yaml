@@ -2,8 +2,7 @@
 # Secret logs-otlp with the keys username and password, and ca.crt for a private CA. See docs/host-logs.md.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: logs-otlp
+metadata: {name: logs-otlp}
 data:
   config.yaml: |
     exporters:
@@ -18,17 +17,18 @@ data:
         merge: true # also the end of the previous boot
         priority: debug
         convert_message_bytes: true
-        <<: &common
-          storage: file_storage
-          retry_on_failure: {enabled: true, max_elapsed_time: 0s}
-          resource: {host.name: "${env:NODE}"}
+        storage: file_storage
+        retry_on_failure: {enabled: true, max_elapsed_time: 0s}
+        resource: {host.name: "${env:NODE}"}
         operators: [{type: sanitize_utf8, field: body.MESSAGE, on_error: send_quiet}]
       file_log:
         include: [/var/log/**/*.log]
         exclude: [/var/log/containers/*] # links to the pods' logs
         include_file_path: true
         max_log_size: 128KiB
-        <<: *common
+        storage: file_storage
+        retry_on_failure: {enabled: true, max_elapsed_time: 0s}
+        resource: {host.name: "${env:NODE}"}
         operators:
           # Its own log gives the check a file on every host. copytruncate can leave zeros.
           - {type: filter, expr: 'attributes["log.file.path"] matches "/pods/[^/]+_logs-otlp-" or trim(body, "\x00") == ""'}
@@ -53,7 +53,7 @@ data:
     set -- "$@" --lines=100 ${cursor:+--no-tail}
     # After a failure, as at the memory limit below, read one entry without its large fields.
     if rm /dev/shm/reader 2>/dev/null; then timeout 5 journalctl "$@" | head -n 1; exit; fi
-    ln -s /proc/$$ /dev/shm/reader; touch /dev/shm/journald
+    ln -s /proc/$$ /dev/shm/reader; echo "$*" | grep -qE -e '--(namespace|directory|file)' || touch /dev/shm/default-journal
     # This record proves the delivery with any filter.
     journalctl -qmn 1 | grep -q . && printf '{"MESSAGE":"logs-otlp reads the journal","__CURSOR":"%s","__REALTIME_TIMESTAMP":"%s"}\n' \
       "$cursor" "$(date +%s)000000"
@@ -61,7 +61,7 @@ data:
     exec journalctl "$@" --all
   probe: |
     #!/usr/bin/sh
-    [ -e /dev/shm/journald ] || exit 0 # the pipeline has only files
+    [ -e /dev/shm/default-journal ] || exit 0 # no receiver reads it
     # journalctl misses a journal that has moved, until it restarts.
     journal=$(ls -t /var/log/journal/*/system.journal /run/log/journal/*/system.journal 2>/dev/null | grep -vm 1 '\..*/')
     [ -z "$journal" ] || find -L /dev/shm/reader/fd -maxdepth 1 -samefile "$journal" 2>/dev/null | grep -q . && exit
