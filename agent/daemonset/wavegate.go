@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/trial"
-	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // This file decides what a host does before its wave opens, and when a door writes the next stage. See stage.go.
@@ -236,9 +235,6 @@ func (p *planner) advanceStage() {
 	if p.mayHaveSkippedWaves() && p.rule.isFinished(self) && p.rule.othersFinished() {
 		p.Stage = stageOpening(s.Waves) // without old pods, no host acknowledges the present stage
 	}
-	if p.hasFinishedReplacement(self) {
-		p.Stage = stageOpening(s.Waves)
-	}
 	// A door without contact must not end its own trial.
 	if !p.Memory.Cutoff.Since.IsZero() {
 		p.Stage = 0
@@ -247,23 +243,6 @@ func (p *planner) advanceStage() {
 		p.Stage = 0
 	}
 	p.Untried = p.rule.isStuck(self, p.view.Waves)
-}
-
-// hasFinishedReplacement reports whether all reachable hosts run a DaemonSet that has replaced a deleted one. The terminating pods of that
-// have opened the waves, which hold no host back.
-func (p *planner) hasFinishedReplacement(self Peer) bool {
-	s := p.view.Common.Stage
-	isUnderWay := s.Number > 0 && !s.IsLast() && !s.Failed
-	if !isUnderWay || !protect.IsReplacement(p.view.DaemonSet, p.view.History, p.now) {
-		return false
-	}
-	for node, peer := range p.rule.Peers {
-		isAwaited := p.rule.isMember(node) && !peer.Failed
-		if isAwaited && !p.rule.isFinished(peer) {
-			return false
-		}
-	}
-	return p.rule.isFinished(self)
 }
 
 // mayHaveSkippedWaves reports whether all hosts may be updated before their waves have begun: see skipsWave.

@@ -23,6 +23,8 @@ type WaveProgress struct {
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
 	Failure *failure.Failure // the failure that stands, if any; only NewWhyInWaves reads it
+	// SkipsCanary is set if all hosts get the revision at once although the DaemonSet is protected, as after replace --force.
+	SkipsCanary bool
 }
 
 const wavesUnsupported = "does not support waves: upgrade it, or remove the annotation " + AnnotationWaves
@@ -163,7 +165,8 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 
 // judgesCanary reports whether a protected update still waits for the verdict about its canaries, even if they are the only hosts.
 func (c WaveProgress) judgesCanary(ds *appsv1.DaemonSet, statuses []Status) bool {
-	if c.Stage.Waves == 0 || c.Stage.HasEnded(1) || !protect.IsOn(ds.Annotations) {
+	hasCanary := c.Stage.Waves > 0 && protect.IsOn(ds.Annotations) && !c.SkipsCanary
+	if !hasCanary || c.Stage.HasEnded(1) {
 		return false
 	}
 	if c.Stage.Number == 0 { // a broken pod is replaced before its wave begins

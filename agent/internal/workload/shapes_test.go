@@ -335,30 +335,38 @@ func TestADoorInTheMinorityReportsNoSuccess(t *testing.T) {
 	})
 }
 
-// A DaemonSet that is created again at once has no canary, so clients must not wait for one.
-func TestAReplacedDaemonSetHasNoSoakInEveryShape(t *testing.T) {
-	inEveryShape(t, func(f *shapedFleet) {
-		began := time.Now()
-		f.replace(protectionStories["a good change"])
-		f.Must(f.awaitVerdict())
-		if took := time.Since(began); took > time.Minute {
-			f.T.Errorf("the wait ends after %s, although the old pods have stopped after 30 s: %s", took, f.messages[len(f.messages)-2:])
-		}
-		f.expect(protectionStories["a crash later"])
-	})
+// A DaemonSet that is created again at once has no canary, so clients must not wait for one if all its hosts run it.
+func TestAReplacedDaemonSetHasNoSoak(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	for _, shape := range []string{"s", "ss", "-ss", "--s--", "s-_", "s_"} {
+		t.Run(shape, func(t *testing.T) {
+			withShape(t, shape, func(f *shapedFleet) {
+				began := time.Now()
+				f.replace(protectionStories["a good change"])
+				f.Must(f.awaitVerdict())
+				if took := time.Since(began); took > time.Minute {
+					f.T.Errorf("the wait ends after %s, although the old pods have stopped after 30 s", took)
+				}
+				f.expect(protectionStories["a crash later"])
+			})
+		})
+	}
 }
 
-// Its first wave still judges the new pod while the other hosts are not finished.
-func TestAReplacedDaemonSetThatCrashesFailsEarly(t *testing.T) {
+// Clients do not wait for its first wave, but that wave still judges the new pod.
+func TestAReplacedDaemonSetThatCrashesHalts(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	withShape(t, "ss", func(f *shapedFleet) {
-		began := time.Now()
-		f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn)) // with the default progress deadline
-		f.replace(protectionStory{image: "crash-0s"})
-		if err := f.awaitVerdict(); err == nil || time.Since(began) > time.Minute {
-			f.T.Errorf("the wait ends after %s with %v", time.Since(began), err)
-		}
-	})
+	for _, image := range []string{"crash-0s", "crash-8s"} {
+		t.Run(image, func(t *testing.T) {
+			withShape(t, "ss", func(f *shapedFleet) {
+				f.replace(protectionStory{image: image})
+				f.tickFor(55)
+				if !report.IsHalted(f.door.DaemonSet("web")) {
+					f.T.Errorf("the update has not halted: %s", f.door.Why().Rollout.Message)
+				}
+			})
+		})
+	}
 }
 
 // replace deletes the DaemonSet, and creates it again while the old pods are terminating.

@@ -1,18 +1,10 @@
 package protect
 
-import (
-	"time"
+import appsv1 "k8s.io/api/apps/v1"
 
-	appsv1 "k8s.io/api/apps/v1"
-)
-
-// IsReplacement reports whether a protected DaemonSet has just been created in place of a deleted one, as by replace --force. All hosts get
-// its first revision at once, so nothing waits for a canary.
-func IsReplacement(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, now time.Time) bool {
+// SkipsCanary reports whether a protected DaemonSet has its first revision without being new, as after replace --force. All hosts get that
+// revision at once, so clients wait for no verdict, even if the terminating pods of its predecessor have opened the first wave.
+func SkipsCanary(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) bool {
 	hasFirstRevision := len(history) == 1 && history[0].Revision == 1
-	if !hasFirstRevision || !IsOn(ds.Annotations) || PlacementOf(ds.Annotations).New {
-		return false
-	}
-	// Later, the update is that of a Secret which creates no revision, such as a certificate.
-	return now.Before(ds.CreationTimestamp.Add(ProgressDeadline(ds.Annotations)))
+	return hasFirstRevision && IsOn(ds.Annotations) && !PlacementOf(ds.Annotations).New
 }

@@ -85,9 +85,12 @@ func (d *Entry) CheckQuery() string {
 	return d.Object.Annotations[wavecheck.Annotation]
 }
 
-// HasProtectedCanary reports whether the first wave of a protected update is open.
+// HasProtectedCanary reports whether the first wave of a protected update is open, and clients wait for its verdict.
 func (d *Entry) HasProtectedCanary() bool {
-	return d.Object != nil && d.Common.Stage.OpenWave() == 1 && protect.IsOn(d.Object.Annotations)
+	if d.Object == nil || d.Common.Stage.OpenWave() != 1 {
+		return false
+	}
+	return protect.IsOn(d.Object.Annotations) && !protect.SkipsCanary(d.Object, d.Revisions)
 }
 
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is checked only if it brings pods a new Secret.

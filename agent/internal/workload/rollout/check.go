@@ -28,8 +28,7 @@ import (
 func (m *Manager) checkWave(ctx context.Context, name types.NamespacedName, d *specs.Entry, next uint, now time.Time) uint {
 	wave, stage, c := d.CheckedWave(), d.Common.Stage, &d.Check
 	// The waves end at once when all hosts are updated, but a protected canary must pass even if it is the only host.
-	hasCanary := d.HasProtectedCanary() && !protect.IsReplacement(d.Object, d.Revisions, now)
-	hasCanaryPod := hasCanary && d.Object.Status.DesiredNumberScheduled > 0
+	hasCanaryPod := d.HasProtectedCanary() && d.Object.Status.DesiredNumberScheduled > 0
 	skipsStages := next > stage.Number+1 && !hasCanaryPod
 	if wave == 0 || skipsStages || !d.IsPending() {
 		*c = specs.WaveCheck{}
