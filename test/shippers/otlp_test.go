@@ -148,6 +148,8 @@ func TestOTLPShipperWithOneSource(t *testing.T) {
 		} {
 			manifest := f.replace(f.manifest(s), "priority: debug", "priority: debug\n        "+source.journalSetting)
 			manifest = regexp.MustCompile(source.deleted).ReplaceAllString(manifest, "")
+			// A team's own override replaces that of the recipe.
+			manifest = regexp.MustCompile(`picket.io/overrides: .*`).ReplaceAllString(manifest, `picket.io/overrides: '[{nodes: role=db, spec: {hostPID: true}}]'`)
 			for _, m := range f.machines {
 				m.Run(fmt.Sprintf("systemd-run --property=%s sh -c 'while sleep 1; do echo a line for the %s | tr a-z A-Z; done'", source.unitSetting, source.name))
 			}

@@ -110,7 +110,7 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         # Debian on arm64 has no /lib64, and must not get one.
-        picket.io/overrides: '[{nodes: kubernetes.io/arch=amd64, spec: {volumes: [{name: lib64, hostPath: {path: /lib64, type: Directory}}]}}]'
+        picket.io/overrides: '[{nodes: kubernetes.io/arch!=amd64, spec: {volumes: [{name: lib64, hostPath: {path: /lib, type: Directory}}]}}]'
     spec:
       automountServiceAccountToken: false
       tolerations: [{operator: Exists}]
@@ -155,4 +155,4 @@ spec:
         - {name: volatile-journal, hostPath: {path: /run/log, type: Directory}}
         - {name: usr, hostPath: {path: /usr, type: Directory}}
         - {name: lib, hostPath: {path: /lib, type: Directory}}
-        - {name: lib64, hostPath: {path: /lib, type: Directory}}
+        - {name: lib64, hostPath: {path: /lib64, type: Directory}}

@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/selection"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -45,12 +46,22 @@ func unusedOverrides(set *overrides.Set, nodes, placed []*corev1.Node) (warnings
 		used[set.Match(node.Labels)] = true
 	}
 	for i := 1; i <= set.Len(); i++ {
-		if !used[i] {
+		if !used[i] && !isForOtherArchitectures(set.Selector(i)) {
 			text := fmt.Sprintf("override %d (%s) applies to no host: %s", i, set.Name(i), whyUnused(set, i, nodes, placed))
 			warnings = append(warnings, Warning{templateAnnotation(overrides.Annotation), text})
 		}
 	}
 	return warnings
+}
+
+// isForOtherArchitectures reports whether a selector only excludes an architecture. It lets one manifest serve fleets that have no other,
+// and a misspelled value would match all hosts.
+func isForOtherArchitectures(selector string) bool {
+	requirements, err := labels.ParseToRequirements(selector)
+	if err != nil || len(requirements) != 1 {
+		return false
+	}
+	return requirements[0].Key() == corev1.LabelArchStable && requirements[0].Operator() == selection.NotEquals
 }
 
 func whyUnused(set *overrides.Set, i int, nodes, placed []*corev1.Node) string {

@@ -15,10 +15,10 @@ import (
 )
 
 var nodes = []*corev1.Node{
-	{ObjectMeta: metav1.ObjectMeta{Name: "canary", Labels: map[string]string{"canary": "true", "role": "web"}}},
-	{ObjectMeta: metav1.ObjectMeta{Name: "db", Labels: map[string]string{"role": "db", "rack": "a"}, Annotations: map[string]string{"uplink": "eth1"}}},
+	{ObjectMeta: metav1.ObjectMeta{Name: "canary", Labels: map[string]string{"canary": "true", "role": "web", corev1.LabelArchStable: "amd64"}}},
+	{ObjectMeta: metav1.ObjectMeta{Name: "db", Labels: map[string]string{"role": "db", "rack": "a", corev1.LabelArchStable: "amd64"}, Annotations: map[string]string{"uplink": "eth1"}}},
 	{
-		ObjectMeta: metav1.ObjectMeta{Name: "tainted", Labels: map[string]string{"role": "gpu"}},
+		ObjectMeta: metav1.ObjectMeta{Name: "tainted", Labels: map[string]string{"role": "gpu", corev1.LabelArchStable: "amd64"}},
 		Spec:       corev1.NodeSpec{Taints: []corev1.Taint{{Key: "gpu", Effect: corev1.TaintEffectNoSchedule}}},
 	},
 }
@@ -53,6 +53,8 @@ func TestWarnings(t *testing.T) {
 	}{
 		"all are used":              {nil, daemonSet("web:1", "rack, uplink", "role=db db:1", "role=web web:2"), ""},
 		"no match":                  {nil, daemonSet("web:1", "", "role=bd db:1"), "override 1 (role=bd) applies to no host: no host matches role=bd"},
+		"other architectures":       {nil, daemonSet("web:1", "", "kubernetes.io/arch!=amd64 web:2"), ""},
+		"misspelled architecture":   {nil, daemonSet("web:1", "", "kubernetes.io/arch=x86 web:2"), "no host matches kubernetes.io/arch=x86"},
 		"shadowed":                  {nil, daemonSet("web:1", "", "role=db db:1", "rack=a db:2"), "an earlier override, such as 1 (role=db)"},
 		"not placed":                {nil, daemonSet("web:1", "", "role=gpu gpu:1"), "the DaemonSet does not run on any matching host"},
 		"missing key":               {nil, daemonSet("web:1", "rack, row"), "no Node has the label or annotation row,"},
