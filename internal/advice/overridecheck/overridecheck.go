@@ -46,7 +46,7 @@ func unusedOverrides(set *overrides.Set, nodes, placed []*corev1.Node) (warnings
 		used[set.Match(node.Labels)] = true
 	}
 	for i := 1; i <= set.Len(); i++ {
-		if !used[i] && !isForOtherArchitectures(set.Selector(i)) {
+		if !used[i] && !isForAbsentArchitectures(set.Selector(i), nodes) {
 			text := fmt.Sprintf("override %d (%s) applies to no host: %s", i, set.Name(i), whyUnused(set, i, nodes, placed))
 			warnings = append(warnings, Warning{templateAnnotation(overrides.Annotation), text})
 		}
@@ -54,14 +54,17 @@ func unusedOverrides(set *overrides.Set, nodes, placed []*corev1.Node) (warnings
 	return warnings
 }
 
-// isForOtherArchitectures reports whether a selector only excludes an architecture. It lets one manifest serve fleets that have no other,
-// and a misspelled value would match all hosts.
-func isForOtherArchitectures(selector string) bool {
+// isForAbsentArchitectures reports whether a selector only excludes the architecture that all Nodes have. Such an override lets one manifest
+// serve all fleets, and a misspelled value would match every host.
+func isForAbsentArchitectures(selector string, nodes []*corev1.Node) bool {
 	requirements, err := labels.ParseToRequirements(selector)
 	if err != nil || len(requirements) != 1 {
 		return false
 	}
-	return requirements[0].Key() == corev1.LabelArchStable && requirements[0].Operator() == selection.NotEquals
+	r := requirements[0]
+	excludesArchitecture := r.Key() == corev1.LabelArchStable && r.Operator() == selection.NotEquals
+	matches := func(n *corev1.Node) bool { return r.Matches(labels.Set(n.Labels)) }
+	return excludesArchitecture && !slices.ContainsFunc(nodes, matches)
 }
 
 func whyUnused(set *overrides.Set, i int, nodes, placed []*corev1.Node) string {

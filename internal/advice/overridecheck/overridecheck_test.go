@@ -55,6 +55,7 @@ func TestWarnings(t *testing.T) {
 		"no match":                  {nil, daemonSet("web:1", "", "role=bd db:1"), "override 1 (role=bd) applies to no host: no host matches role=bd"},
 		"other architectures":       {nil, daemonSet("web:1", "", "kubernetes.io/arch!=amd64 web:2"), ""},
 		"misspelled architecture":   {nil, daemonSet("web:1", "", "kubernetes.io/arch=x86 web:2"), "no host matches kubernetes.io/arch=x86"},
+		"shadowed architecture":     {nil, daemonSet("web:1", "", "role web:2", "kubernetes.io/arch!=arm64 web:3"), "an earlier override, such as 1 (role)"},
 		"shadowed":                  {nil, daemonSet("web:1", "", "role=db db:1", "rack=a db:2"), "an earlier override, such as 1 (role=db)"},
 		"not placed":                {nil, daemonSet("web:1", "", "role=gpu gpu:1"), "the DaemonSet does not run on any matching host"},
 		"missing key":               {nil, daemonSet("web:1", "rack, row"), "no Node has the label or annotation row,"},
