@@ -64,7 +64,11 @@ func (a *attempt) followCutoff(previous func() string) {
 func (a *attempt) followContact(previous func() string) {
 	c := &a.m.Cutoff
 	if a.hasContact() {
-		c.For, c.Since = a.updateID(), time.Time{}
+		c.Since = time.Time{}
+		// A recent contact may be with a host that went off just before the change.
+		if a.peers().laterWaveHasVersion {
+			c.For = a.updateID()
+		}
 		return
 	}
 	// There is no host to reach.

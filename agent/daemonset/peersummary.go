@@ -17,8 +17,8 @@ type peerSummary struct {
 	runsElsewhere, mayRunElsewhere bool
 	// hasWitness: a host tries the revision, and its pod was stable before. witnessPassed: such a host has completed its soak time.
 	hasWitness, witnessPassed bool
-	// hasLaterWaves: some host is outside the first wave.
-	hasLaterWaves bool
+	// hasLaterWaves: some host is outside the first wave. laterWaveHasVersion: such a host has reported for the current version.
+	hasLaterWaves, laterWaveHasVersion bool
 	// newPods have the current revision, and the update has not reached oldPods.
 	newPods, oldPods podCount
 	// oldPodIsDown: one of the failing oldPods is not ready now.
@@ -61,6 +61,15 @@ func (s *peerSummary) isFailingShare(isNew, isFailing bool) bool {
 	return failureshare.HaltsUpdate(failing, all)
 }
 
+func (s *peerSummary) addWave(v *View, peer *PeerStatus) {
+	if peer.Wave == 1 {
+		return
+	}
+	reported := Version{uint64(max(peer.Status.Generation, 0)), peer.Status.Tag}
+	s.hasLaterWaves = true
+	s.laterWaveHasVersion = s.laterWaveHasVersion || reported == v.Common.Version()
+}
+
 // summarizePeers reads the statuses on the first call. Most plans need no summary.
 func (p *planner) summarizePeers() *peerSummary {
 	if p.summary != nil {
@@ -79,7 +88,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			}
 		}
 		if !peer.Reaped {
-			sum.hasLaterWaves = sum.hasLaterWaves || peer.Wave != 1
+			sum.addWave(v, &peer)
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {

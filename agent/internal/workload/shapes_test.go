@@ -378,3 +378,14 @@ func (f *shapedFleet) replace(s protectionStory) {
 	f.tick()
 	f.change(s)
 }
+
+// The canary's last contact is recent, but from before the change. So the new pod has not cut it off.
+func TestTheOtherHostShutsDownJustBeforeAChange(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "ss", func(f *shapedFleet) {
+		f.Hosts[1].PowerOff()
+		f.selected = f.selected[:1]
+		f.tickFor(5)
+		f.expect(protectionStories["a good change"])
+	})
+}
