@@ -96,15 +96,19 @@ func (f *fleet) restartedHosts(action func()) (names []string) {
 }
 
 func (f *fleet) checkChangesOfOneGroup() {
+	var out string
 	restarted := f.restartedHosts(func() {
 		f.shell("sed -i s/debug/loud/ group_vars/db.yml")
-		out := f.failSite("default/web-db.*RolledBack.*on host-03", onlyManifests, "--diff", "--extra-vars=picket_diff_templates=true")
-		f.matchOutput(out, `(?m)^\+ +- --verbosity=loud$`, "web-db will restart on 2 hosts, expected canary: host-03")
-		f.refuseOutput(out, "web-other")
+		out = f.failSite("default/web-db.*RolledBack", onlyManifests, "--diff", "--extra-vars=picket_diff_templates=true")
 	})
-	if !slices.Equal(restarted, []string{"host-03"}) {
-		f.t.Errorf("a bad value for the group db has restarted %s, want only its canary", restarted)
+	// Either host can be the canary: a door prefers a host whose pod is available, and then its choice at the creation.
+	if len(restarted) != 1 || !slices.Contains([]string{"host-03", "host-04"}, restarted[0]) {
+		f.t.Fatalf("a bad value for the group db has restarted %s, want only one host of that group", restarted)
 	}
+	canary := restarted[0]
+	f.matchOutput(out, "web-db will restart on 2 hosts, expected canary: "+canary, "default/web-db.*RolledBack.*on "+canary)
+	f.matchOutput(out, `(?m)^\+ +- --verbosity=loud$`)
+	f.refuseOutput(out, "web-other")
 
 	restarted = f.restartedHosts(func() {
 		f.shell("sed -i s/loud/warn/ group_vars/db.yml")
