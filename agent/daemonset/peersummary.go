@@ -65,9 +65,8 @@ func (s *peerSummary) addWave(v *View, peer *PeerStatus) {
 	if peer.Wave == 1 {
 		return
 	}
-	reported := Version{uint64(max(peer.Status.Generation, 0)), peer.Status.Tag}
 	s.hasLaterWaves = true
-	s.laterWaveHasVersion = s.laterWaveHasVersion || reported == v.Common.Version()
+	s.laterWaveHasVersion = s.laterWaveHasVersion || peer.Status.version() == v.Common.Version()
 }
 
 // summarizePeers reads the statuses on the first call. Most plans need no summary.
