@@ -44,6 +44,7 @@ var fleetShapes = map[string]string{
 // protectionStory is a change of a protected DaemonSet. The values of the change say what the daemon does; see shapedFleet.act.
 type protectionStory struct {
 	image, config, password string
+	secretType              corev1.SecretType
 	recreatesSecret         bool
 	outcome                 history.Outcome
 }
@@ -179,7 +180,7 @@ func (f *shapedFleet) change(s protectionStory) {
 		}
 	}
 	f.messages = nil
-	f.door.Apply(shipConfig(s.config) + fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: %q}}
+	f.door.Apply(shipConfig(s.config) + fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: login}, type: %[4]q, stringData: {password: %[1]q}}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -199,7 +200,7 @@ spec:
         envFrom: [{configMapRef: {name: ship}}]
         volumeMounts: [{name: login, mountPath: /login}]
         readinessProbe: {exec: {command: [ready]}, periodSeconds: 5}
-`, s.password, agenttest.CheckQuery, cmp.Or(s.image, "1")))
+`, s.password, agenttest.CheckQuery, cmp.Or(s.image, "1"), cmp.Or(s.secretType, corev1.SecretTypeOpaque)))
 }
 
 func (f *shapedFleet) tick() {
@@ -363,6 +364,28 @@ func TestAReplacedDaemonSetThatCrashesHalts(t *testing.T) {
 				f.tickFor(55)
 				if !report.IsHalted(f.door.DaemonSet("web")) {
 					f.T.Errorf("the update has not halted: %s", f.door.Why().Rollout.Message)
+				}
+			})
+		})
+	}
+}
+
+// A Secret that is not Opaque makes no revision, so the DaemonSet still has its first one.
+func TestTheFirstChangeOfATypedSecretHasACanary(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	const secretType = "example.com/login"
+	for password, isGood := range map[string]bool{"2": true, "crash-20s": false} {
+		t.Run(password, func(t *testing.T) {
+			withShape(t, "s", func(f *shapedFleet) {
+				f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
+				f.replace(protectionStory{secretType: secretType})
+				f.Must(f.awaitVerdict())
+				f.tickFor(180)
+
+				f.change(protectionStory{secretType: secretType, password: password})
+				err := f.awaitVerdict()
+				if isGood != (err == nil) || errors.Is(err, errNoVerdict) {
+					f.T.Errorf("the wait ends with %v", err)
 				}
 			})
 		})

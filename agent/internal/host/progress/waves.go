@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -47,7 +46,7 @@ func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
 	}
 	return daemonset.WaveProgress{
 		Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
-		Recent: recent, SkipsCanary: protect.SkipsCanary(d.Object, d.Revisions),
+		Recent: recent, SkipsCanary: d.SkipsCanary(),
 	}
 }
 

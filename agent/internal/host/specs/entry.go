@@ -75,6 +75,8 @@ type Entry struct {
 	Awaited      map[string]Awaited // by host
 	Doubts       Doubts
 	StatusStale  bool // a host's status has changed since Object.Status was computed
+	// ConfigRewritten is set if a ConfigMap or Secret has changed since the current revision, without making another one.
+	ConfigRewritten bool
 
 	// Written by package jobs, which also takes the place of package rollout for a Job:
 	Job *Job // nil for a DaemonSet, and after a deletion

@@ -90,7 +90,15 @@ func (d *Entry) HasProtectedCanary() bool {
 	if d.Object == nil || d.Common.Stage.OpenWave() != 1 {
 		return false
 	}
-	return protect.IsOn(d.Object.Annotations) && !protect.SkipsCanary(d.Object, d.Revisions)
+	return protect.IsOn(d.Object.Annotations) && !d.SkipsCanary()
+}
+
+// SkipsCanary reports whether a protected DaemonSet is unchanged since its creation without being new, as after replace --force. All hosts get
+// its pods at once, so clients wait for no verdict, even if the terminating pods of its predecessor have opened the first wave.
+func (d *Entry) SkipsCanary() bool {
+	hasFirstRevision := len(d.Revisions) == 1 && d.Revisions[0].Revision == 1
+	isUnchanged := hasFirstRevision && !d.ConfigRewritten
+	return isUnchanged && protect.IsOn(d.Object.Annotations) && !protect.PlacementOf(d.Object.Annotations).New
 }
 
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is checked only if it brings pods a new Secret.
