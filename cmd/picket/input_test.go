@@ -20,7 +20,10 @@ func nestedAliases() string {
 }
 
 func TestEveryReaderRefusesInputBeyondTheLimits(t *testing.T) {
-	const maxKiB = 1 << 20
+	maxKiB := int64(1 << 20)
+	if hasRaceDetector() {
+		maxKiB *= 10 // according to Go's manual, it needs five to ten times the memory
+	}
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"flow.yaml":             configMapYAML("a") + "x: [" + strings.Repeat("1,", 4_000_000) + "]\n",

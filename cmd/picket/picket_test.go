@@ -279,12 +279,17 @@ func TestStartIsLight(t *testing.T) {
 		total += n
 	}
 	limit := 10 << 20 // picket needs 7.4 MiB, and the server that the tests link 1.2 MiB; the growth of maps varies by 50 kB between runs
-	if build, _ := debug.ReadBuildInfo(); slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if hasRaceDetector() {
 		limit += 2 << 20 // the race detector makes allocations larger
 	}
 	if total == 0 || total > limit {
 		t.Errorf("the packages allocate %d bytes", total)
 	}
+}
+
+func hasRaceDetector() bool {
+	build, _ := debug.ReadBuildInfo()
+	return slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // BenchmarkStart prints what a command costs from its start to its end, with an agent and a warm cache; beside it what an unmodified
