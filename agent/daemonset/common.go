@@ -58,9 +58,6 @@ func (v Version) isAtLeast(w Version) bool {
 	return v.sameSpec(w) && int16(changes) >= 0
 }
 
-// version returns the Version that a host reports.
-func (s *Status) version() Version { return Version{uint64(max(s.Generation, 0)), s.Tag} }
-
 // sameSpec reports whether two versions differ at most in their generation and in Common.Changes.
 func (v Version) sameSpec(w Version) bool { return [2]byte(v.Tag[:]) == [2]byte(w.Tag[:]) }
 

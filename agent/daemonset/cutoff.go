@@ -64,11 +64,7 @@ func (a *attempt) followCutoff(previous func() string) {
 func (a *attempt) followContact(previous func() string) {
 	c := &a.m.Cutoff
 	if a.hasContact() {
-		c.Since = time.Time{}
-		// A recent contact may be with a host that went off just before the change.
-		if a.peers().laterWaveHasVersion {
-			c.For = a.updateID()
-		}
+		c.For, c.Since = a.updateID(), time.Time{}
 		return
 	}
 	// There is no host to reach.

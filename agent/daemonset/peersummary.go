@@ -17,8 +17,8 @@ type peerSummary struct {
 	runsElsewhere, mayRunElsewhere bool
 	// hasWitness: a host tries the revision, and its pod was stable before. witnessPassed: such a host has completed its soak time.
 	hasWitness, witnessPassed bool
-	// hasLaterWaves: some host is outside the first wave. laterWaveHasVersion: such a host has reported for the current version.
-	hasLaterWaves, laterWaveHasVersion bool
+	// hasLaterWaves: some host is outside the first wave.
+	hasLaterWaves bool
 	// newPods have the current revision, and the update has not reached oldPods.
 	newPods, oldPods podCount
 	// oldPodIsDown: one of the failing oldPods is not ready now.
@@ -61,14 +61,6 @@ func (s *peerSummary) isFailingShare(isNew, isFailing bool) bool {
 	return failureshare.HaltsUpdate(failing, all)
 }
 
-func (s *peerSummary) addWave(v *View, peer *PeerStatus) {
-	if peer.Wave == 1 {
-		return
-	}
-	s.hasLaterWaves = true
-	s.laterWaveHasVersion = s.laterWaveHasVersion || peer.Status.version() == v.Common.Version()
-}
-
 // summarizePeers reads the statuses on the first call. Most plans need no summary.
 func (p *planner) summarizePeers() *peerSummary {
 	if p.summary != nil {
@@ -87,7 +79,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			}
 		}
 		if !peer.Reaped {
-			sum.addWave(v, &peer)
+			sum.hasLaterWaves = sum.hasLaterWaves || peer.Wave != 1
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {

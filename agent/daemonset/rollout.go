@@ -174,7 +174,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 	return Peer{
 		Told:         w.Told,
 		View:         s.View,
-		Version:      s.version(),
+		Version:      Version{uint64(max(s.Generation, 0)), s.Tag},
 		Placed:       s.Placed,
 		Aside:        s.Aside,
 		Available:    s.Available,

@@ -402,13 +402,21 @@ func (f *shapedFleet) replace(s protectionStory) {
 	f.change(s)
 }
 
-// The canary's last contact is recent, but from before the change. So the new pod has not cut it off.
-func TestTheOtherHostShutsDownJustBeforeAChange(t *testing.T) {
+// The new pod may be why the other host does not return, so the canary must not pass alone.
+func TestACanaryThatLosesContactJustBeforeAChangeRestoresItsPod(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "ss", func(f *shapedFleet) {
 		f.Hosts[1].PowerOff()
 		f.selected = f.selected[:1]
 		f.tickFor(5)
-		f.expect(protectionStories["a good change"])
+		f.change(protectionStory{image: "2"})
+		if f.awaitVerdict() == nil {
+			f.T.Error("the change has passed without contact")
+		}
+
+		running := f.door.Running()
+		if len(running) != 1 || !slices.Contains(f.door.Fake.Config(running[0].ID).Env, "IMAGE=1") {
+			f.T.Errorf("the canary does not run its previous pod: %+v", running)
+		}
 	})
 }
