@@ -33,7 +33,7 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	d.Common, d.Config = m.CommonOf(name, d)
-	d.ConfigRewritten = len(d.Revisions) > 0 && m.specs.LastRestart(d) != ""
+	_, d.ConfigRewritten = m.specs.LastRewrite(d)
 	waves := len(d.Waves)
 	if !fleetlevel.HostBelow6(m.KnownLevel) {
 		d.Waves = daemonset.WavesOf(d.Object)

@@ -59,11 +59,21 @@ func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision
 	}
 }
 
-// LastRestart describes the last change of a Secret or ConfigMap without a snapshot, since the current revision was created; "" if
-// there is none.
+// LastRestart describes the LastRewrite; "" if there is none.
 func (m *Manager) LastRestart(d *Entry) string {
+	last, found := m.LastRewrite(d)
+	if !found {
+		return ""
+	}
+	return fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
+}
+
+// LastRewrite returns the Secret or ConfigMap without a snapshot that has changed last, since the current revision was created.
+func (m *Manager) LastRewrite(d *Entry) (last cluster.Object, found bool) {
+	if len(d.Revisions) == 0 {
+		return last, false
+	}
 	r, refs := d.Revisions[len(d.Revisions)-1], d.ConfigRefs()
-	var last cluster.Object
 	contents := revisionmeta.ContentsOf(r)
 	for _, ref := range refs {
 		if _, listed := contents[revisionmeta.EntryOf(ref.Kind, ref.Name)]; listed {
@@ -74,10 +84,7 @@ func (m *Manager) LastRestart(d *Entry) string {
 			last = o
 		}
 	}
-	if last.Key == "" {
-		return ""
-	}
-	return fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
+	return last, last.Key != ""
 }
 
 // HasRevision reports whether the list has a revision of that name.
