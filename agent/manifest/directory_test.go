@@ -202,7 +202,7 @@ func TestDirectoryOfHostileFiles(t *testing.T) {
 		"apply good.yaml [good]",
 		"report broken.yaml [is a link to gone, which does not exist]",
 		"report fifo.yaml [is not a regular file (type p---------)]",
-		"report large.yaml [the file is 10.0 MiB, but the limit is 8 MiB]",
+		"report large.yaml [the file is 10.0 MiB, but the limit is 8 MiB: check that it is the right file, or split it]",
 		"report loop.yaml [cannot be read: too many levels of symbolic links]",
 		"report new\nline\x1b\xff.yaml [yaml: did not find expected node content]",
 		"report zero.yaml [is not a regular file (type Dc---------)]",

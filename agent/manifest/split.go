@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxSource limits the size of a manifest file, and maxDocument the size of one document, as Kubernetes' API server does.
+	// maxSource limits the size of a manifest file, and maxDocument the size of one document, as Kubernetes' API server does. Clients read
+	// larger files, but picketd runs on every host, and decoding takes about 35 times the size of a document.
 	maxSource   = 8 << 20
 	maxDocument = 3 << 20
 	// maxExpanded limits the size of a file as JSON, with its aliases expanded.
@@ -84,7 +85,8 @@ func splitDocuments(source string, data []byte) ([]*document, error) {
 }
 
 func tooLarge(what string, size, limit int) error {
-	return fmt.Errorf("%s is %.1f MiB, but the limit is %d MiB", what, float64(size)/(1<<20), limit>>20)
+	return fmt.Errorf("%s is %.1f MiB, but the limit is %d MiB: check that it is the right file, or split it",
+		what, float64(size)/(1<<20), limit>>20)
 }
 
 // splitJSON reads a stream of JSON values.
