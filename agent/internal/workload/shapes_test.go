@@ -103,6 +103,40 @@ func TestAHostJoinsDuringTheSoakInEveryShape(t *testing.T) {
 	})
 }
 
+// Helm's --atomic applies the earlier manifest when its timeout expires, and then waits with the same timeout.
+func TestAReturnDuringTheSoakIsImmediateInEveryShape(t *testing.T) {
+	inEveryShape(t, func(f *shapedFleet) {
+		f.change(protectionStories["a good change"])
+		f.tickFor(60)
+
+		began := time.Now()
+		f.change(protectionStory{})
+		f.Must(f.awaitVerdict())
+		if took := time.Since(began); took > time.Minute {
+			f.T.Errorf("the return to the last good revision takes %s", took)
+		}
+
+		f.change(protectionStories["a crash later"])
+		if err := f.awaitVerdict(); err == nil || errors.Is(err, errNoVerdict) {
+			f.T.Errorf("a later change that crashes after 40 s ends with %v", err)
+		}
+	})
+}
+
+// An outdated file is a change like any other.
+func TestAReturnAfterTheSoakHasACanaryInEveryShape(t *testing.T) {
+	inEveryShape(t, func(f *shapedFleet) {
+		f.expect(protectionStories["a good change"])
+
+		began := time.Now()
+		f.change(protectionStory{})
+		f.Must(f.awaitVerdict())
+		if took := time.Since(began); took < 2*time.Minute {
+			f.T.Errorf("the earlier manifest has passed after %s, without its soak time", took)
+		}
+	})
+}
+
 func inEveryShape(t *testing.T, test func(*shapedFleet)) {
 	longtest.SkipUnlessEnabled(t)
 	for name, shape := range fleetShapes {

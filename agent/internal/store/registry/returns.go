@@ -56,7 +56,8 @@ func (m *Manager) putOnTrial(d *specs.Entry, former *appsv1.ControllerRevision, 
 	hasGoodSuccessor := slices.ContainsFunc(history[:last], func(r *appsv1.ControllerRevision) bool {
 		return r.Revision > former.Revision && revisionmeta.WasAvailable(r)
 	})
-	hasEnded := !m.keepsDefaults(d) && !revisionmeta.IsFailedRevision(d.Object, history[last-1])
+	isUnfinished := m.keepsDefaults(d) || d.HasProtectedCanary() // the canary may be the only host
+	hasEnded := !isUnfinished && !revisionmeta.IsFailedRevision(d.Object, history[last-1])
 	if !hasGoodSuccessor && !hasEnded {
 		return
 	}
