@@ -18,14 +18,19 @@ var ErrBinary = errors.New("a !!binary value is not UTF-8 text and would be corr
 var (
 	// ErrSyntax matches the error for a document that may have aliases, but cannot be parsed to measure them.
 	ErrSyntax = errors.New("invalid YAML")
-	// ErrSeparators is wrapped by the error for a document that is too large to be parsed.
-	ErrSeparators = errors.New("commas, colons, brackets and list items, which exceeds the limit for YAML: use JSON")
+	// ErrTooManyValues matches the error for a document that has too many values even without its aliases.
+	ErrTooManyValues = errors.New("too many values")
 )
 
 type syntaxError string
 
 func (e syntaxError) Error() string      { return string(e) }
 func (syntaxError) Is(target error) bool { return target == ErrSyntax }
+
+type valuesError string
+
+func (e valuesError) Error() string      { return string(e) }
+func (valuesError) Is(target error) bool { return target == ErrTooManyValues }
 
 // Size is that of a YAML document with its aliases expanded.
 type Size struct {
@@ -39,15 +44,21 @@ const separatorsPerValue = 2
 
 // YAML checks a YAML document before it is converted to JSON. Check the result with JSON, too: only there are merge keys and tags resolved.
 func (l Limits) YAML(text []byte) error {
-	_, err := l.MeasureYAML(text)
+	_, err := l.measureYAML(text, countSeparators(text))
 	return err
 }
 
-// MeasureYAML is YAML for a caller that also limits several documents together.
+// MeasureYAML is YAML for a client, which reads its user's own files, and also limits several documents together. It guards against
+// mistakes, not against attacks.
 func (l Limits) MeasureYAML(text []byte) (Size, error) {
-	// The parser cannot be interrupted, and needs 200 bytes for a node. A separator adds at most a key and a value.
-	if limit := separatorsPerValue * l.Values; countSeparators(text) > limit {
-		return Size{}, fmt.Errorf("the document has more than %d %w", limit, ErrSeparators)
+	return l.measureYAML(text, estimateSeparators(text))
+}
+
+func (l Limits) measureYAML(text []byte, separators int) (Size, error) {
+	// The parser cannot be interrupted, and needs 200 bytes for a node.
+	if limit := separatorsPerValue * l.Values; separators > limit {
+		return Size{}, valuesError(fmt.Sprintf("the document has more than %d commas, colons, brackets and list items, which exceeds the limit "+
+			"for YAML: use JSON", limit))
 	}
 	var root yaml.Node
 	if err := yaml.Unmarshal(text, &root); err != nil && bytes.ContainsRune(text, '*') { // the decoder's parser might accept it, and expand aliases
@@ -64,20 +75,6 @@ func (l Limits) MeasureYAML(text []byte) (Size, error) {
 
 // quotedAnchor may be a password that lacks its quotes.
 var quotedAnchor = regexp.MustCompile(`(?s) '.*' referenced`)
-
-func countSeparators(text []byte) (n int) {
-	for i, c := range text {
-		switch c {
-		case ',', ':', '?', '[', '{':
-			n++
-		case '-':
-			if i+1 == len(text) || text[i+1] <= ' ' || text[i+1] >= utf8.RuneSelf { // some line ends are not ASCII
-				n++
-			}
-		}
-	}
-	return n
-}
 
 // expansion measures a document with its aliases expanded, until it reaches a limit.
 type expansion struct {
@@ -99,12 +96,15 @@ func (e *expansion) addNode(node *yaml.Node, depth int) error {
 	}
 	e.size.Nodes++
 	e.size.Bytes += len(node.Value) + len(`"",`)
+	hasTooManyValues := e.size.Nodes > 2*e.Values // keys are nodes, too
 	switch {
 	case depth > MaxDepth:
 		return errDepth
 	case e.size.Bytes > e.Bytes:
 		return e.limitError(fmt.Sprintf("is larger than %d MiB", e.Bytes>>20))
-	case e.size.Nodes > 2*e.Values: // keys are nodes, too
+	case hasTooManyValues && !e.size.HasAliases:
+		return valuesError(fmt.Sprintf("the document has more than %d values", e.Values))
+	case hasTooManyValues:
 		return e.limitError(fmt.Sprintf("has more than %d values", e.Values))
 	case node.Tag == "!!binary":
 		if value, err := base64.StdEncoding.DecodeString(node.Value); err == nil && !utf8.Valid(value) {

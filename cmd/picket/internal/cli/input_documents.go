@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"regexp"
 
@@ -43,7 +44,7 @@ func checkDocument(text []byte, aliased *decodelimit.Size) error {
 		}
 	}
 	err := checkYAML(text, aliased)
-	if !errors.Is(err, decodelimit.ErrSeparators) {
+	if !errors.Is(err, decodelimit.ErrTooManyValues) {
 		return err
 	}
 	if match := firstItem.FindSubmatch(text); match != nil {
@@ -53,7 +54,7 @@ func checkDocument(text []byte, aliased *decodelimit.Size) error {
 }
 
 // firstItem matches the beginning of the items of a List in block style. Its group is the prefix of each item.
-var firstItem = regexp.MustCompile(`items:[ \r]*\n( *- )`)
+var firstItem = regexp.MustCompile(`items:(?:[ \t\r]*(?:#.*)?\n)+( *- )`)
 
 // checkJSON allows twice the values of YAML, because JSON is cheaper to decode. Text that only begins like JSON is YAML.
 func checkJSON(text []byte) (isJSON bool, err error) {
@@ -62,10 +63,21 @@ func checkJSON(text []byte) (isJSON bool, err error) {
 	if err := forJSON.JSON(text); err != nil {
 		return true, err
 	}
-	return !bytes.ContainsRune(text, '*') || json.Valid(text), nil
+	return !bytes.ContainsRune(text, '*') || isJSONStream(text), nil
 }
 
-// checkItems checks each item of a List, as get prints one. The strings in its ConfigMaps can have millions of commas.
+// isJSONStream reports whether a text has only JSON values, as jq prints them.
+func isJSONStream(text []byte) bool {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	for {
+		var value json.RawMessage
+		if err := decoder.Decode(&value); err != nil {
+			return errors.Is(err, io.EOF)
+		}
+	}
+}
+
+// checkItems checks each item of a List, as get prints one. kubectl applies them one by one.
 func checkItems(list []byte, prefix string, aliased *decodelimit.Size) error {
 	if bytes.Count(list, []byte("\n"+prefix)) > documentLimits.Items {
 		return fmt.Errorf("the List has more than %d items: split it into several files", documentLimits.Items)
