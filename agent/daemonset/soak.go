@@ -27,6 +27,16 @@ func (p *planner) isSoaking(pod Pod) bool {
 	return awaitsOwnWave || p.rule.needsSoak()
 }
 
+// earliestSoakEnd returns the end of the soak time that the status announces. It moves ahead while a canary has lost its contact.
+func (a *attempt) earliestSoakEnd(pod Pod) time.Time {
+	end := a.soakEnd(pod)
+	isOverdue := a.hasPassed(end) && a.lacksContactAfter(end)
+	if !isOverdue || a.hasContact() {
+		return end
+	}
+	return end.Add(Isolation{Since: end}.totalAt(a.now))
+}
+
 // Isolation measures how long a host has reached no other host during the soak time of its pod. The revision may be the cause, and the
 // other hosts do not count the pod as available meanwhile.
 type Isolation struct {

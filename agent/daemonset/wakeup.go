@@ -44,7 +44,7 @@ func (a *attempt) awaitFailure(pod Pod) {
 
 // awaitSoakEnd requests a plan for when an available pod has completed its soak time.
 func (a *attempt) awaitSoakEnd(pod Pod) {
-	end := a.soakEnd(pod)
+	end := a.earliestSoakEnd(pod)
 	if !a.hasPassed(end) {
 		a.wakeAt(end)
 		return

@@ -436,6 +436,33 @@ func (f *shapedFleet) replace(s protectionStory) {
 	f.change(s)
 }
 
+func TestAWaveThatWaitsForContactAnnouncesNoEndInThePast(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	announcedEnd := regexp.MustCompile(`ends at (\S+)`)
+	withShape(t, "ss", func(f *shapedFleet) {
+		f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn))
+		f.Hosts[1].PowerOff()
+		f.selected = f.selected[:1]
+		f.tickFor(5)
+		f.change(protectionStory{image: "2"})
+		f.tickFor(60)
+
+		for range 240 {
+			f.tick()
+			message := f.door.Why().Rollout.Message
+			match := announcedEnd.FindStringSubmatch(message)
+			if match == nil {
+				f.T.Fatalf("the wave has no end: %s", message)
+			}
+			end, err := time.Parse(time.RFC3339, match[1])
+			f.Must(err)
+			if time.Since(end) > 2*time.Second {
+				f.T.Fatalf("at %s: %s", time.Now().Format(time.RFC3339), message)
+			}
+		}
+	})
+}
+
 // The new pod may be why the other host does not return, so the canary must not pass alone.
 func TestACanaryThatLosesContactJustBeforeAChangeRestoresItsPod(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
