@@ -436,6 +436,20 @@ func (f *shapedFleet) replace(s protectionStory) {
 	f.change(s)
 }
 
+// picket rollout status ends with this message, seconds before the hosts know whether old pods fail too.
+func TestAHaltAnnouncesItsRollback(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "sss", func(f *shapedFleet) {
+		f.change(protectionStory{image: "crash-6s"})
+		for i := 0; i < 120 && !report.IsHalted(f.door.DaemonSet("web")); i++ {
+			f.tick()
+		}
+		if _, message := report.BlockedReason(f.door.DaemonSet("web")); !strings.Contains(message, "rolls back") {
+			f.T.Errorf("the update is blocked with %q", message)
+		}
+	})
+}
+
 func TestAWaveThatWaitsForContactAnnouncesNoEndInThePast(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	announcedEnd := regexp.MustCompile(`ends at (\S+)`)

@@ -113,11 +113,10 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
 	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided
 	// A halt does not stay if a door would roll back.
-	if doubts.StaysHalted && protect.RollsBack(d.Object.Annotations) {
-		all := m.StatusesOf(d)
-		back, _, _ := daemonset.Rollback(d.Object, d.Revisions, all)
-		doubts.StaysHalted = back == nil
+	if statusof.IsHalted(status) && protect.RollsBack(d.Object.Annotations) {
+		back, _, _ := daemonset.Rollback(d.Object, d.Revisions, m.StatusesOf(d))
 		if back != nil {
+			doubts.StaysHalted = false
 			announceRollback(status.Conditions)
 		}
 	}
