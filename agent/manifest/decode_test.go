@@ -231,10 +231,14 @@ func TestDecodeErrors(t *testing.T) {
 		{"alias bomb", bomb, []string{"web.yaml:1: with its aliases expanded, the document is larger than 3 MiB"}},
 		{"deep nesting", strings.Repeat("[", 100000), []string{"web.yaml:1: yaml: exceeded max depth of 10000"}},
 		{"not text", "apiVersion: \xff", []string{"web.yaml: is not UTF-8 text: save the file as UTF-8"}},
-		{"large document", cmYAML("a") + "data:\n  x: " + strings.Repeat("x", 4<<20),
-			[]string{"web.yaml:1: the document is 4.0 MiB, but the limit is 3 MiB: check that it is the right file, or split it"}},
-		{"large file", strings.Repeat(cmYAML("a")+"---\n", 200_000),
-			[]string{"web.yaml: the file is 10.5 MiB, but the limit is 8 MiB: check that it is the right file, or split it"}},
+		{
+			"large document", cmYAML("a") + "data:\n  x: " + strings.Repeat("x", 4<<20),
+			[]string{"web.yaml:1: the document is 4.0 MiB, but the limit is 3 MiB: check that it is the right file, or split it"},
+		},
+		{
+			"large file", strings.Repeat(cmYAML("a")+"---\n", 200_000),
+			[]string{"web.yaml: the file is 10.5 MiB, but the limit is 8 MiB: check that it is the right file, or split it"},
+		},
 		{"error in a list", "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: ConfigMap\n  metadata: {name: a}\n  dada: {}\nsurplus: 1\n", []string{
 			"web.yaml:8: list/: surplus: unknown field", "web.yaml:7: configmap/default/a: dada: unknown field",
 		}},
