@@ -27,11 +27,14 @@ func (p *planner) isSoaking(pod Pod) bool {
 	return awaitsOwnWave || p.rule.needsSoak()
 }
 
-// earliestSoakEnd returns the end of the soak time that the status announces. It moves ahead while a canary has lost its contact.
+// usualContactDelay is how soon after its soak time a canary normally has contact.
+const usualContactDelay = 2 * time.Second
+
+// earliestSoakEnd returns the end of the soak time that the status announces. It moves ahead while a canary waits for contact.
 func (a *attempt) earliestSoakEnd(pod Pod) time.Time {
 	end := a.soakEnd(pod)
-	isOverdue := a.hasPassed(end) && a.lacksContactAfter(end)
-	if !isOverdue || a.hasContact() {
+	isOverdue := a.hasPassed(end.Add(usualContactDelay)) && a.lacksContactAfter(end)
+	if !isOverdue {
 		return end
 	}
 	return end.Add(Isolation{Since: end}.totalAt(a.now))

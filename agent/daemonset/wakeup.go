@@ -44,13 +44,18 @@ func (a *attempt) awaitFailure(pod Pod) {
 
 // awaitSoakEnd requests a plan for when an available pod has completed its soak time.
 func (a *attempt) awaitSoakEnd(pod Pod) {
-	end := a.earliestSoakEnd(pod)
+	end := a.soakEnd(pod)
 	if !a.hasPassed(end) {
 		a.wakeAt(end)
 		return
 	}
+	if !a.lacksContactAfter(end) {
+		return
+	}
+	a.wakeAt(end.Add(usualContactDelay))
+	a.wakeAt(a.earliestSoakEnd(pod))
 	// The next contact is near, and causes no plan.
-	if a.lacksContactAfter(end) && a.hasContact() {
+	if a.hasContact() {
 		a.wakeAfter(time.Second)
 	}
 }

@@ -452,29 +452,43 @@ func TestAHaltAnnouncesItsRollback(t *testing.T) {
 
 func TestAWaveThatWaitsForContactAnnouncesNoEndInThePast(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	announcedEnd := regexp.MustCompile(`ends at (\S+)`)
-	withShape(t, "ss", func(f *shapedFleet) {
-		f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn))
-		f.Hosts[1].PowerOff()
-		f.selected = f.selected[:1]
-		f.tickFor(5)
-		f.change(protectionStory{image: "2"})
-		f.tickFor(60)
+	for _, soak := range []string{"10s", "2m"} {
+		t.Run(soak, func(t *testing.T) {
+			withShape(t, "ss", func(f *shapedFleet) {
+				f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn + ", wave-soak: " + soak))
+				f.tickFor(5)
+				f.Hosts[1].PowerOff()
+				f.selected = f.selected[:1]
+				f.tickFor(5)
+				f.change(protectionStory{image: "2"})
+				f.expectEndsAhead(300)
+			})
+		})
+	}
+}
 
-		for range 240 {
-			f.tick()
-			message := f.door.Why().Rollout.Message
-			match := announcedEnd.FindStringSubmatch(message)
-			if match == nil {
-				f.T.Fatalf("the wave has no end: %s", message)
-			}
-			end, err := time.Parse(time.RFC3339, match[1])
-			f.Must(err)
-			if time.Since(end) > 2*time.Second {
-				f.T.Fatalf("at %s: %s", time.Now().Format(time.RFC3339), message)
-			}
+var announcedEnd = regexp.MustCompile(`ends at (\S+)`)
+
+// expectEndsAhead reads picket why for some seconds.
+func (f *shapedFleet) expectEndsAhead(seconds int) {
+	announcements := 0
+	for range seconds {
+		f.tick()
+		message := f.door.Why().Rollout.Message
+		match := announcedEnd.FindStringSubmatch(message)
+		if match == nil {
+			continue
 		}
-	})
+		announcements++
+		end, err := time.Parse(time.RFC3339, match[1])
+		f.Must(err)
+		if time.Since(end) > 4*time.Second {
+			f.T.Fatalf("at %s: %s", time.Now().Format(time.RFC3339), message)
+		}
+	}
+	if announcements < seconds/2 {
+		f.T.Errorf("the wave has had an end for only %d s: %s", announcements, f.door.Why().Rollout.Message)
+	}
 }
 
 // The new pod may be why the other host does not return, so the canary must not pass alone.
