@@ -166,7 +166,11 @@ func findBlocker(in Input, door Door, deletes bool) Blocker {
 }
 
 func differs(own, other *Inventory) bool {
-	return own != nil && own.Objects != "" && own.Objects != other.Objects
+	if own == nil || own.Objects == "" {
+		return false
+	}
+	agreeInEffect := own.InEffect != "" && own.InEffect == other.InEffect
+	return own.Objects != other.Objects && !agreeInEffect
 }
 
 // FindMoved returns the dropped objects that a file on another door defines.

@@ -73,6 +73,14 @@ func TestDecide(t *testing.T) {
 		{"emptied on purpose", func(in *Input, b *Inventory) { b.Defined, in.AllowEmpty = nil, true }, "config web"},
 		{"a file is being written", func(in *Input, b *Inventory) { b.Changing, in.Stored = true, nil }, "b!DirectoryChanging"},
 		{"a change is not replicated", func(in *Input, b *Inventory) { in.Doors[0].Inventory.Objects, b.Objects = "1", "2" }, "config web b!DoorsDiffer"},
+		{"a change is not replicated between new releases", func(in *Input, b *Inventory) {
+			a := in.Doors[0].Inventory
+			a.Objects, a.InEffect, b.Objects, b.InEffect = "1", "3", "2", "4"
+		}, "config web b!DoorsDiffer"},
+		{"an earlier release has the same objects", func(in *Input, b *Inventory) {
+			a := in.Doors[0].Inventory
+			a.Objects, a.InEffect, b.Objects = "1", "3", "1"
+		}, "config web"},
 		{"changed recently", func(_ *Input, b *Inventory) { b.Quiet = time.Second }, "config web b!DirectoryChanging"},
 		{"changed recently, with nothing to delete", func(in *Input, b *Inventory) { b.Quiet, in.Stored = time.Second, nil }, ""},
 	} {

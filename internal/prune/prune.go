@@ -71,6 +71,8 @@ type Inventory struct {
 	Dropped   []Dropped `json:"dropped"`
 	// Objects is a hash of the versions of the door's stored objects.
 	Objects string `json:"objects"`
+	// InEffect is Objects without the obsolete objects, which each host deletes at its own time. Releases up to 1.3.0 lack it.
+	InEffect string `json:"inEffect,omitempty"`
 }
 
 // Result is the schema of `picket prune -o json`.

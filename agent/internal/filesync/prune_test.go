@@ -217,6 +217,29 @@ func TestPruneIsBlocked(t *testing.T) {
 	})
 }
 
+// Each host deletes the exclusion of a host that has returned at its own time.
+func TestPruneWorksRightAfterADoorHasReturned(t *testing.T) {
+	withGitFleet(t, 3, func(t *testing.T, f *gitFleet) {
+		first, second, last := f.doors[0], f.doors[1], f.doors[2]
+		const exclusion = "Exclusion/default/web/host-03"
+		f.put("old.yaml", configMapOf("old"))
+		f.put("old.yaml", "")
+		last.PowerCut()
+		first.Apply(strings.Replace(webFile, "web:1", "web:2", 1))
+		f.Within(10*time.Minute, "the update continues without the last door", func() bool { return has(second, exclusion) })
+		last.Boot()
+		scan(last)
+		f.Within(time.Minute, "the first door has deleted the exclusion", func() bool {
+			f.Must(first.Loop.Store.Forget())
+			return !has(first, exclusion)
+		})
+		if !has(second, exclusion) {
+			t.Fatal("the second door has deleted it too, so the doors do not differ")
+		}
+		expect(first, prune.Request{DryRun: true}, "old")
+	})
+}
+
 func TestPruneNeedsLevel7(t *testing.T) {
 	agenttest.WithFleet(t, 0, func(_ *testing.T, fleet *agenttest.Fleet) {
 		f := &gitFleet{Fleet: fleet}

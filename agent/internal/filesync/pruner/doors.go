@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -102,7 +103,9 @@ func (p *Pruner) takeInventory(ctx context.Context, rescan bool) *prune.Inventor
 		return inventory
 	}
 	scan, _ := p.Directory.LastScan()
-	inventory.Objects = p.hashObjects()
+	stored := p.Store.All()
+	inventory.Objects = hashObjects(stored)
+	inventory.InEffect = hashObjects(slices.DeleteFunc(stored, p.Fleet.IsObsolete))
 	inventory.Missing, inventory.Changing, inventory.Quiet = scan.Missing, scan.Changing, time.Since(scan.ChangedAt)
 	inventory.Error = nodes.Shorten(scan.Error)
 	defined := map[manifest.Ref]bool{}

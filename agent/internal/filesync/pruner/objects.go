@@ -56,10 +56,10 @@ func describeStored(o cluster.Object) prune.Stored {
 	return stored
 }
 
-// hashObjects returns the value of prune.Inventory.Objects. Nodes do not affect pruning, and hosts forget them at different times.
-func (p *Pruner) hashObjects() string {
+// hashObjects returns a hash for prune.Inventory. Nodes do not affect pruning, and hosts forget them at different times.
+func hashObjects(stored []cluster.Object) string {
 	var lines []string
-	for _, o := range p.Store.All() {
+	for _, o := range stored {
 		if ref, err := objects.RefOf(o.Key); err == nil && !o.Deleted && ref.Kind != manifest.KindNode {
 			lines = append(lines, fmt.Sprintf("%s %d %x\n", o.Key, o.Version.Generation, o.Version.Hash))
 		}
