@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // deployTwoRevisions prepares checkUndoLacksContents.
@@ -13,6 +14,9 @@ func (f *fleet) deployTwoRevisions() {
 	f.T.Helper()
 	door := f.Hosts[0]
 	for step := range 2 {
+		if step > 0 {
+			time.Sleep(time.Second) // the time of a revision has whole seconds, so a change in its second counts as a part of it
+		}
 		f.apply(door, configMap("undone", step))
 		f.apply(door, daemon{name: "undone", annotations: `picket.io/restart-on-config: "true"`, spec: "hostNetwork: true", step: step, value: step}.String())
 		f.Run(door, "", "rollout", "status", "daemonset/undone", "--timeout=60s")
