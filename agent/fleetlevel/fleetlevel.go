@@ -36,7 +36,7 @@ const (
 	Level10 Features = 10
 	// Level11 has the additions of 1.3.0, such as the note about a pod range in a host's report.
 	Level11 Features = 11
-	// Level12 has the additions after 1.3.0, such as the canary for a Secret that is created again.
+	// Level12 has the additions of 1.4.0, such as the canary for a Secret that is created again.
 	Level12 Features = 12
 )
 

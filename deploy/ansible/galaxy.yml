@@ -1,6 +1,6 @@
 namespace: picketd
 name: picket
-version: 1.3.0
+version: 1.4.0
 readme: README.md
 authors: [The picket authors]
 description: Install and upgrade picket, which runs Kubernetes DaemonSets on plain Linux servers
