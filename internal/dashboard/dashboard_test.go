@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -175,24 +177,21 @@ func TestSession(t *testing.T) {
 		change(r)
 		return r
 	}
-	_, _, header := get(t, request(link, func(*http.Request) {}))
-	cookie := header.Get("Set-Cookie")
-	if !strings.Contains(cookie, "HttpOnly; SameSite=Strict") {
-		t.Errorf("the cookie is %q", cookie)
-	}
-	cookie, _, _ = strings.Cut(cookie, ";")
+	_, token, _ := strings.Cut(link, "?")
 	for _, tt := range []struct {
 		name, path string
 		change     func(*http.Request)
 		want       int
 	}{
-		{"with the cookie", "/data/me", func(r *http.Request) { r.Header.Set("Cookie", cookie) }, http.StatusOK},
+		{"with the token", "/data/me?" + token, func(*http.Request) {}, http.StatusOK},
 		{"without", "/data/me", func(*http.Request) {}, http.StatusUnauthorized},
+		{"with another token", "/data/me?token=ABC", func(*http.Request) {}, http.StatusUnauthorized},
+		{"the link", "/enter?" + token, func(*http.Request) {}, http.StatusOK},
 		{"another link", "/enter?token=ABC", func(*http.Request) {}, http.StatusUnauthorized},
-		{"a name that leads here", "/data/me", func(r *http.Request) { r.Header.Set("Cookie", cookie); r.Host = "shop.example:80" }, http.StatusMisdirectedRequest},
-		{"a page of another site", "/data/me", func(r *http.Request) { r.Header.Set("Cookie", cookie); r.Header.Set("Origin", "http://127.0.0.1:1") }, http.StatusForbidden},
-		{"a picture in another site's page", "/data/me", func(r *http.Request) { r.Header.Set("Cookie", cookie); r.Header.Set("Sec-Fetch-Site", "cross-site") }, http.StatusForbidden},
-		{"a name that is a path", "/data/host?name=..%2Fsecrets", func(r *http.Request) { r.Header.Set("Cookie", cookie) }, http.StatusBadRequest},
+		{"a name that leads here", "/data/me?" + token, func(r *http.Request) { r.Host = "shop.example:80" }, http.StatusMisdirectedRequest},
+		{"a page of another site", "/data/me?" + token, func(r *http.Request) { r.Header.Set("Origin", "http://127.0.0.1:1") }, http.StatusForbidden},
+		{"a picture in another site's page", "/data/me?" + token, func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") }, http.StatusForbidden},
+		{"a name that is a path", "/data/host?name=..%2Fsecrets&" + token, func(*http.Request) {}, http.StatusBadRequest},
 	} {
 		code, body, header := get(t, request(base+tt.path, tt.change))
 		if code != tt.want {
@@ -202,6 +201,32 @@ func TestSession(t *testing.T) {
 			t.Errorf("%s: the policy is %q", tt.name, policy)
 		}
 	}
+}
+
+// Any user of the machine can run a server on another port, and send a link to it.
+func TestAnotherPortGetsNoLogin(t *testing.T) {
+	s := simulateShop(t)
+	base, link := serveAs(t, s.Config(t, "ann", "picket:viewers"))
+	received := make(chan http.Header, 10)
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		received <- r.Header
+		_, _ = io.WriteString(w, "another server")
+	}))
+	t.Cleanup(other.Close)
+
+	b := visit(t, link)
+	b.until(`location.search === ""`)
+	b.script(`location.href = "` + other.URL + `"`)
+	b.reads("another server")
+	b.until(`localStorage.length === 0 && document.cookie === ""`)
+
+	header := <-received
+	if sent := header.Get("Cookie") + header.Get("Referer"); sent != "" {
+		t.Errorf("the other server has received %s", sent)
+	}
+
+	b.do(chromedp.Navigate(base + "/#/host/host-0002"))
+	b.reads("picketd and containerd are running")
 }
 
 func TestAccessible(t *testing.T) {

@@ -108,15 +108,14 @@ func TestFirstViewIsSmall(t *testing.T) {
 		s.change("agent-03", crash, 7*i)
 	}
 	base, link := serveAs(t, s.Config(t, "ann", "picket:viewers"))
-	_, _, header := get(t, ask(t, link))
-	cookie, _, _ := strings.Cut(header.Get("Set-Cookie"), ";")
+	_, token, _ := strings.Cut(link, "?")
 	total := 0
 	files, err := os.ReadDir("web")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		code, body, _ := get(t, ask(t, base+"/"+file.Name(), "Cookie", cookie, "Accept-Encoding", "gzip"))
+		code, body, _ := get(t, ask(t, base+"/"+file.Name(), "Accept-Encoding", "gzip"))
 		if code != http.StatusOK {
 			t.Errorf("%s: %d", file.Name(), code)
 		}
@@ -124,7 +123,7 @@ func TestFirstViewIsSmall(t *testing.T) {
 	}
 	t.Logf("the files have %d bytes", total)
 
-	response, err := http.DefaultTransport.RoundTrip(ask(t, base+"/data/live", "Cookie", cookie, "Accept-Encoding", "gzip"))
+	response, err := http.DefaultTransport.RoundTrip(ask(t, base+"/data/live?"+token, "Accept-Encoding", "gzip"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -174,7 +174,7 @@ func TestPromoteOverAFailingCanary(t *testing.T) {
 	b.reads("wave 1 is over")
 }
 
-// A link in a mail leads to the page, which then asks with the cookie.
+// A link in a mail leads to the page, which then asks with the stored token.
 func TestLinkFromElsewhere(t *testing.T) {
 	s := simulateShop(t)
 	base, link := serveAs(t, s.Config(t, "ann", "picket:viewers"))

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/http/cookiejar"
 	"regexp"
 	"strings"
 	"time"
@@ -81,9 +80,7 @@ func openDashboard(r *reader, command string) {
 	defer cancel()
 	line, err := bufio.NewReader(out).ReadString('\n')
 	r.must(err)
-	jar, err := cookiejar.New(nil)
-	r.must(err)
-	response, err := (&http.Client{Jar: jar, Timeout: patience}).Get(regexp.MustCompile(`http://\S+`).FindString(line))
+	response, err := (&http.Client{Timeout: patience}).Get(regexp.MustCompile(`http://\S+`).FindString(line))
 	r.must(err)
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {

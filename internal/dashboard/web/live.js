@@ -1,5 +1,6 @@
 // The picture of the fleet, as the server keeps it up to date. old is since when it does not.
 
+import { withToken } from "./session.js";
 import { listen } from "./stream.js";
 
 export const fleet = { hosts: null, labels: {}, nodes: "", sets: [], sum: null, trouble: "", connected: false, old: null };
@@ -33,7 +34,7 @@ function alone() {
 
 export function connect() {
   if (again || !window.SharedWorker) return alone();
-  const worker = new SharedWorker("stream.js", { type: "module" });
+  const worker = new SharedWorker(withToken("stream.js"), { type: "module" });
   worker.port.onmessage = ({ data }) => take(data);
   worker.onerror = alone;
   addEventListener("pagehide", () => worker.port.postMessage("closed"), { once: true });
@@ -55,7 +56,7 @@ function take(text) {
 
 // ask gets JSON from the server. Its errors have the text that the API answered.
 export async function ask(path, options) {
-  const answer = await fetch(path, options);
+  const answer = await fetch(withToken(path), options);
   if (!answer.ok) throw new Error((await answer.text()).trim());
   return answer.json();
 }

@@ -2,6 +2,7 @@
 
 import { h, show } from "./dom.js";
 import { LogLines } from "./loglines.js";
+import { withToken } from "./session.js";
 import { count, many } from "./words.js";
 
 /** @typedef {{name: string, containerID?: string, state?: {running?: object}}} ContainerStatus */
@@ -71,7 +72,7 @@ export class LogView {
     this.#lines.clear();
     this.#showCount();
     this.#note.textContent = "";
-    const url = `data/log?${new URLSearchParams({ ...this.#pod, container, previous: String(previous) })}`;
+    const url = withToken(`data/log?${new URLSearchParams({ ...this.#pod, container, previous: String(previous) })}`);
     this.#download.href = `${url}&download=true`;
     this.#download.download = `${this.#pod.name}_${container}${previous ? "_previous" : ""}.log`;
     const note = await this.#stream(`${url}&follow=${!previous}`, signal).then(

@@ -5,6 +5,7 @@ import { ask, fleet } from "./live.js";
 import { LogView } from "./log.js";
 import { command } from "./problems.js";
 import { revisionList } from "./revisions.js";
+import { withToken } from "./session.js";
 import { table } from "./table.js";
 import { age, ago, withTimes } from "./time.js";
 import { comparisonSection, failureSection, rolloutLabel, settingsSection, waveSection } from "./update.js";
@@ -100,7 +101,7 @@ export function yaml(kind, namespace, name) {
   const details = h("details", { class: "yaml" }, h("summary", {}, "YAML"), text);
   details.addEventListener("toggle", async () => {
     if (!details.open) return;
-    const answer = await fetch(`data/yaml?${new URLSearchParams({ kind, namespace, name })}`);
+    const answer = await fetch(withToken(`data/yaml?${new URLSearchParams({ kind, namespace, name })}`));
     show(details.querySelector("pre"), await answer.text());
   });
   return details;
