@@ -270,6 +270,32 @@ func TestLogWriterDies(t *testing.T) {
 	}
 }
 
+// A kernel without CONFIG_PROC_CHILDREN has no /proc/PID/task/*/children. That is no sign that a log writer is lost.
+func TestLogWriterIsFoundWithoutTheListOfChildren(t *testing.T) {
+	h := newHost(t)
+	w := h.watch()
+	p := h.newPod()
+	h.start(h.shell(p, "first", "sleep 1000")) // it starts the pod's shim
+
+	threads := fmt.Sprintf("/proc/%d/task", h.containerd.Shims()[0])
+	if err := syscall.Mount(t.TempDir(), threads, "", syscall.MS_BIND, ""); err != nil {
+		t.Fatal(err)
+	}
+	showThreads := func() { _ = syscall.Unmount(threads, syscall.MNT_DETACH) }
+	t.Cleanup(showThreads)
+
+	c := h.shell(p, "second", "sleep 1000")
+	h.start(c)
+	h.output(h.shell(p, "third", "true")) // meanwhile the search for the second log writer ends
+	if h.status(c.ID).LogWriterLost {
+		t.Fatal("a log writer that runs is reported as lost")
+	}
+
+	showThreads()
+	h.killLogger(c.ID)
+	w.expect(runtime.EventLogWriterLost, c.ID)
+}
+
 // The shim keeps the log writer of a creation that was undone, as that of an agent which was killed, until it collects its garbage: the
 // container, which was made again, has lost nothing with it.
 func TestLogWriterOfAnUndoneCreation(t *testing.T) {

@@ -3,15 +3,13 @@ package shim
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -74,11 +72,12 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 	}
 	w.running.Go(func() {
 		shim := procStat(pid).parent
+		if shim == 0 { // the container has ended
+			return
+		}
+
 		for {
-			f, err := findLogWriter(shim, key)
-			if errors.Is(err, errNoLogWriter) { // while one child exits, the kernel's list of children may omit another
-				f, err = findLogWriter(shim, key)
-			}
+			f, err := findLogWriter(shim, pid, key)
 			switch {
 			case errors.Is(err, errNoLogWriter):
 				// If the container or its shim has ended too, there is nothing to report.
@@ -87,7 +86,7 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 				}
 				return
 			case err != nil:
-				w.Log.Warn("cannot monitor the container's log writer; this requires Linux 5.3 or later", "container", key, "error", err)
+				w.Log.Warn("cannot monitor the container's log writer", "container", key, "error", err)
 				return
 			case !w.addWatch(key, f):
 				f.Close()
@@ -104,39 +103,71 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 
 var errNoLogWriter = errors.New("the shim has no log writer for the container")
 
-// findLogWriter opens a pidfd of the shim's child that writes the container's log. errNoLogWriter: there is none.
-func findLogWriter(shim int, key string) (*os.File, error) {
-	for _, pid := range childrenOf(shim) {
-		if !isLogWriter(pid, shim, key) {
-			continue
-		}
-		fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
-		if errors.Is(err, unix.ESRCH) {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("cannot watch process %d: %w", pid, err)
-		}
-		f := os.NewFile(uintptr(fd), "pidfd")
-		if isLogWriter(pid, shim, key) { // the pid was not reused meanwhile
-			return f, nil
-		}
-		f.Close()
+// findLogWriter opens a pidfd of the shim's child that writes the log of the container with the given init process. It returns
+// errNoLogWriter only if it could examine all children of the shim.
+func findLogWriter(shim, container int, key string) (*os.File, error) {
+	pids, err := processesNear(container)
+	if err != nil {
+		return nil, err
 	}
-	return nil, errNoLogWriter
+
+	notFound := errNoLogWriter
+	for _, pid := range pids {
+		if pid == container || procStat(pid).parent != shim {
+			continue
+		}
+
+		f, err := openLogWriter(pid, shim, key)
+		switch {
+		case err == nil:
+			return f, nil
+		case errors.Is(err, errNoLogWriter), errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ESRCH):
+			// The child is another program, or it has ended.
+		default:
+			notFound = err
+		}
+	}
+	return nil, notFound
 }
 
-// isLogWriter reports whether a process is the container's logger. The mount namespace check keeps containers from impersonating it.
-func isLogWriter(pid, shim int, key string) bool {
+// openLogWriter opens a pidfd of a process if it is the container's logger.
+func openLogWriter(pid, shim int, key string) (*os.File, error) {
+	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
+	if err != nil {
+		return nil, fmt.Errorf("cannot watch process %d, which needs Linux 5.10 or later: %w", pid, err)
+	}
+
+	f := os.NewFile(uintptr(fd), "pidfd")
+	if err := checkLogWriter(pid, shim, key); err != nil { // after the open, because the pid can be reused
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// checkLogWriter returns errNoLogWriter if a process is not the container's logger. The check of the mount namespace keeps containers from
+// impersonating the logger.
+func checkLogWriter(pid, shim int, key string) error {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	if err != nil || !slices.Contains(strings.Split(string(environ), "\x00"), "CONTAINER_ID="+key) {
-		return false
+	if err != nil {
+		return err
 	}
-	of := func(pid int) string {
-		ns, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/mnt", pid)) // gone: no match
-		return ns
+	if !slices.Contains(strings.Split(string(environ), "\x00"), "CONTAINER_ID="+key) {
+		return errNoLogWriter
 	}
-	return of(pid) == of(shim) && of(pid) != ""
+
+	own, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/mnt", pid))
+	if err != nil {
+		return err
+	}
+	ofShim, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/mnt", shim))
+	if err != nil {
+		return err
+	}
+	if own != ofShim {
+		return errNoLogWriter
+	}
+	return nil
 }
 
 // waitForExit waits until the process ends. It returns false if the watch ends first.
@@ -150,39 +181,4 @@ func waitForExit(pidfd *os.File) bool {
 		n, err := unix.Poll(poll, 0)
 		return err == nil && n > 0
 	}) == nil
-}
-
-// proc is the state of a process from /proc/<pid>/stat.
-type proc struct {
-	alive  bool // neither a zombie nor about to be one
-	parent int
-}
-
-// pfExiting is the kernel's PF_EXITING. A process has it before its files are closed, which is when its children may notice the exit.
-const pfExiting = 0x4
-
-func procStat(pid int) proc {
-	p, err := procfs.NewProc(pid)
-	if err != nil {
-		return proc{}
-	}
-	stat, err := p.Stat()
-	if err != nil {
-		return proc{}
-	}
-	return proc{alive: stat.State != "Z" && stat.State != "X" && stat.Flags&pfExiting == 0, parent: stat.PPID}
-}
-
-// childrenOf lists the children of all threads of a process.
-func childrenOf(pid int) (pids []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // the pattern is well-formed
-	for _, list := range lists {
-		data, _ := os.ReadFile(list) // unreadable: the thread has ended
-		for _, field := range strings.Fields(string(data)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				pids = append(pids, child)
-			}
-		}
-	}
-	return pids
 }

@@ -77,7 +77,7 @@ func (t *Tasks) killHung(podUID string, withContainers bool) {
 	if ctx.Err() == nil {
 		return
 	}
-	if !withContainers && slices.ContainsFunc(shimProcesses(t.shimSocket(podUID)), func(pid int) bool { return len(childrenOf(pid)) > 0 }) {
+	if !withContainers && slices.ContainsFunc(shimProcesses(t.shimSocket(podUID)), mayHaveChildren) {
 		return
 	}
 	t.log.Warn("killing a pod's shim that does not answer", "pod", podUID)
