@@ -74,6 +74,7 @@ FLEET_TIMEOUT = $(if $(PICKET_GATE),40m,3h)
 ##   wavecheck-test       wave checks with Prometheus 3 and a recent VictoriaMetrics
 ##   cosign-test          signed and unsigned images, with cosign as the verifier (needs micromamba)
 ##   compose-test         generated projects against docker compose config (needs micromamba)
+##   runc-test            the flags of mounts with a recent runc (needs micromamba)
 ##   kubelogin-test       a slow and a denied login with the real kubelogin
 ##   daemons-test         also kube-proxy, CoreDNS and other real daemons (needs micromamba)
 ##   vm-test              the package in a virtual machine with cgroup v2, power cuts and SELinux
@@ -167,8 +168,14 @@ fleet-test: test-deps
 ifndef PICKET_GATE
 	containerd=$$(scripts/containerd) && \
 		PICKET_CONTAINERD=$$containerd $(GOTEST) -tags realhost -timeout $(FLEET_TIMEOUT) -run '^(TestRealOrdinaryPod|TestContainerdUpgrade|TestSilentShim|TestHalfMadeTask)$$' ./runtime ./test/host
-	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test compose-test; else echo "Without micromamba, Prometheus' discovery of pods, cosign and Docker Compose are not tested."; fi
+	@if command -v micromamba >/dev/null; then $(MAKE) prometheus-test cosign-test compose-test runc-test; else echo "Without micromamba, Prometheus' discovery of pods, cosign, Docker Compose and a recent runc are not tested."; fi
 endif
+
+# runc-test repeats the tests of mounts with containerd 2 and a recent runc. It needs micromamba.
+.PHONY: runc-test
+runc-test: test-deps
+	containerd=$$(scripts/containerd) && runc=$$(scripts/conda runc) && PATH=$${runc%/*}:$$PATH PICKET_CONTAINERD=$$containerd \
+		$(GOTEST) -tags realhost -count 1 -run '^TestMounts' ./runtime
 
 # node-exporter needs a root file system that propagates mounts. systemd makes it so, but a container may not.
 SHARED_ROOT = -exec 'unshare --mount --propagation shared'

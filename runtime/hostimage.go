@@ -39,7 +39,7 @@ func onHost(c ContainerConfig) (ContainerConfig, error) {
 }
 
 // bindMounts takes triples of options, source and destination up to "--", and then executes the remaining arguments.
-const bindMounts = `while [ "$1" != -- ]; do mount --no-mtab --bind -o "$1" "$2" "$3" || exit; shift 3; done; shift; exec "$@"`
+const bindMounts = `while [ "$1" != -- ]; do mount --no-mtab -o "$1" "$2" "$3" || exit; shift 3; done; shift; exec "$@"`
 
 // overlayHost returns the beginning of a command that sees the mounts on top of the host's files. No other process sees them, and they
 // end with the command. It returns nil if there are no mounts.
@@ -56,11 +56,12 @@ func overlayHost(mounts []Mount) ([]string, error) {
 				return nil, err
 			}
 		}
-		access := "rw"
-		if m.ReadOnly {
-			access = "ro"
+		m.RecursiveReadOnly = false // the submounts are not mounted
+		flags, err := bindFlags(m)
+		if err != nil {
+			return nil, err
 		}
-		command = append(command, strings.Join(append([]string{access}, m.Options...), ","), m.Source, m.Destination)
+		command = append(command, strings.Join(append([]string{"bind"}, flags...), ","), m.Source, m.Destination)
 	}
 	return append(command, "--"), nil
 }

@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,8 +17,6 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/picketd/picket/internal/protocol/wellknown"
-	"github.com/picketd/picket/internal/sys/propagation"
-	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/containerd"
 	"github.com/picketd/picket/runtime/internal/image"
@@ -162,117 +157,6 @@ func checkSysctls(pod PodConfig) error {
 		}
 	}
 	return nil
-}
-
-// specMounts adds the container's mounts, and those of the image's volumes, to the default mounts. They replace default mounts with the
-// same destination. A parent comes before the mounts inside it.
-func (b *specBuilder) specMounts(ctx context.Context, s *oci.Spec, c ContainerConfig, declared []Mount) error {
-	shm := b.namespaces.Paths(c.Pod.UID).Shm
-	if c.Pod.HostIPC {
-		shm = "/dev/shm"
-	} else if err := setSELinuxLabel(shm, s.Linux.MountLabel); err != nil {
-		return err
-	}
-	cgroups, err := b.cgroupMount(ctx, c)
-	if err != nil {
-		return err
-	}
-	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool { return m.Destination == "/dev/shm" })
-	s.Mounts = append(s.Mounts, cgroups,
-		specs.Mount{Destination: "/dev/shm", Type: "bind", Source: shm, Options: []string{"rbind", "rprivate", "rw"}})
-	mounts := slices.Concat(declared, c.Mounts)
-	slices.SortStableFunc(mounts, func(a, b Mount) int { return pathDepth(a.Destination) - pathDepth(b.Destination) })
-	taken := map[string]bool{}
-	for _, m := range mounts {
-		taken[filepath.Clean(m.Destination)] = true
-	}
-	s.Mounts = slices.DeleteFunc(s.Mounts, func(m specs.Mount) bool {
-		return taken[m.Destination] || (taken["/dev"] && strings.HasPrefix(m.Destination, "/dev/"))
-	})
-	for _, m := range mounts {
-		m.Source = b.cfg.resolveSocketAlias(m.Source)
-		done := waitfor.Step(ctx, "the host path "+m.Source)
-		translated, err := specMount(s, m)
-		done()
-		if err != nil {
-			return err
-		}
-		s.Mounts = append(s.Mounts, translated)
-	}
-	return nil
-}
-
-// cgroupMount returns the mount that shows a container its cgroups.
-func (b *specBuilder) cgroupMount(ctx context.Context, c ContainerConfig) (specs.Mount, error) {
-	if b.cgroups.Unified && usesHostCgroups(c.Security) {
-		handler, err := b.client.Handler(ctx, c.RuntimeHandler)
-		if err != nil {
-			return specs.Mount{}, asConfigError(err)
-		}
-		if handler.UsesRuncShim() { // a sandbox with a kernel of its own must not get the host's cgroups
-			return cgroup.BindMount(c.Security.Privileged), nil
-		}
-	}
-	return b.cgroups.Mount(c.Security.Privileged, c.Security.HostCgroupNamespace), nil
-}
-
-// usesHostCgroups reports whether a container has the host's cgroup namespace on cgroup v2.
-func usesHostCgroups(s Security) bool { return s.Privileged || s.HostCgroupNamespace }
-
-func pathDepth(path string) int { return strings.Count(filepath.Clean(path), "/") }
-
-func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
-	access := "rw"
-	switch {
-	case m.ReadOnly && m.RecursiveReadOnly:
-		access = "rro"
-	case m.ReadOnly:
-		access = "ro"
-	}
-	if m.Source == "tmpfs" {
-		options := append([]string{"nosuid", "nodev", access}, m.Options...)
-		return specs.Mount{Destination: m.Destination, Type: "tmpfs", Source: "tmpfs", Options: options}, nil
-	}
-	if _, err := os.Stat(m.Source); errors.Is(err, fs.ErrNotExist) { // as every kubelet's runtime does
-		if err := os.MkdirAll(m.Source, 0o755); err != nil {
-			return specs.Mount{}, fmt.Errorf("cannot create the directory to mount at %s: %w", m.Destination, err)
-		}
-	}
-	if m.Relabel {
-		if err := setSELinuxLabel(m.Source, s.Linux.MountLabel); err != nil {
-			return specs.Mount{}, err
-		}
-	}
-	mode, err := applyPropagation(s, m)
-	if err != nil {
-		return specs.Mount{}, err
-	}
-	options := append([]string{"rbind", mode, access}, m.Options...)
-	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
-}
-
-// applyPropagation returns the propagation option of a mount, and sets the propagation of the container's root to allow it.
-func applyPropagation(s *oci.Spec, m Mount) (string, error) {
-	switch m.Propagation {
-	case "", "private":
-		return "rprivate", nil
-	case "rslave":
-		s.Linux.RootfsPropagation = cmp.Or(s.Linux.RootfsPropagation, "rslave")
-		return "rslave", checkPropagation(m)
-	case "rshared":
-		s.Linux.RootfsPropagation = "rshared"
-		return "rshared", checkPropagation(m)
-	}
-	return "", fmt.Errorf("%w: unknown mount propagation %q", ErrConfig, m.Propagation)
-}
-
-// checkPropagation returns an error if the host's mount of the source does not propagate.
-func checkPropagation(m Mount) error {
-	err := propagation.Check(m.Source, m.Propagation)
-	if errors.Is(err, propagation.ErrNone) {
-		return fmt.Errorf("%w: %w", ErrConfig, err)
-	}
-	return err
 }
 
 // specTarget makes a debug container join the process namespace of its target. If the pod's containers share a process namespace, or use

@@ -99,7 +99,8 @@ type Mount struct {
 	Propagation string
 	// Options are "noexec", "nodev" and "nosuid", and for a tmpfs those of its file system.
 	Options []string
-	// Relabel applies the container's SELinux file label, if any, to the mounted files. It is meant for files that belong to the pod.
+	// Relabel marks files that belong to the pod. They get the container's SELinux file label, if any. Other files keep their labels, and
+	// the restrictions of the host's mount, such as ro and noexec.
 	Relabel bool
 }
 

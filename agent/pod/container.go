@@ -240,11 +240,8 @@ func (v volumes) volumeMount(ctx context.Context, a action, index int, env []str
 	if err := checkRecursiveReadOnly(vm); err != nil {
 		return m, err
 	}
-	if volume.Image != nil { // as with the kubelet
-		m.ReadOnly, m.Options = true, append(slices.Clone(m.Options), "noexec")
-	}
 	// Read-only as with the kubelet, and because the agent writes there as root: no container may redirect it with links.
-	m.ReadOnly = m.ReadOnly || isPayload(volume)
+	m.ReadOnly = m.ReadOnly || isPayload(volume) || volume.Image != nil
 	if !filepath.IsAbs(m.Destination) {
 		m.Destination = filepath.Join("/", m.Destination)
 	}

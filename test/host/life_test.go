@@ -38,9 +38,9 @@ func TestRealPodLife(t *testing.T) {
 		return "echo " + name + " up >>/out/log; trap 'echo " + name + " down >>/out/log; exit 0' TERM; while true; do sleep 0.05; done"
 	}
 	always := corev1.ContainerRestartPolicyAlways
-	spec.InitContainers = []corev1.Container{container("init", "sleep 0.3; test -e /img/bin/sh && ! /img/bin/sh -c true && ! touch /img/x && echo init >>/out/log"), container("sidecar", long("sidecar"))}
+	spec.InitContainers = []corev1.Container{container("init", "sleep 0.3; test -e /img/bin/sh && /img/bin/sh -c true && ! touch /img/x && echo init >>/out/log"), container("sidecar", long("sidecar"))}
 	spec.InitContainers[1].RestartPolicy = &always
-	// An image as a volume: there, and neither to be written nor to be run.
+	// An image as a volume is read-only, and its programs can run.
 	spec.Volumes = append(spec.Volumes, corev1.Volume{Name: "img", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "busybox:1"}}})
 	spec.InitContainers[0].VolumeMounts = append(spec.InitContainers[0].VolumeMounts, corev1.VolumeMount{Name: "img", MountPath: "/img"})
 	main := container("main", long("main"))
