@@ -97,6 +97,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	root.AddCommand(statuscmd.NewSupportBundleCommand(f, streams, version), statuscmd.NewHistoryCommand(f, streams))
 	kubectlcmd.AddFastList(root, f, streams.Out)
 	kubectlcmd.FailEndedWatches(root)
+	kubectlcmd.FailIncompleteCopies(root, f, streams)
 	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
 	manifests := checkcmd.AddManifestCheck(root, streams)
 	checkcmd.RefuseLostText(root)
