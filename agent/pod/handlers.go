@@ -62,7 +62,7 @@ func checkExec(ctx context.Context, r Runtime, id string, command []string, time
 	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound), within.Err() == nil && !errors.Is(err, context.DeadlineExceeded):
 		return checkResult{}, err
 	}
-	return checkFailure("command timed out: %q timed out after %v", strings.Join(command, " "), timeout), nil
+	return checkFailure("command timed out: %q timed out after %v", programOf(command), timeout), nil
 }
 
 // checkHTTP sends a GET request. Status codes from 200 to 399 pass. A redirect to another host is not followed and passes with a warning.

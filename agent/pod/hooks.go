@@ -22,10 +22,11 @@ func (x *executor) runHook(ctx context.Context, handler corev1.LifecycleHandler,
 	var err error
 	switch {
 	case handler.Exec != nil:
-		what = fmt.Sprintf("Exec lifecycle hook (%v)", handler.Exec.Command)
+		what = fmt.Sprintf("Exec lifecycle hook ([%s])", programOf(handler.Exec.Command))
 		err = x.runExecHook(ctx, id, handler.Exec.Command)
 	case handler.HTTPGet != nil:
-		what = fmt.Sprintf("HTTP lifecycle hook (%s)", handler.HTTPGet.Path)
+		path, _, _ := strings.Cut(handler.HTTPGet.Path, "?") // the query can have a token
+		what = fmt.Sprintf("HTTP lifecycle hook (%s)", path)
 		err = x.runHTTPHook(ctx, handler.HTTPGet, container, x.cfg.reachableAt(ip))
 	case handler.Sleep != nil:
 		what = fmt.Sprintf("Sleep lifecycle hook (%d)", handler.Sleep.Seconds)
@@ -41,11 +42,18 @@ func (x *executor) runHook(ctx context.Context, handler corev1.LifecycleHandler,
 	return nil
 }
 
+// programOf returns the first word of a command, for a message. The arguments can have a password, and a message can reach /metrics and
+// a support bundle.
+func programOf(command []string) string {
+	program, _, _ := strings.Cut(strings.Join(command, " "), " ")
+	return program
+}
+
 func (x *executor) runExecHook(ctx context.Context, id string, command []string) error {
 	var output limitedOutput
 	code, err := x.cfg.Runtime.Exec(ctx, id, runtime.ExecConfig{Command: command, Stdout: &output, Stderr: &output})
 	if err == nil && code != 0 {
-		err = fmt.Errorf("command '%s' exited with %d: %s", strings.Join(command, " "), code, output.String())
+		err = fmt.Errorf("command '%s' exited with %d: %s", programOf(command), code, output.String())
 	}
 	return err
 }

@@ -42,8 +42,8 @@ func TestExecHook(t *testing.T) {
 		want string
 	}{
 		"ends well":     {0, nil, ""},
-		"ends badly":    {3, nil, `Exec lifecycle hook ([drain -a]) for container "web" failed: command 'drain -a' exited with 3: no door`},
-		"cannot be run": {0, errors.New("no such command"), `Exec lifecycle hook ([drain -a]) for container "web" failed: no such command`},
+		"ends badly":    {3, nil, `Exec lifecycle hook ([drain]) for container "web" failed: command 'drain' exited with 3: no door`},
+		"cannot be run": {0, errors.New("no such command"), `Exec lifecycle hook ([drain]) for container "web" failed: no such command`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fake := runtimetest.NewFake()

@@ -157,9 +157,10 @@ func (f diagnosedFleet) plantCredentials() {
 	meta := func(name string) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{
 			corev1.LastAppliedConfigAnnotation: `{"value":"planted-applied"}`, "example.com/login": "planted-annotation",
+			"prometheus.io/path": "/metrics?k=planted", "picket.io/reboot-before": "drain planted",
 		}}
 	}
-	const quoted = "cannot log in with planted-value, planted-registry, planted-map, planted-env or planted-argument"
+	const quoted = "cannot log in with planted-value, planted-registry, planted-map, planted-env, planted-short, /up?k=planted-query or planted-argument"
 	f.door.Cache.Set(apitest.Secrets, &corev1.Secret{ObjectMeta: meta("login"), Data: map[string][]byte{
 		"value": []byte("planted-value"), "word": []byte("password"), ".dockerconfigjson": []byte(`{"auths":{"r":{"password":"planted-registry"}}}`),
 	}})
@@ -169,6 +170,10 @@ func (f diagnosedFleet) plantCredentials() {
 	c := &pod.Spec.Containers[0]
 	c.Env = []corev1.EnvVar{{Name: "DB_PASSWORD", Value: "planted-env"}, {Name: "HARMLESS", Value: "planted-harmless"}}
 	c.Args = []string{"--password", "planted-argument", "--api-key=planted-flag", "--db=postgres://app:planted-url@db", "--port=80"}
+	c.Args = append(c.Args, "-p", "planted-short", "-aplanted", "planted-positional", "-config.file=planted", "--level", "planted")
+	c.Command = []string{"/bin/agent", "planted-word"}
+	c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"sh", "-c", "login planted"}}}}
+	c.StartupProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/up?k=planted-query"}}}
 	c.LivenessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{HTTPHeaders: []corev1.HTTPHeader{{Name: "X", Value: "planted-header"}}}}}
 	pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{Message: quoted}
 	f.door.Cache.Set(apitest.Pods, pod)
@@ -180,6 +185,7 @@ func (f diagnosedFleet) plantCredentials() {
 	f.Host("host-02").Cache.Set(corev1.Resource("events"), &corev1.Event{ObjectMeta: meta("failed"), Message: quoted})
 	for _, line := range []string{
 		quoted, "password=planted-line", "token picket1_plantedtoken", base64.StdEncoding.EncodeToString([]byte("planted-value")),
+		`msg=audit command="mysql -p 'planted \"job\"'"`, `{"msg":"audit","command":"mysql -p planted"}`,
 		"-----BEGIN PRIVATE KEY-----", "plantedkey", "-----END PRIVATE KEY-----",
 	} {
 		fmt.Fprintln(f.logs["host-02"], line)
@@ -191,7 +197,7 @@ func TestSupportBundle(t *testing.T) {
 	f.plantCredentials()
 	files, output, code := f.bundle("--hosts=host-03,host-09 -l name=host-02 --cpu-profile=0")
 	for name, want := range map[string]string{
-		"status.txt": "host-04", "status.json": `"notHeard": 1`, "versions.txt": "host-03", "nodes.json": pki.AnnotationDoor, "daemonsets.json": "--port=80",
+		"status.txt": "host-04", "status.json": `"notHeard": 1`, "versions.txt": "host-03", "nodes.json": pki.AnnotationDoor, "daemonsets.json": "/bin/agent",
 		"jobs.json": "migrate", "pods.json": "DB_PASSWORD", "events.json": "cannot log in", "hosts/host-01/picketd.log": "first of host-01", "hosts/host-02/picketd.log": "cannot log in",
 		"hosts/host-02/picketd.yaml": "@seeds", "hosts/host-02/goroutines.txt": "agentlog", "hosts/host-02/heap.pprof": "inuse_space",
 	} {
@@ -202,6 +208,11 @@ func TestSupportBundle(t *testing.T) {
 	for _, want := range []string{"hosts/host-03/: picketd is too old", "hosts/host-04/: host-04 is unreachable", "host-09: the fleet has no such host", "events from host-04"} {
 		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != cli.ExitIncomplete {
 			t.Errorf("%q is not reported; exit code %d, %s", want, code, output)
+		}
+	}
+	for _, flag := range []string{`"--port=[REDACTED]"`, `"-p"`, `"-a[REDACTED]"`, `"-config.file=[REDACTED]"`, `"--level"`, `"sh"`} {
+		if !strings.Contains(files["pods.json"], flag) {
+			t.Errorf("pods.json lacks %s", flag)
 		}
 	}
 	files["the terminal"] = output

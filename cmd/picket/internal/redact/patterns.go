@@ -43,6 +43,7 @@ func newPatterns() *patterns {
 	add("@", `://([^\s/"]+)@`)                                          // the login in a URL
 	add("@", `://[^\s/:@"]*:(\d*[^\d\s/"@][^\s"@]*)@`)                  // a password with a slash; digits alone are a port
 	add("@tcp( @unix(", `:([^\s"]+)@(?:tcp|unix)\(`)                    // MySQL's form of a URL
+	add("command", `\bcommand(?:=|":)"[^\s"]+ ((?:[^"\\]|\\.)+)"`)      // the arguments of a Job in the agent's log
 	add("bearer basic", `(?i)\b(?:bearer|basic) +([\w+/=.~-]{8,})`)
 	add("-u", `(?:^|\s)(?:-u|--user)[= ]+["']?[^\s:]+:([^\s"']+)`)
 	add(wordHints, `(?i)(?:^|[\s"'\[])--?[\w.-]*(?:`+secretWords+`|key)(?:=|[ \t]+)`+secretValue)
@@ -55,7 +56,8 @@ func (p *patterns) isSecretAfter(flag, argument string) bool {
 	if flag == "-u" || flag == "--user" {
 		return strings.Contains(argument, ":")
 	}
-	return strings.HasPrefix(flag, "-") && p.name.MatchString(flag) && !strings.HasPrefix(argument, "--") && !isReference(argument)
+	isSecretFlag := flag == "-p" || (strings.HasPrefix(flag, "-") && p.name.MatchString(flag))
+	return isSecretFlag && !strings.HasPrefix(argument, "--") && !isReference(argument)
 }
 
 // isReference reports whether a value only says where a credential is, or whether one is used.

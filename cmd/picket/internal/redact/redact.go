@@ -115,6 +115,11 @@ func (r *Redactor) emptyFields(value any) {
 			case "annotations":
 				annotations, _ := field.(map[string]any)
 				emptyAnnotations(annotations)
+				r.emptyQuery(annotations, "prometheus.io/path")
+			case "httpGet":
+				request, _ := field.(map[string]any)
+				r.emptyQuery(request, "path")
+				r.emptyFields(field)
 			default:
 				r.emptyFields(field)
 			}
@@ -134,6 +139,15 @@ func (r *Redactor) emptyValues(list []any) {
 			r.LearnText(value)
 			pair["value"] = Mark
 		}
+	}
+}
+
+// emptyQuery removes the query from the path in a field, because any parameter can be a token.
+func (r *Redactor) emptyQuery(fields map[string]any, name string) {
+	value, _ := fields[name].(string)
+	if path, query, ok := strings.Cut(value, "?"); ok {
+		r.learn(query)
+		fields[name] = path + "?" + Mark
 	}
 }
 
@@ -163,11 +177,17 @@ func emptyAnnotations(annotations map[string]any) {
 	for name := range annotations {
 		domain, _, _ := strings.Cut(name, "/")
 		harmless := slices.Contains(harmlessAnnotations, domain) || slices.Contains(harmlessAnnotations, name)
-		// picket.io/config has hashes of Secrets, and picket.io/overrides has environment variables, arguments and headers.
-		if !harmless || name == "picket.io/config" || name == "picket.io/overrides" {
+		if !harmless || slices.Contains(sensitiveAnnotations, name) {
 			annotations[name] = Mark
 		}
 	}
+}
+
+// sensitiveAnnotations are the exceptions in the harmless domains.
+var sensitiveAnnotations = []string{
+	"picket.io/config",                                  // hashes of Secrets
+	"picket.io/overrides",                               // environment variables, arguments and headers
+	"picket.io/reboot-before", "picket.io/reboot-after", // shell commands
 }
 
 // harmlessAnnotations has domains and whole names.

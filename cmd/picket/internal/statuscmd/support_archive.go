@@ -20,11 +20,11 @@ import (
 const bundleReadme = `This is a support bundle of a picket fleet.
 
 It contains no Secrets, ConfigMaps or key files. ` + redact.Mark + ` replaces the values of environment variables, HTTP headers and most
-annotations, every Secret value of at least 6 characters, and text that looks like a password, token or key.
+annotations, the arguments of commands except the names of flags, every Secret value of at least 6 characters, and text that looks like a
+password, token or key.
 
-It still contains the names, labels and addresses of hosts; the names of objects, images and users; the commands and arguments of
-containers; audit records; and messages that quote the output of containers. These can contain a password that is not stored in a Secret
-and does not look like a password.
+It still contains the names, labels and addresses of hosts; the names of objects, images, programs and users; audit records; and messages
+that quote the output of containers. Such a message can contain a password that is not stored in a Secret and does not look like a password.
 `
 
 // bundle writes a support bundle. It redacts all files but binary profiles, which have only function names and counts. It is safe for
@@ -80,6 +80,7 @@ func (b *bundle) redactJSON(content []byte) ([]byte, error) {
 		return nil, err
 	}
 	b.redactor.Object(object)
+	redact.Arguments(object)
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetIndent("", "  ")
