@@ -51,7 +51,7 @@ func NewCheckCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 
 			For each DaemonSet and Job, the output shows the hosts that would run it and why the other hosts would not. It also warns
 			about ConfigMaps and Secrets that are neither in the files nor in the fleet. These two checks need a connection to an agent.
-			All other checks also work offline.
+			All other checks also work offline, such as the one for a key that a pod requires and its ConfigMap or Secret lacks.
 
 			If the pod template has the annotation picket.io/overrides, the output shows which hosts would get which override. With --host,
 			the command prints the pods of that host instead, and the errors and warnings go to stderr.
@@ -109,6 +109,7 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	} else if err := report.checkAgainst(cmd.Context(), files, target); err != nil {
 		return err
 	}
+	report.addMissingKeys(files, target)
 	report.addCNINeeds(files, target)
 	report.addUncoveredConfig(files)
 	report.addTimingWarnings(files)

@@ -32,6 +32,8 @@ type checkTarget struct {
 	defaults protect.Values // nil until they are needed
 	// stored caches the DaemonSets of the fleet. The value is nil for a DaemonSet that does not exist.
 	stored map[manifest.Ref]*appsv1.DaemonSet
+	// storedKeys has the keys of the ConfigMaps and Secrets that objectExists has found in the fleet.
+	storedKeys keysByObject
 }
 
 // agentTimeout is how long check waits for an agent. It can continue without one.
@@ -63,7 +65,7 @@ func (c *checkCommand) resolveTarget(ctx context.Context) (*checkTarget, error) 
 	if err != nil {
 		return nil, err
 	}
-	t := &checkTarget{client: client, existing: map[manifest.Ref]bool{}, stored: map[manifest.Ref]*appsv1.DaemonSet{}}
+	t := &checkTarget{client: client, existing: map[manifest.Ref]bool{}, stored: map[manifest.Ref]*appsv1.DaemonSet{}, storedKeys: keysByObject{}}
 	for i := range nodes.Items {
 		t.nodes = append(t.nodes, &nodes.Items[i])
 	}
@@ -161,6 +163,7 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 	if exists, known := t.existing[ref]; known {
 		return exists, nil
 	}
+	var config any
 	var err error
 	switch core := t.client.CoreV1(); ref.Kind {
 	case manifest.KindNamespace:
@@ -170,12 +173,15 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 	case manifest.KindServiceAccount:
 		_, err = core.ServiceAccounts(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case manifest.KindSecret:
-		_, err = core.Secrets(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+		config, err = core.Secrets(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	default:
-		_, err = core.ConfigMaps(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+		config, err = core.ConfigMaps(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, err
+	}
+	if err == nil {
+		t.storedKeys.add(ref, config)
 	}
 	t.existing[ref] = err == nil
 	return t.existing[ref], nil
