@@ -23,8 +23,9 @@ func newUninstallCommand(s *configSource, p process) *cobra.Command {
 		Use:   "uninstall",
 		Short: "Stop all pods and remove picket's data from this host",
 		Long: `Stop all pods on this host and remove everything that picket has created on it: images, the bridge, firewall rules, logs, runDir,
-and dataDir with its Secrets and their key. The command reads these locations from the configuration. It does not remove the programs,
-the configuration, certificates or manifests. Secrets therefore remain in manifest files, and may remain in containerd's database.
+and dataDir with its Secrets and their key. Your image archives and seccomp profiles in dataDir are removed too. The command reads these
+locations from the configuration. It does not remove the programs, the configuration, certificates or manifests. Secrets therefore remain
+in manifest files, and may remain in containerd's database.
 
 Stop picketd first. To run the pods' preStop hooks and remove this host from its fleet, run picket leave before that.`,
 		Example: `  # Leave the fleet, stop the agent, and remove all data

@@ -3,6 +3,8 @@
 package faults
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,4 +32,21 @@ func TestRealAdviceAfterReset(t *testing.T) {
 		out, code := f.shell(f.witness, "picket status && picket get nodes")
 		return code == 0 && !strings.Contains(out, f.Hosts[2].Name)
 	})
+}
+
+func TestRealResetKeepsTheUsersFiles(t *testing.T) {
+	f := newQuickFleet(t, 1, 1)
+	h := f.Hosts[0]
+	files := []string{filepath.Join(h.DataDir(), "images/notes.txt"), filepath.Join(h.DataDir(), "seccomp/app.json")}
+	for _, path := range files {
+		f.Must(os.MkdirAll(filepath.Dir(path), 0o700))
+		f.Must(os.WriteFile(path, nil, 0o600))
+	}
+
+	f.mustShell(h, "picket reset --yes")
+	for _, path := range files {
+		if _, err := os.Stat(path); err != nil {
+			t.Errorf("the user's file is gone: %v", err)
+		}
+	}
 }

@@ -30,7 +30,7 @@ func (a *Agent) reset(ctx context.Context) error {
 	a.Log.Warn("resetting this host: removing its pods, data and certificates")
 	a.CleanUps.Run(a.Log)
 	paths := a.Config.joinPaths()
-	err := Uninstall(ctx, a.Config)
+	err := removeOwn(ctx, a.Config)
 	if err == nil {
 		err = errors.Join(os.RemoveAll(paths.TokenFile), paths.RemoveAll())
 	}

@@ -32,6 +32,21 @@ var ErrInUse = errors.New("picketd is running")
 //
 // If it fails, it can be called again.
 func Uninstall(ctx context.Context, cfg Config) error {
+	if err := removeOwn(ctx, cfg); err != nil {
+		return err
+	}
+
+	for _, dir := range []string{cfg.data().join("images"), cfg.data().seccompDir()} {
+		if err := pod.RemoveTree(dir); err != nil {
+			return err
+		}
+	}
+	_ = os.Remove(cfg.DataDir) // fails if the directory has other files
+	return nil
+}
+
+// removeOwn is Uninstall without the files that the user has put into dataDir: image archives and seccomp profiles.
+func removeOwn(ctx context.Context, cfg Config) error {
 	state, err := cfg.data().lockState()
 	if err != nil {
 		return err
@@ -194,7 +209,7 @@ func RemoveFiles(c Config) error {
 	for _, name := range []string{"attach", "exec", "exits", "join", "pods", "verifiers"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}
-	for _, name := range []string{"cni", "images", "kubeconfig", "picketd.yaml", "pki", "pki.last", "pods", "seccomp", "volumes"} {
+	for _, name := range []string{"cni", "kubeconfig", "picketd.yaml", "pki", "pki.last", "pods", "volumes"} {
 		own = append(own, filepath.Join(c.DataDir, name))
 	}
 	states, _ := filepath.Glob(filepath.Join(c.DataDir, "state.db*")) // including archived states

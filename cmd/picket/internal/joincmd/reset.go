@@ -33,7 +33,8 @@ func NewResetCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			cloned disk, to rename a host, or after picket init with a wrong name.
 
 			The command stops all pods, without their preStop hooks. It deletes their images and logs, picketd's data with all objects and
-			snapshots, and the host's certificates and keys. It keeps picketd.yaml, the manifests directory and the CA directory.
+			snapshots, and the host's certificates and keys. It keeps picketd.yaml, the manifests directory, the CA directory,
+			named volumes, and your image archives and seccomp profiles.
 
 			The other hosts are not notified, because this host may be a copy of one of them.`),
 		Example: templates.Examples(`
