@@ -214,6 +214,10 @@ func TestAnotherPortGetsNoLogin(t *testing.T) {
 	}))
 	t.Cleanup(other.Close)
 
+	if _, _, header := get(t, ask(t, link)); header.Get("Set-Cookie") != "" {
+		t.Fatalf("the link sets a cookie, which every port gets: %s", header.Get("Set-Cookie"))
+	}
+
 	b := visit(t, link)
 	b.until(`location.search === ""`)
 	b.script(`location.href = "` + other.URL + `"`)
