@@ -78,6 +78,7 @@ func (c *checkResult) checkConfig(s *configSource) {
 	}
 	for _, check := range []func() error{
 		l.config.CheckCertificates, l.config.CheckGossipKeys, l.config.CheckWebConfig, l.config.CheckDashboard, l.config.CheckStateKey,
+		l.config.CheckProxies,
 	} {
 		if err := check(); err != nil {
 			c.addError(err.Error())

@@ -160,6 +160,24 @@ func TestCheckReadsTheWebConfig(t *testing.T) {
 	}
 }
 
+func TestCheckRefusesAPasswordThatIsNotEncoded(t *testing.T) {
+	const config = "manifests: DIR/manifests.d\n"
+	expect := func(config string, wantCode int, want string) {
+		t.Helper()
+		code, stdout, stderr := checked(t, config, nil)
+		if out := stdout + stderr; code != wantCode || !strings.Contains(out, want) || strings.Contains(out, "second") {
+			t.Errorf("exit code %d, want %d and %q: %s", code, wantCode, want, out)
+		}
+	}
+
+	t.Setenv("HTTPS_PROXY", "http://ana:first#second@proxy.test:3128")
+	expect(config, 1, "HTTPS_PROXY in picketd's environment is not a valid URL")
+
+	t.Setenv("HTTPS_PROXY", "ana:first%23second@proxy.test:3128")
+	expect(config, 0, "the proxy ana:xxxxx@proxy.test:3128")
+	expect(config+"prometheus: {url: 'http://ana:12/second@prometheus.test'}", 1, "must have no credentials")
+}
+
 func TestCheckReadsTheCertificateForBrowsers(t *testing.T) {
 	code, _, stderr := checked(t, "dashboard: {listen: 127.0.0.1:9748, certificate: DIR/a.crt, key: DIR/a.key}\nmanifests: DIR/manifests.d\n", nil)
 	if code != 1 || !strings.HasPrefix(stderr, "dashboard.certificate: cannot use DIR/a.crt with dashboard.key DIR/a.key: ") {

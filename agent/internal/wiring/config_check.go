@@ -122,6 +122,9 @@ func (c Config) CheckGossipKeys() error {
 // Proxy returns the proxy through which images are pulled, or "" for none.
 func (c Config) Proxy() string { return c.runtimeConfig(nil).Proxy() }
 
+// CheckProxies returns an error if the URL of a proxy in the environment is invalid.
+func (c Config) CheckProxies() error { return c.platform().Outbound(c.Runtime).Proxies().Check() }
+
 // Snapshotter asks containerd which snapshotter this host uses. It returns "" if containerd does not answer.
 func (c Config) Snapshotter() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), core.RuntimeTimeout)
@@ -158,7 +161,7 @@ func (f *validator) checkPrometheus(p PrometheusConfig) {
 	case p.URL == "":
 	case err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		f.add("prometheus.url", "must be a URL, such as http://prometheus.lan:9090")
-	case u.User != nil:
+	case strings.Contains(p.URL, "@"): // u.User misses a password with a character such as #
 		f.add("prometheus.url", "must have no credentials, because messages show the URL: move them to the file prometheus.httpConfig")
 	}
 }

@@ -30,3 +30,13 @@ func TestProgramsGetBothListsOfNoProxy(t *testing.T) {
 		t.Errorf("got %v, want %s", env, want)
 	}
 }
+
+func TestProgramsGetNoInvalidProxy(t *testing.T) {
+	t.Setenv("https_proxy", "http://ana:first#second@proxy.test")
+	t.Setenv("HTTPS_PROXY", "")
+
+	program := exec.Cmd{Env: append(os.Environ(), Host{}.Environ()...)}
+	if env := program.Environ(); !slices.Contains(env, "https_proxy=") {
+		t.Errorf("the program gets the invalid proxy")
+	}
+}

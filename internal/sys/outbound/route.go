@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/picketd/picket/internal/text/urltext"
 )
 
 const (
@@ -41,9 +43,8 @@ func (h Host) probe(ctx context.Context, server *url.URL) (Route, net.Conn) {
 	if server.Scheme != "https" {
 		return Route{}, nil
 	}
-	proxies := h.Proxies()
-	proxy, err := proxies.ProxyFunc()(server)
-	if proxy == nil || err != nil {
+	proxy, err := h.Proxies().forServer(server)
+	if proxy == nil || err != nil { // the direct connection needs no proxy, and the host reports an invalid one
 		return Route{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, directTimeout)
@@ -95,7 +96,7 @@ func (r Route) Annotate(err error) error {
 	if err == nil || r.direct == nil {
 		return err
 	}
-	return fmt.Errorf("%v; through the proxy %s: %w", r.direct, r.Proxy.Redacted(), err)
+	return fmt.Errorf("%v; through the proxy %s: %w", r.direct, urltext.Mask(r.Proxy.String()), err)
 }
 
 // Transport sends occasional requests, each on a new connection. A proxy in picketd's own environment applies as in any Go program.
@@ -107,7 +108,7 @@ type Transport struct {
 
 // RoundTrip implements http.RoundTripper.
 func (t Transport) RoundTrip(request *http.Request) (*http.Response, error) {
-	proxy, err := Host{}.Proxies().ForRequest()(request)
+	proxy, err := Host{}.Proxies().ForRequest(request)
 	if err != nil {
 		return nil, err
 	}

@@ -1,11 +1,9 @@
 package image
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path/filepath"
 
@@ -57,16 +55,9 @@ func (c *errorHook) Fire(e *logrus.Entry) error {
 
 // Proxy describes the proxy through which images are pulled, or returns "" if there is none. address is containerd's socket.
 func Proxy(address string) string {
-	p := outbound.Host{Containerd: address}.Proxies()
-	if proxy := cmp.Or(p.HTTPSProxy, p.HTTPProxy); proxy != "" {
-		return fmt.Sprintf("images are pulled through the proxy %s from %s's environment", withoutPassword(proxy), p.Owner)
+	proxy := outbound.Host{Containerd: address}.Proxies().Describe()
+	if proxy == "" {
+		return ""
 	}
-	return ""
-}
-
-func withoutPassword(address string) string {
-	if u, err := url.Parse(address); err == nil {
-		return u.Redacted()
-	}
-	return "(invalid URL)"
+	return "images are pulled through " + proxy
 }

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -53,6 +54,36 @@ func containerdRunAs(t *testing.T, args []string, environment ...string) string 
 		t.Fatal(err)
 	}
 	return socket
+}
+
+// A pull neither prints the password of an invalid proxy, nor bypasses that proxy.
+func TestInvalidProxyIsRefused(t *testing.T) {
+	for _, password := range []string{"first#second", "12#second", "first/second", "first%second"} {
+		t.Setenv("HTTPS_PROXY", "http://ana:"+password+"@127.0.0.1:1")
+		t.Setenv("NO_PROXY", "direct.example")
+
+		s := &puller{client: &containerd.Client{}}
+		g := s.openRegistry(t.Context(), imageName{record: "registry.example/web:1", registry: "registry.example"}, Credential{}, nil)
+		defer g.close()
+		dial := func(_ context.Context, _, address string) (net.Conn, error) { return nil, errors.New("dialed " + address) }
+		client := &http.Client{Transport: &http.Transport{DialContext: dial}}
+		if err := g.configureClient(client); err != nil {
+			t.Fatal(err)
+		}
+
+		for server, want := range map[string]string{
+			"https://registry.example": "HTTPS_PROXY in picketd's environment is not a valid URL",
+			"https://direct.example":   "dialed direct.example:443",
+		} {
+			_, err := client.Get(server)
+			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "second") {
+				t.Errorf("%s with the password %s: got %v, want %s", server, password, err, want)
+			}
+		}
+		if text := Proxy(""); strings.Contains(text, "second") {
+			t.Errorf("the description has the password: %s", text)
+		}
+	}
 }
 
 // Images come through the proxy that containerd has, and an error names it.

@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/picketd/picket/internal/sys/outbound"
+	"github.com/picketd/picket/internal/text/urltext"
 )
 
 const (
@@ -59,7 +60,7 @@ type registryClient struct {
 
 // openRegistry returns a client without connecting. all lists the available logins, from which the login for a mirror is selected.
 func (p *puller) openRegistry(ctx context.Context, image imageName, login Credential, all []Credential) *registryClient {
-	proxy := outbound.Host{Containerd: p.client.Config.Address}.Proxies().ForRequest()
+	proxy := outbound.Host{Containerd: p.client.Config.Address}.Proxies().ForRequest
 	g := &registryClient{read: byteCounter{total: &p.traffic.registries}, image: image, login: login, all: all, proxy: proxy, hosts: map[string]bool{}}
 	g.setIdleTimeout(pullIdleTimeout)
 	g.limits.limits = &p.limits
@@ -174,7 +175,7 @@ func (g *registryClient) annotateProxy(request *http.Request, err error) error {
 		return err
 	}
 	if proxy, _ := g.proxy(request); proxy != nil {
-		return fmt.Errorf("through the proxy %s: %w", proxy.Redacted(), err)
+		return fmt.Errorf("through the proxy %s: %w", urltext.Mask(proxy.String()), err)
 	}
 	return err
 }

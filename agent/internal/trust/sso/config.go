@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
+
+	"github.com/picketd/picket/internal/text/urltext"
 )
 
 // Issuer is an item of oidc.issuers in picketd.yaml.
@@ -74,5 +76,5 @@ func checkURL(text string) error {
 	if u.Scheme == "https" || (u.Scheme == "http" && isLocal) {
 		return nil
 	}
-	return fmt.Errorf("%s must use https", text)
+	return fmt.Errorf("%s must use https", urltext.Mask(text))
 }

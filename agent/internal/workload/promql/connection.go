@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/sys/outbound"
+	"github.com/picketd/picket/internal/text/urltext"
 )
 
 const (
@@ -56,6 +57,9 @@ func (c Client) connect() (connection, error) {
 			return connection{}, fmt.Errorf("prometheus.httpConfig on %s: %s cannot be read, or is not in the format of Prometheus' http_config", c.Host, c.HTTPConfig)
 		}
 	}
+	if err := checkProxies(settings); err != nil {
+		return connection{}, fmt.Errorf("prometheus.httpConfig on %s: proxy_url in %s %w", c.Host, c.HTTPConfig, err)
+	}
 	route := c.setProxy(&settings.ProxyConfig, c.URL)
 	if token := settings.OAuth2; token != nil {
 		c.setProxy(&token.ProxyConfig, token.TokenURL)
@@ -75,6 +79,24 @@ func (c Client) connect() (connection, error) {
 		return connection{}, fmt.Errorf("prometheus.url on %s: %s", c.Host, clean(err.Error()))
 	}
 	return connection{client, httpClient, route}, nil
+}
+
+// checkProxies refuses a proxy_url in which the parser has taken a part of the login for the proxy's address.
+func checkProxies(settings *config.HTTPClientConfig) error {
+	proxies := []*url.URL{settings.ProxyURL.URL}
+	if settings.OAuth2 != nil {
+		proxies = append(proxies, settings.OAuth2.ProxyURL.URL)
+	}
+
+	for _, proxy := range proxies {
+		if proxy == nil || proxy.String() == "" {
+			continue
+		}
+		if _, err := urltext.ParseProxy(proxy.String()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // setProxy gives settings without a proxy the host's route to a server.

@@ -109,6 +109,7 @@ func TestAnswersAreInput(t *testing.T) {
 		"a long text":          {"", answer(500, strings.Repeat("x", 2*maxAnswer)), "500 Internal Server Error: xxx"},
 		"a login page":         {"", answer(200, "<html>Sign in"), "not from Prometheus' API: <html>Sign in"},
 		"a wrong password":     {"basic_auth: {username: door, password: hunter2}", echo, "401 Unauthorized: wrong login xxxxx Basic xxxxx"},
+		"an invalid proxy":     {"proxy_url: http://ana:12/hunter2@proxy.test", echo, "is not a valid URL"},
 		"a wrong token":        {"authorization: {credentials: hunter2}", echo, "Bearer xxxxx"},
 		"a wrong header":       {"http_headers: {X-Key: {secrets: [hunter2]}}", echo, "wrong login xxxxx"},
 		"no token server":      {oauth("http://hunter2@SERVER/hunter2?key=hunter2"), hangUp, "cannot get a token from oauth2.token_url"},

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/text/urltext"
 )
 
 const (
@@ -149,7 +150,7 @@ func noDoorError(links []link, errs []error) error {
 	}
 	if i := slices.IndexFunc(links, func(l link) bool { return l.proxy != nil }); i >= 0 {
 		fmt.Fprintf(&text, "\nThe connections use the proxy %s, from HTTPS_PROXY or the kubeconfig's proxy-url. Check the proxy, or add the doors "+
-			"to NO_PROXY", links[i].proxy.Redacted())
+			"to NO_PROXY", urltext.Mask(links[i].proxy.String()))
 	}
 	return fmt.Errorf("cannot connect to any door of the fleet:%s", &text)
 }
