@@ -32,7 +32,7 @@ contents:
   - {src: "${STAGE}/share/zsh/site-functions/_picket", dst: /usr/share/zsh/vendor-completions/_picket, expand: true, packager: deb}
   - {src: "${STAGE}/share/zsh/site-functions/_picket", dst: /usr/share/zsh/site-functions/_picket, expand: true, packager: rpm}
   - {src: configs/picketd.yaml, dst: /etc/picket/picketd.yaml, type: config|noreplace, file_info: {mode: 0644}}
-  - {dst: /etc/picket/manifests.d, type: dir}
+  - {dst: /etc/picket/manifests.d, type: dir, file_info: {mode: 0700}}
   - {dst: /etc/picket/pki, type: dir, file_info: {mode: 0700}}
   - {src: "${STAGE}/changelog.gz", dst: /usr/share/doc/picket/changelog.Debian.gz, expand: true, packager: deb}
   - {src: packaging/deb/copyright, dst: /usr/share/doc/picket/copyright, packager: deb, file_info: {mode: 0644}}

@@ -13,8 +13,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 func hostPathType(s *corev1.HostPathVolumeSource) corev1.HostPathType {
@@ -138,6 +140,12 @@ func createUntypedHostPath(s *corev1.HostPathVolumeSource) error {
 
 // createHostPath creates an empty file for the type FileOrCreate, and a directory for any other type.
 func createHostPath(path string, kind corev1.HostPathType) error {
+	if parent := filepath.Dir(filepath.Clean(path)); filepath.Base(parent) == wellknown.NamedVolumes {
+		if err := file.MkdirPrivate(parent); err != nil { // a volume itself has the mode that its image gives it
+			return fmt.Errorf("cannot create the directory of the named volumes: %w", err)
+		}
+	}
+
 	if kind != corev1.HostPathFileOrCreate {
 		if err := os.MkdirAll(path, 0o755); err != nil {
 			return fmt.Errorf("cannot create hostPath directory: %w", err)

@@ -51,11 +51,13 @@ func (d daemonDiscovery) handler(write func(out *bufio.Writer, targets []daemonT
 		selects := func(namespace, name string) bool {
 			return cmp.Or(query.Get("namespace"), namespace) == namespace && cmp.Or(query.Get("daemonset"), name) == name
 		}
-		targets, err := d.targets(r.Context(), selects)
+		targets, err := d.targets(r, selects)
 		if err != nil { // Prometheus keeps the list that it has
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+		d.Withheld.record(targets, selects)
+
 		w.Header().Set("Content-Type", "application/json")
 		out := bufio.NewWriterSize(w, 32<<10)
 		write(out, targets, selects)
@@ -64,8 +66,8 @@ func (d daemonDiscovery) handler(write func(out *bufio.Writer, targets []daemonT
 }
 
 // targets returns the annotated pods, including those that are not ready and those of hosts that are down, so that their series up is 0.
-func (d daemonDiscovery) targets(ctx context.Context, selects func(namespace, name string) bool) ([]daemonTarget, error) {
-	pods, err := d.Pods(ctx, annotationScrape)
+func (d daemonDiscovery) targets(r *http.Request, selects func(namespace, name string) bool) ([]daemonTarget, error) {
+	pods, err := d.Pods(r.Context(), annotationScrape)
 	if err != nil {
 		return nil, err
 	}
@@ -80,10 +82,15 @@ func (d daemonDiscovery) targets(ctx context.Context, selects func(namespace, na
 	slices.SortFunc(pods, func(a, b others.Summary) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.DaemonSet, b.DaemonSet), strings.Compare(a.Host, b.Host))
 	})
+
+	hasLoggedIn := d.HasLoggedIn(r)
 	var targets []daemonTarget
 	for _, pod := range pods {
 		if n := byName[pod.Host]; n != nil && pod.Value(annotationScrape) != "false" && selects(pod.Namespace, pod.DaemonSet) {
 			e, err := endpointOf(pod, nodes.InternalIP(n.Status.Addresses))
+			if err == nil && e.needsLogin() && !hasLoggedIn {
+				err = errNeedsLogin
+			}
 			targets = append(targets, daemonTarget{pod, n, e, err})
 		}
 	}

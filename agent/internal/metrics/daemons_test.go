@@ -87,7 +87,8 @@ func BenchmarkDaemonTargets(b *testing.B) {
 	}
 	mux := newHealthMux(Content{
 		Members: func() cluster.Snapshot { return members }, Node: func(name string) *corev1.Node { return byName[name] },
-		Pods: func(context.Context, string) ([]others.Summary, error) { return pods, nil },
+		Pods:        func(context.Context, string) ([]others.Summary, error) { return pods, nil },
+		HasLoggedIn: func(*http.Request) bool { return false }, Withheld: &Withheld{},
 	})
 	if w := ask(mux, http.MethodGet, "/sd/daemons", "192.0.2.1:1234"); strings.Count(w.Body.String(), "targets") != len(pods) {
 		b.Fatalf("%.200s", w.Body)

@@ -31,6 +31,19 @@ type endpoint struct {
 	labels map[string]string // scheme, path and query; without an annotation, those of the scrape job apply
 }
 
+// parameterLabel begins the label of a parameter in a target's URL.
+const parameterLabel = "__param_"
+
+// needsLogin reports whether the endpoint's URL has a parameter that can be a token.
+func (e endpoint) needsLogin() bool {
+	for name := range e.labels {
+		if strings.HasPrefix(name, parameterLabel) && name != parameterLabel+publicParameter {
+			return true
+		}
+	}
+	return false
+}
+
 // endpointOf returns the endpoint of an annotated pod on the host with the address hostIP. Its errors include the fix.
 func endpointOf(pod others.Summary, hostIP string) (e endpoint, err error) {
 	if value := pod.Value(annotationScrape); value != "true" {
@@ -79,9 +92,9 @@ func urlLabels(pod others.Summary) (map[string]string, error) {
 	}
 	for name := range parameters {
 		if notInLabel.MatchString(name) { // one invalid label makes Prometheus refuse the whole list
-			return nil, fmt.Errorf("%s has the parameter %q, which is not a valid label name: set it in params of the scrape job", annotationPath, name)
+			return nil, fmt.Errorf("%s has a parameter that is not a valid label name: set it in params of the scrape job", annotationPath)
 		}
-		labels["__param_"+name] = parameters.Get(name)
+		labels[parameterLabel+name] = parameters.Get(name)
 	}
 	return labels, nil
 }

@@ -42,6 +42,10 @@ type Content struct {
 	Live       []Check                        // /healthz: restart the agent when one fails
 	Ready      []Check                        // /readyz: the host is not ready while one fails
 
+	// HasLoggedIn reports whether a client may get the targets of /sd/daemons that can have a token. Withheld records those that it may not.
+	HasLoggedIn func(*http.Request) bool
+	Withheld    *Withheld
+
 	errorLog promhttp.Logger // may be nil
 }
 

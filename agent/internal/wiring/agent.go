@@ -83,6 +83,7 @@ type Agent struct {
 	listeners         []net.Listener
 	MetricsServer     *http.Server // metrics and health
 	MetricsHandler    http.Handler // of MetricsServer, without the authentication of metrics.webConfig
+	withheld          metrics.Withheld
 	MetricsListener   net.Listener
 	DashboardListener net.Listener // of the dashboard; nil if it is not served
 
@@ -169,7 +170,7 @@ func NewOn(cfg Config, p *Platform) (_ *Agent, err error) {
 	}
 	a.MetricsServer = metrics.NewServer(metrics.Content{
 		Metrics: registry, Kubernetes: a.kubernetesMetrics(), Members: a.Fleet.Members, Node: a.Loop.NodeObject, Live: a.liveChecks(), Ready: a.readyChecks(),
-		Pods: annotatedPods(a.Loop),
+		Pods: annotatedPods(a.Loop), HasLoggedIn: cfg.Metrics.hasLoggedIn, Withheld: &a.withheld,
 	}, a.Log)
 	a.MetricsHandler = a.MetricsServer.Handler
 	return a, nil
@@ -182,25 +183,6 @@ func (a *Agent) PrepareManifests(audit *slog.Logger) {
 	a.files = filesync.NewConsumer(a.Loop.FileSync)
 	a.Directory = manifest.NewDirectory(manifest.DirectoryConfig{Path: a.Config.Manifests, Recursive: a.Config.ManifestsRecursive, Consumer: a.files, Logger: a.Log})
 	a.Pruner = &pruner.Pruner{Env: a.Loop.Env, Specs: a.Loop.Specs, Hosts: a.Loop.Hosts, Progress: a.Loop.Progress, Files: a.files, Directory: a.Directory, Audit: audit}
-}
-
-// makeDirectories creates the agent's directories. The data directory is private because it holds Secrets.
-func (a *Agent) makeDirectories() error {
-	for _, dir := range []struct {
-		key, path string
-		mode      os.FileMode
-	}{{"dataDir", a.Config.DataDir, 0o700}, {"dataDir", a.Config.data().PodsDir(), 0o700}, {"runDir", a.Config.RunDir, 0o755}} {
-		if err := os.MkdirAll(dir.path, dir.mode); err != nil {
-			return fmt.Errorf("cannot create %s: %w", dir.key, err)
-		}
-	}
-	if err := os.MkdirAll(a.Config.Manifests, 0o755); err != nil {
-		a.Log.Warn("cannot create the missing manifests directory", "error", err)
-	}
-	if err := os.Chmod(a.Config.DataDir, 0o700); err != nil {
-		return fmt.Errorf("cannot restrict the permissions of dataDir: %w", err)
-	}
-	return nil
 }
 
 // openListeners opens all listeners. New calls it, so that picketd fails at startup if a port is in use.

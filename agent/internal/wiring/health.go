@@ -65,10 +65,12 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 	return func(ctx context.Context, unsaved error) {
 		var results []checkResult
 		if unsaved == nil { // these would block on a disk that hangs
+			_ = a.closeUsersDirectories() // the start has logged a failure
 			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.Trust.identityCopy.RetryFailed(), a.Loop.Recovery.MarkWrite.RetryFailed())
 			results = []checkResult{
 				{condition.AuditLogFailed, reasons.CannotWrite, a.audit.Resume()},
 				{condition.DashboardCertificateInvalid, reasons.InvalidCertificate, a.Config.Dashboard.certificateError()},
+				{condition.ProxyInvalid, reasons.InvalidURL, a.Config.CheckProxies()},
 			}
 		}
 		l, failing := a.Loop, errors.Join(a.failures.Err(), checkKubelet())
@@ -79,6 +81,7 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 			for _, r := range append(results,
 				checkResult{condition.StorageFailed, reasons.CannotWrite, unsaved},
 				checkResult{condition.OperationFailing, reasons.ErrorPersists, failing},
+				checkResult{condition.ScrapeTargetsWithheld, reasons.LoginRequired, a.withheld.Err()},
 				checkResult{condition.StateDamaged, reasons.UnreadableObject, unreadableObjects(l)},
 				checkResult{condition.UnmanagedContainers, reasons.DaemonSetUnknown, localpods.UnknownPods(l.LocalPods)},
 			) {

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/sys/freebind"
 	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/sys/netif"
@@ -43,6 +44,7 @@ type Platform struct {
 	Measure        func(nodefs, imagefs string) hostinfo.Supplies
 	OpenForwarding func(runtime.Config, context.Context) string
 	kubeletFiles   []string         // one of them exists if a kubelet is installed
+	namedVolumes   string           // their directory; empty if the host has none
 	Now            func() time.Time // of the loop and of this host's certificates
 	WatchManifests func(*manifest.Directory, context.Context)
 }
@@ -64,6 +66,7 @@ func RealPlatform() *Platform {
 		Measure:        hostinfo.Measure,
 		OpenForwarding: runtime.Config.OpenForwarding,
 		kubeletFiles:   append(podapi.KubeletFiles(), kubeletState),
+		namedVolumes:   wellknown.NamedVolumesDir,
 		Now:            time.Now,
 		WatchManifests: (*manifest.Directory).Run,
 	}

@@ -100,9 +100,14 @@ var (
 	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", List: true, DuringReboot: true})
 	PodRouteDiverted   = define(Row{Type: reasons.PodRouteDiverted, Title: "Pod route diverted"})
 	PodsUnstable       = define(Row{Type: daemonset.NodePodsUnstable, Title: "Pods unstable", DuringReboot: true})
+	ProxyInvalid       = define(Row{Type: "ProxyInvalid", Title: "Proxy invalid", Command: "systemctl cat picketd containerd  # on HOST"})
 	RestartNeeded      = define(Row{
 		Type: "RestartNeeded", Title: "Restart needed",
 		Command: "systemctl restart picketd  # on HOST; its containers keep running",
+	})
+	ScrapeTargetsWithheld = define(Row{
+		Type: "ScrapeTargetsWithheld", Title: "Scrape targets withheld",
+		Command: "man picketd.yaml  # on HOST; see metrics.webConfig",
 	})
 	SecretsLocked   = define(Row{Type: reasons.SecretsLocked, Title: "Secrets locked"})
 	ServiceConflict = define(Row{

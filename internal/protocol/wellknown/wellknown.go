@@ -21,6 +21,9 @@ const AnnotationDoor = "picket.io/door"
 // NamedVolumes is the name of a directory whose subdirectories are like Docker's named volumes: an empty one gets the image's files.
 const NamedVolumes = "picket-volumes"
 
+// NamedVolumesDir has the named volumes of converted Docker lines and compose files. Only root may access it.
+const NamedVolumesDir = "/var/lib/" + NamedVolumes
+
 // The default ports.
 const (
 	GossipPort    = 9745

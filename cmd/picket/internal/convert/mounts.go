@@ -165,7 +165,7 @@ func (c *converter) mountNamed(mount corev1.VolumeMount, key string) {
 	} else if info, err := os.Stat(c.localPath(key)); err == nil && info.Mode().IsRegular() {
 		c.warn("%s: %s is the name of a volume. To mount the file, write ./%[2]s", c.spell("volumes"), key)
 	}
-	dir := path.Join("/var/lib", wellknown.NamedVolumes, name)
+	dir := path.Join(wellknown.NamedVolumesDir, name)
 	c.note("the volume at %s is the directory %s on each host. It outlasts the DaemonSet, and Docker's data is not copied there", mount.MountPath, dir)
 	c.mount(mount, name, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: new(corev1.HostPathDirectoryOrCreate)}})
 }
