@@ -28,6 +28,8 @@ const archiveHeadSize = 16 << 10
 // FailIncompleteCopies makes `picket cp` fail if it has not copied its source from a container. kubectl exits at the end of tar's archive,
 // before the exit code of tar arrives.
 func FailIncompleteCopies(root *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams) {
+	f = cmdutil.NewFactory(cmdutil.NewMatchVersionFlags(f)) // it adds the API version that an exec needs
+
 	cli.MustFind(root, "cp").Run = func(cmd *cobra.Command, args []string) {
 		o := cp.NewCopyOptions(streams)
 		o.Container = cmdutil.GetFlagString(cmd, "container")
