@@ -30,12 +30,12 @@ linters:
           list-mode: lax
           files: ["**/internal/sys/**.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "!$test"]
           deny: *picket
-          allow: [&sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/cluster/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
+          allow: [&text github.com/picketd/picket/internal/text/, &sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/cluster/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
         spec:
           list-mode: lax
           files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/agent/fleetlevel/*.go", "!$test"]
           deny: *picket
-          allow: [&text github.com/picketd/picket/internal/text/, &spec github.com/picketd/picket/internal/spec/, *reasons]
+          allow: [*text, &spec github.com/picketd/picket/internal/spec/, *reasons]
         protocol:
           list-mode: lax
           files: ["**/internal/protocol/**.go", "!$test"]
@@ -55,7 +55,7 @@ linters:
           list-mode: lax
           files: ["**/runtime/**.go", "!$test"]
           deny: *picket
-          allow: [*sys, *protocol, github.com/picketd/picket/runtime, github.com/picketd/picket/internal/testkit/sandbox$] # for runtimetest
+          allow: [*text, *sys, *protocol, github.com/picketd/picket/runtime, github.com/picketd/picket/internal/testkit/sandbox$] # for runtimetest
         cluster: # it replicates bytes, and knows nothing of Kubernetes objects or containers
           list-mode: lax
           files: ["**/cluster/**.go", "!$test"]

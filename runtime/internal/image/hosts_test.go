@@ -65,7 +65,9 @@ func TestInvalidProxyIsRefused(t *testing.T) {
 		s := &puller{client: &containerd.Client{}}
 		g := s.openRegistry(t.Context(), imageName{record: "registry.example/web:1", registry: "registry.example"}, Credential{}, nil)
 		defer g.close()
-		dial := func(_ context.Context, _, address string) (net.Conn, error) { return nil, errors.New("dialed " + address) }
+		dial := func(_ context.Context, _, address string) (net.Conn, error) {
+			return nil, errors.New("dialed " + address)
+		}
 		client := &http.Client{Transport: &http.Transport{DialContext: dial}}
 		if err := g.configureClient(client); err != nil {
 			t.Fatal(err)
