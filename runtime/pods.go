@@ -145,6 +145,10 @@ func (r *Runtime) Traffic(podUIDs []string) map[string][]Interface { return r.ne
 // allows them. It returns "" if there are none. The result may be some seconds old.
 func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
+// TakePassedRules returns the host's firewall rules that have begun to apply to pods since the last call, because the rules for pods have
+// moved behind them. Each has the form of the command that appends it. Of many rules, it returns the first few.
+func (r *Runtime) TakePassedRules() []string { return r.network.TakePassedRules() }
+
 // PodRanges are the address ranges of the built-in network in a fleet.
 type PodRanges = network.Ranges
 

@@ -420,6 +420,9 @@ func (f *Fake) NetworkRefused() string {
 	return f.refused
 }
 
+// TakePassedRules returns nil: the fake has no firewall.
+func (f *Fake) TakePassedRules() []string { return nil }
+
 // PodRangeStatus returns the zero value: the fake has no bridge.
 func (f *Fake) PodRangeStatus() runtime.PodRangeStatus { return runtime.PodRangeStatus{} }
 

@@ -80,6 +80,7 @@ var ordinaryHosts = []ordinaryHost{
 	{name: "ufw_that_denies_routing", story: func(s *site) { s.shell(enableUFW); s.blockPodsWithUFW("route deny from any to any") }},
 	{name: "ufw_that_rejects_routing", setup: enableUFW, story: func(s *site) { s.blockPodsWithUFW("default reject routed") }},
 	{name: "default_policy_after_picket", story: func(s *site) { s.shell("iptables -A FORWARD -j REJECT") }},
+	{name: "port_closed_behind_other_rules", story: (*site).closePortBehindOtherRules},
 	{name: "systemd-resolved", setup: `mkdir /run/systemd/resolve
 		cp /etc/resolv.conf /run/systemd/resolve; echo nameserver 127.0.0.53 >/etc/resolv.conf`},
 	{name: "dnsmasq_on_loopback", setup: "echo nameserver 127.0.0.1 >/etc/resolv.conf", warning: "loopback"},
@@ -171,6 +172,18 @@ func (s *site) closePortWithUFW() {
 	}
 	s.Must(s.podFetches(router))
 	s.shell("ufw route delete " + rule)
+}
+
+// closePortBehindOtherRules appends a rule for the pod's port behind a rule that does not concern pods.
+func (s *site) closePortBehindOtherRules() {
+	const rule = "FORWARD -o picket+ -p tcp -m tcp --dport 80 -j DROP"
+	s.shell("iptables -A FORWARD -i wg0 -j DROP; iptables -A " + rule)
+
+	s.Until("the port is closed", func() bool { return s.answers(s.witness, s.address, 8080, "pod") != nil })
+	s.awaitOutput("iptables -A "+rule, "get", "events", "--field-selector=reason=FirewallRulesMoved")
+	s.Must(s.podFetches(router))
+
+	s.shell("iptables -D " + rule)
 }
 
 // blockPodsWithUFW follows the remedy for a rule that takes the pods' network. It must leave ufw working, and open no port by itself.

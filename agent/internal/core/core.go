@@ -109,6 +109,7 @@ type ContainerRuntime interface {
 	PresentImages(ctx context.Context) (map[string]string, error)
 	ImageRoomWanted() <-chan struct{}
 	NetworkRefused() string
+	TakePassedRules() []string
 	NetworkNotReady() error
 	PodRangeStatus() runtime.PodRangeStatus
 	CheckDefaultRuntime(ctx context.Context) (problem string, err error)

@@ -345,6 +345,7 @@ func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 			imagefs = dir
 		}
 		r := p.Measure(k.dataDir, imagefs)
+		k.reportPassedRules()
 		refused := nodes.Shorten(k.Runtime.NetworkRefused())
 		podRange, outdated := k.Runtime.PodRangeStatus(), ""
 		if len(podRange.Outdated) > 0 {
@@ -365,6 +366,13 @@ func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 		})
 		return nil
 	}}
+}
+
+// reportPassedRules records an event for each rule of the host's firewall that may now refuse the traffic of running pods.
+func (k *Housekeeper) reportPassedRules() {
+	for _, rule := range k.Runtime.TakePassedRules() {
+		k.Loop.Warn(reasons.FirewallRulesMoved, fmt.Errorf("picketd has moved its rules behind this rule, which now also applies to pods: %s", rule))
+	}
 }
 
 // forwardingTask warns that an earlier release may have made the host a router. A condition would fail the health checks of an upgrade.

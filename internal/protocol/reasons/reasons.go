@@ -84,6 +84,7 @@ const (
 	CannotWrite                  = "CannotWrite"
 	ClusterIPChanged             = "ClusterIPChanged"
 	ErrorPersists                = "ErrorPersists"
+	FirewallRulesMoved           = "FirewallRulesMoved"
 	ForwardingRefused            = "ForwardingRefused"
 	FreeDiskSpaceFailed          = "FreeDiskSpaceFailed"
 	HostForwardsAll              = "HostForwardsAll"

@@ -86,6 +86,7 @@ type Network struct {
 	rangeRules *rangeRules
 	routes     routeCache
 	exempted   appliedExemptions
+	passed     passedRules
 	forwarding [2]*forwarding // IPv4 and IPv6
 	// portsMu is held while host ports are checked and taken.
 	portsMu sync.Mutex

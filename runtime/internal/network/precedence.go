@@ -4,16 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // picket's rules in the chain FORWARD accept, so a rule behind them has no effect on pods. But a firewall that starts after the first pod
-// appends its rules. So picket's rules move behind each rule that refuses particular traffic. They never pass a rule that may refuse all
-// traffic of pods without naming them: that is a default policy, and they exist to exempt pods from it.
+// appends its rules. So picket's rules move behind each restriction: a rule that refuses the packets that it selects. They never pass a rule
+// that refuses without selecting anything. That is a default policy, and they exist to exempt pods from it.
+
+// maxPassedRules bounds the rules that wait for TakePassedRules. A block list can append thousands at once.
+const maxPassedRules = 20
+
+// passedRules are the host's rules that picket's rules have moved behind. It is safe for concurrent use.
+type passedRules struct {
+	mu    sync.Mutex
+	rules []string
+}
+
+func (p *passedRules) add(rule string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.rules) < maxPassedRules {
+		p.rules = append(p.rules, rule)
+	}
+}
+
+// TakePassedRules returns the rules that picket's rules have moved behind since the last call, as the commands that append them.
+func (n *Network) TakePassedRules() []string {
+	n.passed.mu.Lock()
+	defer n.passed.mu.Unlock()
+
+	rules := n.passed.rules
+	n.passed.rules = nil
+	return rules
+}
 
 // yieldToHostRules moves picket's rules behind the restrictions that were appended to FORWARD.
 func (n *Network) yieldToHostRules(ctx context.Context) error {
@@ -24,20 +50,34 @@ func (n *Network) yieldToHostRules(ctx context.Context) error {
 
 	var errs []error
 	for _, iptables := range n.cfg.iptablesCommands() {
-		isOwn := func(rule string) bool {
-			isFilterRule := slices.ContainsFunc(n.cfg.filterRules(iptables), func(r filterRule) bool { return r.spec == rule })
-			return isFilterRule || strings.HasSuffix(rule, n.rangeRules.ending())
-		}
-		// The whole table can have a block list that changes all the time.
-		if !n.listChains(ctx, iptables, "FORWARD").hasAppendedRules(isOwn) {
-			continue
-		}
-		if moves := n.listChains(ctx, iptables).movesOf(isOwn); len(moves) > 0 {
-			n.log.Info("the host has new firewall rules; moving the rules for pods behind them", "program", iptables)
-			errs = append(errs, n.exec.applyRules(ctx, iptables, "filter", moves...))
-		}
+		errs = append(errs, n.yieldInFamily(ctx, iptables))
 	}
 	return errors.Join(errs...)
+}
+
+func (n *Network) yieldInFamily(ctx context.Context, iptables string) error {
+	isOwn := func(rule string) bool {
+		isFilterRule := slices.ContainsFunc(n.cfg.filterRules(iptables), func(r filterRule) bool { return r.spec == rule })
+		return isFilterRule || strings.HasSuffix(rule, n.rangeRules.ending())
+	}
+
+	// The whole table can have a block list that changes all the time.
+	if !n.listChains(ctx, iptables, "FORWARD").hasAppendedRules(isOwn) {
+		return nil
+	}
+	commands, passed := n.listChains(ctx, iptables).planMoves(isOwn)
+	if len(commands) == 0 {
+		return nil
+	}
+
+	n.log.Info("the host has new firewall rules; moving the rules for pods behind them", "program", iptables, "rules", len(passed))
+	if err := n.exec.applyRules(ctx, iptables, "filter", commands...); err != nil {
+		return err
+	}
+	for _, rule := range passed {
+		n.passed.add(iptables + " -A " + rule)
+	}
+	return nil
 }
 
 // listChains reads one chain, or all.
@@ -45,134 +85,59 @@ func (n *Network) listChains(ctx context.Context, iptables string, chain ...stri
 	listing, err := n.exec.run(ctx, nil, os.Environ(), iptables, append([]string{"--wait", "--list-rules"}, chain...)...)
 	if err != nil {
 		n.log.Debug("cannot list the firewall rules", "error", err) // the host does not manage them with iptables
-		return filterChains{}
+		return nil
 	}
-	return parseChains(string(listing), n.cfg.Bridge, bridgeSubnets(n.cfg.Bridge))
+	return parseChains(string(listing))
 }
 
-// filterChains has the rules of the table filter.
-type filterChains struct {
-	rules  map[string][]string // by chain; each begins with its chain, and lacks the text of comments
-	bridge string
-	pods   []netip.Prefix
-}
-
-func parseChains(listing, bridge string, pods []netip.Prefix) filterChains {
-	c := filterChains{rules: map[string][]string{}, bridge: bridge, pods: pods}
-	for line := range strings.SplitSeq(listing, "\n") {
-		if rule, ok := strings.CutPrefix(line, "-A "); ok {
-			chain, _, _ := strings.Cut(rule, " ")
-			c.rules[chain] = append(c.rules[chain], quotedText.ReplaceAllString(rule, `""`))
-		}
-	}
-	return c
-}
-
-// hasAppendedRules reports whether another rule follows one of the selected rules of FORWARD.
+// hasAppendedRules reports whether another rule follows one of picket's rules in FORWARD.
 func (c filterChains) hasAppendedRules(isOwn func(rule string) bool) bool {
-	forward := c.rules["FORWARD"]
+	forward := c["FORWARD"]
 	first := slices.IndexFunc(forward, isOwn)
 	return first >= 0 && slices.ContainsFunc(forward[first:], func(rule string) bool { return !isOwn(rule) })
 }
 
-// movesOf returns the commands that move the selected rules of FORWARD.
-func (c filterChains) movesOf(isOwn func(rule string) bool) (commands []string) {
-	forward := slices.Clone(c.rules["FORWARD"])
-	for from, rule := range slices.Backward(c.rules["FORWARD"]) {
+// planMoves returns the commands that move picket's rules in FORWARD, and the restrictions that these rules pass.
+func (c filterChains) planMoves(isOwn func(rule string) bool) (commands, passed []string) {
+	forward := slices.Clone(c["FORWARD"])
+	isPassed := map[string]bool{}
+	for from, rule := range slices.Backward(c["FORWARD"]) {
 		// An earlier copy was inserted by an admin, to let pods pass.
 		if !isOwn(rule) || hasCopy(forward, rule) {
 			continue
 		}
-		if to := c.lastRestriction(forward, from); to > from {
-			commands = append(commands, "-D "+rule, fmt.Sprintf("-I FORWARD %d%s", to+1, strings.TrimPrefix(rule, "FORWARD")))
-			forward = slices.Insert(slices.Delete(forward, from, from+1), to, rule)
+		restrictions := c.restrictionsBehind(forward, from)
+		if len(restrictions) == 0 {
+			continue
 		}
+
+		for _, i := range restrictions {
+			isPassed[forward[i]] = true
+		}
+		to := restrictions[len(restrictions)-1]
+		commands = append(commands, "-D "+rule, fmt.Sprintf("-I FORWARD %d%s", to+1, strings.TrimPrefix(rule, "FORWARD")))
+		forward = slices.Delete(forward, from, from+1)
+		forward = slices.Insert(forward, to, rule)
 	}
-	return commands
+
+	passed = slices.DeleteFunc(forward, func(rule string) bool { return !isPassed[rule] })
+	return commands, passed
 }
 
 func hasCopy(rules []string, rule string) bool {
 	return slices.Contains(rules[slices.Index(rules, rule)+1:], rule)
 }
 
-// lastRestriction returns the index of the last rule that the rule at from must follow, or from if there is none.
-func (c filterChains) lastRestriction(forward []string, from int) (last int) {
-	last = from
+// restrictionsBehind returns the indexes of the restrictions between the rule at from and the next policy.
+func (c filterChains) restrictionsBehind(forward []string, from int) (indexes []int) {
 	for i := from + 1; i < len(forward); i++ {
-		effect := c.effectOf(forward[i])
+		effect := c.effectOf(parseRule(forward[i]))
 		if effect == refusesTheRest {
 			break
 		}
 		if effect == refusesSome {
-			last = i
+			indexes = append(indexes, i)
 		}
 	}
-	return last
-}
-
-// ruleEffect is how much traffic a rule refuses.
-type ruleEffect int
-
-const (
-	refusesNothing ruleEffect = iota
-	refusesSome               // by address, port or the bridge of the pods
-	refusesTheRest
-)
-
-var (
-	quotedText = regexp.MustCompile(`"(\\.|[^"\\])*"`)
-	ruleTarget = regexp.MustCompile(` -[jg] (\S+)`)
-	// ufwChain matches the chains that have the rules of ufw's user. Its log and its default policy follow them.
-	ufwChain = regexp.MustCompile(`^ufw6?-(before|after)-forward$`)
-)
-
-// effectOf follows jumps to other chains. The kernel accepts no loop.
-func (c filterChains) effectOf(rule string) (effect ruleEffect) {
-	match := ruleTarget.FindStringSubmatch(rule)
-	if match == nil {
-		return refusesNothing
-	}
-	target := match[1]
-	switch {
-	case ufwChain.MatchString(target):
-		return refusesSome
-	case target == "DROP", target == "REJECT":
-		effect = refusesTheRest
-	}
-	for _, inner := range c.rules[target] {
-		effect = max(effect, c.effectOf(inner))
-	}
-	if c.isParticular(rule) {
-		return min(effect, refusesSome)
-	}
-	return effect
-}
-
-// isParticular reports whether a rule names the bridge, or leaves most traffic of pods alone. A negated match selects all other traffic,
-// and a set of addresses may have the private networks.
-func (c filterChains) isParticular(rule string) bool {
-	words := strings.Fields(rule)
-	for i := 1; i < len(words)-1; i++ {
-		isNegated := words[i-1] == "!"
-		if !isNegated && c.isParticularMatch(words[i], words[i+1]) {
-			return true
-		}
-	}
-	return false
-}
-
-func (c filterChains) isParticularMatch(option, value string) bool {
-	switch option {
-	case "--sport", "--dport", "--sports", "--dports", "--ports", "--ctorigsrcport", "--ctorigdstport":
-		return true
-	case "--state", "--ctstate":
-		return value == "INVALID"
-	case "-i", "-o":
-		return value == c.bridge
-	case "-s", "-d":
-		network, err := netip.ParsePrefix(value)
-		covers := func(pods netip.Prefix) bool { return network.Bits() <= pods.Bits() && network.Overlaps(pods) }
-		return err == nil && !slices.ContainsFunc(c.pods, covers)
-	}
-	return false
+	return indexes
 }
