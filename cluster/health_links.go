@@ -245,8 +245,38 @@ func (c *linkChecker) describeFailures() (f finding.Finding) {
 		}
 		parts = append(parts, text)
 	}
+	if node := c.suspectedAddress(lasting); node != "" {
+		parts = append(parts, c.explainAddress(node))
+	}
 	f.Message = strings.Join(parts, ". ")
 	return f
+}
+
+// suspectedAddress returns the host whose advertised address would explain the lasting failures as well as a closed port does, or "".
+func (c *linkChecker) suspectedAddress(lasting [linkCount][]streak.Streak) string {
+	if len(lasting[linkPackets]) == 0 {
+		return ""
+	}
+	other := lasting[linkPackets][0].Key
+	refusesStreams := slices.ContainsFunc(lasting[linkStreams], func(s streak.Streak) bool { return s.Key == other })
+
+	switch {
+	case refusesStreams:
+		return other
+	case c.passed[linkPackets] == 0: // a connection is answered at its source, but a ping at the advertised address
+		return c.r.config.Node
+	}
+	return ""
+}
+
+func (c *linkChecker) explainAddress(node string) string {
+	members := &c.r.config.Membership.members
+	address := members.addressOf(node)
+	if node == c.r.config.Node {
+		address = members.ownAddress()
+	}
+	return fmt.Sprintf("If other hosts cannot reach %s at %s, set cluster.advertise and api.advertise in its picketd.yaml, and restart its picketd",
+		node, address.Addr())
 }
 
 func (c *linkChecker) explainFailure(link int, s streak.Streak) (finding.Cause, string) {
