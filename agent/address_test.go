@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -56,7 +57,7 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 		a := &wiring.Agent{Config: h.Config, Loop: h.Loop}
 		wiring.RunOn(&a.Config, agenttest.WithAddress(wiring.RealPlatform(), "127.0.0.1"))
 		a.Config.Cluster.Bind, a.Config.Cluster.Join, a.Config.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
-		*wiring.AddressOf(&a.Config) = wiring.Address{IP: "127.0.0.1", From: wiring.FromSeed}
+		*wiring.AddressOf(&a.Config) = hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromSeed}
 		a.Accepted.Store(&a.Config)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -147,7 +148,7 @@ func TestAHostBootsWithoutNetwork(t *testing.T) {
 		cfg := agenttest.FleetConfig(t, "host-01")
 		cfg.Cluster.Join = []string{join}
 		withoutNetwork(t, func() {
-			if a := agenttest.BootsOn(t, agenttest.WithoutContainerd(), cfg, "host-01"); *wiring.AddressOf(&a.Config) != (wiring.Address{IP: "127.0.0.1", From: wiring.FromInterface}) {
+			if a := agenttest.BootsOn(t, agenttest.WithoutContainerd(), cfg, "host-01"); *wiring.AddressOf(&a.Config) != (hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromInterface}) {
 				t.Errorf("%s: its address is %v", join, *wiring.AddressOf(&a.Config))
 			}
 		})

@@ -301,6 +301,13 @@ func (m *Membership) Ping(node string) (time.Duration, error) {
 	return rtt, nil
 }
 
+// AnswersPing reports whether a host of the fleet answers a ping to an address within the profile's probe timeout. It need not be known as
+// a member. The answer goes to this host's advertised address.
+func (m *Membership) AnswersPing(at netip.AddrPort) bool {
+	_, err := m.list.Ping("", net.UDPAddrFromAddrPort(at))
+	return err == nil
+}
+
 // SetJoin replaces GossipConfig.Join.
 func (m *Membership) SetJoin(join []string) {
 	m.joins.mu.Lock()

@@ -16,6 +16,10 @@ import (
 // restartDelay is RestartSec of picketd.service.
 const restartDelay = 2 * time.Second
 
+// addressesAndReadiness prints a line NAME=ADDRESS,READY for each Node or pod.
+const addressesAndReadiness = `jsonpath={range .items[*]}{.metadata.name}={.status.addresses[?(@.type=="InternalIP")].address}` +
+	`{.status.hostIP},{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`
+
 // reporter prints the address that its container was given.
 const reporter = `apiVersion: apps/v1
 kind: DaemonSet
@@ -88,20 +92,24 @@ func (f *fleet) keepsContainer(id string) {
 // awaitAddress waits until the witness shows the subject and its pod as ready at an address. It restarts the subject's agent as systemd does.
 func (f *fleet) awaitAddress(want netip.Addr) {
 	f.T.Helper()
-	const fields = `jsonpath={range .items[*]}{.metadata.name}={.status.addresses[?(@.type=="InternalIP")].address}{.status.hostIP},` +
-		`{.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`
 	f.Eventually("the fleet has the address", func() error {
 		time.Sleep(250 * time.Millisecond) // each poll starts a program
-		if f.subject.PID() == 0 {
-			time.Sleep(restartDelay)
-			f.Must(f.subject.Start(f.T.Context()))
-		}
-		out, err := f.Try(f.witness, "", "get", "nodes,pods", "-o", fields)
+		f.restartIfExited(f.subject)
+		out, err := f.Try(f.witness, "", "get", "nodes,pods", "-o", addressesAndReadiness)
 		if err != nil || strings.Count(out, "="+want.String()+",True\n") != 2 {
 			return fmt.Errorf("want a ready Node and pod at %s: %v\n%s", want, err, out)
 		}
 		return f.callsAPIAt(want)
 	})
+}
+
+// restartIfExited does the work of systemd.
+func (f *fleet) restartIfExited(h *lab.Host) {
+	f.T.Helper()
+	if h.PID() == 0 {
+		time.Sleep(restartDelay)
+		f.Must(h.Start(f.T.Context()))
+	}
 }
 
 // callsAPIAt checks that the witness has accepted the subject's gossip from an address, which includes the address of its API.

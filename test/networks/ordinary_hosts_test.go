@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/testkit/sandbox"
 	"github.com/picketd/picket/test/recipes"
 )
 
@@ -21,6 +23,10 @@ type ordinaryHost struct {
 	// setup runs at each boot, before picketd. With wholeSite it runs on all hosts, and a third host is the only seed.
 	setup     string
 	wholeSite bool
+	// namedSeed puts seedName into cluster.join, in place of the seed's address.
+	namedSeed bool
+	// release is the commit with which all hosts start, if it is not this source.
+	release string
 	// service runs beside picketd, and whenUp succeeds once it has started.
 	service, whenUp string
 	// story is what happens to the host while it has its pod.
@@ -58,6 +64,9 @@ var ordinaryHosts = []ordinaryHost{
 		setup: `ip address flush dev eth0; ip address add $ADDRESS/32 dev eth0; ip rule add priority 5270 lookup 52
 			for peer in 1 $PEERS; do ip route add $NET.$peer dev eth0 table 52; done`,
 	},
+	{name: "names_of_seeds_are_repointed", namedSeed: true, story: (*site).repointNames},
+	{name: "seeds_are_edited", story: (*site).editSeeds},
+	{name: "seeds_are_mistyped", story: (*site).mistypeSeed},
 	{name: "VPN_with_a_subnet_route", setup: table52 + "ip route add 10.0.0.0/8 via 198.18.0.1 table 52", problem: "10.0.0.0/8 via 198.18.0.1 dev eth1 table 52"},
 	{name: "VPN_as_the_way_out", setup: table52 + "ip route add default via 198.18.0.1 table 52", problem: "dev eth1 table 52"},
 	{name: "Outline", problem: "table 7113", setup: `ip rule add priority 28958 not fwmark 0x711e lookup 7113
@@ -126,6 +135,45 @@ func TestRealUplinkFailsForGood(t *testing.T) {
 	began := time.Now()
 	s.awaitAddress(netip.MustParseAddr("198.19.0.12"))
 	t.Logf("the fleet has the address after %s", since(began))
+	s.keepsContainer(container)
+}
+
+// Behind NAT, no address of the host works. picket status names the remedy.
+func TestRealHostThatIsNotReached(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, ordinaryHost{setup: secondUplink + `ip link set eth1 down; ip route add default via 198.19.0.1
+		sysctl net.ipv4.conf.all.accept_redirects=0 net.ipv4.conf.eth0.accept_redirects=0`})
+	s.Timeout = 2 * time.Minute
+	container := s.awaitContainer("")
+
+	const public = "203.0.113.12"
+	nat := fmt.Sprintf(`iptables -t nat -A POSTROUTING -s %[1]s -j SNAT --to-source %[2]s
+		iptables -t nat -A PREROUTING -d %[2]s -j DNAT --to-destination %[1]s
+		iptables -t raw -A PREROUTING -d %[1]s -j DROP`, s.address, public)
+	s.Must(s.subject.Stop())
+	s.Must(sandbox.Run(s.RouterNamespace(), exec.Command("sh", "-ec", nat)))
+	s.Must(s.subject.Start(t.Context()))
+
+	remedy := fmt.Sprintf("cannot reach %s at %s, set cluster.advertise and api.advertise", s.subject.Name, s.address)
+	s.Eventually("picket status names the remedy", func() error {
+		time.Sleep(time.Second) // each poll starts a program
+		if status, _ := s.Try(s.subject, "", "status"); !strings.Contains(status, remedy) {
+			return fmt.Errorf("want %q:\n%s", remedy, status)
+		}
+		return nil
+	})
+	for _, h := range s.Hosts {
+		status, _ := s.Try(h, "", "status")
+		t.Logf("picket status on %s:\n%s", h.Name, status)
+	}
+	s.stayQuiet(0)
+
+	s.Must(s.subject.Configure(func(config map[string]any) {
+		config["cluster.advertise"] = public + ":9745"
+		config["api.advertise"] = public + ":9746"
+	}))
+	s.Must(s.subject.Restart(t.Context()))
+	s.awaitHealth()
 	s.keepsContainer(container)
 }
 

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -59,6 +60,9 @@ type site struct {
 	address netip.Addr // that the subject has chosen at its first start
 	peers   string     // the last bytes of the hosts' addresses
 	service *sandbox.Process
+
+	seedAddress   atomic.Value      // the netip.Addr of seedName
+	expectedExits map[*lab.Host]int // for changes of the address that a story has caused
 }
 
 func newSite(t testing.TB, host ordinaryHost) *site {
@@ -69,9 +73,20 @@ func newSite(t testing.TB, host ordinaryHost) *site {
 	}
 	f := labtest.NewFleet(t, size, lab.Options{Uplink: true, PrivateCNI: true, Config: func(_ int, config map[string]any) {
 		config["cluster.join"] = config["cluster.join"].([]string)[seed : seed+1]
+		if host.namedSeed {
+			config["cluster.join"] = []string{seedName + ":9745"}
+		}
 		delete(config, "metrics.listen")
 	}})
 	s := &site{fleet: &fleet{Fleet: f, witness: f.Hosts[0], subject: f.Hosts[1]}, host: host, peers: "11 12 13"}
+	s.seedAddress.Store(s.witness.Address)
+	s.expectedExits = map[*lab.Host]int{}
+	if host.release != "" {
+		for _, h := range s.Hosts {
+			s.Must(h.Install(labtest.Release(t, host.release)))
+		}
+	}
+
 	t.Cleanup(s.stopService)
 	s.startRouter()
 	s.boot(s.Hosts...)
@@ -82,7 +97,7 @@ func newSite(t testing.TB, host ordinaryHost) *site {
 	return s
 }
 
-// startRouter serves a web page, and resolves every name to the router.
+// startRouter serves a web page, and resolves every name but seedName to the router.
 func (s *site) startRouter() {
 	s.Must(sandbox.IP(s.RouterNamespace(), "address add 198.19.0.1/24 dev wire"))
 	s.serve(s.RouterNamespace(), ":80", "router")
@@ -90,7 +105,11 @@ func (s *site) startRouter() {
 		answer := new(dns.Msg).SetReply(query)
 		answer.RecursionAvailable = true
 		if q := query.Question[0]; q.Qtype == dns.TypeA {
-			record, _ := dns.NewRR(q.Name + " A " + router)
+			address := router
+			if q.Name == dns.Fqdn(seedName) {
+				address = fmt.Sprint(s.seedAddress.Load())
+			}
+			record, _ := dns.NewRR(q.Name + " A " + address)
 			answer.Answer = []dns.RR{record}
 		}
 		_ = w.WriteMsg(answer)
@@ -139,7 +158,7 @@ func (s *site) reboot() {
 	s.awaitContainer(former)
 }
 
-// stayQuiet fails if an agent has changed its address, or exits within d.
+// stayQuiet fails if an agent has changed its address unexpectedly, or exits within d.
 func (s *site) stayQuiet(d time.Duration) {
 	s.T.Helper()
 	select {
@@ -148,7 +167,7 @@ func (s *site) stayQuiet(d time.Duration) {
 	case <-time.After(d):
 	}
 	for _, h := range s.Hosts[:2] {
-		if h.PID() == 0 || strings.Contains(h.Log(), "address changed") {
+		if h.PID() == 0 || addressChanges(h) > s.expectedExits[h] {
 			s.T.Fatalf("picketd has exited on %s", h.Name)
 		}
 	}

@@ -47,8 +47,7 @@ func (h *Host) PlatformOn(machine *clustertest.Host) *wiring.Platform {
 		},
 		PeerHandler:    (*wiring.Agent).PeerHandler,
 		OpenForwarding: func(runtime.Config, context.Context) string { return "" },
-		FindAddress:    func(wiring.ClusterConfig) wiring.Address { return own },
-		ReadNetwork:    networkOf(own.IP),
+		ReadNetwork:    readerOf(hostaddress.Network{Assigned: []hostaddress.Address{onEthernet(own.IP)}}),
 		InterfaceAddrs: func() ([]net.Addr, error) {
 			return []net.Addr{&net.IPNet{IP: net.ParseIP(own.IP), Mask: net.CIDRMask(128, 128)}}, nil
 		},
@@ -89,8 +88,12 @@ func WithoutContainerd() *wiring.Platform {
 
 // WithAddress hides the machine's addresses and routes from a platform. The host has only loopback and ip, which leads to its seeds.
 func WithAddress(p *wiring.Platform, ip string) *wiring.Platform {
-	p.FindAddress = func(wiring.ClusterConfig) wiring.Address { return wiring.Address{IP: ip, From: wiring.FromSeed} }
-	p.ReadNetwork = networkOf(ip)
+	own := onEthernet(ip)
+	p.ReadNetwork = readerOf(hostaddress.Network{
+		Assigned: []hostaddress.Address{own},
+		ToSeeds:  hostaddress.Routes{{Source: own}},
+		Default:  own,
+	})
 	p.InterfaceAddrs = func() ([]net.Addr, error) {
 		mask := net.CIDRMask(128, 128)
 		return []net.Addr{&net.IPNet{IP: net.IPv4(127, 0, 0, 1), Mask: mask}, &net.IPNet{IP: net.ParseIP(ip), Mask: mask}}, nil
@@ -98,11 +101,11 @@ func WithAddress(p *wiring.Platform, ip string) *wiring.Platform {
 	return p
 }
 
-// networkOf returns Platform.ReadNetwork for a host with one address.
-func networkOf(ip string) func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network {
-	own := hostaddress.Address{Interface: "eth0"}
-	own.IP, _ = netip.ParseAddr(ip)
-	return func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network {
-		return hostaddress.Network{Assigned: []hostaddress.Address{own}, Default: own}
-	}
+func onEthernet(ip string) hostaddress.Address {
+	return hostaddress.Address{IP: netip.MustParseAddr(ip), Interface: "eth0"}
+}
+
+// readerOf returns Platform.ReadNetwork for a network that never changes.
+func readerOf(n hostaddress.Network) func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network {
+	return func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network { return n }
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -19,88 +18,11 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/sys/netif"
 )
-
-// Address is the IP at which other hosts reach this host.
-type Address struct {
-	IP   string
-	From addressSource
-	// memory is set only for fromLastRun.
-	memory hostaddress.Memory
-	// onlyIPv6 is set if the host has IPv6, and no IPv4 address except on the bridges of containers.
-	onlyIPv6 bool
-}
-
-// addressSource is how an address was found; later values are more reliable.
-type addressSource int
-
-const (
-	FromInterface    addressSource = iota // there was no route to any host
-	fromDefaultRoute                      // the source address towards the internet
-	FromSeed                              // the source address towards a host of cluster.join
-	fromLastRun                           // the previous run has used or chosen it
-)
-
-// loopbackIP is the address of a host without any other address.
-const loopbackIP = "127.0.0.1"
-
-const dnsTimeout = 2 * time.Second
-
-// FindAddress returns the source address towards the first routable host of cluster.join, or else towards the internet. A host without a
-// network must start its pods too: it gets the address of an interface, or loopback, until AddressTask finds a better address.
-func FindAddress(c ClusterConfig) Address {
-	own, others := interfaceIPs()
-	hasIPv4 := slices.ContainsFunc(own, netip.Addr.Is4)
-	found := func(ip netip.Addr, from addressSource) Address {
-		return Address{IP: ip.String(), From: from, onlyIPv6: ip.Is6() && !hasIPv4}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
-	defer cancel()
-	for _, seed := range cluster.SeedAddresses(ctx, c.Join) {
-		if ip := hostaddress.SourceTowards(seed.String()); ip.IsValid() && c.mayUse(ip) {
-			return found(ip, FromSeed)
-		}
-	}
-	if ip := hostaddress.SourceTowards(hostaddress.Internet4); ip.IsValid() {
-		return found(ip, fromDefaultRoute)
-	}
-	// This counts as the address of an interface, so that IPv4 replaces it if DHCP answers later.
-	if ip := hostaddress.SourceTowards(hostaddress.Internet6); !hasIPv4 && ip.IsGlobalUnicast() {
-		return found(ip, FromInterface)
-	}
-	if all := append(own, others...); len(all) > 0 {
-		return found(all[0], FromInterface)
-	}
-	return Address{IP: loopbackIP, From: FromInterface}
-}
-
-// mayUse reports whether hosts can reach each other at an address. A name that resolves to loopback is this host's own, from /etc/hosts.
-func (c ClusterConfig) mayUse(ip netip.Addr) bool { return !ip.IsLoopback() || c.Profile == "local" }
-
-// containerBridges are the prefixes of the bridges that other programs create for their containers and virtual machines.
-var containerBridges = []string{"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}
-
-// interfaceIPs returns the global addresses of the host, IPv4 first, without those of picket's own bridge. others are on containerBridges.
-func interfaceIPs() (own, others []netip.Addr) {
-	addresses, _ := netif.Addresses() // AddressTask tries again
-	for _, a := range addresses {
-		isNamed := func(prefix string) bool { return strings.HasPrefix(a.Interface, prefix) }
-		switch {
-		case isNamed("picket"), !a.Addr().IsGlobalUnicast():
-			// No other host reaches it.
-		case slices.ContainsFunc(containerBridges, isNamed):
-			others = append(others, a.Addr())
-		default:
-			own = append(own, a.Addr())
-		}
-	}
-	return own, others
-}
 
 // joinsOtherHosts reports whether cluster.join lists any other host. The first host of a fleet may list only itself, like all later hosts.
 func (c Config) joinsOtherHosts() bool {
-	if c.address.From < FromSeed { // avoids a second lookup on a host without a name server
+	if c.address.From < hostaddress.FromSeed { // avoids a second lookup on a host without a name server
 		return len(c.Cluster.Join) > 0
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), dnsTimeout)
@@ -135,7 +57,7 @@ func (c Config) apiAddress() string {
 // assumed.
 func (c Config) hostIP() string {
 	ip, err := netip.ParseAddr(c.apiAddress())
-	if err != nil || (c.address.From > FromInterface && !slices.Contains(c.platform().localIPs(), ip)) {
+	if err != nil || (c.address.From > hostaddress.FromInterface && !slices.Contains(c.platform().localIPs(), ip)) {
 		return c.address.IP
 	}
 	return ip.String()
@@ -180,7 +102,7 @@ func (c Config) joinNetwork() join.Network {
 				n.Choices = append(n.Choices, ip.String())
 			}
 		}
-		own, _ := interfaceIPs()
+		own, _ := c.platform().network(ClusterConfig{}).GlobalIPs()
 		for _, ip := range own {
 			n.Likely = append(n.Likely, ip.String())
 		}

@@ -3,15 +3,17 @@ package wiring
 import (
 	"strings"
 	"testing"
+
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 )
 
 // Go asks no name server about a name in .onion, so such a name is unknown on every machine.
 func TestTheAddressTowardsASeed(t *testing.T) {
 	c := ClusterConfig{Join: []string{"nowhere.onion:9745", "127.0.0.1:9745"}, Profile: "local"}
-	if got := FindAddress(c); got != (Address{IP: "127.0.0.1", From: FromSeed}) {
+	if got := RealPlatform().network(c).Choose(); got != (hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromSeed}) {
 		t.Errorf("%v on one machine", got)
 	}
-	if c.Profile = "lan"; FindAddress(c).From == FromSeed {
+	if c.Profile = "lan"; RealPlatform().network(c).Choose().From == hostaddress.FromSeed {
 		t.Error("loopback leads to no other host")
 	}
 }
@@ -22,34 +24,9 @@ func TestAFirstHostSeeksNoOther(t *testing.T) {
 		"127.0.0.1:9746": true, "127.0.0.1:9745 192.0.2.7:9745": true, "127.0.0.1:9745 nowhere.onion:9745": true, "nowhere.onion:9745": true,
 	} {
 		c := Config{Cluster: ClusterConfig{Join: strings.Fields(join), Profile: "local", Bind: "0.0.0.0:9745"}}
-		c.address = FindAddress(c.Cluster)
+		c.address = RealPlatform().network(c.Cluster).Choose()
 		if got := c.joinsOtherHosts(); got != want {
 			t.Errorf("%q: %t", join, got)
-		}
-	}
-}
-
-func TestWhenAHostHasMoved(t *testing.T) {
-	for _, c := range []struct {
-		was, now Address
-		gone     bool
-		want     bool
-		why      string
-	}{
-		{Address{IP: "127.0.0.1", From: FromInterface}, Address{IP: "10.0.0.5", From: FromSeed}, false, true, "the network came after the agent"},
-		{Address{IP: "127.0.0.1", From: FromInterface}, Address{IP: "172.17.0.1", From: FromInterface}, false, false, "a bridge is no way to anybody"},
-		{Address{IP: "192.168.0.5", From: fromDefaultRoute}, Address{IP: "10.0.0.5", From: FromSeed}, false, true, "the name server came after the agent"},
-		{Address{IP: "10.0.0.5", From: fromDefaultRoute}, Address{IP: "10.0.0.5", From: FromSeed}, false, false, "it was right"},
-		{Address{IP: "10.0.0.5", From: FromSeed}, Address{IP: "10.0.0.9", From: FromSeed}, true, true, "DHCP gave it another address"},
-		{Address{IP: "10.0.0.5", From: FromSeed}, Address{IP: "192.168.0.5", From: FromSeed}, false, true, "the routes to all seeds have changed"},
-		{Address{IP: "10.0.0.5", From: FromInterface}, Address{IP: "10.0.0.9", From: FromInterface}, true, true, "a single host without a default route got another address"},
-		{Address{IP: "10.0.0.5", From: fromDefaultRoute}, Address{IP: "10.0.0.9", From: FromInterface}, true, true, "a single host got another address and no route"},
-		{Address{IP: "10.0.0.5", From: fromDefaultRoute}, Address{IP: "172.17.0.1", From: FromInterface}, false, false, "only the default route is gone"},
-		{Address{IP: "10.0.0.5", From: FromSeed}, Address{IP: "172.17.0.1", From: FromInterface}, true, false, "a bridge does not lead to the fleet"},
-		{Address{IP: "10.0.0.5", From: FromSeed}, Address{IP: "127.0.0.1", From: FromInterface}, true, false, "the network is gone, and may come back as it was"},
-	} {
-		if got := c.was.replacedBy(c.now, c.gone); got != c.want {
-			t.Errorf("%v, then %v: moved is %v, but %s", c.was, c.now, got, c.why)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
 	"github.com/picketd/picket/agent/internal/trust/sso"
 	"github.com/picketd/picket/agent/internal/workload/promql"
@@ -71,8 +72,8 @@ type Config struct {
 	// StoredLog has the lines that Logger has written, for picket logs node/NAME. It may be nil.
 	StoredLog api.AgentLog `yaml:"-"`
 
-	address Address   `yaml:"-"` // at which other hosts reach this host; set by NewOn
-	runsOn  *Platform `yaml:"-"` // set by NewOn; see Config.platform
+	address hostaddress.Choice `yaml:"-"` // at which other hosts reach this host; set by NewOn
+	runsOn  *Platform          `yaml:"-"` // set by NewOn; see Config.platform
 	// otherRelease makes the agent behave like a release that supports another fleet level; nil except in tests.
 	otherRelease *uint `yaml:"-"`
 	// configuredFleet is cluster.name as it was configured. OpenStateFile sets it, and puts the name that is in effect into Cluster.Name.
@@ -213,7 +214,7 @@ const (
 
 // podCIDR returns the networks of the built-in bridge. Without IPv6, the pods of a host that has no IPv4 could reach only that host.
 func (c Config) podCIDR() string {
-	if c.Runtime.PodCIDR == defaultPodCIDR && c.address.onlyIPv6 {
+	if c.Runtime.PodCIDR == defaultPodCIDR && c.address.OnlyIPv6 {
 		return defaultPodCIDR + "," + podCIDR6
 	}
 	return c.Runtime.PodCIDR

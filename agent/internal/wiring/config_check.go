@@ -87,7 +87,7 @@ func (c Config) CheckFiles(exists func(path string) bool) []Problem {
 
 // CheckNetwork returns an error if the pod network cannot work on this host. Pods with hostNetwork are not affected.
 func (c Config) CheckNetwork() error {
-	c.address = c.platform().FindAddress(ClusterConfig{}) // it decides whether pods get IPv6
+	c.address = c.platform().network(ClusterConfig{}).Choose() // it decides whether pods get IPv6
 	r := c.runtimeConfig(nil)
 	if err := r.CheckCNIReady(); err != nil {
 		return fmt.Errorf("new pods without hostNetwork wait for a CNI network: %w", err)

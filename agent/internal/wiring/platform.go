@@ -36,7 +36,6 @@ type Platform struct {
 	NewTransport func() memberlist.NodeAwareTransport                                 // for gossip; a nil result is UDP and TCP
 	PeerHandler  func(*Agent) http.Handler                                            // simulations inject faults here
 
-	FindAddress    func(ClusterConfig) Address
 	ReadNetwork    func(c ClusterConfig, own netip.Addr, peers []netip.AddrPort) hostaddress.Network
 	InterfaceAddrs func() ([]net.Addr, error)
 	Listeners      func() ([]hostport.Listener, error)
@@ -58,7 +57,6 @@ func RealPlatform() *Platform {
 		Outbound:       func(c RuntimeConfig) outbound.Host { return outbound.Host{Containerd: c.Address} },
 		NewTransport:   func() memberlist.NodeAwareTransport { return nil },
 		PeerHandler:    (*Agent).PeerHandler,
-		FindAddress:    FindAddress,
 		ReadNetwork:    readNetwork,
 		InterfaceAddrs: netif.InterfaceAddrs,
 		Listeners:      hostport.Listeners,

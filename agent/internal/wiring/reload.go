@@ -102,7 +102,8 @@ func (c Config) joinTarget(seeds []string) (t joining.Target, err error) {
 	case next.Cluster.GossipKeys == "":
 		return t, fmt.Errorf("cluster.gossipKeys is empty, but the fleet encrypts gossip: remove cluster.gossipKeys from %s and restart picketd", next.File)
 	}
-	next.runsOn, next.address = c.runsOn, c.platform().FindAddress(ClusterConfig{Join: seeds, Profile: next.Cluster.Profile})
+	next.runsOn = c.runsOn
+	next.address = c.platform().network(ClusterConfig{Join: seeds, Profile: next.Cluster.Profile}).Choose()
 	t = joining.Target{Node: next.Node.Name, Fleet: next.Cluster.Name, Network: next.joinNetwork(), Probe: next.probeConfig(c.Cluster.Bind)}
 	return t, checkWritableDir(c.DataDir) // the fleet's state is a new file
 }

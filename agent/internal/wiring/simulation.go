@@ -6,6 +6,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/reboot"
+	"github.com/picketd/picket/agent/internal/network/hostaddress"
 )
 
 // Package agent has aliases of the types of the configuration, so each member that they export is promised to other programs. Simulations
@@ -15,7 +16,7 @@ import (
 func RunOn(c *Config, p *Platform) { c.runsOn = p }
 
 // AddressOf returns the address at which other hosts reach the host. The caller may change it.
-func AddressOf(c *Config) *Address { return &c.address }
+func AddressOf(c *Config) *hostaddress.Choice { return &c.address }
 
 // MachineOf returns the replacement of the machine that a Job reboots, or nil.
 func MachineOf(c *Config) reboot.Machine { return c.machine }

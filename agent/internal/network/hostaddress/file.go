@@ -1,9 +1,11 @@
 package hostaddress
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -20,7 +22,7 @@ type record struct {
 	Join []string `json:"join"` // see expand
 }
 
-// expand returns the entries of cluster.join with the content of its files. Names are not resolved, which may be impossible at a boot.
+// expand returns the entries of cluster.join with the content of its files.
 func expand(join []string) (entries []string) {
 	for _, entry := range join {
 		if path, isFile := strings.CutPrefix(entry, "file:"); isFile {
@@ -32,30 +34,39 @@ func expand(join []string) (entries []string) {
 	return entries
 }
 
-// Load returns the zero Memory if the file does not exist. sameSeeds is false if it was saved with other seeds.
-func (f File) Load(join []string) (m Memory, sameSeeds bool, err error) {
+// Load returns the zero Memory if the file does not exist. If the host no longer has any seeds, as after it has left its fleet, Load
+// removes the file.
+func (f File) Load(join []string) (Memory, error) {
 	text, err := os.ReadFile(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
-		return Memory{}, false, nil
+		return Memory{}, nil
 	}
 	if err != nil {
-		return Memory{}, false, err
+		return Memory{}, err
 	}
 	var r record
 	if err := json.Unmarshal(text, &r); err != nil {
-		return Memory{}, false, err
+		return Memory{}, err
 	}
-	return r.Memory, slices.Equal(r.Join, expand(join)), nil
+
+	if len(join) == 0 && len(r.Join) > 0 {
+		return Memory{}, f.Remove()
+	}
+	// Earlier releases have saved only the entries. If these were edited, all seeds count as new.
+	if r.Seeds == nil && !slices.Equal(r.Join, expand(join)) {
+		r.Seeds = []netip.Addr{}
+	}
+	return r.Memory, nil
 }
 
 // Save writes the file unless it is current.
 func (f File) Save(m Memory, join []string) error {
-	if saved, sameSeeds, _ := f.Load(join); sameSeeds && saved == m {
-		return nil
-	}
 	text, err := json.Marshal(record{Memory: m, Join: expand(join)})
 	if err != nil {
 		return err
+	}
+	if saved, err := os.ReadFile(string(f)); err == nil && bytes.Equal(saved, text) {
+		return nil
 	}
 	return file.ReplaceState(string(f), text, true)
 }

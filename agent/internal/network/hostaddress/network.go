@@ -1,7 +1,3 @@
-// Package hostaddress decides when a host of a fleet gives up its address.
-//
-// While the host has its address and other hosts reach it there, it keeps that address, also through a restart. Routes are weak evidence:
-// they only choose a new address, and correct a guess that was made while a link was missing.
 package hostaddress
 
 import (
@@ -17,8 +13,8 @@ import (
 
 // Addresses of the ranges for documentation, to which only a default route leads.
 const (
-	Internet4 = "192.0.2.1:9"
-	Internet6 = "[2001:db8::1]:9"
+	internet4 = "192.0.2.1:9"
+	internet6 = "[2001:db8::1]:9"
 )
 
 // podBridge is the bridge of picket's pods, whose address no other host can reach.
@@ -33,19 +29,25 @@ type Address struct {
 // pathSamples is how often a route is looked up to see all its paths. A multipath route chooses the path by the random port of a socket.
 const pathSamples = 32
 
+// maxRoutedSeeds bounds the seeds whose routes are read.
+const maxRoutedSeeds = 16
+
 // Route is the kernel's way to another host.
 type Route struct {
-	To     netip.Addr
+	To     netip.AddrPort
 	Source Address
 	// Specific is set if the other host is in the network of the source, or the default route has another source.
 	Specific bool
+	// ToSelf is set if this host has the address of the seed, which may be a floating address.
+	ToSelf bool
+	// Works is set if a ping has shown that the host would be reached at the source. Read does not set it.
+	Works bool
 }
 
 // Routes lead to several hosts.
 type Routes []Route
 
-// StartAt reports whether an address is the source of one of the routes.
-func (routes Routes) StartAt(ip netip.Addr) bool {
+func (routes Routes) startAt(ip netip.Addr) bool {
 	return slices.ContainsFunc(routes, func(r Route) bool { return r.Source.IP == ip })
 }
 
@@ -53,18 +55,58 @@ func (routes Routes) allStartAt(ip netip.Addr) bool {
 	return len(routes) > 0 && !slices.ContainsFunc(routes, func(r Route) bool { return r.Source.IP != ip })
 }
 
+func (routes Routes) toOtherHosts() Routes {
+	return slices.DeleteFunc(slices.Clone(routes), func(r Route) bool { return r.ToSelf })
+}
+
+// firstWorking ignores the routes that start at own.
+func (routes Routes) firstWorking(own netip.Addr) (Route, bool) {
+	for _, r := range routes.toOtherHosts() {
+		if r.Works && r.Source.IP != own {
+			return r, true
+		}
+	}
+	return Route{}, false
+}
+
+func (routes Routes) destinations() (hosts []netip.AddrPort) {
+	for _, r := range routes {
+		hosts = append(hosts, r.To)
+	}
+	return hosts
+}
+
+// Seeds is where the entries of cluster.join lead.
+type Seeds struct {
+	Hosts      []netip.AddrPort
+	Incomplete bool // an entry has no address at the moment
+}
+
+// addresses returns a sorted list, which is never nil.
+func (s Seeds) addresses() []netip.Addr {
+	list := []netip.Addr{}
+	for _, host := range s.Hosts {
+		list = append(list, host.Addr())
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return slices.Compact(list)
+}
+
 // Network is the state of the host's network at one moment.
 type Network struct {
 	Assigned []Address // without link-local addresses
-	ToSeeds  Routes    // in the order of cluster.join
-	ToPeers  Routes    // to a few hosts that are alive
-	Default  Address   // the source of the default route
-	// Reached is set if a packet of one of these peers has just arrived at the host's address. Read does not set it.
+	Seeds    Seeds
+	ToSeeds  Routes     // in the order of cluster.join
+	ToPeers  Routes     // to a few hosts that are alive
+	Default  Address    // the source of the default route
+	Default6 netip.Addr // the same for IPv6
+	// Reached is set if a seed or peer has just answered at the host's address. Read does not set it.
 	Reached bool
 }
 
 // Read asks the kernel for the host's addresses and routes. Of several paths, it prefers the path from own. It sends nothing.
-func Read(own netip.Addr, seeds, peers []netip.AddrPort) (n Network) {
+func Read(own netip.Addr, seeds Seeds, peers []netip.AddrPort) Network {
+	n := Network{Seeds: seeds}
 	networks := map[netip.Addr]netip.Prefix{}
 	addresses, _ := netif.Addresses() // without them, there is no address to move to
 	for _, a := range addresses {
@@ -76,31 +118,38 @@ func Read(own netip.Addr, seeds, peers []netip.AddrPort) (n Network) {
 
 	routesTo := func(hosts []netip.AddrPort) (routes Routes) {
 		for _, host := range hosts {
-			if source, isAssigned := n.find(preferredSource(host.String(), own)); isAssigned {
-				isSpecific := networks[source.IP].Contains(host.Addr()) || !isDefaultSource(source.IP)
-				routes = append(routes, Route{To: host.Addr(), Source: source, Specific: isSpecific})
+			toSelf := n.has(host.Addr())
+			ip := preferredSource(host.String(), own)
+			if toSelf && networks[own].Contains(host.Addr()) {
+				ip = own // a floating address in the host's own network leads to no other network
+			}
+
+			if source, isAssigned := n.find(ip); isAssigned {
+				isSpecific := networks[ip].Contains(host.Addr()) || !isDefaultSource(ip)
+				routes = append(routes, Route{To: host, Source: source, Specific: isSpecific, ToSelf: toSelf})
 			}
 		}
 		return routes
 	}
-	n.ToSeeds = routesTo(seeds)
+	n.ToSeeds = routesTo(seeds.Hosts[:min(len(seeds.Hosts), maxRoutedSeeds)])
 	n.ToPeers = routesTo(peers)
-	n.Default, _ = n.find(SourceTowards(Internet4))
+	n.Default, _ = n.find(sourceTowards(internet4))
+	n.Default6 = sourceTowards(internet6)
 	return n
 }
 
 func isDefaultSource(ip netip.Addr) bool {
 	if ip.Is4() {
-		return preferredSource(Internet4, ip) == ip
+		return preferredSource(internet4, ip) == ip
 	}
-	return preferredSource(Internet6, ip) == ip
+	return preferredSource(internet6, ip) == ip
 }
 
-// preferredSource is SourceTowards, but returns preferred if any path has that source.
+// preferredSource is sourceTowards, but returns preferred if any path has that source.
 func preferredSource(addrPort string, preferred netip.Addr) (source netip.Addr) {
 	for range pathSamples {
-		source = SourceTowards(addrPort)
-		if source == preferred || !source.IsValid() {
+		source = sourceTowards(addrPort)
+		if source == preferred || !source.IsValid() || !preferred.IsValid() {
 			break
 		}
 	}
@@ -144,9 +193,9 @@ func (n Network) siblingOf(own Address) (Address, bool) {
 	return Address{}, false
 }
 
-// SourceTowards returns the address from which this host would send to addrPort, or an invalid one if there is no route. Connecting a
+// sourceTowards returns the address from which this host would send to addrPort, or an invalid one if there is no route. Connecting a
 // UDP socket sends nothing, it only asks the routing table.
-func SourceTowards(addrPort string) netip.Addr {
+func sourceTowards(addrPort string) netip.Addr {
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		const preferPublic = 2 // IPV6_PREFER_SRC_PUBLIC: a temporary address changes every day. The option fails for IPv4.
 		return c.Control(func(fd uintptr) {

@@ -2,8 +2,6 @@ package hostaddress
 
 import (
 	"net/netip"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 )
@@ -20,9 +18,14 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		tunnel = on("tailscale0", "100.64.0.5")
 		both   = []Address{uplink, vpn}
 	)
-	seed := netip.MustParseAddr("10.0.0.1")
+	seed := netip.MustParseAddrPort("10.0.0.1:9745")
 	byDefault := func(source Address) Routes { return Routes{{To: seed, Source: source}} }
 	direct := func(source Address) Routes { return Routes{{To: seed, Source: source, Specific: true}} }
+	toSelf := func(source Address) Routes { return Routes{{To: seed, Source: source, Specific: true, ToSelf: true}} }
+	working := func(routes Routes) Routes {
+		routes[0].Works = true
+		return routes
+	}
 	var (
 		nothing     = Network{}
 		onlyUplink  = Network{Assigned: []Address{uplink}, ToSeeds: byDefault(uplink)}
@@ -31,12 +34,16 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		renumbered  = Network{Assigned: []Address{uplink, newVPN}, ToSeeds: byDefault(uplink)}
 		noNames     = Network{Assigned: both, Default: uplink}
 		noRoute     = Network{Assigned: both, ToSeeds: byDefault(uplink)}
-		retired     = Network{Assigned: both, ToSeeds: byDefault(uplink), ToPeers: direct(vpn)}
+		retired     = Network{Assigned: both, ToSeeds: byDefault(uplink), ToPeers: working(direct(vpn))}
 		complete    = Network{Assigned: both, ToSeeds: direct(vpn)}
 		fullTunnel  = Network{Assigned: both, ToSeeds: byDefault(vpn), ToPeers: byDefault(vpn), Reached: true}
 		publicSeed  = Network{Assigned: both, ToSeeds: append(direct(vpn), byDefault(uplink)...)}
 		subnetRoute = Network{Assigned: []Address{newVPN, tunnel}, ToSeeds: direct(tunnel), ToPeers: direct(tunnel), Reached: true}
-		failedOver  = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(backup), ToPeers: byDefault(backup)}
+		failedOver  = Network{Assigned: []Address{uplink, backup}, ToSeeds: working(byDefault(backup))}
+		behindNAT   = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(backup), ToPeers: byDefault(backup)}
+		cutOff      = Network{Assigned: both, ToSeeds: working(direct(vpn))}
+		oneSeedLeft = Network{Assigned: both, ToSeeds: append(direct(uplink), working(direct(vpn))...)}
+		seedCutOff  = Network{Assigned: both, ToSeeds: toSelf(vpn), ToPeers: working(direct(vpn))}
 		floating    = Network{Assigned: []Address{uplink, leased}, ToSeeds: direct(leased), ToPeers: direct(uplink)}
 		fromPool    = Network{Assigned: []Address{uplink, newVPN}, ToSeeds: direct(newVPN), ToPeers: direct(uplink), Reached: true}
 		alone       = Network{Assigned: []Address{leased, uplink}, ToSeeds: direct(uplink), Default: uplink}
@@ -45,7 +52,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		rebooted    = Network{Assigned: []Address{uplink, backup}, ToSeeds: byDefault(uplink)}
 		bastion     = Network{Assigned: both, ToSeeds: direct(uplink), ToPeers: direct(vpn), Default: uplink}
 		firstHost   = Network{Assigned: both, ToPeers: direct(vpn), Default: uplink}
-		holdsSeed   = Network{Assigned: []Address{uplink, on("eth0", seed.String())}, ToSeeds: direct(on("eth0", seed.String()))}
+		holdsSeed   = Network{Assigned: []Address{uplink, on("eth0", "10.0.0.1")}, ToSeeds: toSelf(on("eth0", "10.0.0.1"))}
 		anchor      = on("eth0", "10.10.0.2")
 		withAnchor  = Network{Assigned: []Address{uplink, anchor}, ToSeeds: direct(uplink)}
 		onlyAnchor  = Network{Assigned: []Address{anchor}}
@@ -53,8 +60,8 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		nextLease   = Network{Assigned: []Address{anchor, leased}, ToSeeds: direct(leased)}
 		ipv6First   = Network{Assigned: []Address{on("eth0", "2001:db8::5")}}
 	)
-	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}} }
-	guessed := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a, Guessed: true}} }
+	had := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a}, From: fromLastRun} }
+	guessed := func(a Address) Tracker { return Tracker{Memory: Memory{Address: a, Guessed: true}, From: FromSeed} }
 	type phases []struct {
 		seconds int
 		network Network
@@ -87,6 +94,10 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 		"a floating address returns":  {had(leased), phases{{5, onlyLAN}, {hour, floating}}, uplink, 1},
 		"the uplink fails for 12 s":   {guessed(uplink), phases{{12, failedOver}}, uplink, 0},
 		"the uplink fails for good":   {guessed(uplink), phases{{30, failedOver}}, backup, 1},
+		"the backup is behind NAT":    {guessed(uplink), phases{{hour, behindNAT}}, uplink, 0},
+		"the former network closes":   {had(uplink), phases{{65, cutOff}, {hour, complete}}, vpn, 1},
+		"both networks have a seed":   {had(uplink), phases{{65, oneSeedLeft}, {hour, noRoute}}, vpn, 1},
+		"the only seed is cut off":    {had(uplink), phases{{65, seedCutOff}}, vpn, 1},
 		"a direct link flaps":         {had(uplink), phases{{45, failedOver}, {5, repaired}, {45, failedOver}}, uplink, 0},
 		"the uplink is repaired":      {had(uplink), phases{{70, failedOver}, {hour, repaired}}, uplink, 2},
 		"a floating seed returns":     {had(leased), phases{{5, onlyLAN}, {hour, seedIsHere}}, uplink, 1},
@@ -109,7 +120,7 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 			for range phase.seconds {
 				now = now.Add(time.Second)
 				if move, isDue := c.tracker.Check(phase.network, now); isDue {
-					c.tracker = Tracker{Memory: move.To}
+					c.tracker = Tracker{Memory: move.To, From: fromLastRun}
 					moves++
 				}
 			}
@@ -120,40 +131,67 @@ func TestWhenAHostGivesUpItsAddress(t *testing.T) {
 	}
 }
 
-func TestTheFileOfRelease13IsRead(t *testing.T) {
-	f := File(filepath.Join(t.TempDir(), "address.json"))
-	if err := os.WriteFile(string(f), []byte(`{"ip":"10.0.0.5","interface":"wg0","onlyDefault":true,"join":["door:9745"]}`), 0o600); err != nil {
-		t.Fatal(err)
+func TestWhenAHostFollowsItsSeeds(t *testing.T) {
+	public := on("eth0", "192.168.0.5")
+	private := on("wg0", "10.0.0.5")
+	routeTo := func(ip string, r Route) Route {
+		r.To = netip.AddrPortFrom(netip.MustParseAddr(ip), 9745)
+		return r
 	}
-	if got, sameSeeds, err := f.Load([]string{"door:9745"}); !sameSeeds || got != (Memory{Address: on("wg0", "10.0.0.5"), Guessed: true}) {
-		t.Errorf("got %v, %t, %v", got, sameSeeds, err)
+	var (
+		former      = routeTo("192.168.0.1", Route{Source: public, Specific: true})
+		neighbor    = routeTo("192.168.0.2", Route{Source: public, Specific: true})
+		rerouted    = routeTo("192.168.0.1", Route{Source: private, Specific: true, Works: true})
+		repointed   = routeTo("10.0.0.1", Route{Source: private, Specific: true, Works: true})
+		silent      = routeTo("10.0.0.1", Route{Source: private, Specific: true})
+		behindRoute = routeTo("203.0.113.1", Route{Source: private, Works: true})
+		self        = routeTo("10.0.0.5", Route{Source: private, Specific: true, ToSelf: true})
+	)
+	networkWith := func(seeds Routes) Network {
+		return Network{Assigned: []Address{public, private}, Seeds: Seeds{Hosts: seeds.destinations()}, ToSeeds: seeds, Reached: true}
 	}
-}
 
-func TestAnAddressIsKeptForTheNextStart(t *testing.T) {
-	f := File(filepath.Join(t.TempDir(), "address.json"))
-	seeds := filepath.Join(t.TempDir(), "seeds")
-	join := []string{"file:" + seeds}
-	if a, _, err := f.Load(join); err != nil || a.IP.IsValid() {
-		t.Errorf("without a file: %v, %v", a, err)
-	}
-	if err := os.WriteFile(string(f), []byte(`{"ip":"10.0.`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if a, _, err := f.Load(join); err == nil {
-		t.Errorf("a damaged file has %v", a)
-	}
-	want := Memory{Address: on("eth0", "192.168.0.5"), Former: on("wg0", "10.0.0.5")}
-	if err := f.Save(want, join); err != nil {
-		t.Fatal(err)
-	}
-	if got, sameSeeds, err := f.Load(join); !sameSeeds || got != want {
-		t.Errorf("got %v, %v", got, err)
-	}
-	if err := os.WriteFile(seeds, []byte("192.168.0.1:9745\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got, sameSeeds, err := f.Load(join); err != nil || sameSeeds {
-		t.Errorf("with other seeds: %v, %v", got, err)
+	for name, c := range map[string]struct {
+		before, now      Routes
+		isNameUnresolved bool
+		atStart, running Address
+	}{
+		"the seeds lead to another network": {before: Routes{former}, now: Routes{repointed}, atStart: private, running: private},
+		"the first seed is added":           {before: Routes{}, now: Routes{repointed}, atStart: private, running: private},
+		"the host is its only seed":         {before: Routes{former}, now: Routes{self}, atStart: private, running: private},
+		"the former seed is removed":        {before: Routes{former, repointed}, now: Routes{repointed}, atStart: private, running: private},
+		"the default route leads there":     {before: Routes{former}, now: Routes{behindRoute}, atStart: public, running: private},
+		"the new seed is silent":            {before: Routes{former}, now: Routes{self, silent}, atStart: private, running: public},
+		"a former seed remains":             {before: Routes{former}, now: Routes{repointed, former}, atStart: public, running: public},
+		"the new seed is a neighbor":        {before: Routes{former}, now: Routes{neighbor}, atStart: public, running: public},
+		"only the route has changed":        {before: Routes{former}, now: Routes{rerouted}, atStart: public, running: public},
+		"the seeds were never recorded":     {now: Routes{repointed}, atStart: public, running: public},
+		"one name is not resolved": {
+			before: Routes{former, repointed}, now: Routes{repointed}, isNameUnresolved: true, atStart: public, running: public,
+		},
+		"a retired name remains": {
+			before: Routes{former}, now: Routes{repointed}, isNameUnresolved: true, atStart: private, running: private,
+		},
+	} {
+		tracker := Tracker{Memory: Memory{Address: public}, From: fromLastRun}
+		if c.before != nil {
+			tracker.Check(networkWith(c.before), time.Now())
+		}
+		network := networkWith(c.now)
+		network.Seeds.Incomplete = c.isNameUnresolved
+
+		restarted := tracker
+		if got := restarted.Start(network).Address; got != c.atStart {
+			t.Errorf("%s: the host starts with %v, want %v", name, got, c.atStart)
+		}
+
+		got := public
+		tracker.Check(network, time.Now())
+		if move, isDue := tracker.Check(network, time.Now().Add(time.Hour)); isDue {
+			got = move.To.Address
+		}
+		if got != c.running {
+			t.Errorf("%s: the running host has %v, want %v", name, got, c.running)
+		}
 	}
 }
