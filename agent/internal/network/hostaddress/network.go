@@ -100,7 +100,7 @@ type Network struct {
 	ToPeers  Routes     // to a few hosts that are alive
 	Default  Address    // the source of the default route
 	Default6 netip.Addr // the same for IPv6
-	// Reached is set if a seed or peer has just answered at the host's address. Read does not set it.
+	// Reached is set if the fleet has just answered a ping at the host's address. Read does not set it.
 	Reached bool
 }
 

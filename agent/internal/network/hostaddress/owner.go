@@ -105,14 +105,25 @@ func (o *Owner) observe() Network {
 		return n
 	}
 
-	n.Reached = o.fleet.ReachesHost(others.destinations())
+	n.Reached = o.isReachedBy(n.ToSeeds)
 	if !n.Reached || o.tracker.hasOtherSeeds(n) {
 		o.markWorking(n.ToSeeds)
 	}
+
+	// Peers count only if the seeds are silent. Hosts that are left behind in a former network still reach each other.
+	_, seedAnswers := n.ToSeeds.firstWorking(own)
+	if n.Reached || seedAnswers {
+		return n
+	}
+	n.Reached = o.isReachedBy(n.ToPeers)
 	if !n.Reached {
 		o.markWorking(n.ToPeers)
 	}
 	return n
+}
+
+func (o *Owner) isReachedBy(routes Routes) bool {
+	return o.fleet.ReachesHost(routes.toOtherHosts().destinations())
 }
 
 // markWorking sets Route.Works for the routes that start at another address than the host advertises.

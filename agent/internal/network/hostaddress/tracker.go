@@ -12,7 +12,7 @@ const (
 	recheck = time.Second
 	// unreachedTimeout outlasts a route that is gone for a moment.
 	unreachedTimeout = 25 * time.Second
-	// missingTimeout outlasts a link that comes late at a boot, or restarts.
+	// missingTimeout outlasts a link to the fleet that comes late at a boot, or restarts.
 	missingTimeout = time.Minute
 )
 
