@@ -1,9 +1,15 @@
 package manual
 
 import (
+	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
 )
 
 var (
@@ -28,4 +34,42 @@ func TestExamplesCreateOnlyTheirOwnPaths(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Logstash cannot run in the tests, so this test keeps the values that Elastic's sources of 8.19 and 9 call for.
+func TestLogstashExample(t *testing.T) {
+	text, err := fs.ReadFile(repository, "configs/examples/monitoring/logstash.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, manifest, _ := strings.Cut(string(text), "\n---\n")
+	var daemonSet appsv1.DaemonSet
+	if err := yaml.UnmarshalStrict([]byte(manifest), &daemonSet); err != nil {
+		t.Fatal(err)
+	}
+	pod := daemonSet.Spec.Template.Spec
+	container := pod.Containers[0]
+
+	for _, want := range []corev1.EnvVar{
+		{Name: "XPACK_MONITORING_ENABLED", Value: "false"}, // the image's logstash.yml names a server, which turns monitoring on
+		{Name: "ALLOW_SUPERUSER", Value: "true"},           // the default is false since version 9
+		{Name: "QUEUE_TYPE", Value: "persisted"},
+		{Name: "PATH_QUEUE", Value: "/state/queue"},
+	} {
+		if !slices.Contains(container.Env, want) {
+			t.Errorf("the container lacks %s=%s", want.Name, want.Value)
+		}
+	}
+
+	// The path / answers before the pipeline has been compiled.
+	const pipeline = "/_node/pipelines/main"
+	probe := container.ReadinessProbe
+	if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != pipeline || probe.HTTPGet.Port.IntValue() != 9600 {
+		t.Errorf("the readiness probe is %v, want %s on port 9600", probe, pipeline)
+	}
+
+	grace := pod.TerminationGracePeriodSeconds
+	if grace == nil || *grace < 120 {
+		t.Error("Logstash has less than two minutes to stop")
+	}
 }

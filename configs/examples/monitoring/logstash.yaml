@@ -54,12 +54,25 @@ spec:
         - operator: Exists
       securityContext:
         runAsUser: 0 # only root can read the logs
+      terminationGracePeriodSeconds: 120 # to finish the batches in progress
       containers:
         - name: logstash
           image: logstash:8.19.4
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            # The image would ask http://elasticsearch:9200 for a license every 30 seconds, and log an error each time.
+            - {name: XPACK_MONITORING_ENABLED, value: "false"}
+            # Version 9 does not start as root without it.
+            - {name: ALLOW_SUPERUSER, value: "true"}
+            # The saved positions include the lines in the queue, so the queue must outlast the pod.
+            - {name: QUEUE_TYPE, value: persisted}
+            - {name: PATH_QUEUE, value: /state/queue}
+            - {name: QUEUE_MAX_BYTES, value: 256mb}
+          # Logstash needs many seconds to find an error in its pipeline. This path exists only once the pipeline has started.
+          readinessProbe:
+            httpGet: {path: /_node/pipelines/main, port: 9600}
+            timeoutSeconds: 5
           resources:
             limits:
               memory: 2Gi
